@@ -18,7 +18,7 @@ const LOOK: Duration = Duration::from_secs(1);
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     endpoints: Endpoints,
-    /// Return when every endpoint can vote, or after this many seconds
+    /// Return when every endpoint can vote, or after SECONDS (60 if omitted)
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "60")]
     wait: Option<u64>,
     /// Print JSON, for scripts

@@ -55,7 +55,7 @@ impl Election {
     }
 
     /// Waits until this instance is elected, then runs `work` for one term. If the lease is lost, the work is
-    /// dropped, and the instance waits for its next term. When the work ends by itself, the lease is released
+    /// dropped, and the instance waits for its next term. When the work finishes, the lease is released
     /// and the result returned.
     ///
     /// The work can watch its term through the handle. [`expiring_soon`](LeaseHandle::expiring_soon) leaves

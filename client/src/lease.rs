@@ -198,7 +198,7 @@ impl LeaseHandle {
     /// Name, generation and token as members of [W3C baggage](https://www.w3.org/TR/baggage/), for requests
     /// to your own services. The values need no encoding.
     ///
-    /// The client never attaches them by itself, because baggage is forwarded to every service further down,
+    /// The client never attaches them automatically, because baggage is forwarded to every service further down,
     /// including third parties.
     ///
     /// ```

@@ -392,7 +392,7 @@ pub(crate) struct LoadArgs {
 #[derive(Clone, Debug, Args)]
 #[group(multiple = false)]
 pub(crate) struct ServerArgs {
-    /// Use running servers instead of starting some: redis://USER:PASSWORD@HOST:PORT, one
+    /// Use running servers instead of starting some: redis://USER:PASSWORD@HOST:PORT (TLS: rediss://), one
     /// postgres://USER@HOST/DATABASE, or etcd members as http://HOST:PORT. setnx and lease use only the
     /// first. LEASEHOLD_ENDPOINTS is ignored: it may name production
     #[arg(long, value_name = "URL", value_delimiter = ',')]

@@ -15,7 +15,7 @@ pub(crate) const ENDPOINTS: u32 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum LockKind {
-    /// leasehold: leases valid while a majority of servers agrees
+    /// leasehold: a majority of servers must grant and renew each lease
     Quorum,
     /// SET NX PX on one server, fixed TTL, plain DEL, no renewal
     Setnx,

@@ -43,7 +43,7 @@ impl<D: OnceDb> Tx<'_, D> {
     /// tx.commit().await?;
     ///
     /// let points = Once::new(pool, Leases::database(), Points);
-    /// assert_eq!(points.reconcile().await?, 1); // it does so by itself every second
+    /// assert_eq!(points.reconcile().await?, 1); // this also runs automatically every second
     /// # Ok(())
     /// # }
     /// ```

@@ -1,8 +1,8 @@
 //! Makes a payment, an order or a webhook take effect exactly once.
 //!
 //! Processes crash, pauses outlast leases, connections fail, and callers hang up and retry. This crate
-//! records each request in your own SQLite or PostgreSQL database. A repeated request gets the stored answer,
-//! and nothing happens twice.
+//! records each request in your own SQLite or PostgreSQL database. A repeated request gets the stored answer.
+//! A call to a bank or another outside party takes effect once if that party deduplicates by id.
 //!
 //! # Work inside one database
 //!

@@ -32,7 +32,7 @@ pub trait Steps<D: OnceDb>: Send + Sync + 'static {
     ///
     /// If you convert a [`Work`] to steps, keep its name. [`reserve`](Self::reserve) then also runs for requests
     /// that the earlier release has started, and instances of that release leave requests in steps to the new
-    /// one. Instances that use tables of version 1 do not, so update the library one release earlier.
+    /// one. That needs tables of version 2, so update this library one release before you convert.
     const NAME: &'static str;
     /// The request. See [`Work::Request`] for its requirements.
     type Request: Stored;

@@ -163,7 +163,7 @@ impl ClientBuilder {
         self
     }
 
-    /// The longest TTL that any client of this set may request. All clients of a set must use the same value.
+    /// The longest TTL that this client requests. If this client creates the set, the limit holds for all clients.
     /// Default: 30 s, which is also the maximum.
     #[must_use]
     pub const fn max_ttl(mut self, ttl: Duration) -> Self {

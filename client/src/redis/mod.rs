@@ -310,7 +310,7 @@ impl Endpoint for RedisEndpoint {
             let open = self.command_connection.borrow().clone();
             match (&self.dialer.login, open) {
                 (Some(login), Some(open)) => login.renew(&open.client).await,
-                // The next connection fetches credentials by itself.
+                // The next connection fetches new credentials.
                 _ => Ok(()),
             }
         }

@@ -164,7 +164,7 @@ fn write(mut messages: mpsc::Receiver<Message>, left_out: &AtomicU64) {
             }
             let lines = left_out.swap(0, Ordering::Relaxed);
             if lines > 0 {
-                tracing::warn!(lines, "the log is written too slowly: some lines are left out");
+                tracing::warn!(lines, "the log is written too slowly: dropping lines");
             }
         }));
         drop(written);

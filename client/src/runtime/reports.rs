@@ -160,7 +160,7 @@ impl Reports {
             log!(
                 warn,
                 lease,
-                reason = "this process or its machine stood still",
+                reason = "this process or its machine was paused",
                 ?after_deadline,
                 "lease lost"
             );
@@ -203,7 +203,7 @@ impl Reports {
         let Some(observer) = &self.observer else { return };
         let is_behind = observer.try_send(report()).is_err();
         if is_behind && !self.is_behind {
-            tracing::warn!("the observer is too slow: some reports are left out");
+            tracing::warn!("the observer is too slow: dropping reports");
         }
         self.is_behind = is_behind;
     }

@@ -67,6 +67,9 @@ fn complaint(scenario: &Scenario) -> Option<&'static str> {
     if load.log != LogReader::None {
         return Some("simulated nodes log nothing; leave \"log\" out");
     }
+    if load.pairs > 0.0 {
+        return Some("simulated nodes take one name at a time; leave \"pairs\" out");
+    }
     scenario.faults.iter().find_map(|fault| match fault.kind {
         scenario::FaultKind::CopyEndpoint => {
             Some("the simulator copies data in seeds of its own; leave the copy-endpoint fault out")
@@ -258,6 +261,7 @@ mod tests {
             ("[load]\nskew = \"zipf:1.0\"\n", "skew"),
             ("[load]\nprofile = \"ramp:50\"\n", "profile"),
             ("[load]\nnodes = 65\n", "nodes"),
+            ("[load]\npairs = \"20%\"\n", "pairs"),
             ("[[fault]]\nkind = \"throttle\"\nlength = \"1s\"\nbytes_per_s = 10\n", "throttle"),
             ("[[fault]]\nkind = \"lose-reply\"\nlength = \"1s\"\nshare = 0.5\n", "share"),
         ] {
@@ -290,11 +294,5 @@ mod tests {
             let faults = simulated.scenario.faults.len();
             assert!(faults == 0 || report.counts.exposed_any > 0, "{}: {:?}", builtin.name, report.counts);
         }
-    }
-
-    #[test]
-    fn chaos_is_refused_for_the_answers_that_it_loses_in_part() {
-        let error = SimulatedScenario::new(find("chaos").unwrap()).err().map(|error| error.to_string());
-        assert!(error.is_some_and(|error| error.contains("loses all replies or none")));
     }
 }

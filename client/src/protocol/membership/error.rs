@@ -126,7 +126,7 @@ impl MembershipError {
                 "correct this client's list, or move the set with `leasehold members move`".to_owned(),
             ),
             Self::PlaceTaken { place } => (
-                format!("it lost its data, and endpoint {place} has a copy of them, and so its place"),
+                format!("it lost its data, and endpoint {place} took over its place with a copy"),
                 format!("run `leasehold members forget` with endpoint {place} alone"),
             ),
             Self::Copy { original } => (
