@@ -251,6 +251,26 @@ fn at_another_address_a_copy_takes_the_place_only_while_every_member_answers() {
 }
 
 #[test]
+fn while_a_member_is_missing_a_restarted_server_votes_only_at_an_address_that_was_known_before() {
+    for was_known in [true, false] {
+        let mut servers = Servers::start();
+        let mut client = Client::new(["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"], [0, 1, 2]);
+        for turn in 0..400 {
+            if turn == if was_known { 10 } else { 0 } {
+                servers.restart(0, true);
+                client.reconnect(at_ms(servers.now_ms), 0, 0);
+            }
+            servers.now_ms += 50;
+            client.call(&mut servers, 2);
+        }
+        match client.membership.next_step(at_ms(servers.now_ms), id(0)) {
+            NextStep::Blocked(_, MembershipError::UnknownAddress { .. }) if !was_known => {}
+            step => assert!(was_known && matches!(step, NextStep::Votes(_)), "{was_known}: {step:?}"),
+        }
+    }
+}
+
+#[test]
 fn a_former_replica_and_its_master_get_their_own_places_back() {
     for master_loses_data in [false, true] {
         let mut servers = Servers::start();

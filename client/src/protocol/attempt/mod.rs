@@ -69,6 +69,8 @@ pub struct Attempt {
     is_timed_out: bool,
     /// Endpoints that may hold this attempt's lock, or grant it later.
     reached: EndpointSet,
+    /// Endpoints, each with those whose votes do not count together with its own.
+    contradictions: Vec<(EndpointId, EndpointSet)>,
     request: Option<Request>,
 }
 
@@ -83,6 +85,9 @@ const HELD_FACTOR: u64 = 8;
 /// An attempt that has a part of the locks while another client has the rest waits at least this long for the
 /// missing replies. Then it gives its part back, and tries again.
 const SPLIT_NS_MIN: u64 = 20 * NS_PER_MS;
+
+/// Why a vote does not count together with another endpoint's.
+pub(super) const CONTRADICTED: &str = "the endpoints count different processes as one member";
 
 /// The number of refreshes to remember. Refreshes are usually at least 50 ms apart. Forgetting
 /// one too early only costs time.
@@ -117,6 +122,7 @@ impl Attempt {
             waiting_since: t0,
             is_timed_out: false,
             reached: params.first,
+            contradictions: Vec::new(),
             request: None,
         };
         attempt.ask(VoteRequest { round: VOTE, proposal, t: t0 });
@@ -318,6 +324,15 @@ impl Attempt {
         }
     }
 
+    /// Handles an endpoint that counts other processes as these members than the client did. If it grants the lock,
+    /// their grants do not count.
+    pub fn handle_contradiction(&mut self, endpoint: EndpointId, members: EndpointSet) {
+        let contradiction = (endpoint, members);
+        if members.intersects(self.reached) && !self.contradictions.contains(&contradiction) {
+            self.contradictions.push(contradiction);
+        }
+    }
+
     /// Ends the wait. Without a majority by now, the attempt fails.
     pub fn handle_end_of_wait(&mut self) {
         if matches!(self.phase, Phase::Voting) {
@@ -383,6 +398,14 @@ impl Attempt {
         }
         self.answered[place] = Some(answered);
         self.replies[place] = Some(reply);
+        for &(witness, members) in &self.contradictions {
+            for member in members.iter() {
+                let pair = [witness, member].map(|endpoint| &self.replies[endpoint.index()]);
+                if let [Some(Reply::Granted { .. }), Some(Reply::Granted { .. })] = pair {
+                    self.replies[member.index()] = Some(Reply::Unknown(CONTRADICTED.into()));
+                }
+            }
+        }
         self.decide(now);
     }
 

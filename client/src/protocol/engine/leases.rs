@@ -28,7 +28,7 @@ const LOOKS_MAX: usize = 1_024;
 #[derive(Debug)]
 pub(super) struct ActiveLease {
     machine: HeldLease,
-    claim: Claim,
+    pub(super) claim: Claim,
     ttl: Ttl,
     /// The renewal's turn while it waits for the rate limit.
     turn: Option<Turn>,

@@ -193,6 +193,12 @@ impl Engine {
         self.leases.get(&id).map(|held| held.machine())
     }
 
+    /// The owner of a lease's locks, for checkers.
+    #[must_use]
+    pub fn owner(&self, id: LeaseId) -> Option<OwnerId> {
+        self.leases.get(&id).map(|held| held.claim.owner)
+    }
+
     /// The number of leases that are held or being released.
     #[must_use]
     pub fn held_count(&self) -> usize {

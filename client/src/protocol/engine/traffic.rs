@@ -6,6 +6,7 @@ use super::link::{Delivery, Flight, QueuedRequest, ReplyTo};
 use super::messages::{Answer, Ask, Call, CallId, Event, SessionState};
 use super::session::{Readiness, Verdict};
 use super::{Claim, Engine};
+use crate::protocol::attempt::CONTRADICTED;
 use crate::protocol::lease::HeldLease;
 use crate::protocol::membership::join::JoinReply;
 use crate::protocol::quorum::{EndpointId, EndpointSet};
@@ -194,21 +195,17 @@ impl Engine {
         }
     }
 
-    /// Refuses queued requests of rounds that may count a vote of one of these endpoints.
-    fn refuse_rounds_with(&mut self, now: Moment, place: usize, voters: EndpointSet, reply: &Reply) {
-        let endpoint = self.links[place].id;
-        for request in std::mem::take(&mut self.links[place].queue) {
-            let may_count = match request.reply_to {
-                ReplyTo::Attempt(number) => {
-                    let attempt = self.attempts.get(&number);
-                    attempt.is_none_or(|attempt| attempt.machine.reached().intersects(voters))
-                }
-                ReplyTo::Lease(_) | ReplyTo::Validation(_) => true,
-            };
-            if may_count {
-                self.give_up(now, endpoint, request, reply.clone());
+    /// Keeps this endpoint's votes from counting together with those of processes that it contradicts. An attempt
+    /// continues without their grants. Rounds of a lease do without this endpoint, and are repeated anyway.
+    fn separate_votes(&mut self, now: Moment, endpoint: EndpointId, members: EndpointSet) {
+        for attempt in self.attempts.values_mut() {
+            attempt.machine.handle_contradiction(endpoint, members);
+        }
+        for request in std::mem::take(&mut self.links[endpoint.index()].queue) {
+            if matches!(request.reply_to, ReplyTo::Attempt(_)) {
+                self.links[endpoint.index()].queue.push_back(request);
             } else {
-                self.links[place].queue.push_back(request);
+                self.give_up(now, endpoint, request, Reply::NotSent(CONTRADICTED.into()));
             }
         }
     }
@@ -278,8 +275,7 @@ impl Engine {
         self.links[endpoint.index()].session.handle_join(sent, now, answer, &mut self.membership);
         let contradicted = self.membership.contradicted_by(now, endpoint);
         if !contradicted.is_empty() {
-            let reason = "the endpoints count different processes as one member".into();
-            self.refuse_rounds_with(now, endpoint.index(), contradicted, &Reply::NotSent(reason));
+            self.separate_votes(now, endpoint, contradicted);
         }
         self.follow_membership(now);
     }

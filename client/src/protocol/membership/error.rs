@@ -52,6 +52,11 @@ pub enum MembershipError {
         /// The address of that server.
         original: Arc<str>,
     },
+    /// The endpoint runs a new process at an unknown address, and a member is missing. It may be a copy.
+    UnknownAddress {
+        /// The recorded address of its member.
+        original: Arc<str>,
+    },
     /// The endpoint lost its data. Members that are missing from the client's list may still have theirs.
     Unlisted {
         /// The members of its set.
@@ -134,6 +139,10 @@ impl MembershipError {
                 "wait 31 s after a restart. If this lasts, stop the server that is not needed, and delete its data"
                     .to_owned(),
             ),
+            Self::UnknownAddress { original } => (
+                format!("it has the data of {original} at another address, and may be a copy: not every member answers"),
+                format!("list it as {original} if it is that server, or let this client reach every member"),
+            ),
             Self::Unlisted { members } => (
                 "it lost its data, and this client's list does not name every member that may know its set"
                     .to_owned(),
@@ -178,6 +187,7 @@ impl MembershipError {
                 | Self::MajorityLost { .. }
                 | Self::PlaceTaken { .. }
                 | Self::Copy { .. }
+                | Self::UnknownAddress { .. }
                 | Self::Unlisted { .. }
         )
     }

@@ -157,9 +157,14 @@ impl Membership {
     #[must_use]
     pub fn copy_error(&self, now: Moment, endpoint: EndpointId) -> Option<MembershipError> {
         let reply = self.reply(endpoint).filter(|_| self.is_copy(now, endpoint))?;
-        let own = reply.record.as_ref()?.members.iter().find(|member| member.id == reply.id);
+        let record = reply.record.as_ref()?;
+        let own = record.members.iter().find(|member| member.id == reply.id);
         let original = own.map_or_else(|| "-".into(), |own| Arc::clone(&own.address));
-        Some(MembershipError::Copy { original })
+        Some(if self.is_at_home(endpoint) || self.all_answer(record) {
+            MembershipError::Copy { original }
+        } else {
+            MembershipError::UnknownAddress { original }
+        })
     }
 
     /// Whether a majority votes without this endpoint, and without others that the witnesses do not know yet. If not,
@@ -212,10 +217,11 @@ impl Membership {
             let peer = reply.peers.iter().find(|peer| peer.id == other.id);
             let is_written = is_same(address, &member.address)
                 || peer.is_some_and(|peer| peer.addresses.iter().any(|known| is_same(known, address)));
-            // While a member is missing, the server at this address may be a copy of it.
-            let address = Some(Arc::clone(address)).filter(|_| !is_written && all_answer);
+            // An endpoint records an address only with the process that it counts as the member.
+            let address = Some(Arc::clone(address)).filter(|_| !is_written);
             let is_new_address = address.is_some();
             let introduction = |address| Some(Introduction { id: other.id, process, address });
+            // While a member is missing, a server at an unknown address may be a copy.
             let may_claim = || {
                 EndpointId::from_index(place).is_some_and(|other_endpoint| {
                     (all_answer || self.is_at_home(other_endpoint))
