@@ -3,6 +3,7 @@
 
 mod scenario;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use comfy_table::Table;
@@ -52,6 +53,11 @@ fn run_seeds(draw: &(dyn Fn(u64) -> Plan + Sync), args: &SimulateArgs, threads: 
         println!(
             "this scenario breaks what exclusion assumes about clocks, so only tokens and the fenced resource were checked"
         );
+    }
+    // List all of them: a seed without progress must not hide a later one with two holders.
+    for Failure { seed, violations } in &report.failures {
+        let rules: BTreeSet<String> = violations.iter().map(|found| format!("{:?}", found.rule)).collect();
+        println!("  {seed}: {}", Vec::from_iter(rules).join(", "));
     }
     for failure in report.failures.iter().take(SHOWN_MAX) {
         show(failure, &draw(failure.seed));

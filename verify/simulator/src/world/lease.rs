@@ -3,7 +3,7 @@
 
 use leasehold::FencingToken;
 use leasehold::protocol::engine::{Command, Event as Told, LeaseId, LeaseStatus, Refusal};
-use leasehold::protocol::{AttemptFailure, LeaseEvent, LossReason, Moment};
+use leasehold::protocol::{AttemptFailure, LeaseEvent, LossReason, Moment, OwnerId};
 
 use super::World;
 use crate::checker::{End, GrantId};
@@ -25,6 +25,7 @@ pub(super) struct Lease {
     /// Whether one of its attempts has found the lock held.
     pub(super) has_waited: bool,
     pub(super) outcome: Option<Result<FencingToken, Refusal>>,
+    pub(super) owner: Option<OwnerId>,
     pub(super) status: Option<LeaseStatus>,
     /// The grant, after the caller has taken the lease.
     pub(super) grant: Option<GrantId>,
@@ -44,6 +45,7 @@ impl Lease {
             is_raised: false,
             has_waited: false,
             outcome: None,
+            owner: None,
             status: None,
             grant: None,
             loss: None,
@@ -63,8 +65,10 @@ impl World<'_> {
         match event {
             Told::Granted { lease, fence, status, .. } => {
                 self.end_waiting(host, lease);
+                let owner = self.hosts[host].engine.owner(lease);
                 if let Some(this) = self.hosts[host].leases.get_mut(&lease) {
                     this.outcome = Some(Ok(fence));
+                    this.owner = owner;
                     this.status = Some(status);
                 }
                 self.wake_task_of(host, lease);

@@ -71,7 +71,9 @@ impl World<'_> {
         }
         self.counts.remains_judged += 1;
         for endpoint in self.hosts[*host].list.clone() {
-            let could_go = self.path_was_well(*host, endpoint, *since) && self.is_member(*host, endpoint);
+            // A client keeps its releases while an endpoint does not vote. A quarantine outlasts their locks.
+            let votes = self.is_member(*host, endpoint) && self.voted_since(endpoint, *since);
+            let could_go = votes && self.path_was_well(*host, endpoint, *since);
             if could_go && self.holds(endpoint, name, *owner) {
                 let what = format!(
                     "endpoint {endpoint} still has a lock on {name} that host {host} released at {since}"
@@ -240,25 +242,22 @@ impl World<'_> {
         let name = lease.name;
         let renews = lease.renews;
         let called = lease.called;
-        let outcome = lease.outcome.clone();
+        let owner = lease.owner;
         let window_ms = u64::from(self.plan.terms.ttl_ms_high) * 21 / 20 + 10;
         let since = self.now.minus_ms(window_ms.min(self.recovery_ms())).max(called);
         let is_judged = match reason {
             LossReason::Expired => renews && self.answers_in_time() && self.could_renew(grant),
             _ => true,
         };
-        let (true, Some(Ok(fence))) = (is_judged && self.was_well(host, since), outcome) else {
+        let (true, Some(owner)) = (is_judged && self.was_well(host, since), owner) else {
             return false;
         };
         self.counts.losses_judged += 1;
-        let own = format!(":{fence}");
         let holds = |&&endpoint: &&usize| {
             self.endpoint_was_well(endpoint, since)
                 && self.voted_since(endpoint, since)
                 && self.is_member(host, endpoint)
-                && self.servers[endpoint]
-                    .lock(&self.names[name], self.now)
-                    .is_some_and(|lock| lock.ends_with(&own))
+                && self.holds(endpoint, &self.names[name], owner)
         };
         let holding = self.hosts[host].list.iter().filter(holds).count();
         holding >= self.majority(host) as usize
@@ -331,12 +330,10 @@ impl World<'_> {
         let Some(turn) = self.probing.take() else {
             return;
         };
-        if *asked != AcquireOutcome::Granted
-            && !self.majority_votes()
-            && self.probes_put_off < self.hosts.len()
-        {
-            // The host had been idle, and its request has just revealed an old step of a clock. Wait for the
-            // resulting quarantine.
+        let is_early = !self.majority_votes() || self.now < self.operator.changed_at.plus_ms(QUIET_MS);
+        if *asked != AcquireOutcome::Granted && is_early && self.probes_put_off < self.hosts.len() {
+            // An operator needed long to repair the set, or this request has just revealed an old step of a
+            // clock. Wait for the resulting quarantine.
             self.probes_put_off += 1;
             self.queue.plan(self.now.plus_ms(QUIET_MS), Event::Calm(CalmStage::Probe { turn }));
             return;

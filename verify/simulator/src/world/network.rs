@@ -512,7 +512,6 @@ impl World<'_> {
     fn note_operations(&mut self, host: usize, ask: &Ask) {
         let Ask::Run { operations, .. } = ask else { return };
         for operation in operations {
-            self.note_token(operation);
             match operation.action {
                 Action::Release => self.look_for_remains(host, operation),
                 Action::AdvanceToken { .. } => {

@@ -41,6 +41,8 @@ pub(super) struct Operator {
     runs: BTreeMap<u64, Run>,
     /// Since when no set has had a majority, although every server is healthy.
     stuck_since: Option<At>,
+    /// When an operator last asked a server for a change.
+    pub(super) changed_at: At,
 }
 
 struct Run {
@@ -55,7 +57,8 @@ struct Run {
 
 impl Operator {
     pub(super) fn new(seed: u64) -> Self {
-        Self { dice: Dice::new(seed, Stream::Operator, 0), runs: BTreeMap::new(), stuck_since: None }
+        let dice = Dice::new(seed, Stream::Operator, 0);
+        Self { dice, runs: BTreeMap::new(), stuck_since: None, changed_at: At(0) }
     }
 
     /// A random message delay with the mean `most_us`.
@@ -143,11 +146,7 @@ impl World<'_> {
         if !self.servers[endpoint].is_well() {
             return;
         }
-        let changes = request != JoinRequest::Look;
         let answer = self.ask_server(endpoint, request);
-        if changes {
-            self.disturb_all(self.now);
-        }
         if let Some(run) = self.operator.runs.get_mut(&run).filter(|run| run.step == step)
             && let Answer::Join(Ok(reply)) = answer
         {
@@ -156,6 +155,10 @@ impl World<'_> {
     }
 
     fn ask_server(&mut self, endpoint: usize, request: JoinRequest) -> Answer {
+        if request != JoinRequest::Look {
+            self.operator.changed_at = self.now;
+            self.disturb_all(self.now);
+        }
         let ask = Ask::Join(request);
         let answer = self.servers[endpoint].execute(self.now, &ask);
         self.note_quarantine(endpoint, &answer);
@@ -226,6 +229,5 @@ impl World<'_> {
                 self.ask_server(endpoint, JoinRequest::Forget);
             }
         }
-        self.disturb_all(self.now);
     }
 }

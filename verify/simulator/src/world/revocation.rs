@@ -2,8 +2,8 @@
 //! after a majority knows that it was revoked.
 
 use leasehold::protocol::engine::LeaseId;
-use leasehold::protocol::wire::lock_record::{Lock, possible_holders};
-use leasehold::protocol::{Action, Moment, Operation, OwnerId};
+use leasehold::protocol::wire::lock_record::possible_holders;
+use leasehold::protocol::{Moment, OwnerId};
 
 use super::operator::OperatorEvent;
 use super::{Event, World};
@@ -13,10 +13,6 @@ use crate::time::At;
 /// An owner whose lease was revoked.
 pub(super) struct Revocation {
     owner: OwnerId,
-    name: usize,
-    /// The tokens of its lease, which may differ between endpoints at first. No other lease of this name has
-    /// them.
-    tokens: Vec<u64>,
     /// The servers that recorded the revocation, as bits.
     marked: u32,
     /// When a majority had recorded it.
@@ -33,17 +29,10 @@ impl World<'_> {
             .iter()
             .map(|server| server.is_well().then(|| server.show(&lease, self.now)))
             .collect();
-        for (owner, places) in possible_holders(&records, majority) {
-            let tokens: Vec<u64> = places
-                .iter()
-                .filter_map(|&place| match records[place].as_ref()?.lock? {
-                    Lock::Owned { fence, .. } => Some(fence.get()),
-                    Lock::Foreign { .. } => None,
-                })
-                .collect();
-            self.note(|_| format!("operator: revokes {owner} of name {name}, tokens {tokens:?}"));
+        for (owner, _) in possible_holders(&records, majority) {
+            self.note(|_| format!("operator: revokes {owner} of name {name}"));
             let revocation = self.revocations.len();
-            self.revocations.push(Revocation { owner, name, tokens, marked: 0, since: None });
+            self.revocations.push(Revocation { owner, marked: 0, since: None });
             let delay_us = self.plan.network.delay_us_max();
             for endpoint in (0..self.servers.len()).take(endpoints as usize) {
                 let at = self.now.plus_ns(self.operator.delay_us(delay_us) * 1_000);
@@ -62,9 +51,9 @@ impl World<'_> {
         let marked = self.revocations[revocation].marked;
         let is_known = self.voting_set().is_some_and(|set| {
             let knows = |place: &usize| {
-                let is_member =
-                    self.servers[*place].membership().is_some_and(|(record, _)| record.set == set.set);
-                is_member && marked & (1 << place) != 0
+                let membership = self.servers[*place].membership();
+                membership.is_some_and(|(record, votes)| votes && record.set == set.set)
+                    && marked & (1 << place) != 0
             };
             (0..self.servers.len()).filter(knows).count() > set.members.len() / 2
         });
@@ -86,20 +75,9 @@ impl World<'_> {
         }
     }
 
-    /// Records the current token of a revoked owner. It may have grown since the operator saw it.
-    pub(super) fn note_token(&mut self, operation: &Operation) {
-        if let Action::Extend { fence, .. } | Action::Restore { fence, .. } | Action::AdvanceToken { fence } =
-            operation.action
-        {
-            let is_revoked = |revocation: &&mut Revocation| revocation.owner == operation.owner;
-            self.revocations.iter_mut().filter(is_revoked).for_each(|found| found.tokens.push(fence.get()));
-        }
-    }
-
     /// The revocation of this lease, if there was one.
     pub(super) fn revocation_of(&self, host: usize, id: LeaseId) -> Option<&Revocation> {
-        let lease = self.hosts[host].leases.get(&id)?;
-        let token = lease.outcome.as_ref()?.as_ref().ok()?.get();
-        self.revocations.iter().find(|found| found.name == lease.name && found.tokens.contains(&token))
+        let owner = self.hosts[host].leases.get(&id)?.owner?;
+        self.revocations.iter().find(|found| found.owner == owner)
     }
 }
