@@ -92,7 +92,8 @@ impl LeaseRequest {
     /// round trip. A name given twice counts once.
     ///
     /// A caller that waits holds none of the names, so it cannot deadlock with others that take them in
-    /// another order. For that it gives up first come, first served.
+    /// another order. The price is first come, first served: if two of the names are never free, and others
+    /// hold each for more than half a second at a time, the caller may get [`AcquireError::Held`] after any wait.
     ///
     /// Each name has a token of its own: see [`each_name`](LeaseHandle::each_name). Everything else of the
     /// lease applies to all names, and it is lost as soon as one of them is.
@@ -275,7 +276,8 @@ impl LeaseRequest {
         names.push(name.clone());
         names.sort_unstable();
         names.dedup();
-        let request = |name| Self { name: Ok(name), others: Vec::new(), ..self.clone() };
+        let single = Self { others: Vec::new(), ..self.clone() };
+        let request = |name| Self { name: Ok(name), ..single.clone() };
         let requests: Vec<_> = names.into_iter().map(request).collect();
         Ok(Lease::joined(several_names::acquire(&requests, wait).await?, &name))
     }

@@ -5,7 +5,7 @@
 //!
 //! Once it has the name that it waited for, it asks for the rest. Another caller may have done the same, so that
 //! each holds what the other one wants. Then the holder of the earlier name, in alphabetical order, has patience for a
-//! few round trips, and the other one gives way at once. Patience grows with each refusal, so nobody is left behind.
+//! few round trips, and the other one gives way at once. Patience grows with each refusal, up to half a second.
 
 use std::time::Duration;
 
