@@ -158,7 +158,9 @@ pub(crate) fn print_run(run: &JobRun, print: fn(Arguments<'_>)) {
             let time = ended.duration_since(run.started).unwrap_or_default();
             print(format_args!("  ended        with status {status} after {}", span(time)));
         }
-        None => print(format_args!("  ended        unknown; it may still be running")),
+        None => print(format_args!(
+            "  ended        unknown: it may still be running, and only `leasehold run` records an end"
+        )),
     }
     print(format_args!("  once more    leave out --once-per"));
 }
@@ -183,7 +185,8 @@ fn standing(lease: &LeaseReport) -> String {
         (LeaseStanding::Free, _) => "nobody holds it".to_owned(),
         (LeaseStanding::Unknown, _) => "unknown: too few endpoints can tell".to_owned(),
         (LeaseStanding::NotALock, _) => {
-            "its key holds something other than a lease; see `leasehold doctor`".to_owned()
+            "its key holds something other than a lease; unless that expires, see `leasehold doctor`"
+                .to_owned()
         }
         (_, Some(reason)) => format!("revoked: {reason}"),
         (LeaseStanding::Held, None) => "held".to_owned(),

@@ -124,7 +124,7 @@ impl Lease {
     ///
     /// # Errors
     /// [`ReleaseError::Lost`] if the lease was lost earlier. Work done after the loss may have overlapped
-    /// with another holder's.
+    /// with another holder's. What it has committed remains, so do not repeat it.
     pub async fn release(self) -> Result<(), ReleaseError> {
         if self.client.is_forked() {
             return Err(ReleaseError::Forked { name: self.name().to_owned() });

@@ -17,7 +17,7 @@
 //!
 //! let lease = locks.lease("reconciliation:txn:948201").wait(Duration::from_secs(2)).acquire().await?;
 //! ledger.pay(order, lease.fencing_token()).await?; // it pays each order once, and refuses smaller tokens
-//! lease.release().await?;
+//! let _ = lease.release().await; // the order is paid, even if the lease was lost meanwhile
 //! # Ok(())
 //! # }
 //! ```

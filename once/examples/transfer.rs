@@ -18,7 +18,8 @@ async fn transfer(locks: &Client, pool: &SqlitePool, cents: i64) -> Result<(), B
     let update = sqlx::query("UPDATE accounts SET cents = cents + $1 WHERE name = $2");
     update.bind(cents).bind("account:2").execute(&mut *tx).await?;
     tx.commit().await?;
-    lease.release().await?;
+    // The money has moved, even if the lease was lost meanwhile. After an error, a caller would move it again.
+    let _ = lease.release().await;
     Ok(())
 }
 

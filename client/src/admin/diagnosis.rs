@@ -231,7 +231,7 @@ fn check_votes(looks: &[Look], ttl_ms_max: u32) -> Vec<Finding> {
                 findings.push(Finding::fault(
                     look,
                     "it belongs to no set yet",
-                    "if the servers are new, start all of them and run `leasehold members new` once; else the first client makes the set",
+                    "check LEASEHOLD_NAMESPACE. If the servers are new, start all and run `leasehold members new` once; else the first client makes the set",
                 ));
                 continue;
             }

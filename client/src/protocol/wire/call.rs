@@ -40,7 +40,7 @@ pub enum CallError {
 }
 
 /// The remedy for a missing permission.
-const RULES: &str = "give this user the rules of deploy/leasehold.acl";
+const RULES: &str = "give this user the rules of deploy/leasehold.acl, with your namespace in place of lh";
 
 impl CallError {
     /// The error of a server that refuses a call with this text before it runs.
@@ -92,7 +92,8 @@ impl CallError {
                 return Some(Self::OutOfMemory(Trouble::new(text, advice)));
             }
             "WRONGPASS" | "NOAUTH" => {
-                "correct its user and password: LEASEHOLD_USER and LEASEHOLD_PASSWORD, or redis://USER:PASSWORD@HOST:PORT"
+                "correct its user and password: LEASEHOLD_USER and LEASEHOLD_PASSWORD, or redis://USER:PASSWORD@HOST:PORT; \
+                 if the server lost its disk, create its users again"
             }
             "LOADING" => "wait until it has read its data",
             "MISCONF" => "it cannot write its data: look at its log and its disk",
