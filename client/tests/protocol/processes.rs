@@ -271,6 +271,22 @@ fn while_a_member_is_missing_a_restarted_server_votes_only_at_an_address_that_wa
 }
 
 #[test]
+fn an_idle_client_does_not_bring_back_a_process_that_is_gone() {
+    let mut servers = Servers::start();
+    let (mut idle, mut busy) = (Client::usual(), Client::usual());
+    idle.settle(&mut servers);
+    // The idle client's connection survives, as with `DEBUG RELOAD`.
+    servers.restart(2, true);
+    busy.settle(&mut servers);
+    servers.now_ms += 60_000;
+    for endpoints in [1, 1, 1, 3, 3, 3, 3] {
+        servers.now_ms += 1;
+        idle.call(&mut servers, endpoints);
+    }
+    assert!(idle.votes(&servers, 2) && !servers.is_quarantined(2));
+}
+
+#[test]
 fn a_former_replica_and_its_master_get_their_own_places_back() {
     for master_loses_data in [false, true] {
         let mut servers = Servers::start();

@@ -235,6 +235,8 @@ impl Membership {
                     introduction(address).filter(|_| next.is_some() && answers || is_new_address)
                 }
                 Some(MemberProcess { next: Some((next, _)), .. }) if next == process => None,
+                // The process may be gone. It would displace its successor for a whole TTL, so ask it first.
+                Some(_) if self.endpoints[place].asked_at < known.changed_at => None,
                 Some(_) => introduction(None).filter(|_| may_claim() && !self.has_twin(place, other)),
             }
         };
