@@ -53,7 +53,7 @@ pub(super) struct Host {
     pub(super) frozen_since: Option<At>,
     pub(super) leases: BTreeMap<LeaseId, Lease>,
     pub(super) tasks: Vec<Task>,
-    /// Owners that have released their lock on any endpoint.
+    /// Owners that have released their lock on any endpoint, or whose request was duplicated.
     pub(super) released: HashSet<OwnerId>,
     /// The connections for notifications, by server. Empty until the engine listens.
     pub(super) subscriptions: Vec<Subscription>,

@@ -17,6 +17,9 @@ const NOTICE_MS_MAX: u32 = 6;
 /// Endpoints have at least this long to reply, even if the caller's wait is shorter.
 const ANSWER_US_MIN: u64 = 50_000;
 
+/// How long a client pauses after a request to join got no reply.
+const JOIN_RETRY_MS: u64 = 250;
+
 /// An owner whose locks must be gone, unless there was a fault since then.
 #[derive(Clone, Debug)]
 pub(super) struct Remains {
@@ -56,7 +59,7 @@ impl World<'_> {
         }
         let timeout_ms = u64::from(self.plan.terms.request_timeout_ms);
         let delays_ns = self.plan.network.delay_us_max() * 4_000;
-        let at = self.now.plus_ms(timeout_ms * 3 + 100).plus_ns(delays_ns);
+        let at = self.now.plus_ms(timeout_ms * 3 + JOIN_RETRY_MS + 100).plus_ns(delays_ns);
         // A lock that expires before the check proves nothing.
         if at.ns_since(self.now) < u64::from(self.plan.terms.ttl_ms_low) * NS_PER_MS * 9 / 10 {
             let remains = Remains { host, operation: operation.clone(), since: self.now };
@@ -131,9 +134,12 @@ impl World<'_> {
     }
 
     /// Whether the holder had enough time to renew when it got its grant: for one round that waits behind
-    /// another, and for the early notification.
+    /// another, and for the early notification. If any member has restarted, the others refuse a round, and are
+    /// asked twice before the next. That must fit into the second half of the lease.
     fn could_renew(&self, grant: GrantId) -> bool {
-        self.checker.time_to_renew_ns(grant) >= u64::from(self.timeout_ms() + NOTICE_MS_MAX) * NS_PER_MS
+        let admission_ns = 3 * 2 * self.plan.network.delay_us_max() * 1_000;
+        let round_ns = u64::from(self.timeout_ms() + NOTICE_MS_MAX) * NS_PER_MS;
+        self.checker.time_to_renew_ns(grant) >= round_ns + 2 * admission_ns
     }
 
     fn majority(&self, host: usize) -> u32 {
@@ -246,6 +252,8 @@ impl World<'_> {
         let window_ms = u64::from(self.plan.terms.ttl_ms_high) * 21 / 20 + 10;
         let since = self.now.minus_ms(window_ms.min(self.recovery_ms())).max(called);
         let is_judged = match reason {
+            // A client may notice a step of a clock much later, and does not count that vote.
+            LossReason::Expired if self.clocks_wrong_since.is_some() => false,
             LossReason::Expired => renews && self.answers_in_time() && self.could_renew(grant),
             _ => true,
         };

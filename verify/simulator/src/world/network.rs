@@ -290,6 +290,9 @@ impl World<'_> {
         });
         if !ghost {
             self.reply(&message, answer);
+        } else if let Ask::Run { operations, .. } = &*message.ask {
+            // No client knows of these locks, even if it sends a release elsewhere much later.
+            self.hosts[host].released.extend(operations.iter().map(|operation| operation.owner));
         }
     }
 
