@@ -1,7 +1,7 @@
 //! Text for people: lines, tables and durations. What others wrote, such as the names of applications and the
 //! reasons of operators, cannot control the terminal.
 //!
-//! The command `leasehold-once` has the same file, as a symbolic link.
+//! The command `leasehold` uses this file too.
 
 use std::fmt::{Arguments, Write as _};
 use std::io::{self, ErrorKind, Write as _};
