@@ -53,13 +53,15 @@ async fn main() -> Result<(), Failure> {
     let fixture = Fixture::open().await?;
     let mut links = Links::start(&fixture)?;
     let urls: Vec<String> = links.hear()?.split(',').map(str::to_owned).collect();
-    let pair = Pair::connect(&urls.try_into().map_err(|_| "three links are needed")?).await?;
+    let urls = urls.try_into().map_err(|_| "three links are needed")?;
     let duration = Duration::try_from_secs_f64(options.seconds)?;
     let mut rows = Vec::new();
     for &round_trip_us in &options.round_trips_us {
         for &late in &options.late {
             writeln!(links.orders, "{round_trip_us} {late}")?;
             links.hear()?;
+            // A client sizes its pipeline by the fastest round trip of the last minute, so each link needs a new one.
+            let pair = Pair::connect(&urls).await?;
             for &tasks in &options.tasks {
                 let label = format!("{round_trip_us} us, {late} % late, {tasks} tasks");
                 let load = Load { tasks, duration };
