@@ -220,7 +220,8 @@ pub(crate) struct CompareArgs {
     /// Print comma-separated values instead of the table
     #[arg(long, conflicts_with = "json")]
     pub(crate) csv: bool,
-    /// Exit with 2 if this is true. 'p99 > +10%' compares with the first group, 'p99 > 12ms' with a value
+    /// Exit with 2 if this is true of any group but the first, which is the baseline. 'p99 > +10%' compares with the
+    /// baseline, 'p99 > 12ms' with a value
     #[arg(long, value_name = "RULE")]
     pub(crate) fail_if: Vec<Threshold>,
 }

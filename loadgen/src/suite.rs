@@ -138,7 +138,7 @@ pub(crate) async fn run_all(
     let (mut runs, mut folders) = (Vec::new(), Vec::new());
     let outcome = async {
         for plan in plans {
-            for _ in 0..attempts {
+            for attempt in 1..=attempts {
                 let mut record = execute(&plan, &start(plan.lock)?, None, watch, interrupts).await?;
                 folders.push(save_run(&mut record, folder)?);
                 let (valid, complete) = (record.run.valid, record.run.complete);
@@ -146,9 +146,13 @@ pub(crate) async fn run_all(
                 if !complete {
                     return Ok(());
                 }
-                if valid {
+                if valid || attempt == attempts {
                     break;
                 }
+                watch.tell(format_args!(
+                    "the machine was too busy for that run; attempt {} of {attempts}",
+                    attempt + 1
+                ));
             }
         }
         Ok(())

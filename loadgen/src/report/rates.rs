@@ -109,7 +109,7 @@ pub(crate) fn rates_svg(groups: &[Group<'_>]) -> String {
         svg xmlns="http://www.w3.org/2000/svg" viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) font-family="system-ui, sans-serif" font-size="14" fill="#17212b" {
             title { "p99 of an acquisition against the rate of requests" }
             rect width=(WIDTH) height=(HEIGHT) fill="#ffffff" {}
-            text x="20" y="30" font-size="18" font-weight="600" { "99 of 100 acquisitions are faster than this" }
+            text x="20" y="30" font-size="18" font-weight="600" { "p99: 99 of 100 acquisitions are faster than this" }
             text x="20" y="52" fill="#5a6773" { (load) }
             text x="20" y=(HEIGHT - 10.0) font-size="12" fill="#5a6773" { (machine) }
             @for (at, group) in groups.iter().enumerate() {
@@ -122,6 +122,9 @@ pub(crate) fn rates_svg(groups: &[Group<'_>]) -> String {
             @if all().any(|point| point.median.is_infinite()) {
                 text x=(right) y=(UNSERVED - 14.0) text-anchor="end" fill="#5a6773" { "✕ more than 1 % not granted" }
             }
+            @if !all_rates_measured(groups) {
+                text x=(right) y="30" text-anchor="end" fill="#b3261e" { "missing points: no valid run" }
+            }
             g stroke="#dde3e8" {
                 @for tick in &ticks { line x1=(left) x2=(right) y1=(round(y.at(*tick))) y2=(round(y.at(*tick))) {} }
             }
@@ -132,25 +135,26 @@ pub(crate) fn rates_svg(groups: &[Group<'_>]) -> String {
                 @for rate in &rates {
                     text x=(round(x.at(*rate))) y=(bottom + 24.0) text-anchor="middle" { (rate) }
                 }
-                text x=((left + right) / 2.0) y=(bottom + 48.0) text-anchor="middle" { "acquisitions asked for in a second" }
+                text x=((left + right) / 2.0) y=(bottom + 48.0) text-anchor="middle" { "acquisitions requested per second" }
             }
             @for (at, points) in series.iter().enumerate() {
                 // Spread them a little, so that no bar hides another.
                 @let place = |point: &Point| x.at(point.rate_per_s) + (at as f64 - (count - 1.0) / 2.0) * 8.0;
-                (line(points, COLOURS[at % COLOURS.len()], place, &y))
+                (line(points, &rates, COLOURS[at % COLOURS.len()], place, &y))
             }
         }
     };
     svg.into_string() + "\n"
 }
 
-fn line(points: &[Point], colour: &str, place: impl Fn(&Point) -> f64, y: &Scale) -> Markup {
+fn line(points: &[Point], rates: &[f64], colour: &str, place: impl Fn(&Point) -> f64, y: &Scale) -> Markup {
     let height = |us: f64| if us.is_finite() { y.at(us) } else { UNSERVED };
     html! {
         g stroke=(colour) fill=(colour) stroke-width="2" {
             @for pair in points.windows(2) {
                 @let dashes = if pair[1].median.is_finite() { "none" } else { "3 5" };
-                @if pair[0].median.is_finite() {
+                @let is_adjacent = rates.windows(2).any(|next| next == [pair[0].rate_per_s, pair[1].rate_per_s]);
+                @if is_adjacent && pair[0].median.is_finite() {
                     line x1=(round(place(&pair[0]))) y1=(round(height(pair[0].median))) x2=(round(place(&pair[1]))) y2=(round(height(pair[1].median))) stroke-dasharray=(dashes) {}
                 }
             }
@@ -179,8 +183,8 @@ fn conditions(groups: &[Group<'_>]) -> [String; 2] {
     let (environment, parameters) = (&run.environment, &run.parameters);
     let server = environment.server.as_ref().map_or("endpoints in memory", |server| &server.version);
     let load = format!(
-        "Median of {}, with bars from the fastest to the slowest. {} nodes, {} names, each held for {} ms.",
-        counted(turns.max().unwrap_or(0), "turn"),
+        "Median of up to {}, with bars from the fastest to the slowest. {} nodes, {} names, each held for {} ms.",
+        counted(turns.max().unwrap_or(0), "run"),
         run.nodes,
         whole(parameters.keys.into()),
         parameters.hold_us as f64 / 1e3,

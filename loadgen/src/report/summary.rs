@@ -91,11 +91,11 @@ pub(crate) fn workload(run: &Run) -> String {
     } = &run.parameters;
     let profile = if profile == "constant" { String::new() } else { format!(" ({profile})") };
     format!(
-        "{} lock, scenario {}: {} nodes, {} names ({skew}), {} {arrivals}{profile} for {}, held for {} ms, TTL {}, {}, seed {}",
+        "{} lock, scenario {}: {} nodes, {} ({skew}), {} {arrivals}{profile} for {}, held for {} ms, TTL {}, {}, seed {}",
         lock_name(&run.lock),
         run.scenario,
         run.nodes,
-        whole(u64::from(*keys)),
+        counted(u64::from(*keys), "name"),
         per_second(*rate_per_s),
         length(*duration_ms),
         ms(Some(*hold_us as f64)),
@@ -180,7 +180,7 @@ pub(crate) fn names(run: &Run) -> Table {
 pub(crate) fn latencies(run: &Run) -> Table {
     let phases = &run.latency_us;
     let rows = [
-        ("acquire, from due to granted", &phases.acquire),
+        ("acquire, granted ones only", &phases.acquire),
         ("one attempt", &phases.attempt),
         ("hold", &phases.hold),
         ("renew", &phases.renew),
@@ -228,14 +228,14 @@ pub(crate) fn facts(run: &Run) -> Vec<(&'static str, String)> {
         .met_a_holder
         .as_ref()
         .map_or_else(String::new, |met| format!("{} of the acquisitions met a holder, ", percent(met.rate)));
-    let mut facts = vec![(
-        "contention",
-        format!(
-            "{met}{} retries per grant, fairness {} (1 is fair)",
-            number(contention.retries_per_grant),
-            number(contention.jain_fairness)
+    let (retries, fairness) = (number(contention.retries_per_grant), number(contention.jain_fairness));
+    let mut facts = vec![
+        (
+            "rate",
+            format!("{} offered, {} granted", per_second(run.offered_per_s), per_second(run.achieved_per_s)),
         ),
-    )];
+        ("contention", format!("{met}{retries} retries per grant, fairness {fairness} (1 is fair)")),
+    ];
     if renewals.attempted > 0 {
         facts.push((
             "renewals",

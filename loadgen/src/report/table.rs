@@ -36,6 +36,7 @@ impl Table {
                 thead { tr { @for cell in &self.head { th { (cell) } } } }
                 tbody { @for row in &self.rows {
                     tr { @for (at, cell) in row.iter().enumerate() {
+                        @let cell = cell.replace(" %", "\u{a0}%");
                         @if at == 0 { th scope="row" { (cell) } }
                         @else if cell.starts_with(MARK) { td.bad { (cell) } } @else { td { (cell) } }
                     } }

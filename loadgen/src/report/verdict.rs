@@ -97,55 +97,50 @@ fn safe(run: &Run) -> Verdict {
     Verdict { question: "safe", passed: Some(unsafe_because.is_empty()), reason }
 }
 
-/// Explains why a run without faults did not serve all acquisitions: the leases were held for too much of the
-/// time, or the lock was too slow.
+/// Explains why a run without faults fell behind: the leases were held for too much of the time, the servers did not
+/// answer, or the lock was too slow.
 pub(crate) fn overload(run: &Run) -> Option<String> {
-    let due = run.offered_per_s * run.parameters.duration_ms as f64 / 1e3;
-    let short = (run.granted as f64) < due * run.bounds.min_granted;
-    let unserved = served(run).passed == Some(false);
-    let overloaded = run.parameters.faults.is_empty() && run.complete && (unserved || short);
-    // A run that a busy machine has spoilt says nothing about the lock.
-    let sustained = || {
-        let (granted, offered) = (per_second(run.achieved_per_s), per_second(run.offered_per_s));
-        let lock = &run.lock;
-        run.valid.then(|| {
-            format!(
-                "The run offered more than this lock sustains here: {granted} of {offered} were granted. \
-                 `loadgen capacity --lock {lock}` finds the highest rate."
-            )
-        })
-    };
-    if overloaded { crowded(run).or_else(sustained) } else { None }
-}
-
-/// Reports if most failed acquisitions met a holder that had the lease for their whole wait, so that no lock
-/// could have granted them.
-fn crowded(run: &Run) -> Option<String> {
-    let held = run.failed.get("held").copied().unwrap_or(0);
-    let Parameters { keys, hold_us, wait_ms, skew, .. } = &run.parameters;
-    let (hold_us, wait_us) = (*hold_us, wait_ms.saturating_mul(1_000));
-    if held == 0 || held.saturating_mul(2) < run.attempted.saturating_sub(run.granted) {
+    if !run.parameters.faults.is_empty() || !run.complete {
         return None;
     }
+    let Parameters { keys, hold_us, wait_ms, skew, duration_ms, .. } = &run.parameters;
+    let (hold, wait) = (ms(Some(*hold_us as f64)), ms(Some(*wait_ms as f64 * 1e3)));
     let remedy = "Shorten --hold, or use more --keys.";
     let popular_per_s = run.offered_per_s * skew.parse::<Skew>().ok()?.largest_share(*keys);
-    let possible_per_s = 1e6 / hold_us.max(1) as f64;
-    if popular_per_s >= possible_per_s {
+    let possible_per_s = 1e6 / (*hold_us).max(1) as f64;
+    // With a long wait, such a run grants everything in the end.
+    if popular_per_s >= possible_per_s && run.lock != "none" {
+        let (popular, possible) = (per_second(popular_per_s), per_second(possible_per_s));
         return Some(format!(
-            "No lock can serve this load: the most popular name is requested {}, and a hold time of {} ms allows at \
-             most {}. {remedy}",
-            per_second(popular_per_s),
-            ms(Some(hold_us as f64)),
-            per_second(possible_per_s)
+            "No lock can serve this load: the most popular name is requested {popular}, and a hold time of {hold} ms \
+             allows at most {possible}. {remedy}"
         ));
     }
-    (hold_us >= wait_us).then(|| {
-        format!(
-            "{} gave up while somebody held the lease: leases are held for {} ms, and acquisitions wait for {} ms. \
+    let due = run.offered_per_s * *duration_ms as f64 / 1e3;
+    if run.granted as f64 >= due * run.bounds.min_granted && served(run).passed == Some(true) {
+        return None;
+    }
+    let failed = |reason: &str| run.failed.get(reason).copied().unwrap_or(0);
+    let are_most = |count: u64| count > 0 && count >= run.attempted.saturating_sub(run.granted).div_ceil(2);
+    if are_most(failed("held")) && *hold_us >= wait_ms.saturating_mul(1_000) {
+        return Some(format!(
+            "{} gave up while somebody held the lease: leases are held for {hold} ms, and acquisitions wait for {wait} ms. \
              Raise --wait. {remedy}",
-            counted(held, "acquisition"),
-            ms(Some(hold_us as f64)),
-            ms(Some(wait_us as f64))
+            counted(failed("held"), "acquisition"),
+        ));
+    }
+    if are_most(failed("no_quorum") + failed("unknown")) {
+        return Some(
+            "Servers did not vote in time: they were down, hung or overloaded. The report shows when.".into(),
+        );
+    }
+    let (granted, offered) = (per_second(run.achieved_per_s), per_second(run.offered_per_s));
+    // A run that a busy machine has spoilt says nothing about the lock.
+    run.valid.then(|| {
+        format!(
+            "The run offered more than this lock sustains here: {granted} of {offered} were granted. \
+             `loadgen capacity --lock {}` finds the highest rate.",
+            run.lock
         )
     })
 }
@@ -184,8 +179,8 @@ impl Conditions<'_> {
         let too_late = lag_ns > LAG_TOLERATED_NS && lag_ns.saturating_mul(ACQUIRE_PER_LAG_MIN) > acquire_ns;
         too_late.then(|| {
             format!(
-                "acquisitions were sent late: p99 is {:.3} ms, over 0.5 ms and over a tenth of the median acquisition of \
-                 {:.3} ms",
+                "acquisitions were sent late: p99 is {:.3} ms without paused nodes, over 0.5 ms and over a tenth of the \
+                 median acquisition of {:.3} ms",
                 lag_ns as f64 / 1e6,
                 acquire_ns as f64 / 1e6,
             )

@@ -253,7 +253,7 @@ mod tests {
     use leasehold_sim::swarm::Swarm;
 
     use super::*;
-    use crate::scenario::{BUILTIN, find};
+    use crate::scenario::BUILTIN;
 
     #[test]
     fn what_has_no_counterpart_is_refused_by_its_key() {

@@ -125,31 +125,35 @@ pub(crate) fn write_comparison(
     let records = folders.iter().map(|folder| Record::read(folder)).collect::<Result<Vec<_>, _>>()?;
     let name =
         |run: &Run| groups.iter().find(|group| group.runs.contains(&run)).map_or("", |group| &group.name);
-    let title = groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>().join(" and ");
+    let names = groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>().join(", ");
+    let title = format!("{names} under {}", records.first().map_or("", |record| &record.run.scenario));
+    let invalid = records.iter().filter(|record| record.run.unusable_because().is_some()).count();
     let body = html! {
         header {
             p.over { "loadgen compare" }
             h1 { (title) }
+            @if invalid > 0 { p.banner { "INVALID: " (invalid) " of " (records.len()) " runs. Only their counts are used." } }
             p.remark { (headline(groups)) }
-            @for note in notes(groups) { p.remark { (note) } }
             @if let Some(record) = records.first() { p.workload { "The first run: " (workload(&record.run)) } }
         }
         @if let Some(table) = opening { (table.html()) }
-        h2 { "Latency of acquisitions" }
-        div.chart data-chart="percentiles" {}
-        div.chart data-chart="time" {}
-        p.note { (GAP) }
+        @if invalid < records.len() {
+            h2 { "Latency of acquisitions" }
+            div.chart data-chart="percentiles" {}
+            div.chart data-chart="time" {}
+            p.note { (GAP) }
+        }
         h2 { "Figures" }
         (figures(groups).html())
-        ul { @for sentence in sentences(groups) { li { (sentence) } } }
+        ul { @for sentence in notes(groups).into_iter().chain(sentences(groups)) { li { (sentence) } } }
         h2 { "Runs" }
         div.scroll { table {
-            thead { tr { th { "run" } th { "served" } th { "safe" } th { "seed" } th { "begun" } } }
+            thead { tr { th { "run" } th { "served" } th { "safe" } th { "seed" } } }
             tbody { @for (folder, record) in folders.iter().zip(&records) {
                 @let [served, _, safe] = verdicts(&record.run);
                 tr {
                     th scope="row" { a href=(link(file, folder)) { (name(&record.run)) } @if record.run.unusable_because().is_some() { " (not valid)" } }
-                    td { (served.answer()) } td { (safe.answer()) } td { (record.run.seed) } td { (record.run.started) }
+                    td { (served.answer()) } td { (safe.answer()) } td { (record.run.seed) }
                 }
             } }
         } }

@@ -26,4 +26,5 @@ fn each_lock_has_its_spread_or_the_reason_why_it_has_none() {
     let chart = rates_svg(&groups);
     assert!(chart.contains("✕ more than 1 % not granted") && !chart.contains("NaN"), "{chart}");
     assert_eq!(chart.matches("<circle").count(), 4, "two in the legend, and two points");
+    assert!(chart.contains("no valid run") && !rates_svg(&groups[..1]).contains("no valid run"));
 }

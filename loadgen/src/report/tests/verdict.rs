@@ -180,9 +180,13 @@ fn leases_that_are_held_for_longer_than_others_wait_are_no_overload() {
         "No lock can serve this load: the most popular name is requested 1800.0/s, and a hold time of 2.000 ms allows at \
          most 500.0/s. Shorten --hold, or use more --keys."
     );
+    one_name.granted = one_name.attempted;
+    assert!(remarks(&one_name)[0].starts_with("No lock can"), "even if all were granted in the end");
     let mut slow = crowded(30_000);
     slow.parameters.skew = "uniform".to_owned();
     assert!(remarks(&slow)[0].starts_with("The run offered more than this lock sustains here"));
+    slow.failed = [("no_quorum".to_owned(), 30_000)].into();
+    assert!(remarks(&slow)[0].starts_with("Servers did not vote in time"));
 }
 
 #[test]
