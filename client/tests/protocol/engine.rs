@@ -141,6 +141,7 @@ impl World {
 fn reply(operation: &Operation) -> Reply {
     match operation.action {
         Action::Release => Reply::Released,
+        _ if operation.name.as_str() == "held" => Reply::Held { left_ms: 1_000 },
         _ => Reply::Granted { fence: FencingToken::new(9) },
     }
 }
@@ -152,16 +153,40 @@ fn acquire() -> Command {
 
 /// Asks for a lease that is kept for at least this time.
 fn acquire_to_keep(ms: u64) -> Command {
-    let terms = LeaseTerms {
-        name: LeaseName::new("job").unwrap(),
+    Command::Acquire(LEASE, Box::new(LeaseTerms { hold_ns_min: ms * 1_000_000, ..terms("job", 0) }))
+}
+
+fn terms(name: &str, wait_ms: u64) -> LeaseTerms {
+    LeaseTerms {
+        name: LeaseName::new(name).unwrap(),
         ttl: Ttl::Fixed { ms: TTL_MS },
-        wait_ns: 0,
+        wait_ns: wait_ms * 1_000_000,
         renewal: Renewal::Manual,
-        hold_ns_min: ms * 1_000_000,
+        hold_ns_min: 0,
         hold_ns_max: None,
         outlives_revocation: false,
-    };
-    Command::Acquire(LEASE, Box::new(terms))
+    }
+}
+
+#[test]
+fn callers_of_one_name_keep_their_order_during_an_overload() {
+    let mut world = World::connected();
+    // One slow attempt leaves room for one at a time.
+    world.engine.handle_command(world.now, Command::Acquire(LeaseId(9), Box::new(terms("held", 1))));
+    world.now = world.now.plus_ms(90);
+    world.serve();
+    for number in 1..=6 {
+        world
+            .engine
+            .handle_command(world.now, Command::Acquire(LeaseId(number), Box::new(terms("job", 9_000))));
+    }
+    world.serve();
+    world.pass_ms(2_000, |_| false);
+    let granted = world.events.iter().filter_map(|event| match event {
+        Event::Granted { lease, .. } => Some(lease.0),
+        _ => None,
+    });
+    assert_eq!(granted.collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6]);
 }
 
 #[test]

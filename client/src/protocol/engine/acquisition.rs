@@ -45,6 +45,8 @@ impl Engine {
             self.events.push_back(Event::NotGranted { lease: id, refusal: Refusal::Shutdown });
             return;
         }
+        // Joining a queue costs no attempt, and held-back callers would lose their order.
+        let joins_queue = terms.wait_ns > 0 && self.queues.contains_key(&terms.name);
         let acquisition = Acquisition {
             terms,
             ticket: 0,
@@ -56,7 +58,7 @@ impl Engine {
             timer: None,
         };
         self.acquisitions.insert(id, acquisition);
-        if self.congestion.may_begin() {
+        if joins_queue || self.congestion.may_begin() {
             self.begin_or_queue(now, id);
         } else {
             self.hold_back(id);
