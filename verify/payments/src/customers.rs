@@ -96,12 +96,15 @@ impl Customers {
 
     /// Repeats an order until it is paid. Returns `false` if this takes too long.
     async fn insist(&self, number: u64, services: &[String], http: &Http, habits: &Habits) -> bool {
-        let order = self.order_of(number);
+        let (order, mut tries) = (self.order_of(number), 0_u32);
         while Instant::now() < habits.give_up {
             // Only a server that supports coupons offers them, so these orders go to such a server.
             let first = if order.coupon_cents.is_some() { services.len() - 1 } else { 0 };
             let service = &services[rand::rng().random_range(first..services.len())];
-            match http.post(service, Some(&order.id), &order, habits.patience).await {
+            // Back off after a few tries, or the retries alone keep a slow machine from answering any order.
+            tries += 1;
+            let factor = 1 << tries.saturating_sub(4).min(4);
+            match http.post(service, Some(&order.id), &order, habits.patience * factor).await {
                 Ok((StatusCode::OK, _)) => {
                     self.answered.fetch_add(1, Ordering::Relaxed);
                     return true;
@@ -110,7 +113,7 @@ impl Customers {
                 Err(_) => self.hang_ups.fetch_add(1, Ordering::Relaxed),
             };
             let pause_ms = rand::rng().random_range(100..400);
-            sleep(Duration::from_millis(pause_ms)).await;
+            sleep(Duration::from_millis(pause_ms) * factor).await;
         }
         false
     }
