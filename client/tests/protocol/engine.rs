@@ -36,18 +36,22 @@ struct World {
 impl World {
     /// A client of a set of three.
     fn connected() -> Self {
-        let mut world = Self::new(3);
+        Self::connected_with(REQUEST_TIMEOUT_MS)
+    }
+
+    fn connected_with(request_timeout_ms: u32) -> Self {
+        let mut world = Self::new(3, request_timeout_ms);
         (0..3).for_each(|index| world.connect(id(index), Connection::Up { epoch: 1 }));
         assert_eq!(world.engine.is_connected(), Some(true));
         world
     }
 
     /// A client that lists three endpoints of a set with this many members.
-    fn new(members: u64) -> Self {
+    fn new(members: u64, request_timeout_ms: u32) -> Self {
         let params = EngineParams {
             endpoints: ["redis1", "redis2", "redis3"].map(Arc::from).to_vec(),
             ttl_ms_max: 30_000,
-            request_timeout_ms: REQUEST_TIMEOUT_MS,
+            request_timeout_ms,
             silence_ms_max: 4_000,
             asks_all: false,
             client: ClientId::new(7),
@@ -169,6 +173,18 @@ fn terms(name: &str, wait_ms: u64) -> LeaseTerms {
 }
 
 #[test]
+fn a_single_attempt_outlasts_a_stall_of_a_fifth_of_the_request_timeout() {
+    for (timeout_ms, stall_ms) in [(200, 100), (500, 100), (4_000, 800)] {
+        let mut world = World::connected_with(timeout_ms);
+        world.hung = vec![id(0), id(1)];
+        let began = world.now;
+        world.command(acquire());
+        world.pass_ms(9_000, |event| matches!(event, Event::NotGranted { .. }));
+        assert_eq!(world.now.ns_since(began) / 1_000_000, stall_ms);
+    }
+}
+
+#[test]
 fn callers_of_one_name_keep_their_order_during_an_overload() {
     let mut world = World::connected();
     // One slow attempt leaves room for one at a time.
@@ -200,7 +216,7 @@ fn a_majority_is_asked_first() {
 #[test]
 fn an_endpoint_is_not_asked_first_before_its_quarantine_ends() {
     for index in 0..3 {
-        let mut world = World::new(3);
+        let mut world = World::new(3, REQUEST_TIMEOUT_MS);
         world.quarantined = Some(id(index));
         (0..3).for_each(|index| world.connect(id(index), Connection::Up { epoch: 1 }));
         world.command(acquire());
@@ -249,7 +265,7 @@ fn a_release_waits_for_an_endpoint_that_is_down_for_longer_than_the_ttl() {
 #[test]
 fn a_client_that_lists_three_of_five_members_needs_all_three() {
     for hung in 0..3 {
-        let mut world = World::new(5);
+        let mut world = World::new(5, REQUEST_TIMEOUT_MS);
         world.command(acquire());
         world.hung.push(id(hung));
         (0..3).for_each(|index| world.connect(id(index), Connection::Up { epoch: 1 }));
