@@ -5,15 +5,7 @@ use std::time::Duration;
 use leasehold::{AcquireError, Client, ConnectError, EndpointState, admin};
 use leasehold_test_servers::{RedisServers, Server};
 
-use crate::common;
-
-fn quarantined(client: &Client, index: usize) -> bool {
-    matches!(client.endpoints()[index].state, EndpointState::Quarantined { .. })
-}
-
-fn refused_for(client: &Client, index: usize, words: &str) -> bool {
-    matches!(&client.endpoints()[index].state, EndpointState::Refused { reason } if reason.contains(words))
-}
+use crate::common::{self, quarantined, refused_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_declared_new_votes_at_once() {

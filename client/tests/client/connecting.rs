@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use leasehold::{Client, ConnectError, EndpointState, admin};
-use leasehold_test_servers::{Delay, Fault, LinkDirection, LinkFault, Proxy, RedisServers};
+use leasehold_test_servers::{Delay, Fault, LinkDirection, LinkFault, Proxy, RedisServers, Server};
 
 use crate::common;
 
@@ -14,6 +14,11 @@ const LATE: Duration = Duration::from_secs(3);
 
 fn label(servers: &RedisServers, index: usize) -> String {
     format!("127.0.0.1:{}", servers.servers()[index].port())
+}
+
+/// Whether a server's only connection is the one that asks.
+fn is_alone(server: &Server) -> bool {
+    server.command(&["CLIENT", "LIST"]).unwrap().to_string().trim().lines().count() == 1
 }
 
 /// Checks that connecting fails in time. Returns the reasons of the missing endpoints.
@@ -106,19 +111,14 @@ async fn something_that_is_no_redis_is_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_could_not_connect_leaves_no_connection_behind() {
     let servers = common::servers().await;
-    let connections = |index: usize| {
-        let list = servers.servers()[index].command(&["CLIENT", "LIST"]).unwrap().to_string();
-        list.lines().filter(|line| !line.is_empty()).count()
-    };
-    // The connection that asks is always there.
-    common::eventually("nobody is left of the start", || connections(0) == 1).await;
+    common::eventually("nobody is left of the start", || is_alone(&servers.servers()[0])).await;
     servers.servers()[1].pause().unwrap();
     servers.servers()[2].pause().unwrap();
     refused(&servers, &[1, 2]).await;
-    common::eventually("nobody is left", || connections(0) == 1).await;
+    common::eventually("nobody is left", || is_alone(&servers.servers()[0])).await;
     servers.servers()[1].resume().unwrap();
     servers.servers()[2].resume().unwrap();
-    common::eventually("nobody has come since", || (0..3).all(|index| connections(index) == 1)).await;
+    common::eventually("nobody has come since", || servers.servers().iter().all(is_alone)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,17 +127,7 @@ async fn a_dropped_client_closes_its_connections() {
     let client = common::client(&servers).await;
     let lease = client.lease("job").acquire().await.unwrap();
     drop((client, lease));
-    let connections = |server: &leasehold_test_servers::Server| {
-        server
-            .command(&["CLIENT", "LIST"])
-            .unwrap()
-            .to_string()
-            .lines()
-            .filter(|line| !line.is_empty())
-            .count()
-    };
-    common::eventually("nobody is left", || servers.servers().iter().all(|server| connections(server) == 1))
-        .await;
+    common::eventually("nobody is left", || servers.servers().iter().all(is_alone)).await;
 }
 
 /// A client counts as connected once two endpoints are. If one of them refuses, the third one decides, even

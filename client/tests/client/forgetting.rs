@@ -2,18 +2,10 @@
 
 use std::time::Duration;
 
-use leasehold::{AcquireError, Client, EndpointState};
+use leasehold::{AcquireError, Client};
 use leasehold_test_servers::{Proxy, RedisServers, Server};
 
-use crate::common;
-
-fn quarantined(client: &Client, index: usize) -> bool {
-    matches!(client.endpoints()[index].state, EndpointState::Quarantined { .. })
-}
-
-fn refused_for(client: &Client, index: usize, words: &str) -> bool {
-    matches!(&client.endpoints()[index].state, EndpointState::Refused { reason } if reason.contains(words))
-}
+use crate::common::{self, quarantined, refused_for};
 
 /// Acquires leases until the client knows that the second endpoint is in quarantine. The first request that
 /// reaches it reveals this.

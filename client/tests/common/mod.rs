@@ -76,6 +76,16 @@ pub async fn ready(client: &Client, count: usize) {
     eventually(&format!("{count} endpoints are ready: {client:?}"), || vote() >= count).await;
 }
 
+/// Whether the client knows that an endpoint is in quarantine.
+pub fn quarantined(client: &Client, index: usize) -> bool {
+    matches!(client.endpoints()[index].state, EndpointState::Quarantined { .. })
+}
+
+/// Whether an endpoint is refused for a reason with these words.
+pub fn refused_for(client: &Client, index: usize, words: &str) -> bool {
+    matches!(&client.endpoints()[index].state, EndpointState::Refused { reason } if reason.contains(words))
+}
+
 /// The value of a lock on one server.
 pub fn lock_value(server: &Server, name: &str) -> Option<String> {
     server.command(&["GET", &format!("lh:lock:{name}")]).unwrap().text().map(str::to_owned)

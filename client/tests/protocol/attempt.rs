@@ -2,19 +2,13 @@
 
 use leasehold::protocol::validity::{deadline, min_validity_ns};
 use leasehold::protocol::{
-    Action, Attempt, AttemptFailure, AttemptParams, EndpointSet, Grant, Moment, Quorum, Reply, Round,
+    Action, Attempt, AttemptFailure, AttemptParams, EndpointSet, Moment, Quorum, Reply, Round,
 };
 
-use crate::support::{Asked, T0, asked, granted, held, id, not_sent, quarantined, set, three, unknown};
+use crate::support::{Played, T0, granted, held, id, not_sent, quarantined, set, three, unknown};
 
 const TTL_MS: u32 = 5_000;
 const REPLY_TIMEOUT_MS: u32 = 1_000;
-
-/// An attempt with its requests, to match replies with their rounds.
-struct Played {
-    machine: Attempt,
-    asked: Vec<Asked>,
-}
 
 impl Played {
     fn start(quorum: Quorum) -> Self {
@@ -32,17 +26,7 @@ impl Played {
             t0: T0,
             reply_timeout_ms: REPLY_TIMEOUT_MS,
         };
-        let mut played = Self { machine: Attempt::new(params), asked: Vec::new() };
-        played.listen();
-        played
-    }
-
-    fn listen(&mut self) {
-        self.asked.extend(asked(|| self.machine.poll_request()));
-    }
-
-    fn wants(&self, Asked { endpoint, round, action }: Asked) -> bool {
-        self.machine.wants(endpoint, round, action)
+        Self::new(Attempt::new(params))
     }
 
     fn answer_at(&mut self, now: Moment, index: usize, round: u32, reply: Reply) {
@@ -58,20 +42,6 @@ impl Played {
     /// Replies to the request to raise the token.
     fn confirm(&mut self, index: usize, reply: Reply) {
         self.answer_at(T0.plus_ms(2), index, 1, reply);
-    }
-
-    fn won(&self) -> Grant {
-        match self.machine.outcome() {
-            Some(Ok(grant)) => grant,
-            other => panic!("not won: {other:?}"),
-        }
-    }
-
-    fn lost(&self) -> AttemptFailure {
-        match self.machine.outcome() {
-            Some(Err(failure)) => failure,
-            other => panic!("not lost: {other:?}"),
-        }
     }
 
     fn asked_to(&self, action: Action) -> EndpointSet {

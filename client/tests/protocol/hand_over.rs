@@ -3,10 +3,10 @@
 
 use leasehold::protocol::validity::{deadline, provisional_ttl_ms};
 use leasehold::protocol::{
-    Action, Attempt, AttemptFailure, AttemptParams, EndpointSet, FencingToken, Grant, Moment, Reply, Round,
+    Action, Attempt, AttemptFailure, AttemptParams, EndpointSet, FencingToken, Moment, Reply, Round,
 };
 
-use crate::support::{Asked, T0, asked, granted, held, id, set, three, unknown};
+use crate::support::{Asked, Played, T0, granted, held, id, set, three, unknown};
 
 const TTL_MS: u32 = 5_000;
 const FIRST: u64 = 100;
@@ -30,32 +30,17 @@ fn waiting() -> Reply {
     Reply::Waiting { left_ms: 3_000, ahead: 0 }
 }
 
-struct Waiter {
-    machine: Attempt,
-    asked: Vec<Asked>,
-}
-
-impl Waiter {
-    fn start(heard: EndpointSet) -> Self {
-        let mut waiter = Self { machine: Attempt::waiting(params(), FIRST, heard), asked: Vec::new() };
-        waiter.listen();
-        waiter
+impl Played {
+    fn waiter(heard: EndpointSet) -> Self {
+        Self::new(Attempt::waiting(params(), FIRST, heard))
     }
 
     /// An attempt that is queued on all endpoints, and receives their notifications.
     fn queued() -> Self {
-        let mut waiter = Self::start(set([0, 1, 2]));
+        let mut waiter = Self::waiter(set([0, 1, 2]));
         (0..3).for_each(|index| waiter.answer(1, index, waiting()));
         assert!(waiter.machine.is_queued() && waiter.machine.poll_timeout().is_none());
         waiter
-    }
-
-    fn listen(&mut self) {
-        self.asked.extend(asked(|| self.machine.poll_request()));
-    }
-
-    fn wants(&self, request: &Asked) -> bool {
-        self.machine.wants(request.endpoint, request.round, request.action)
     }
 
     /// The latest request to an endpoint.
@@ -84,20 +69,6 @@ impl Waiter {
         self.listen();
     }
 
-    fn won(&self) -> Grant {
-        match self.machine.outcome() {
-            Some(Ok(grant)) => grant,
-            other => panic!("not won: {other:?}"),
-        }
-    }
-
-    fn failure(&self) -> AttemptFailure {
-        match self.machine.outcome() {
-            Some(Err(failure)) => failure,
-            other => panic!("not over: {other:?}"),
-        }
-    }
-
     /// The endpoints on which the attempt released its lock.
     fn undone(&self) -> EndpointSet {
         let undo = self.asked.iter().filter(|request| request.action == Action::Release);
@@ -111,7 +82,7 @@ fn at(ms: u64) -> Moment {
 
 #[test]
 fn a_majority_that_gives_it_the_lock_makes_it_a_lease_from_the_time_it_asked() {
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.given(700, 2, FIRST);
     assert_eq!(waiter.machine.outcome(), None);
     waiter.given(701, 0, FIRST);
@@ -123,7 +94,7 @@ fn a_majority_that_gives_it_the_lock_makes_it_a_lease_from_the_time_it_asked() {
 
 #[test]
 fn after_the_first_hand_over_the_others_have_time_to_arrive() {
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.refresh(400, 140);
     (0..2).for_each(|index| waiter.answer(401, index, waiting()));
     waiter.given(450, 0, 140);
@@ -134,14 +105,14 @@ fn after_the_first_hand_over_the_others_have_time_to_arrive() {
 
 #[test]
 fn a_vote_counts_from_the_request_that_it_answers_and_the_lease_from_the_earliest() {
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.refresh(400, 140);
     waiter.answer(401, 1, waiting());
     waiter.given(500, 0, FIRST);
     waiter.given(501, 1, 140);
     assert_eq!(waiter.won().deadline, deadline(T0, GIVEN_MS), "the older one is the one to go by");
 
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.refresh(400, 140);
     (0..3).for_each(|index| waiter.answer(401, index, waiting()));
     waiter.given(500, 0, 140);
@@ -151,7 +122,7 @@ fn a_vote_counts_from_the_request_that_it_answers_and_the_lease_from_the_earlies
 
 #[test]
 fn of_what_was_given_and_what_was_taken_the_one_that_ends_first_is_the_one_to_go_by() {
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.refresh(400, 140);
     waiter.answer(401, 1, waiting());
     waiter.answer(402, 0, Reply::Granted { fence: TOKEN });
@@ -162,7 +133,7 @@ fn of_what_was_given_and_what_was_taken_the_one_that_ends_first_is_the_one_to_go
         "the one that ends first is the one to go by"
     );
 
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.given(300, 0, FIRST);
     waiter.refresh(400, 140);
     waiter.answer(402, 1, Reply::Granted { fence: TOKEN });
@@ -171,7 +142,7 @@ fn of_what_was_given_and_what_was_taken_the_one_that_ends_first_is_the_one_to_go
 
 #[test]
 fn word_that_was_lost_is_made_up_for_by_asking_again() {
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.given(500, 0, FIRST);
     waiter.refresh(560, 156);
     waiter.answer(561, 0, Reply::Granted { fence: TOKEN });
@@ -182,7 +153,7 @@ fn word_that_was_lost_is_made_up_for_by_asking_again() {
 
 #[test]
 fn word_may_come_before_the_answer_that_it_waits() {
-    let mut waiter = Waiter::start(set([0, 1, 2]));
+    let mut waiter = Played::waiter(set([0, 1, 2]));
     waiter.given(1, 0, FIRST);
     waiter.answer(2, 0, waiting());
     waiter.answer(2, 2, waiting());
@@ -192,7 +163,7 @@ fn word_may_come_before_the_answer_that_it_waits() {
 
 #[test]
 fn word_of_an_older_request_than_the_last_answer_is_no_news() {
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.refresh(400, 140);
     (0..3).for_each(|index| waiter.answer(401, index, waiting()));
     waiter.given(402, 0, FIRST);
@@ -203,40 +174,40 @@ fn word_of_an_older_request_than_the_last_answer_is_no_news() {
 
 #[test]
 fn whoever_has_some_and_others_the_rest_gives_back_what_it_has() {
-    let mut waiter = Waiter::start(set([0, 1, 2]));
+    let mut waiter = Played::waiter(set([0, 1, 2]));
     waiter.answer(1, 0, granted(5));
     waiter.answer(1, 1, waiting());
     waiter.answer(1, 2, waiting());
-    assert_eq!(waiter.failure(), AttemptFailure::Held { left_ms: 3_000 });
+    assert_eq!(waiter.lost(), AttemptFailure::Held { left_ms: 3_000 });
     assert_eq!(waiter.undone(), set([0, 1, 2]), "from its places as well");
 
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.given(500, 0, FIRST);
     assert!(waiter.machine.is_queued(), "notifications from others may follow");
     waiter.refresh(560, 156);
     waiter.answer(561, 1, waiting());
     waiter.answer(561, 2, waiting());
     waiter.answer(561, 0, Reply::Granted { fence: TOKEN });
-    assert_eq!(waiter.failure(), AttemptFailure::Held { left_ms: 3_000 });
+    assert_eq!(waiter.lost(), AttemptFailure::Held { left_ms: 3_000 });
     assert_eq!(waiter.undone(), set([0, 1, 2]));
 }
 
 #[test]
 fn who_has_a_part_of_the_lock_does_not_wait_long_for_an_endpoint_that_hangs() {
-    let mut waiter = Waiter::start(set([0, 1, 2]));
+    let mut waiter = Played::waiter(set([0, 1, 2]));
     waiter.answer(1, 0, granted(5));
     waiter.answer(1, 1, waiting());
     assert_eq!(waiter.machine.outcome(), None, "the last one may complete a majority");
     assert_eq!(waiter.machine.poll_timeout(), Some(at(20)));
     waiter.machine.handle_timeout(at(20));
     waiter.listen();
-    assert_eq!(waiter.failure(), AttemptFailure::Held { left_ms: 3_000 });
+    assert_eq!(waiter.lost(), AttemptFailure::Held { left_ms: 3_000 });
     assert_eq!(waiter.undone(), set([0, 1, 2]));
 }
 
 #[test]
 fn tokens_that_disagree_are_raised() {
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.given(1_000, 0, FIRST);
     waiter.machine.handle_hand_over(at(1_001), id(1), FIRST, FencingToken::new(901));
     waiter.listen();
@@ -249,16 +220,16 @@ fn tokens_that_disagree_are_raised() {
 
 #[test]
 fn what_comes_so_late_that_hardly_any_of_it_is_left_is_given_back() {
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.given(2_000, 0, FIRST);
     waiter.given(2_000, 1, FIRST);
-    assert_eq!(waiter.failure(), AttemptFailure::ValidityExhausted);
+    assert_eq!(waiter.lost(), AttemptFailure::ValidityExhausted);
     assert_eq!(waiter.undone(), set([0, 1, 2]));
 }
 
 #[test]
 fn an_endpoint_that_is_silent_keeps_nobody_out_of_line_and_two_that_cannot_be_heard_do() {
-    let mut waiter = Waiter::start(set([0, 1]));
+    let mut waiter = Played::waiter(set([0, 1]));
     waiter.answer(1, 0, waiting());
     waiter.answer(1, 1, waiting());
     assert!(waiter.machine.is_queued());
@@ -266,47 +237,44 @@ fn an_endpoint_that_is_silent_keeps_nobody_out_of_line_and_two_that_cannot_be_he
     assert!(waiter.machine.is_queued());
     waiter.machine.handle_heard(at(901), set([1]));
     waiter.listen();
-    assert_eq!(waiter.failure(), AttemptFailure::Held { left_ms: 3_000 });
+    assert_eq!(waiter.lost(), AttemptFailure::Held { left_ms: 3_000 });
     assert_eq!(waiter.undone(), set([0, 1, 2]));
 
-    let mut waiter = Waiter::start(set([0]));
+    let mut waiter = Played::waiter(set([0]));
     (0..3).for_each(|index| waiter.answer(1, index, waiting()));
-    assert_eq!(waiter.failure(), AttemptFailure::Held { left_ms: 3_000 });
+    assert_eq!(waiter.lost(), AttemptFailure::Held { left_ms: 3_000 });
 }
 
 #[test]
 fn requests_of_an_older_round_are_not_wanted_and_patience_begins_anew() {
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     let old = *waiter.newest(2);
-    assert!(waiter.wants(&old));
+    assert!(waiter.wants(old));
     waiter.refresh(400, 140);
-    assert!(!waiter.wants(&old) && waiter.wants(waiter.newest(2)));
+    assert!(!waiter.wants(old) && waiter.wants(*waiter.newest(2)));
     waiter.answer_to(401, 2, old.round, Reply::Dropped("nobody waits for it any more".into()));
     assert_eq!(waiter.machine.poll_timeout(), Some(at(1_400)));
     waiter.answer(402, 0, waiting());
     waiter.machine.handle_timeout(at(1_400));
     waiter.listen();
-    assert!(matches!(waiter.failure(), AttemptFailure::Held { .. }));
+    assert!(matches!(waiter.lost(), AttemptFailure::Held { .. }));
     assert_eq!(waiter.undone(), set([0, 1, 2]), "the one that was not asked the first time, too");
 }
 
 #[test]
 fn the_end_of_the_wait_and_a_dropped_future_leave_every_line() {
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.machine.handle_end_of_wait();
     waiter.listen();
-    assert_eq!(
-        (waiter.failure(), waiter.undone()),
-        (AttemptFailure::Held { left_ms: 3_000 }, set([0, 1, 2]))
-    );
+    assert_eq!((waiter.lost(), waiter.undone()), (AttemptFailure::Held { left_ms: 3_000 }, set([0, 1, 2])));
     waiter.given(500, 0, FIRST);
     waiter.given(500, 1, FIRST);
-    assert!(matches!(waiter.failure(), AttemptFailure::Held { .. }), "too late");
+    assert!(matches!(waiter.lost(), AttemptFailure::Held { .. }), "too late");
 
-    let mut waiter = Waiter::queued();
+    let mut waiter = Played::queued();
     waiter.machine.handle_cancel();
     waiter.listen();
-    assert_eq!((waiter.failure(), waiter.undone()), (AttemptFailure::Cancelled, set([0, 1, 2])));
+    assert_eq!((waiter.lost(), waiter.undone()), (AttemptFailure::Cancelled, set([0, 1, 2])));
 }
 
 #[test]

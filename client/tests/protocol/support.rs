@@ -3,7 +3,8 @@
 use leasehold::protocol::quorum::EndpointId;
 use leasehold::protocol::validity::deadline;
 use leasehold::protocol::{
-    Action, EndpointSet, FencingToken, Grant, LeaseParams, Moment, Quorum, Renewal, Reply, Request, Round,
+    Action, Attempt, AttemptFailure, EndpointSet, FencingToken, Grant, LeaseParams, Moment, Quorum, Renewal,
+    Reply, Request, Round,
 };
 
 /// Long after the clock's origin, so that nothing saturates by accident.
@@ -34,6 +35,40 @@ pub(crate) fn asked(poll_request: impl FnMut() -> Option<Request>) -> impl Itera
     std::iter::from_fn(poll_request).flat_map(|Request { endpoints, round, action }| {
         endpoints.iter().map(move |endpoint| Asked { endpoint, round, action })
     })
+}
+
+/// An attempt with its requests, to match replies with their rounds.
+pub(crate) struct Played {
+    pub(crate) machine: Attempt,
+    pub(crate) asked: Vec<Asked>,
+}
+
+impl Played {
+    pub(crate) fn new(mut machine: Attempt) -> Self {
+        Self { asked: asked(|| machine.poll_request()).collect(), machine }
+    }
+
+    pub(crate) fn listen(&mut self) {
+        self.asked.extend(asked(|| self.machine.poll_request()));
+    }
+
+    pub(crate) fn won(&self) -> Grant {
+        match self.machine.outcome() {
+            Some(Ok(grant)) => grant,
+            other => panic!("not won: {other:?}"),
+        }
+    }
+
+    pub(crate) fn lost(&self) -> AttemptFailure {
+        match self.machine.outcome() {
+            Some(Err(failure)) => failure,
+            other => panic!("not lost: {other:?}"),
+        }
+    }
+
+    pub(crate) fn wants(&self, Asked { endpoint, round, action }: Asked) -> bool {
+        self.machine.wants(endpoint, round, action)
+    }
 }
 
 /// A lease granted by the first majority at [`T0`], with automatic renewal.

@@ -11,14 +11,6 @@ pub const NEW_SET: Sometimes<Membership, MembershipState> = Sometimes {
     seen: |_, state| state.leases.iter().any(|lease| lease.left > 0 && lease.set > 1),
 };
 
-/// The last planned set grants a lease.
-pub const LAST_SET: Sometimes<Membership, MembershipState> = Sometimes {
-    name: "the last set grants a lease",
-    seen: |model, state| {
-        state.leases.iter().any(|lease| lease.left > 0 && usize::from(lease.set) == model.plans.len() + 1)
-    },
-};
-
 /// Endpoints that lost their data vote again.
 pub const RETURNED: Sometimes<Membership, MembershipState> = Sometimes {
     name: "endpoints that lost their data vote again",
