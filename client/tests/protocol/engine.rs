@@ -185,6 +185,21 @@ fn a_single_attempt_outlasts_a_stall_of_a_fifth_of_the_request_timeout() {
 }
 
 #[test]
+fn a_long_request_timeout_does_not_delay_asking_the_third_endpoint() {
+    for hung in 0..3 {
+        let mut world = World::connected_with(4_000);
+        // One slow attempt makes the client patient.
+        world.engine.handle_command(world.now, Command::Acquire(LeaseId(9), Box::new(terms("held", 0))));
+        world.now = world.now.plus_ms(200);
+        world.serve();
+        world.hung.push(id(hung));
+        world.command(acquire());
+        world.pass_ms(51, |_| false);
+        assert!(world.events.iter().any(|event| matches!(event, Event::Granted { .. })), "{hung} hangs");
+    }
+}
+
+#[test]
 fn callers_of_one_name_keep_their_order_during_an_overload() {
     let mut world = World::connected();
     // One slow attempt leaves room for one at a time.

@@ -198,12 +198,17 @@ impl Engine {
         }
     }
 
-    /// How long a caller that does not wait gives endpoints to reply: longer than they usually take, and a fifth
-    /// of the request timeout, with which users allow for the stalls that no measurement shows.
+    /// How long a caller that does not wait gives endpoints to reply: at least a fifth of the request timeout,
+    /// with which users allow for the stalls that no measurement shows.
     pub(super) fn answer_time_ns(&self) -> u64 {
+        self.late_ns().max(u64::from(self.params.request_timeout_ms) * NS_PER_MS / 5)
+    }
+
+    /// After how long a majority's reply is late: much longer than it usually takes.
+    pub(super) fn late_ns(&self) -> u64 {
         let usual_ns = self.rounds.p99_ns().unwrap_or_else(|| self.round_trip_ns());
         let limit_ns = u64::from(self.params.request_timeout_ms) * NS_PER_MS;
-        usual_ns.saturating_mul(4).max(limit_ns / 5).max(ANSWER_NS_MIN).min(limit_ns)
+        usual_ns.saturating_mul(4).max(ANSWER_NS_MIN).min(limit_ns)
     }
 
     /// Removes an acquisition everywhere. The next one in its queue may become the first.

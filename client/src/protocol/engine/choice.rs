@@ -71,7 +71,7 @@ impl Engine {
         let quorum = self.quorum();
         let majority = quorum.majority() as usize;
         // The others must have time to reply, even to a caller that does not wait.
-        let patience_ns = self.patience.wait_ns(self.round_trip_ns()).min(self.answer_time_ns() / 2);
+        let patience_ns = self.patience.wait_ns(self.round_trip_ns()).min(self.late_ns() / 2);
         let hangs_ns = patience_ns.saturating_mul(HANGS_FACTOR).max(HANGS_NS_MIN);
         let near_ns = self.round_trip_ns().saturating_mul(2).saturating_add(FAR_NS);
         let stripe = u64::from(name.stripe());
