@@ -18,11 +18,6 @@ pub enum RunError {
         /// The key.
         key: Key,
     },
-    /// The key has neither a scope nor an id, so all requests without an id would be one. Nothing was done.
-    #[error(
-        "the request has an empty key; take the id of the order or another one that no other request has"
-    )]
-    EmptyKey,
     /// The request is in progress. Repeat it later to get its answer.
     #[error("request {key} is in progress; repeat it in {retry_after:?}")]
     InProgress {
@@ -173,6 +168,11 @@ pub enum RunError {
         /// The conversion error.
         source: serde_json::Error,
     },
+    /// The key has neither a scope nor an id, so all requests without an id would be one. Nothing was done.
+    #[error(
+        "the request has an empty key; take the id of the order or another one that no other request has"
+    )]
+    EmptyKey,
 }
 
 fn remedy(error: &sqlx::Error) -> &'static str {
