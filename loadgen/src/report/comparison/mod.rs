@@ -356,6 +356,7 @@ pub(crate) fn check_same_workload(runs: &[&Run]) -> Result<(), NotComparable> {
     let Some((first, others)) = runs.split_first() else { return Ok(()) };
     let mut differences: Vec<String> =
         others.iter().flat_map(|run| workload_differences(first, run)).collect();
+    differences.sort();
     differences.dedup();
     if differences.is_empty() { Ok(()) } else { Err(NotComparable::Workload(differences)) }
 }

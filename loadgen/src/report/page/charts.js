@@ -15,31 +15,24 @@ const kinds = {
 };
 
 // Each kind of fault or violation has a lane above the plot, so that many short ones leave the lines readable.
-const laneHeight = 16;
+const laneHeight = 24;
 function drawLanes(plot) {
   const { ctx, bbox } = plot, scale = devicePixelRatio;
   ctx.save();
   ctx.font = 11 * scale + "px system-ui, sans-serif";
-  ctx.textBaseline = "middle";
-  ctx.lineJoin = "round";
-  ctx.lineWidth = 4 * scale;
-  ctx.strokeStyle = colour("paper");
+  ctx.textBaseline = "top";
+  ctx.textAlign = "left";
   charts.lanes.forEach(({ name, spans, bad }, at) => {
-    const top = bbox.top - (charts.lanes.length - at) * laneHeight * scale, height = (laneHeight - 3) * scale;
-    const write = () => {
-      ctx.fillStyle = colour("ink");
-      ctx.strokeText(name, bbox.left + 4 * scale, top + height / 2);
-      ctx.fillText(name, bbox.left + 4 * scale, top + height / 2);
-    };
-    // No violation may hide behind a name.
-    if (bad) write();
+    // The name stands above the marks, so that neither hides the other.
+    const top = bbox.top - (charts.lanes.length - at) * laneHeight * scale;
+    ctx.fillStyle = colour("ink");
+    ctx.fillText(name, bbox.left, top);
     ctx.fillStyle = colour(bad ? "bad" : "fault");
     for (const [from, to] of spans) {
       const left = Math.max(plot.valToPos(from, "x", true), bbox.left);
       const right = Math.min(plot.valToPos(to, "x", true), bbox.left + bbox.width);
-      if (right >= left) ctx.fillRect(left, top, Math.max(right - left, 1.5 * scale), height);
+      if (right >= left) ctx.fillRect(left, top + 13 * scale, Math.max(right - left, 1.5 * scale), 8 * scale);
     }
-    if (!bad) write();
   });
   ctx.restore();
 }

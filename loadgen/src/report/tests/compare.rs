@@ -269,6 +269,6 @@ fn runs_with_different_work_are_refused_by_name() {
     assert!(check_same_workload(&[&a, &longer]).unwrap_err().to_string().contains("faults"));
     b.parameters.keys = 9;
     b.nodes = 3;
-    let error = check_same_workload(&[&a, &b]).unwrap_err().to_string();
-    assert!(error.contains("keys (200 against 9), nodes (40 against 3)"), "{error}");
+    let error = check_same_workload(&[&a, &b, &b]).unwrap_err().to_string();
+    assert!(error.contains(": keys (200 against 9), nodes (40 against 3);"), "{error}");
 }
