@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::try_join_all;
 use leasehold::{AcquireError, LeaseState, LossReason};
 use leasehold_test_servers::{Data, Fault};
 
@@ -85,9 +86,8 @@ async fn hung() {
     common::eventually("what the dead leases left has been removed", locks).await;
 }
 
-/// Renewals got no replies. When the endpoints return, grace locks keep the leases until the next renewal. If a
-/// renewal has just begun then, its reply still counts and no grace lock is needed, so there may be several
-/// outages.
+/// Renewals got no replies. When an endpoint returns, grace locks keep the leases until the next renewal. Only
+/// one returns: the next one would start a renewal, which might overtake the request for a grace lock.
 #[tokio::test(flavor = "multi_thread")]
 async fn hung_until_little_of_the_ttl_is_left() {
     let servers = common::servers().await;
@@ -98,26 +98,20 @@ async fn hung_until_little_of_the_ttl_is_left() {
     let builder =
         common::builder(&servers).request_timeout(request_timeout).observer(Arc::clone(&recorder) as _);
     let client = common::connect(builder).await;
-    let mut leases = Vec::new();
-    for number in 0..16 {
-        leases.push(client.lease(format!("job:{number}")).acquire().await.unwrap());
-    }
+    let leases = try_join_all((0..16).map(|number| client.lease(format!("job:{number}")).acquire())).await;
+    let leases = leases.unwrap();
     let hung = &servers.servers()[1..];
-    let has_grace =
-        || recorder.renewals.lock().unwrap().iter().any(|report| report.succeeded && report.grace);
-    for _outage in 0..3 {
-        hung.iter().for_each(|server| server.pause().unwrap());
-        leases[0].expiring_soon().await;
-        let old_deadlines: Vec<_> = leases.iter().map(|lease| lease.valid_until()).collect();
-        hung.iter().for_each(|server| server.resume().unwrap());
+    hung.iter().for_each(|server| server.pause().unwrap());
+    // Scheduled renewals do not start once the client has noticed the outage, so none may have failed.
+    leases[0].renew().await.unwrap_err();
+    leases[0].expiring_soon().await;
+    let old_deadlines: Vec<_> = leases.iter().map(|lease| lease.valid_until()).collect();
+    hung[0].resume().unwrap();
 
-        let are_renewed = || leases.iter().zip(&old_deadlines).all(|(lease, old)| lease.valid_until() > *old);
-        common::eventually("every lease outlives the outage", are_renewed).await;
-        let are_held = || leases.iter().all(|lease| lease.state() == LeaseState::Held);
-        common::eventually("a renewal follows", are_held).await;
-        if has_grace() {
-            return;
-        }
-    }
-    panic!("no lease was kept by a grace lock");
+    let are_renewed = || leases.iter().zip(&old_deadlines).all(|(lease, old)| lease.valid_until() > *old);
+    common::eventually("every lease outlives the outage", are_renewed).await;
+    let are_held = || leases.iter().all(|lease| lease.state() == LeaseState::Held);
+    common::eventually("a renewal follows", are_held).await;
+    let has_grace = || recorder.renewals.lock().unwrap().iter().any(|one| one.succeeded && one.grace);
+    common::eventually("a grace lock is reported", has_grace).await;
 }
