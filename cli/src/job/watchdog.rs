@@ -42,7 +42,9 @@ const CLOCK: ClockId = ClockId::Monotonic;
 
 /// How long looking for processes may take. Reading `/proc` can block, for example while a process waits for a
 /// broken disk.
-const KILLING_TIME: Duration = Duration::from_secs(1);
+const KILLING_TIME: Duration = Duration::from_secs(5);
+/// How long leaving the group may take if the lease has ended already.
+const LEAVING_TIME: Duration = Duration::from_millis(250);
 
 /// Both watchdogs, as `leasehold` uses them.
 pub(super) struct Watchdogs {
@@ -75,9 +77,7 @@ struct Deadline {
 impl Watchdog {
     /// Starts a watchdog in this process group. 0 creates a new group with this watchdog as its leader.
     fn start(group: i32, path: &str) -> io::Result<Self> {
-        let program =
-            if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe()? };
-        let mut process = Command::new(program)
+        let mut process = own_program()?
             .arg0(OsStr::from_bytes(WATCHDOG.to_bytes()))
             .arg("watchdog")
             .env(VARIABLE, path)
@@ -159,8 +159,12 @@ impl Watchdogs {
 
     /// Continues the watchdogs after a SIGSTOP to the whole group, which they cannot block.
     pub(super) fn wake(&self) {
+        self.signal(Signal::SIGCONT);
+    }
+
+    fn signal(&self, signal: Signal) {
         for watchdog in [&self.leader, &self.other] {
-            let _ = kill(Pid::from_raw(watchdog.process.id().cast_signed()), Signal::SIGCONT);
+            let _ = kill(Pid::from_raw(watchdog.process.id().cast_signed()), signal);
         }
     }
 
@@ -171,8 +175,8 @@ impl Watchdogs {
         }
         // This fails if no process is left.
         let _ = killpg(self.run.group(), Signal::SIGKILL);
-        // This one may have left the group.
-        let _ = kill(Pid::from_raw(self.other.process.id().cast_signed()), Signal::SIGKILL);
+        // They may have left the group.
+        self.signal(Signal::SIGKILL);
     }
 
     /// Ends the watchdogs and everything left of the command. Returns whether one of them had stopped the
@@ -276,23 +280,39 @@ fn pass_signals_on(run: &Run) {
     }
 }
 
-/// Kills the command's processes before the lease ends. The leader dies with its group.
+/// Kills the command's processes. It stops the group at once, but kills it last: some of the others are known only by
+/// their parents, and finding them takes long on a busy machine.
 fn kill_all(run: &Run, left_ms: u64) {
     let group = run.group();
-    if getpid() != group && setpgid(Pid::from_raw(0), Pid::from_raw(0)).is_ok() {
-        // The leader cannot leave its group. This watchdog can, so it stops the whole group at once, and then
-        // takes its time to find the others.
-        let _ = killpg(group, Signal::SIGSTOP);
-    }
-    let patience = (Duration::from_millis(left_ms) * 4 / 5).min(KILLING_TIME);
+    let patience = (Duration::from_millis(left_ms) * 4 / 5).max(LEAVING_TIME);
     std::thread::spawn(move || {
         std::thread::sleep(patience);
+        if getpgrp() != group {
+            std::thread::sleep(KILLING_TIME);
+        }
         let _ = killpg(group, Signal::SIGKILL);
-        std::thread::sleep(KILLING_TIME);
         std::process::exit(1);
     });
+    if leave_group().is_ok() {
+        let _ = killpg(group, Signal::SIGSTOP);
+    }
     run.kill();
     let _ = killpg(group, Signal::SIGKILL);
+}
+
+/// Leaves the command's process group. Its leader cannot create another group, so it joins that of a new child.
+fn leave_group() -> io::Result<()> {
+    let mut group = 0;
+    if getpid() == getpgrp() {
+        group = own_program()?.arg("--version").stdout(Stdio::null()).process_group(0).spawn()?.id();
+    }
+    Ok(setpgid(Pid::from_raw(0), Pid::from_raw(group.cast_signed()))?)
+}
+
+/// This program, even if its file has been replaced.
+fn own_program() -> io::Result<Command> {
+    let path = if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe()? };
+    Ok(Command::new(path))
 }
 
 /// Reports an event to `leasehold`, if it is still reading.

@@ -45,6 +45,22 @@ fn they_end_before_the_next_holder_starts_if_leasehold_is_killed() {
     assert_eq!(scene.read("log"), "", "the script went on after its child was killed");
 }
 
+/// After a pause, or on a very busy machine, no time is left to look for them.
+#[test]
+fn they_end_even_if_a_watchdog_acts_after_the_end_of_the_lease() {
+    let scene = Scene::new();
+    let jobs = start_all(&scene, &WAYS, STUBBORN);
+    for (_, running) in &jobs {
+        running.signal("STOP");
+        (0..2).for_each(|index| running.signal_watchdog(index, "STOP"));
+    }
+    for (name, running) in &jobs {
+        assert_eq!(scene.run(&format!("leasehold run {name} -- true")).0, 0);
+        running.signal_watchdog(0, "CONT");
+        assert_eq!(scene.run(&format!("flock --wait 10 {name} true")).0, 0, "{name}: a process is left");
+    }
+}
+
 #[test]
 fn they_end_when_the_lease_is_lost() {
     let mut scene = Scene::new();

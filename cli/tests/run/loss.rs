@@ -78,7 +78,7 @@ fn a_command_that_was_stopped_for_longer_than_the_ttl_goes_on_if_its_lease_was_r
     let stop = "sleep 0.3; kill -STOP -- -$group; sleep 2.5; kill -CONT -- -$group";
     let command =
         format!("export group=$(ps -o pgid= $$ | tr -d ' '); setsid bash -c '{stop}' & sleep 4; echo done");
-    let mut job = scene.shell("exec leasehold run job --ttl 1s -- bash -c \"$0\"");
+    let mut job = scene.shell("exec leasehold run job --ttl 2s -- bash -c \"$0\"");
     let output = job.arg(command).output().unwrap();
     assert_eq!((output.status.code(), &*output.stdout), (Some(0), &b"done\n"[..]), "{output:?}");
 }
