@@ -14,11 +14,7 @@ fn is_quarantined(state: &EndpointState) -> bool {
 }
 
 async fn becomes(fixture: &Fixture, what: &str, is: impl Fn(&EndpointState) -> bool) {
-    let becomes = || {
-        let state = fixture.state();
-        is(&state)
-    };
-    common::eventually(&format!("{what}: {:?}", fixture.client), becomes).await;
+    common::eventually(&format!("{what}: {:?}", fixture.client), || is(&fixture.state())).await;
 }
 
 /// Waits until the endpoint is ready again, and all held leases have their lock on it.

@@ -53,17 +53,11 @@ impl Played {
     }
 
     pub(crate) fn won(&self) -> Grant {
-        match self.machine.outcome() {
-            Some(Ok(grant)) => grant,
-            other => panic!("not won: {other:?}"),
-        }
+        self.machine.outcome().expect("undecided").expect("not won")
     }
 
     pub(crate) fn lost(&self) -> AttemptFailure {
-        match self.machine.outcome() {
-            Some(Err(failure)) => failure,
-            other => panic!("not lost: {other:?}"),
-        }
+        self.machine.outcome().expect("undecided").expect_err("not lost")
     }
 
     pub(crate) fn wants(&self, Asked { endpoint, round, action }: Asked) -> bool {
