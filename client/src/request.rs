@@ -136,8 +136,8 @@ impl LeaseRequest {
 
     /// How long to wait while the lease is held or endpoints do not vote. Default: the client's setting.
     ///
-    /// Zero means a single attempt, which waits for replies only as long as they usually take, but at least 100 ms
-    /// and a fifth of the [request timeout](crate::ClientBuilder::request_timeout).
+    /// Zero means a single attempt. However short the wait, endpoints get as long to reply as they usually take, and
+    /// at least a fifth of the [request timeout](crate::ClientBuilder::request_timeout).
     pub const fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait;
         self

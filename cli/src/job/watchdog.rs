@@ -43,7 +43,7 @@ const CLOCK: ClockId = ClockId::Monotonic;
 /// How long looking for processes may take. Reading `/proc` can block, for example while a process waits for a
 /// broken disk.
 const KILLING_TIME: Duration = Duration::from_secs(5);
-/// How long leaving the group may take if the lease has ended already.
+/// How long leaving the group may take, even past the end of the lease: otherwise processes would escape for good.
 const LEAVING_TIME: Duration = Duration::from_millis(250);
 
 /// Both watchdogs, as `leasehold` uses them.
