@@ -53,8 +53,7 @@ fn compete(servers: &RedisServers, number: u32) {
 #[test]
 fn of_two_forks_of_a_client_one_gets_the_lease() {
     let servers = runtime().block_on(async {
-        let servers = common::servers().await;
-        let client = common::client(&servers).await;
+        let (servers, client) = common::connected().await;
         client.lease("job").acquire().await.unwrap().release().await.unwrap();
         servers
     });
@@ -72,8 +71,7 @@ fn of_two_forks_of_a_client_one_gets_the_lease() {
 #[test]
 fn a_client_made_before_the_fork_says_so_at_once() {
     let (servers, client, lease) = runtime().block_on(async {
-        let servers = common::servers().await;
-        let client = common::client(&servers).await;
+        let (servers, client) = common::connected().await;
         let lease = client.lease("job").acquire().await.unwrap();
         (servers, client, lease)
     });

@@ -29,8 +29,7 @@ async fn lines_have_their_level_module_and_fields_and_are_written_when_shutdown_
         .with_max_level(tracing::Level::DEBUG)
         .with_writer(move || writer.clone())
         .init();
-    let mut servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (mut servers, client) = common::connected().await;
     let lease = client.lease("job").acquire().await.unwrap();
     let token = lease.fencing_token();
     lease.release().await.unwrap();

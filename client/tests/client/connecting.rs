@@ -123,8 +123,7 @@ async fn a_client_that_could_not_connect_leaves_no_connection_behind() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_client_closes_its_connections() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("job").acquire().await.unwrap();
     drop((client, lease));
     common::eventually("nobody is left", || servers.servers().iter().all(is_alone)).await;

@@ -88,8 +88,7 @@ async fn acquired(client: &Client, name: &str) -> Lease {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_acquisition_of_a_free_lease() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let names = AtomicUsize::new(0);
     at_each_poll(async |drop| {
         let name = format!("job:{}", names.fetch_add(1, Ordering::Relaxed));
@@ -101,8 +100,7 @@ async fn an_acquisition_of_a_free_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_acquisition_that_waits_for_another_holder() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let names = AtomicUsize::new(0);
     at_each_poll(async |drop| {
         let name = format!("job:{}", names.fetch_add(1, Ordering::Relaxed));
@@ -119,16 +117,14 @@ async fn an_acquisition_that_waits_for_another_holder() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     at_each_poll(async |drop| until(drop, acquired(&client, "job").await.release()).await).await;
     nothing_is_left(&servers).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_with_work_that_waits() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let working = Arc::new(AtomicUsize::new(0));
     let names = AtomicUsize::new(0);
     at_each_poll(async |drop| {
@@ -169,8 +165,7 @@ impl std::ops::Drop for AtWork {
 async fn ten_thousand_acquisitions_and_releases_after_a_random_time() {
     const TASKS: u32 = 50;
     const EACH: u32 = 200;
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let mut tasks = tokio::task::JoinSet::new();
     for task in 0..TASKS {
         let client = client.clone();

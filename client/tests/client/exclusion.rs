@@ -32,8 +32,7 @@ async fn a_held_lease_is_refused_to_others_and_free_after_release() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_client_excludes_itself_too() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (_servers, client) = common::connected().await;
     let _lease = client.lease("job").acquire().await.unwrap();
     let refused = client.lease("job").try_acquire().await.unwrap_err();
     assert!(matches!(refused, AcquireError::Held { .. }), "{refused}");
@@ -41,8 +40,7 @@ async fn one_client_excludes_itself_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_names_and_other_namespaces_do_not_interfere() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let _job = client.lease("job").acquire().await.unwrap();
     let _jobs = client.lease("jobs").try_acquire().await.unwrap();
     leasehold::admin::declare_new(common::builder(&servers).namespace("team-a")).await.unwrap();
@@ -80,8 +78,7 @@ async fn of_many_that_want_it_one_at_a_time_is_inside() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_that_another_program_took_is_held() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     for server in servers.servers() {
         common::set_nx_px(server, "job", Duration::from_secs(20));
     }
@@ -94,8 +91,7 @@ async fn a_lock_that_another_program_took_is_held() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_is_no_lock_is_named_and_left_alone() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     for server in &servers.servers()[..2] {
         server.command(&["RPUSH", "lh:lock:job", "a"]).unwrap();
     }
@@ -116,8 +112,7 @@ async fn a_key_that_is_no_lock_is_named_and_left_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_look_sees_locks_that_are_gone() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("job").acquire().await.unwrap();
     common::eventually("all three hold it", || lease.votes() == 3).await;
     lease.validate().await.unwrap();

@@ -18,8 +18,7 @@ fn reason_of(error: &AcquireError, servers: &RedisServers, index: usize) -> Stri
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_servers_killed_are_no_quorum_and_each_is_named_with_its_reason() {
-    let mut servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (mut servers, client) = common::connected().await;
     servers.server(0).kill().unwrap();
     servers.server(2).kill().unwrap();
     let down = |index: usize| matches!(client.endpoints()[index].state, EndpointState::Unreachable { .. });
@@ -79,8 +78,7 @@ async fn servers_that_restart_with_their_data_are_admitted_again_without_help() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_restarts_without_its_data_gives_no_vote_until_its_quarantine_is_over() {
-    let mut servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (mut servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     common::eventually("all three hold it", || {
         servers.servers().iter().all(|server| common::lock_value(server, "job").is_some())

@@ -87,8 +87,7 @@ async fn a_majority_holds_exactly_the_token_that_is_handed_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_is_about_the_time_in_microseconds() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (_servers, client) = common::connected().await;
     let before = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_micros();
     let lease = client.lease("job").acquire().await.unwrap();
     let fence = u128::from(lease.fencing_token().get());

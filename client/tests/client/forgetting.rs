@@ -34,8 +34,7 @@ async fn is_noticed(client: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flushed_database() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let held = client.lease("long").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     servers.servers()[1].command(&["FLUSHDB"]).unwrap();
     is_noticed(&client).await;
@@ -44,8 +43,7 @@ async fn a_flushed_database() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_swapped_database() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let held = client.lease("long").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     servers.servers()[1].command(&["SWAPDB", "0", "1"]).unwrap();
     is_noticed(&client).await;
@@ -54,8 +52,7 @@ async fn a_swapped_database() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_set_replaced_by_replication() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let [_, second, _] = servers.servers();
     let other = common::lone_server();
     replicate(&other, second).await;

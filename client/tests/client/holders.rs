@@ -32,8 +32,7 @@ async fn as_many_callers_as_allowed_hold_the_lease_and_the_next_one_follows_the_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_holder_is_an_ordinary_lease_and_several_may_take_several_names() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (_servers, client) = common::connected().await;
     for count in [0, 1] {
         let lease = client.lease("import").holders(count).try_acquire().await.unwrap();
         assert_eq!(lease.name(), "import");

@@ -49,8 +49,7 @@ async fn a_holder_cut_off_from_the_majority_is_told_before_its_deadline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loss_is_not_taken_back_when_the_endpoints_return() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(SHORT).acquire().await.unwrap();
     let fence = lease.fencing_token();
     for server in &servers.servers()[1..] {
@@ -79,8 +78,7 @@ async fn a_loss_is_not_taken_back_when_the_endpoints_return() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_whose_locks_were_taken_is_lost_at_the_next_look() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(Duration::from_secs(4)).acquire().await.unwrap();
     common::eventually("all three hold it", || lease.votes() == 3).await;
     let deadline = lease.valid_until();
@@ -100,8 +98,7 @@ async fn a_lease_whose_locks_were_taken_is_lost_at_the_next_look() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_taken_elsewhere_is_lost_even_with_an_endpoint_down() {
-    let mut servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (mut servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(Duration::from_secs(4)).acquire().await.unwrap();
     common::eventually("all three hold it", || lease.votes() == 3).await;
     servers.server(0).kill().unwrap();
@@ -113,8 +110,7 @@ async fn a_lease_taken_elsewhere_is_lost_even_with_an_endpoint_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn everybody_who_waits_for_the_end_is_told() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(SHORT).acquire().await.unwrap();
     let mut waiting = tokio::task::JoinSet::new();
     for _ in 0..20 {

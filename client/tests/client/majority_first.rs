@@ -14,11 +14,10 @@ fn calls(server: &Server) -> u32 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_short_lease_asks_two_of_three_servers_and_each_server_in_turn() {
     const LEASES: u32 = 300;
-    let servers = common::servers().await;
+    let (servers, client) = common::connected().await;
     let mut seen = Vec::new();
-    // On a busy machine, a client may find an endpoint slow, and rightly avoid it. The next one measures again.
+    // On a busy machine, an endpoint may seem far away until it is measured again.
     while seen.len() < 5 {
-        let client = common::client(&servers).await;
         let before: Vec<u32> = servers.servers().iter().map(calls).collect();
         for number in 0..LEASES {
             client.lease(format!("order-{number}")).acquire().await.unwrap().release().await.unwrap();
@@ -36,8 +35,7 @@ async fn a_short_lease_asks_two_of_three_servers_and_each_server_in_turn() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_is_held_for_a_while_gets_its_lock_on_every_server() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("report").acquire().await.unwrap();
     let is_everywhere = || common::is_locked_everywhere(&servers, "report");
     common::eventually("its lock is on every server", is_everywhere).await;

@@ -233,8 +233,7 @@ async fn the_default_ttl_does_not_shrink_on_a_fast_network() {
 
 #[tokio::test]
 async fn locks_are_gone_when_shutdown_returns() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     for number in 0..15 {
         let lease = client.lease(format!("job:{number}")).ttl(TTL).acquire().await.unwrap();
         if number % 2 == 0 {
@@ -251,8 +250,7 @@ async fn locks_are_gone_when_shutdown_returns() {
 /// their TTL. Returns how many are lost.
 fn lost_while_blocked(runtime: &Runtime) -> usize {
     let (_servers, leases) = runtime.block_on(async {
-        let servers = common::servers().await;
-        let client = common::client(&servers).await;
+        let (servers, client) = common::connected().await;
         let lease = |number| client.lease(format!("job:{number}")).ttl(TTL / 2).acquire();
         (servers, join_all((0..200).map(lease)).await)
     });

@@ -12,8 +12,7 @@ const LONG: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_removes_the_lock_everywhere() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(LONG).acquire().await.unwrap();
     assert!(!common::no_locks(servers.servers()));
     lease.release().await.unwrap();
@@ -22,16 +21,14 @@ async fn a_release_removes_the_lock_everywhere() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_lease_is_released() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     drop(client.lease("job").ttl(LONG).acquire().await.unwrap());
     common::eventually("every server has released it", || common::no_locks(servers.servers())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_dropped_after_its_client_is_released() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(LONG).acquire().await.unwrap();
     drop(client);
     lease.validate().await.unwrap();
@@ -41,8 +38,7 @@ async fn a_lease_dropped_after_its_client_is_released() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_dropped_outside_of_the_runtime_is_released() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(LONG).acquire().await.unwrap();
     std::thread::spawn(move || drop(lease)).join().unwrap();
     common::eventually("every server has released it", || common::no_locks(servers.servers())).await;
@@ -50,8 +46,7 @@ async fn a_lease_dropped_outside_of_the_runtime_is_released() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_release_goes_on() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     for polls in 0..3 {
         let lease = client.lease("job").ttl(LONG).acquire().await.unwrap();
         let mut release = Box::pin(lease.release());
@@ -67,8 +62,7 @@ async fn a_dropped_release_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_ends_the_lease_at_once_and_tells_those_who_wait_for_its_end() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (_servers, client) = common::connected().await;
     let lease = client.lease("job").acquire().await.unwrap();
     let over = tokio::spawn(lease.lost());
     lease.release().await.unwrap();
@@ -77,8 +71,7 @@ async fn a_release_ends_the_lease_at_once_and_tells_those_who_wait_for_its_end()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_one_server_gone_a_release_is_still_confirmed() {
-    let mut servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (mut servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(LONG).acquire().await.unwrap();
     servers.server(0).kill().unwrap();
     lease.release().await.unwrap();
@@ -87,8 +80,7 @@ async fn with_one_server_gone_a_release_is_still_confirmed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_that_no_majority_confirms_is_no_error_and_is_made_up_for() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(LONG).acquire().await.unwrap();
     common::eventually("all three hold it", || lease.votes() == 3).await;
     for server in &servers.servers()[1..] {
@@ -107,8 +99,7 @@ async fn a_release_that_no_majority_confirms_is_no_error_and_is_made_up_for() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lock_of_another_is_not_released() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(LONG).acquire().await.unwrap();
     common::eventually("all three hold it", || lease.votes() == 3).await;
     for server in servers.servers() {

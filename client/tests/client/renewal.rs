@@ -83,8 +83,7 @@ async fn renewals_at_the_same_time_are_all_confirmed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_deleted_by_hand_is_set_again() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(Duration::from_secs(2)).acquire().await.unwrap();
     for server in servers.servers() {
         server.command(&["DEL", "lh:lock:job"]).unwrap();
@@ -100,8 +99,7 @@ async fn a_lock_deleted_by_hand_is_set_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_won_without_one_endpoint_grows_to_it_when_it_returns() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let third = &servers.servers()[2];
     third.pause().unwrap();
     let lease = client.lease("job").ttl(Duration::from_secs(3)).acquire().await.unwrap();

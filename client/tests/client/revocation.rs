@@ -39,8 +39,7 @@ async fn the_holder_is_told_and_the_first_waiter_is_next() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_holder_that_does_not_hear_of_it_keeps_the_lease_until_its_ttl_is_over() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let held = client.lease("job").ttl(TTL).renewal(Renewal::Manual).acquire().await.unwrap();
     // From here on, the holder sends no requests.
     common::eventually("all endpoints hold it", || held.votes() == 3).await;
@@ -54,8 +53,7 @@ async fn a_holder_that_does_not_hear_of_it_keeps_the_lease_until_its_ttl_is_over
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_endpoint_that_is_away_hinders_no_revocation() {
-    let mut servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (mut servers, client) = common::connected().await;
     let held = client.lease("job").ttl(TTL).acquire().await.unwrap();
     servers.server(0).kill().unwrap();
     admin::revoke(&common::builder(&servers), "job", "it is stuck").await.unwrap();
@@ -70,8 +68,7 @@ async fn one_endpoint_that_is_away_hinders_no_revocation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_was_interrupted_after_one_endpoint_is_heard_all_the_same() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let held = client.lease("job").ttl(TTL).acquire().await.unwrap();
     common::eventually("all three hold it", || held.votes() == 3).await;
     let value = common::lock_value(&servers.servers()[2], "job").unwrap();

@@ -32,8 +32,7 @@ fn orphan(name: &'static str) -> (leasehold_test_servers::RedisServers, Lease) {
     ends("the runtime", move || {
         let runtime = runtime();
         let (servers, lease) = runtime.block_on(async {
-            let servers = common::servers().await;
-            let client = common::client(&servers).await;
+            let (servers, client) = common::connected().await;
             let lease = client.lease(name).ttl(TTL).acquire().await.unwrap();
             (servers, lease)
         });

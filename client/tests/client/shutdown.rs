@@ -61,8 +61,7 @@ async fn work_that_outlives_its_ttl_after_a_shutdown_is_told_so() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_can_be_stopped_is_and_its_lock_is_gone_with_it() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let (begins, begun) = oneshot::channel();
     let work = tokio::spawn(client.lease("job").ttl(LONG).run(|_| async move {
         begins.send(()).unwrap();

@@ -46,8 +46,7 @@ async fn a_lease_is_shown_with_its_holder() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_leases_are_shown_and_where_there_are_more_it_says_so() {
-    let mut servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (mut servers, client) = common::connected().await;
     let mut held = Vec::new();
     for number in 0..5 {
         held.push(client.lease(format!("job-{number}")).acquire().await.unwrap());

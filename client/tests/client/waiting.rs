@@ -49,8 +49,7 @@ fn queues_are(servers: &RedisServers, name: &str, len: i64) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_is_given_the_lock_by_the_release_and_does_not_ask_again() {
-    let servers = common::servers().await;
-    let holder = common::client(&servers).await;
+    let (servers, holder) = common::connected().await;
     let (waiter, recorder) = listener(&servers).await;
 
     let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
@@ -77,8 +76,7 @@ async fn a_waiter_is_given_the_lock_by_the_release_and_does_not_ask_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiters_of_many_clients_are_served_in_the_order_in_which_they_came() {
-    let servers = common::servers().await;
-    let holder = common::client(&servers).await;
+    let (servers, holder) = common::connected().await;
     let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     let served = Arc::new(Mutex::new(Vec::new()));
     let (mut waiters, mut clients) = (Vec::new(), Vec::new());
@@ -102,8 +100,7 @@ async fn waiters_of_many_clients_are_served_in_the_order_in_which_they_came() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiters_of_one_client_are_served_in_order_and_stand_on_the_endpoints_as_one() {
-    let servers = common::servers().await;
-    let holder = common::client(&servers).await;
+    let (servers, holder) = common::connected().await;
     let (client, _) = listener(&servers).await;
     let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     let served = Arc::new(Mutex::new(Vec::new()));
@@ -129,8 +126,7 @@ async fn waiters_of_one_client_are_served_in_order_and_stand_on_the_endpoints_as
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_that_gives_up_leaves_nothing_behind_and_the_next_one_is_given_the_lock() {
-    let servers = common::servers().await;
-    let holder = common::client(&servers).await;
+    let (servers, holder) = common::connected().await;
     let ((first, _), (second, _)) = (listener(&servers).await, listener(&servers).await);
     let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     let gives_up = tokio::spawn(first.lease("job").wait(Duration::from_secs(60)).acquire());
@@ -154,8 +150,7 @@ async fn a_waiter_that_gives_up_leaves_nothing_behind_and_the_next_one_is_given_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiters_that_died_are_passed_over_at_once() {
-    let servers = common::servers().await;
-    let holder = common::client(&servers).await;
+    let (servers, holder) = common::connected().await;
     let (waiter, _) = listener(&servers).await;
     let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     for server in servers.servers() {
@@ -176,8 +171,7 @@ async fn waiters_that_died_are_passed_over_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_that_is_given_the_lock_and_does_not_know_it_costs_its_ttl() {
-    let servers = common::servers().await;
-    let holder = common::client(&servers).await;
+    let (servers, holder) = common::connected().await;
     let (waiter, _) = listener(&servers).await;
     let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     // If the lock were free on an endpoint, the next request there would grant it to the paused client.
@@ -207,8 +201,7 @@ async fn a_waiter_that_is_given_the_lock_and_does_not_know_it_costs_its_ttl() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn word_that_is_lost_on_one_endpoint_while_another_is_down_is_made_up_for_by_asking() {
-    let mut servers = common::servers().await;
-    let holder = common::client(&servers).await;
+    let (mut servers, holder) = common::connected().await;
     let (waiter, _) = listener(&servers).await;
     let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     common::eventually("all three hold it", || lease.votes() == 3).await;
@@ -235,8 +228,7 @@ async fn word_that_is_lost_on_one_endpoint_while_another_is_down_is_made_up_for_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_endpoint_that_is_down_holds_no_waiter_up() {
-    let mut servers = common::servers().await;
-    let holder = common::client(&servers).await;
+    let (mut servers, holder) = common::connected().await;
     let (waiter, recorder) = listener(&servers).await;
     servers.server(2).kill().unwrap();
     let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
@@ -250,8 +242,7 @@ async fn one_endpoint_that_is_down_holds_no_waiter_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_listener_whose_connections_break_listens_again() {
-    let servers = common::servers().await;
-    let holder = common::client(&servers).await;
+    let (servers, holder) = common::connected().await;
     let (waiter, _) = listener(&servers).await;
     let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     let waiting = tokio::spawn(waiter.lease("job").wait(Duration::from_secs(60)).acquire());
@@ -317,8 +308,7 @@ async fn waiters_are_served_after_all_connections_have_died_silently() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_gets_the_lease_of_a_crashed_holder_when_its_ttl_is_over_and_not_before() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let begun = Instant::now();
     for server in servers.servers() {
         common::set_nx_px(server, "job", Duration::from_millis(500));
@@ -359,8 +349,7 @@ async fn a_wait_that_is_over_ends_with_the_last_refusal() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wait_for_ever_is_a_wait() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (_servers, client) = common::connected().await;
     let lease = client.lease("job").wait(Duration::MAX).acquire().await.unwrap();
     let waiting = tokio::spawn(client.lease("job").wait(Duration::MAX).acquire());
     lease.release().await.unwrap();

@@ -17,6 +17,13 @@ pub async fn servers() -> RedisServers {
     servers
 }
 
+/// Three new servers, and a client that all of them have admitted.
+pub async fn connected() -> (RedisServers, Client) {
+    let servers = servers().await;
+    let client = client(&servers).await;
+    (servers, client)
+}
+
 /// Three new servers that keep their data after a restart, declared new.
 pub async fn lasting_servers() -> RedisServers {
     lasting_servers_with_ttl(Duration::from_secs(30)).await

@@ -106,8 +106,7 @@ impl Drop for Holder {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_past_its_deadline() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let (mut holder, old_fence) = Holder::start(&servers);
     holder.signal(Signal::STOP);
     let next = client.lease("job").wait(TTL + RETRY).acquire().await.unwrap();
@@ -126,8 +125,7 @@ async fn stopped_past_its_deadline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_and_resumed_before_its_deadline() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let (mut holder, _) = Holder::start(&servers);
     holder.signal(Signal::STOP);
     holder.process.stdin.as_mut().unwrap().write_all(b"look\n").unwrap();
@@ -161,8 +159,7 @@ async fn stopped_while_answers_are_on_their_way() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let (holder, old_fence) = Holder::start(&servers);
     let waiting = tokio::spawn(client.lease("job").wait(Duration::from_secs(60)).acquire());
     drop(holder);
@@ -175,8 +172,7 @@ async fn killed() {
 /// Paused endpoints run the holder's last renewal when they resume, and nobody is left to release the lease.
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_while_endpoints_hang() {
-    let servers = common::servers().await;
-    let client = common::client(&servers).await;
+    let (servers, client) = common::connected().await;
     let (holder, _) = Holder::start(&servers);
     let [first, second, third] = servers.servers();
     second.pause().unwrap();

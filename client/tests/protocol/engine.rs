@@ -26,6 +26,8 @@ struct World {
     engine: Engine,
     members: u64,
     now: Moment,
+    /// How much longer than 0.1 ms each answer takes.
+    delay_ms: u64,
     hung: Vec<EndpointId>,
     quarantined: Option<EndpointId>,
     /// What each endpoint has run.
@@ -59,7 +61,7 @@ impl World {
         };
         let engine = Engine::new(T0, T0.as_nanos() / 1_000, params);
         let (hung, quarantined, run, events) = (Vec::new(), None, Vec::new(), Vec::new());
-        Self { engine, members, now: T0, hung, quarantined, run, events }
+        Self { engine, members, now: T0, delay_ms: 0, hung, quarantined, run, events }
     }
 
     fn connect(&mut self, endpoint: EndpointId, connection: Connection) {
@@ -92,7 +94,7 @@ impl World {
             if self.hung.contains(&endpoint) {
                 continue;
             }
-            self.now = self.now.plus_ns(100_000);
+            self.now = self.now.plus_ns(100_000).plus_ms(self.delay_ms);
             let answer = match ask {
                 Ask::Join(_) => Answer::Join(Ok(self.member(endpoint))),
                 Ask::Run { operations, .. } => {
@@ -226,6 +228,26 @@ fn a_majority_is_asked_first() {
     world.command(acquire());
     assert!(matches!(world.events.last(), Some(Event::Granted { lease: LEASE, .. })), "{:?}", world.events);
     assert_eq!(world.voters().len(), 2);
+}
+
+#[test]
+fn an_endpoint_that_was_slow_once_is_asked_first_again() {
+    let mut world = World::new(3, REQUEST_TIMEOUT_MS);
+    for (index, delay_ms) in [(0, 0), (1, 0), (2, 30)] {
+        world.delay_ms = delay_ms;
+        world.connect(id(index), Connection::Up { epoch: 1 });
+    }
+    world.delay_ms = 0;
+    let is_asked = [0, 1].map(|turn| {
+        for number in 20 * turn..20 * (turn + 1) {
+            world.command(Command::Acquire(LeaseId(number), Box::new(terms(&format!("job:{number}"), 0))));
+        }
+        let is_asked = world.voters().contains(&id(2));
+        world.pass_ms(250, |_| false);
+        world.run.clear();
+        is_asked
+    });
+    assert_eq!(is_asked, [false, true]);
 }
 
 #[test]

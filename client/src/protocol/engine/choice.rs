@@ -4,6 +4,7 @@
 //! no grant. With three endpoints, this saves a third of the requests for a lease that is soon released.
 
 use super::Engine;
+use super::link::Link;
 use crate::protocol::hash::hash;
 use crate::protocol::name::LeaseName;
 use crate::protocol::quorum::{EndpointId, EndpointSet};
@@ -73,7 +74,7 @@ impl Engine {
         // The others must have time to reply, even to a caller that does not wait.
         let patience_ns = self.patience.wait_ns(self.round_trip_ns()).min(self.late_ns() / 2);
         let hangs_ns = patience_ns.saturating_mul(HANGS_FACTOR).max(HANGS_NS_MIN);
-        let near_ns = self.round_trip_ns().saturating_mul(2).saturating_add(FAR_NS);
+        let near_ns = self.near_ns();
         let stripe = u64::from(name.stripe());
         let mut ranks: Vec<_> = self
             .links
@@ -95,5 +96,15 @@ impl Engine {
         let limit_ns =
             if first.iter().all(is_recent) { u64::MAX } else { self.round_trip_ns().saturating_mul(2) };
         (first, patience_ns.min(limit_ns))
+    }
+
+    /// Whether to measure an endpoint again that attempts leave out as far away. One stall may have made it seem so.
+    pub(super) fn doubts_distance(&self, now: Moment, link: &Link) -> bool {
+        let is_stale = link.flights.is_empty() && link.unasked_ns(now) >= RECENT_NS;
+        is_stale && !self.attempts.is_empty() && link.round_trip_ns() > self.near_ns()
+    }
+
+    fn near_ns(&self) -> u64 {
+        self.round_trip_ns().saturating_mul(2).saturating_add(FAR_NS)
     }
 }

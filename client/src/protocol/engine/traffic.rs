@@ -151,8 +151,8 @@ impl Engine {
         let alarm = self.clock_alarm.number();
         let link = &self.links[place];
         let endpoint = link.id;
-        // Silent endpoints are asked from time to time, and so are endpoints whose clock must be checked.
-        let wants_look = link.alarm != alarm || link.is_silent();
+        // Silent and far endpoints are asked from time to time, and so are endpoints whose clock must be checked.
+        let wants_look = link.alarm != alarm || link.is_silent() || self.doubts_distance(now, link);
         if link.queue.is_empty() && link.late.is_empty() && !wants_look {
             return None;
         }
