@@ -235,7 +235,11 @@ impl PostgresServer {
 
 impl Drop for PostgresServer {
     fn drop(&mut self) {
-        if let Err(error) = self.kill() {
+        // An immediate shutdown takes 5 s at most. A killed server leaves shared memory behind, which Linux limits.
+        let told = self.resume().and_then(|()| self.signal_all(Signal::QUIT));
+        if let Some(mut process) = self.process.take()
+            && let Err(error) = told.and_then(|()| process.wait())
+        {
             eprintln!("PostgreSQL could not be ended: {error}");
         }
     }

@@ -38,6 +38,24 @@ fn drop_leaves_no_process_and_no_directory() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn postgresql_leaves_no_shared_memory_even_if_it_was_paused() {
+    use leasehold_test_servers::{PostgresError, PostgresServer};
+    let server = match PostgresServer::start() {
+        Err(PostgresError::NotInstalled) if env::var_os("LEASEHOLD_SKIP_NOTHING").is_none() => return,
+        started => started.unwrap(),
+    };
+    let segments = || std::fs::read_to_string("/proc/sysvipc/shm").unwrap();
+    let creator = server.pid().unwrap().to_string();
+    let is_its = |segment: &&str| segment.split_whitespace().nth(4) == Some(&creator);
+    let own = || segments().lines().filter(is_its).count();
+    let running = own();
+    server.pause().unwrap();
+    drop(server);
+    assert_eq!(own(), running - 1);
+}
+
+#[test]
 fn each_server_leads_a_process_group_of_its_own() {
     let server = Server::start(ServerOptions::default()).unwrap();
     assert_eq!(getpgid(Some(pid(&server))).unwrap(), pid(&server));
