@@ -14,6 +14,7 @@ use std::io::{self, BufRead as _, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitCode, Stdio};
+use std::sync::LazyLock;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -40,11 +41,9 @@ const CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]
 const CLOCK: ClockId = ClockId::Monotonic;
 
-/// How long looking for processes may take. Reading `/proc` can block, for example while a process waits for a
-/// broken disk.
+/// How long the group may wait to be killed while the search for other processes goes on. Reading `/proc` can block,
+/// for example while a process waits for a broken disk.
 const KILLING_TIME: Duration = Duration::from_secs(5);
-/// How long leaving the group may take, even past the end of the lease: otherwise processes would escape for good.
-const LEAVING_TIME: Duration = Duration::from_millis(250);
 
 /// Both watchdogs, as `leasehold` uses them.
 pub(super) struct Watchdogs {
@@ -64,12 +63,11 @@ struct Watchdog {
     reports: ChildStdout,
 }
 
-/// When to tell the command to stop, when to kill it, and when the lease ends, on the shared clock.
+/// When to tell the command to stop, and when to kill it, on the shared clock.
 #[derive(Clone, Copy)]
 struct Deadline {
     stop_ms: u64,
     kill_ms: u64,
-    end_ms: u64,
     /// The command's process id; 0 before it starts.
     command: i32,
 }
@@ -151,8 +149,7 @@ impl Watchdogs {
         // After a revocation, the command is told to stop at once, and has the remaining time to clean up.
         let stop_ms = if lease.revocation().is_some() { now_ms } else { stop_ms };
         let command = self.run.command();
-        let tell =
-            |watchdog: &mut Watchdog| writeln!(watchdog.deadlines, "{stop_ms} {kill_ms} {end_ms} {command}");
+        let tell = |watchdog: &mut Watchdog| writeln!(watchdog.deadlines, "{stop_ms} {kill_ms} {command}");
         let (leader, other) = (tell(&mut self.leader), tell(&mut self.other));
         leader.or(other)
     }
@@ -218,7 +215,7 @@ pub(crate) fn run() -> ExitCode {
         let lines = io::stdin().lock().lines().map_while(Result::ok);
         lines.filter_map(|line| Deadline::parse(&line)).try_for_each(|deadline| sender.send(deadline))
     });
-    let mut deadline = Deadline { stop_ms: u64::MAX, kill_ms: u64::MAX, end_ms: u64::MAX, command: 0 };
+    let mut deadline = Deadline { stop_ms: u64::MAX, kill_ms: u64::MAX, command: 0 };
     let (mut is_alone, mut is_told) = (false, false);
     let mut looked_ms = now_ms();
     loop {
@@ -244,10 +241,12 @@ pub(crate) fn run() -> ExitCode {
             let _ = killpg(run.group(), Signal::SIGTERM);
             // A stopped process handles the signal only after it is continued.
             let _ = killpg(run.group(), Signal::SIGCONT);
+            // Starting a process is slow on a busy machine, so do it ahead of time.
+            let _ = std::thread::Builder::new().spawn(|| *REFUGE);
         }
         is_told = is_due;
         if deadline.kill_ms <= now_ms {
-            kill_all(&run, deadline.end_ms.saturating_sub(now_ms));
+            kill_all(&run);
             return ExitCode::SUCCESS;
         }
         let next_ms = if is_told { deadline.kill_ms } else { deadline.stop_ms };
@@ -282,32 +281,30 @@ fn pass_signals_on(run: &Run) {
 
 /// Kills the command's processes. It stops the group at once, but kills it last: some of the others are known only by
 /// their parents, and finding them takes long on a busy machine.
-fn kill_all(run: &Run, left_ms: u64) {
+fn kill_all(run: &Run) {
     let group = run.group();
-    let patience = (Duration::from_millis(left_ms) * 4 / 5).max(LEAVING_TIME);
-    std::thread::spawn(move || {
-        std::thread::sleep(patience);
-        if getpgrp() != group {
-            std::thread::sleep(KILLING_TIME);
-        }
-        let _ = killpg(group, Signal::SIGKILL);
-        std::process::exit(1);
+    // This fails if the command has used up the limit on processes.
+    let _ = std::thread::Builder::new().spawn(move || {
+        std::thread::sleep(KILLING_TIME);
+        killpg(group, Signal::SIGKILL)
     });
-    if leave_group().is_ok() {
+    if REFUGE.is_some_and(|refuge| setpgid(getpid(), refuge).is_ok()) {
         let _ = killpg(group, Signal::SIGSTOP);
     }
     run.kill();
     let _ = killpg(group, Signal::SIGKILL);
 }
 
-/// Leaves the command's process group. Its leader cannot create another group, so it joins that of a new child.
-fn leave_group() -> io::Result<()> {
-    let mut group = 0;
-    if getpid() == getpgrp() {
-        group = own_program()?.arg("--version").stdout(Stdio::null()).process_group(0).spawn()?.id();
+/// The process group that this watchdog moves to before it stops the command's. A leader cannot create another
+/// group, so it joins that of a child. The group lasts, because nobody waits for the child.
+static REFUGE: LazyLock<Option<Pid>> = LazyLock::new(|| {
+    if getpid() != getpgrp() {
+        return Some(getpid());
     }
-    Ok(setpgid(Pid::from_raw(0), Pid::from_raw(group.cast_signed()))?)
-}
+    let mut child = own_program().ok()?;
+    child.arg("--version").env_remove(VARIABLE).stdout(Stdio::null()).process_group(0);
+    Some(Pid::from_raw(child.spawn().ok()?.id().cast_signed()))
+});
 
 /// This program, even if its file has been replaced.
 fn own_program() -> io::Result<Command> {
@@ -324,9 +321,8 @@ fn report() {
 impl Deadline {
     fn parse(line: &str) -> Option<Self> {
         let mut fields = line.split(' ');
-        let mut time = || fields.next()?.parse().ok();
-        let (stop_ms, kill_ms, end_ms) = (time()?, time()?, time()?);
-        Some(Self { stop_ms, kill_ms, end_ms, command: fields.next()?.parse().ok()? })
+        let (stop_ms, kill_ms) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        Some(Self { stop_ms, kill_ms, command: fields.next()?.parse().ok()? })
     }
 }
 

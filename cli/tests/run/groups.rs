@@ -32,7 +32,8 @@ const STUBBORN: &str = "trap '' TERM; echo started; sleep 60 & sleep 60; sleep 6
 
 #[test]
 fn they_end_before_the_next_holder_starts_if_leasehold_is_killed() {
-    let scene = Scene::new();
+    // A session for each, as under cron: searching the processes of all other tests may outlast the lease.
+    let scene = Scene { launcher: "setsid", ..Scene::new() };
     let jobs = start_all(&scene, &WAYS, STUBBORN);
     // One watchdog is enough.
     jobs[0].1.signal_watchdog(0, "KILL");

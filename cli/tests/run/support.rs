@@ -10,6 +10,8 @@ use leasehold_test_servers::RedisServers;
 pub(crate) struct Scene {
     pub(crate) servers: RedisServers,
     pub(crate) dir: tempfile::TempDir,
+    /// A program through which [`start`](Self::start) runs `leasehold`, or nothing.
+    pub(crate) launcher: &'static str,
 }
 
 impl Scene {
@@ -19,7 +21,8 @@ impl Scene {
 
     /// Like `new`, with the longest TTL that the set allows.
     pub(crate) fn with_max_ttl(seconds: u64) -> Self {
-        let scene = Self { servers: RedisServers::start().unwrap(), dir: tempfile::tempdir().unwrap() };
+        let (servers, dir) = (RedisServers::start().unwrap(), tempfile::tempdir().unwrap());
+        let scene = Self { servers, dir, launcher: "" };
         let declare = format!("leasehold members new --max-ttl {seconds}");
         assert!(scene.shell(&declare).status().unwrap().success());
         scene
@@ -49,7 +52,7 @@ impl Scene {
 
     /// Starts `leasehold` directly, so that its process id is known. Waits for the first line of its command.
     pub(crate) fn start(&self, arguments: &[&str]) -> Running {
-        let mut command = self.shell("exec leasehold \"$@\"");
+        let mut command = self.shell(&format!("exec {} leasehold \"$@\"", self.launcher));
         let mut process = command.arg("bash").args(arguments).stdout(Stdio::piped()).spawn().unwrap();
         let mut output = BufReader::new(process.stdout.take().unwrap());
         let mut line = String::new();
