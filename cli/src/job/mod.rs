@@ -264,7 +264,7 @@ impl Job {
                 *leftovers = Leftovers::Stop;
                 let who = found.map_or_else(|| "processes".to_owned(), |found| found.join(", "));
                 log!(
-                    "the command has ended, but left {who} running; stopping what is left, and killing it in {} s",
+                    "the command has ended, but left {who} running; stopping what is left, and killing it within {} s",
                     LEFTOVERS_MAY_STOP.as_secs()
                 );
                 self.signal(Signal::SIGTERM);
