@@ -233,7 +233,7 @@ fn a_majority_is_asked_first() {
 #[test]
 fn an_endpoint_that_was_slow_once_is_asked_first_again() {
     let mut world = World::new(3, REQUEST_TIMEOUT_MS);
-    for (index, delay_ms) in [(0, 0), (1, 0), (2, 30)] {
+    for (index, delay_ms) in [(2, 0), (1, 0), (0, 30)] {
         world.delay_ms = delay_ms;
         world.connect(id(index), Connection::Up { epoch: 1 });
     }
@@ -241,8 +241,9 @@ fn an_endpoint_that_was_slow_once_is_asked_first_again() {
     let is_asked = [0, 1].map(|turn| {
         for number in 20 * turn..20 * (turn + 1) {
             world.command(Command::Acquire(LeaseId(number), Box::new(terms(&format!("job:{number}"), 0))));
+            world.command(Command::Release(LeaseId(number)));
         }
-        let is_asked = world.voters().contains(&id(2));
+        let is_asked = world.voters().contains(&id(0));
         world.pass_ms(250, |_| false);
         world.run.clear();
         is_asked
