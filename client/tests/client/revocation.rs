@@ -15,15 +15,11 @@ async fn the_holder_is_told_and_the_first_waiter_is_next() {
     let servers = common::servers().await;
     let (holder, waiter) = (common::client(&servers).await, common::client(&servers).await);
     let held = holder.lease("job").ttl(TTL).acquire().await.unwrap();
+    common::eventually("all three hold it", || held.votes() == 3).await;
     let next =
         tokio::spawn(async move { waiter.lease("job").ttl(TTL).wait(TTL * 5).acquire().await.unwrap() });
-    common::eventually("somebody waits", || {
-        servers
-            .servers()
-            .iter()
-            .all(|server| server.command(&["ZCARD", "lh:queue:job"]).unwrap().integer() == Some(1))
-    })
-    .await;
+    let queues = || servers.servers().iter().map(|server| server.command(&["ZCARD", "lh:queue:job"]));
+    common::eventually("somebody waits", || queues().all(|len| len.unwrap().integer() == Some(1))).await;
 
     let report = admin::revoke(&common::builder(&servers), "job", "it is stuck").await.unwrap();
     assert_eq!((report.fencing_token, report.votes), (Some(held.fencing_token().get()), 3));

@@ -71,6 +71,7 @@ async fn a_caller_that_waits_for_one_name_holds_none() {
     let servers = common::servers().await;
     let (client, other) = (common::client(&servers).await, common::client(&servers).await);
     let held = other.lease("b").acquire().await.unwrap();
+    common::eventually("all three hold it", || held.votes() == 3).await;
     let refused = take(&client, ["a", "b"], Duration::ZERO).await.unwrap_err();
     assert!(matches!(&refused, AcquireError::Held { name, .. } if name == "b"), "{refused}");
     let waiting = tokio::spawn(client.lease("a").and("b").wait(LONG).acquire());

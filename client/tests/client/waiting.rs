@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use leasehold::{AcquireError, AttemptOutcome, Client};
+use leasehold::{AcquireError, AttemptOutcome, Client, Lease};
 use leasehold_test_servers::{LinkDirection, LinkFault, Proxy, RedisServers, Server};
 
 use crate::common::{self, Recorder};
@@ -38,6 +38,13 @@ async fn listener(servers: &RedisServers) -> (Client, Arc<Recorder>) {
     (client, recorder)
 }
 
+/// A lease of 30 s, once all three endpoints hold its lock. A waiter would win a free one, and not stay in the queues.
+async fn everywhere(holder: &Client, name: &str) -> Lease {
+    let lease = holder.lease(name).ttl(Duration::from_secs(30)).acquire().await.unwrap();
+    common::eventually("all three hold it", || lease.votes() == 3).await;
+    lease
+}
+
 /// The number of waiters for a name on one server.
 fn queue_len(server: &Server, name: &str) -> i64 {
     server.command(&["ZCARD", &format!("lh:queue:{name}")]).unwrap().integer().unwrap()
@@ -52,9 +59,8 @@ async fn a_waiter_is_given_the_lock_by_the_release_and_does_not_ask_again() {
     let (servers, holder) = common::connected().await;
     let (waiter, recorder) = listener(&servers).await;
 
-    let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
+    let lease = everywhere(&holder, "job").await;
     let fence = lease.fencing_token();
-    common::eventually("the lock is everywhere", || common::is_locked_everywhere(&servers, "job")).await;
     let waiting = tokio::spawn(waiter.lease("job").wait(Duration::from_secs(60)).acquire());
     common::eventually("the waiter is queued everywhere", || queues_are(&servers, "job", 1)).await;
     assert!(!waiting.is_finished());
@@ -77,7 +83,7 @@ async fn a_waiter_is_given_the_lock_by_the_release_and_does_not_ask_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiters_of_many_clients_are_served_in_the_order_in_which_they_came() {
     let (servers, holder) = common::connected().await;
-    let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
+    let lease = everywhere(&holder, "job").await;
     let served = Arc::new(Mutex::new(Vec::new()));
     let (mut waiters, mut clients) = (Vec::new(), Vec::new());
     for number in 0..8 {
@@ -102,7 +108,7 @@ async fn waiters_of_many_clients_are_served_in_the_order_in_which_they_came() {
 async fn waiters_of_one_client_are_served_in_order_and_stand_on_the_endpoints_as_one() {
     let (servers, holder) = common::connected().await;
     let (client, _) = listener(&servers).await;
-    let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
+    let lease = everywhere(&holder, "job").await;
     let served = Arc::new(Mutex::new(Vec::new()));
     let mut waiters = Vec::new();
     for number in 0..20 {
@@ -128,7 +134,7 @@ async fn waiters_of_one_client_are_served_in_order_and_stand_on_the_endpoints_as
 async fn a_waiter_that_gives_up_leaves_nothing_behind_and_the_next_one_is_given_the_lock() {
     let (servers, holder) = common::connected().await;
     let ((first, _), (second, _)) = (listener(&servers).await, listener(&servers).await);
-    let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
+    let lease = everywhere(&holder, "job").await;
     let gives_up = tokio::spawn(first.lease("job").wait(Duration::from_secs(60)).acquire());
     common::eventually("the first is queued", || queues_are(&servers, "job", 1)).await;
     let stays = tokio::spawn(second.lease("job").wait(Duration::from_secs(60)).acquire());
@@ -152,7 +158,7 @@ async fn a_waiter_that_gives_up_leaves_nothing_behind_and_the_next_one_is_given_
 async fn waiters_that_died_are_passed_over_at_once() {
     let (servers, holder) = common::connected().await;
     let (waiter, _) = listener(&servers).await;
-    let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
+    let lease = everywhere(&holder, "job").await;
     for server in servers.servers() {
         // Ten clients whose processes have ended, so nobody listens on their channels.
         for client in 0..10 {
@@ -173,9 +179,7 @@ async fn waiters_that_died_are_passed_over_at_once() {
 async fn a_waiter_that_is_given_the_lock_and_does_not_know_it_costs_its_ttl() {
     let (servers, holder) = common::connected().await;
     let (waiter, _) = listener(&servers).await;
-    let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
-    // If the lock were free on an endpoint, the next request there would grant it to the paused client.
-    common::eventually("all three hold it", || lease.votes() == 3).await;
+    let lease = everywhere(&holder, "job").await;
     // A client that receives notifications but does nothing, like a paused process.
     let (client, queued) = ("0000000000000009", "00000000000000090000000000000001 1 1 700");
     let stopped: Vec<TcpStream> = servers
@@ -203,8 +207,7 @@ async fn a_waiter_that_is_given_the_lock_and_does_not_know_it_costs_its_ttl() {
 async fn word_that_is_lost_on_one_endpoint_while_another_is_down_is_made_up_for_by_asking() {
     let (mut servers, holder) = common::connected().await;
     let (waiter, _) = listener(&servers).await;
-    let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
-    common::eventually("all three hold it", || lease.votes() == 3).await;
+    let lease = everywhere(&holder, "job").await;
     let waiting = tokio::spawn(
         waiter.lease("job").ttl(Duration::from_secs(10)).wait(Duration::from_secs(60)).acquire(),
     );
@@ -244,7 +247,7 @@ async fn one_endpoint_that_is_down_holds_no_waiter_up() {
 async fn a_listener_whose_connections_break_listens_again() {
     let (servers, holder) = common::connected().await;
     let (waiter, _) = listener(&servers).await;
-    let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
+    let lease = everywhere(&holder, "job").await;
     let waiting = tokio::spawn(waiter.lease("job").wait(Duration::from_secs(60)).acquire());
     common::eventually("it is queued everywhere", || queues_are(&servers, "job", 1)).await;
     let listeners =
@@ -276,7 +279,7 @@ async fn waiters_are_served_after_all_connections_have_died_silently() {
         servers.servers().iter().map(count).min().unwrap()
     };
     for (holder, waiter) in [(&one, &other), (&other, &one)] {
-        let lease = holder.lease("first-contact").acquire().await.unwrap();
+        let lease = everywhere(holder, "first-contact").await;
         let waiting = tokio::spawn(waiter.lease("first-contact").wait(Duration::from_secs(60)).acquire());
         common::eventually("it is queued everywhere", || queues_are(&servers, "first-contact", 1)).await;
         lease.release().await.unwrap();
