@@ -243,10 +243,8 @@ fn an_endpoint_that_was_slow_once_is_asked_first_again() {
             world.command(Command::Acquire(LeaseId(number), Box::new(terms(&format!("job:{number}"), 0))));
             world.command(Command::Release(LeaseId(number)));
         }
-        let is_asked = world.voters().contains(&id(0));
         world.pass_ms(250, |_| false);
-        world.run.clear();
-        is_asked
+        world.voters().contains(&id(0))
     });
     assert_eq!(is_asked, [false, true]);
 }

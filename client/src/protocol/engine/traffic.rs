@@ -95,6 +95,8 @@ impl Engine {
                     Reply::Dropped("this machine, or the endpoint, was too busy".into())
                 } else if is_open || link.session.is_silent() || is_timed_out && link.session.is_joining() {
                     Reply::NotSent(link.session.silence())
+                } else if link.answered_at() < self.membership.quarantined_until(link.id) {
+                    Reply::NotSent("it is in quarantine".into())
                 } else {
                     Reply::NotSent("it does not vote yet".into())
                 });
