@@ -14,9 +14,9 @@ async fn a_lease_is_shown_with_its_holder() {
     let billing = common::connect(common::builder(&servers).application("billing\n worker")).await;
     let began = SystemTime::now();
     let held = billing.lease("job").ttl(Duration::from_secs(20)).acquire().await.unwrap();
+    common::eventually("all three hold it, so a waiter wins none", || held.votes() == 3).await;
     let other = common::client(&servers).await;
-    let waiting =
-        tokio::spawn(async move { other.lease("job").wait(Duration::from_secs(30)).acquire().await });
+    let waiting = tokio::spawn(other.lease("job").wait(Duration::from_secs(30)).acquire());
     let builder = common::builder(&servers);
     let report = async || {
         let status = admin::status(&builder, Some("job"), 1).await.unwrap();
