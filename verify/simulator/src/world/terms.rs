@@ -14,18 +14,19 @@ impl World<'_> {
         let Some(owner) = lease.owner.filter(|_| lease.renews) else { return };
         let name = lease.name;
         let terms = self.plan.terms;
-        // Nothing may remove another owner's lock. One that a crash or a lost release left behind must expire first.
-        let leftover_ms = if self.plan.keeps_leases { 0 } else { terms.ttl_ms_max.into() };
-        let since = self.now.minus_ms(leftover_ms + terms.two_renewals_ms());
-        let is_long = lease.granted.is_some_and(|granted| granted < since);
-        if !is_long
-            || !self.was_well(host, since)
-            || !self.answers_in_time()
-            || self.clocks_wrong_since.is_some()
-        {
+        let Some(granted) = lease.granted else { return };
+        if !self.answers_in_time() || self.clocks_wrong_since.is_some() {
             return;
         }
         for endpoint in self.hosts[host].list.clone() {
+            // Nothing may remove another owner's lock. One that a crash or a lost release left behind must expire
+            // first. If the lock is free, it may have expired since the last renewal, and this one will restore it.
+            let is_free = self.servers[endpoint].lock(&self.names[name], self.now).is_none();
+            let leftover_ms = if self.plan.keeps_leases && !is_free { 0 } else { terms.ttl_ms_max.into() };
+            let since = self.now.minus_ms(leftover_ms + terms.two_renewals_ms());
+            if granted >= since || !self.was_well(host, since) {
+                continue;
+            }
             let votes = self.is_member(host, endpoint) && self.voted_since(endpoint, since);
             if !votes || !self.endpoint_was_well(endpoint, since) {
                 continue;
