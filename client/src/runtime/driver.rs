@@ -114,17 +114,10 @@ impl Driver {
         }
     }
 
-    /// Passes all pending inputs to the engine. Returns whether there were any.
-    fn take_inputs(&mut self, context: &mut Context<'_>) -> bool {
-        // Do not short-circuit: take all of them, in this order.
-        self.take_messages(context) | self.take_answers(context) | self.take_timeout(context)
-    }
-
-    fn take_messages(&mut self, context: &Context<'_>) -> bool {
+    fn take_messages(&mut self, context: &Context<'_>) {
         let mut inputs = std::mem::take(&mut self.inputs);
         self.inbox.drain(context, &mut inputs);
-        let is_any = !inputs.is_empty();
-        if is_any {
+        if !inputs.is_empty() {
             self.engine.handle_wall_clock(self.clock.now(), self.clock.wall_us());
             self.engine.handle_random(self.random.bits());
         }
@@ -132,9 +125,9 @@ impl Driver {
             self.take_input(input);
         }
         self.inputs = inputs;
-        is_any
     }
 
+    /// Polls the calls in flight. Returns whether any has ended.
     fn take_answers(&mut self, context: &mut Context<'_>) -> bool {
         let mut is_any = false;
         while let Poll::Ready(Some((endpoint, call, asked, answer))) = self.calls.poll_next_unpin(context) {
@@ -152,12 +145,15 @@ impl Driver {
         is_any
     }
 
+    /// Handles the engine's timeout if it is due, and sets the timer otherwise. Returns whether the time has come.
     fn take_timeout(&mut self, context: &mut Context<'_>) -> bool {
         let now = self.clock.now();
-        let Some(due) = self.engine.poll_timeout().filter(|&at| at <= now) else {
+        let latest = self.clock.timer_end();
+        let due = self.engine.poll_timeout().map_or(latest, |at| at.min(latest));
+        if due > now {
             self.reading = None;
-            return false;
-        };
+            return self.poll_timer(context, now, due);
+        }
         let has_read = self.has_read(context, now.ns_since(due));
         if has_read {
             self.engine.handle_timeout(now);
@@ -411,24 +407,18 @@ impl Driver {
         }
     }
 
-    /// Sets the timer for the next timeout. Returns `false` if that is already due.
-    fn set_timer(&mut self, context: &mut Context<'_>) -> bool {
-        let now = self.clock.now();
-        let latest = self.clock.timer_end();
-        let at = self.engine.poll_timeout().map_or(latest, |at| at.min(latest));
-        if at <= now {
-            return false;
-        }
+    /// Sets the timer to `at`. Returns whether it has fired.
+    fn poll_timer(&mut self, context: &mut Context<'_>, now: Moment, at: Moment) -> bool {
         // Keep a timer that fires slightly too early: this costs less than resetting it each time.
         if self.timer_at.is_none_or(|set| set > at || set <= now || at.ns_since(set) > TIMER_EARLY_NS_MAX) {
             self.timer_at = Some(at);
             self.timer.as_mut().reset(Instant::now() + Duration::from_nanos(at.ns_since(now)));
         }
-        if self.timer.as_mut().poll(context).is_ready() {
+        let has_fired = self.timer.as_mut().poll(context).is_ready();
+        if has_fired {
             self.timer_at = None;
-            return false;
         }
-        true
+        has_fired
     }
 }
 
@@ -444,12 +434,16 @@ impl Future for Driver {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let this = self.get_mut();
         for _ in 0..PASSES_MAX {
-            // Do not short-circuit. A new call must be polled before this future may wait.
-            let has_moved = this.take_inputs(context) | this.give_outputs();
+            this.take_messages(context);
+            this.take_answers(context);
+            let has_called = this.give_outputs();
             if this.is_ending && this.engine.is_idle() {
                 return Poll::Ready(());
             }
-            if !has_moved && (this.reading.is_some() || this.set_timer(context)) {
+            // A new call must be polled before this future may wait.
+            let has_answers = has_called && this.take_answers(context);
+            let has_timed_out = this.take_timeout(context);
+            if !has_answers && !has_timed_out {
                 return Poll::Pending;
             }
         }
