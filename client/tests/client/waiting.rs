@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use leasehold::{AcquireError, AttemptOutcome, Client, Lease};
 use leasehold_test_servers::{LinkDirection, LinkFault, Proxy, RedisServers, Server};
+use tokio::task::JoinSet;
 
 use crate::common::{self, Recorder};
 
@@ -241,6 +242,35 @@ async fn one_endpoint_that_is_down_holds_no_waiter_up() {
     lease.release().await.unwrap();
     let _lease = common::soon("the hand-over", waiting).await.unwrap().unwrap();
     assert!(recorder.attempts() <= 4, "{} attempts", recorder.attempts());
+}
+
+/// The others pass the lock on over two servers, of which this waiter may reach only one. It is never free there.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_that_is_cut_off_from_one_server_gets_its_turn_with_a_busy_name() {
+    let servers = common::servers().await;
+    let mut rivals = JoinSet::new();
+    for _ in 0..4 {
+        let (rival, _) = listener(&servers).await;
+        rivals.spawn(async move {
+            while let Ok(lease) = rival.lease("job").wait(Duration::from_secs(60)).acquire().await {
+                // The work under the lease.
+                tokio::time::sleep(Duration::from_millis(5)).await;
+                lease.release().await.unwrap();
+            }
+        });
+    }
+    for cut in 0..3 {
+        let way = Proxy::start(servers.servers()[cut].port()).unwrap();
+        let mut urls = servers.urls();
+        urls[cut] = way.url();
+        let waiter = common::connect(common::builder(&servers).endpoints(urls)).await;
+        way.begin(LinkDirection::Both, LinkFault::Reset);
+        for _ in 0..5 {
+            let lease = waiter.lease("job").wait(Duration::from_secs(20)).acquire().await.unwrap();
+            lease.release().await.unwrap();
+        }
+    }
+    assert!(rivals.try_join_next().is_none(), "the others were served too");
 }
 
 #[tokio::test(flavor = "multi_thread")]

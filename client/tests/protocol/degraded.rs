@@ -29,10 +29,12 @@ fn lease() -> HeldLease {
     HeldLease::new(LeaseParams {
         quorum,
         grant,
+        granted: at(0),
         ttl_ms: TTL_MS,
         ttl_ms_max: 30_000,
         reply_timeout_ms: 400,
         round_ns: 0,
+        others_ask_elsewhere: false,
         renewal: Renewal::Auto,
         renew_until: None,
         outlives_revocation: false,

@@ -104,6 +104,27 @@ fn after_the_first_hand_over_the_others_have_time_to_arrive() {
 }
 
 #[test]
+fn the_third_endpoint_is_asked_only_if_the_second_hand_over_is_late() {
+    let half_given = || {
+        let params = AttemptParams { first: set([0, 1]), patience_ns: 20_000_000, ..params() };
+        let mut waiter = Played::new(Attempt::waiting(params, FIRST, set([0, 1, 2])));
+        (0..2).for_each(|index| waiter.answer(1, index, waiting()));
+        waiter.given(30, 0, FIRST);
+        waiter
+    };
+    let mut waiter = half_given();
+    waiter.given(30, 1, FIRST);
+    assert_eq!((waiter.won().reached, waiter.asked.len()), (set([0, 1]), 2));
+
+    let mut waiter = half_given();
+    assert_eq!(waiter.machine.poll_timeout(), Some(at(30).plus_ns(500_000)), "whatever its patience");
+    waiter.machine.handle_timeout(at(31));
+    waiter.listen();
+    waiter.answer(33, 2, Reply::Granted { fence: TOKEN });
+    assert_eq!(waiter.won().voters, set([0, 2]));
+}
+
+#[test]
 fn a_vote_counts_from_the_request_that_it_answers_and_the_lease_from_the_earliest() {
     let mut waiter = Played::queued();
     waiter.refresh(400, 140);
@@ -175,11 +196,17 @@ fn word_of_an_older_request_than_the_last_answer_is_no_news() {
 #[test]
 fn whoever_has_some_and_others_the_rest_gives_back_what_it_has() {
     let mut waiter = Played::waiter(set([0, 1, 2]));
-    waiter.answer(1, 0, granted(5));
-    waiter.answer(1, 1, waiting());
-    waiter.answer(1, 2, Reply::Held { left_ms: 3_000 });
+    let answer = |waiter: &mut Played, ms| {
+        waiter.answer(ms, 0, granted(5));
+        waiter.answer(ms, 1, waiting());
+        waiter.answer(ms, 2, Reply::Held { left_ms: 3_000 });
+    };
+    answer(&mut waiter, 1);
+    assert!(waiter.machine.is_in_the_way(), "at first, another attempt may take over its place");
+    waiter.refresh(60, 106);
+    answer(&mut waiter, 61);
     assert_eq!(waiter.lost(), AttemptFailure::Held { left_ms: 3_000 });
-    assert_eq!(waiter.undone(), set([0, 1]), "from its place as well");
+    assert_eq!(waiter.undone(), set([0, 1, 2]), "from its place as well");
 }
 
 #[test]

@@ -82,6 +82,9 @@ const REFRESH: Round = Round(3);
 
 /// How many times longer to wait before asking the other endpoints if the lock is held.
 const HELD_FACTOR: u64 = 8;
+/// How long to wait for the rest of a hand-over before asking the other endpoints. It is short and fixed, because the
+/// lock is idle meanwhile, and a slow link of either client would delay all waiters.
+const HAND_OVER_NS_MAX: u64 = NS_PER_MS / 2;
 /// An attempt that has a part of the locks while another client has the rest waits at least this long for the
 /// missing replies. Then it gives its part back, and tries again.
 const SPLIT_NS_MIN: u64 = 20 * NS_PER_MS;
@@ -185,7 +188,7 @@ impl Attempt {
         self.queued && matches!(self.phase, Phase::Voting)
     }
 
-    /// Whether the attempt is queued on a majority, and has the lock elsewhere. The holder probably lacks it there.
+    /// Whether the attempt is queued, and found the lock free elsewhere. The holder probably lacks it there.
     ///
     /// The attempt must then be cancelled. A release of that lock alone could run after a later grant to the same
     /// owner. Another attempt can take over the caller's places first.
@@ -254,6 +257,7 @@ impl Attempt {
         let is_held = self.count(|reply| matches!(reply, Reply::Held { .. } | Reply::Waiting { .. })) > 0;
         let held_ns = patience_ns.saturating_mul(HELD_FACTOR);
         match (self.is_voting(), self.may_ask_others()) {
+            (true, true) if self.was_handed_over() => HAND_OVER_NS_MAX.min(timeout_ns),
             (true, true) if !is_held => patience_ns.min(timeout_ns),
             // Where the lock is known to be held, a lock on another endpoint would only be in the holder's way.
             (true, true) => held_ns.min(timeout_ns / 2),
@@ -453,9 +457,10 @@ impl Attempt {
         if yes.len() >= quorum.majority() {
             self.settle_token(now, yes);
         } else if out + places > quorum.spare() {
-            // The missing replies cannot complete a majority. If the attempt won some endpoints directly and
-            // is queued on others, waiting would block everyone.
-            let keeps_places = !has_asked_for_yes || places >= quorum.majority();
+            // The missing replies cannot complete a majority. If a refresh still finds the lock split between
+            // waiters, the queues disagree on who is first, and waiting would block everyone.
+            let is_new = self.newest().round == VOTE;
+            let keeps_places = is_new || !has_asked_for_yes || places >= quorum.majority();
             if self.ticket.is_some() && out <= quorum.spare() && keeps_places {
                 self.queued = true;
             } else if self.reason_is_clear(votes.total()) {
@@ -463,7 +468,7 @@ impl Attempt {
             } else {
                 self.ask_others(now);
             }
-        } else if unable > 0 || votes.total() >= self.asked.len() {
+        } else if unable > 0 || votes.total() >= self.asked.len() && !votes.is_handing_over(quorum) {
             self.ask_others(now);
         }
     }

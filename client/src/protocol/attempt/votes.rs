@@ -41,6 +41,12 @@ impl Votes {
         self.yes.len() + self.places + self.held + self.unable
     }
 
+    /// Whether a hand-over has begun, which the endpoints where the attempt is still queued would complete. Their
+    /// notifications usually follow at once.
+    pub(super) const fn is_handing_over(&self, quorum: Quorum) -> bool {
+        !self.yes.is_empty() && !self.has_asked_for_yes && self.yes.len() + self.places >= quorum.majority()
+    }
+
     /// Whether a majority has the lock, but for different owners.
     pub(super) const fn is_split(&self, quorum: Quorum) -> bool {
         !self.yes.is_empty()

@@ -188,17 +188,19 @@ impl Engine {
 
     /// Handles the timeout of an attempt that awaits replies. `is_last`: the caller has stopped waiting.
     pub(super) fn time_out_attempt(&mut self, now: Moment, number: u64, is_last: bool) {
-        let has_asked_others = |this: &Self| {
-            this.attempts.get(&number).is_some_and(|attempt| attempt.machine.has_asked_others())
+        // A late hand-over says nothing about how long replies take.
+        let was_overdue = |this: &Self| {
+            let machine = this.attempts.get(&number).map(|attempt| &attempt.machine);
+            machine.is_some_and(|machine| machine.has_asked_others() && !machine.was_handed_over())
         };
-        let had_asked_others = has_asked_others(self);
+        let was_overdue_before = was_overdue(self);
         self.drive_attempt(now, number, |machine, now| {
             machine.handle_timeout(now);
             if is_last {
                 machine.handle_end_of_wait();
             }
         });
-        if !had_asked_others && has_asked_others(self) {
+        if !was_overdue_before && was_overdue(self) {
             self.patience.handle_overdue();
         }
         self.settle_attempt(now, number);

@@ -74,7 +74,7 @@ impl Engine {
         // The others must have time to reply, even to a caller that does not wait.
         let patience_ns = self.patience.wait_ns(self.round_trip_ns()).min(self.late_ns() / 2);
         let hangs_ns = patience_ns.saturating_mul(HANGS_FACTOR).max(HANGS_NS_MIN);
-        let near_ns = self.near_ns();
+        let near_ns = near_ns(self.round_trip_ns());
         let stripe = u64::from(name.stripe());
         let mut ranks: Vec<_> = self
             .links
@@ -98,13 +98,25 @@ impl Engine {
         (first, patience_ns.min(limit_ns))
     }
 
+    /// Whether all endpoints vote, and are about equally far away. Other clients then probably leave none out, and all
+    /// choose the same ones for a name.
+    pub(super) fn is_even(&self, now: Moment) -> bool {
+        let nearest_ns = self.links.iter().map(Link::round_trip_ns).min().unwrap_or_default();
+        self.links.iter().all(|link| {
+            link.is_responsive()
+                && link.round_trip_ns() <= near_ns(nearest_ns)
+                && self.membership.quarantined_until(link.id) <= now
+        })
+    }
+
     /// Whether to measure an endpoint again that attempts leave out as far away. One stall may have made it seem so.
     pub(super) fn doubts_distance(&self, now: Moment, link: &Link) -> bool {
         let is_stale = link.flights.is_empty() && link.unasked_ns(now) >= RECENT_NS;
-        is_stale && !self.attempts.is_empty() && link.round_trip_ns() > self.near_ns()
+        is_stale && !self.attempts.is_empty() && link.round_trip_ns() > near_ns(self.round_trip_ns())
     }
+}
 
-    fn near_ns(&self) -> u64 {
-        self.round_trip_ns().saturating_mul(2).saturating_add(FAR_NS)
-    }
+/// The longest round trip that is not far beside this one.
+const fn near_ns(round_trip_ns: u64) -> u64 {
+    round_trip_ns.saturating_mul(2).saturating_add(FAR_NS)
 }

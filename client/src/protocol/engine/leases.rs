@@ -103,10 +103,12 @@ impl Engine {
         let machine = HeldLease::new(LeaseParams {
             quorum: self.quorum(),
             grant,
+            granted: now,
             ttl_ms,
             ttl_ms_max: self.ttl_ms_longest(),
             reply_timeout_ms: claim.timeout_ms,
             round_ns: self.rounds.p99_ns().unwrap_or_default(),
+            others_ask_elsewhere: !self.is_even(now),
             renewal: terms.renewal,
             renew_until: terms.hold_ns_max.map(|ns| grant.t0.plus_ns(ns)),
             outlives_revocation: terms.outlives_revocation,

@@ -30,6 +30,8 @@ pub struct LeaseParams {
     pub quorum: Quorum,
     /// The result of the attempt.
     pub grant: Grant,
+    /// When the attempt won.
+    pub granted: Moment,
     /// The TTL of the attempt.
     pub ttl_ms: u32,
     /// The longest TTL that the set allows. Grace locks use it.
@@ -38,6 +40,8 @@ pub struct LeaseParams {
     pub reply_timeout_ms: u32,
     /// How long rounds take: the 99th percentile, in nanoseconds. Zero if unknown.
     pub round_ns: u64,
+    /// Whether other clients are likely to ask other endpoints first than this one does.
+    pub others_ask_elsewhere: bool,
     /// When to renew the lease.
     pub renewal: Renewal,
     /// The lease is not renewed in the background after this moment.

@@ -77,10 +77,11 @@ impl HeldLease {
     pub fn new(params: LeaseParams) -> Self {
         let LeaseParams { grant, ttl_ms, quorum, .. } = params;
         let t0 = grant.t0;
-        // Wait a little: most leases are released soon, and need no lock on further endpoints.
+        // Wait a little: most leases are released soon, and need no lock on further endpoints. The time in the queue
+        // does not count, or a long queue would add requests, and so grow longer.
         let grow_ns = (GROW_MS_MIN * NS_PER_MS).max(params.round_ns.saturating_mul(4));
         let grow_ns = grow_ns.min(u64::from(ttl_ms) * NS_PER_MS / 10);
-        let grow_at = (grant.voters != quorum.all()).then(|| t0.plus_ns(grow_ns));
+        let grow_at = (grant.voters != quorum.all()).then(|| params.granted.plus_ns(grow_ns));
         let is_provisional = grant.deadline < validity::deadline(t0, ttl_ms);
         let mut hold = Self {
             quorum,
@@ -105,7 +106,7 @@ impl HeldLease {
             events: VecDeque::new(),
         };
         hold.schedule_renewal(t0);
-        if is_provisional && hold.reached != quorum.all() {
+        if is_provisional && params.others_ask_elsewhere && hold.reached != quorum.all() {
             // Others want this lock. Those that ask other endpoints first must find it there too.
             hold.grow(t0);
         }

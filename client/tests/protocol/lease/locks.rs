@@ -47,11 +47,19 @@ fn a_lease_that_is_not_given_back_at_once_grows_before_its_first_renewal() {
 }
 
 #[test]
-fn a_lease_that_others_want_gets_its_lock_everywhere_at_once() {
+fn a_lease_that_others_want_on_other_endpoints_gets_its_lock_everywhere_at_once() {
     let all = terms(three(), TOKEN, TTL_MS);
     let grant = Grant { deadline: deadline(T0, TTL_MS / 2), reached: set([0, 1]), ..all.grant };
-    let played = Played::of(LeaseParams { grant, ..all });
+    let played = Played::of(LeaseParams { grant, others_ask_elsewhere: true, ..all });
     assert_eq!(played.asked, [Asked { endpoint: id(2), round: played.round(), action: RESTORE }]);
+}
+
+#[test]
+fn the_time_in_the_queue_does_not_make_a_lease_grow() {
+    let all = terms(three(), TOKEN, TTL_MS);
+    let grant = Grant { deadline: deadline(T0, TTL_MS / 2), reached: set([0, 1]), ..all.grant };
+    let played = Played::of(LeaseParams { grant, granted: T0.plus_ms(60), ..all });
+    assert_eq!((played.asked, played.machine.poll_timeout()), (vec![], Some(T0.plus_ms(110))));
 }
 
 #[test]
