@@ -28,7 +28,7 @@
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 7
+local LIBRARY_VERSION = 8
 
 -- Defines everything below, once, on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
 local function make_library()
@@ -48,6 +48,11 @@ local function read_clock()
   local time = call('TIME')
   now_us = (time[1] * 1000 + floor(time[2] / 1000)) * 1000
   return time[1] * 1000000 + time[2]
+end
+
+-- Returns a whole number as text. Formatting costs almost as much as a command, so a text that already has this value is used instead.
+local function text_of(number, likely)
+  return number == tonumber(likely) and likely or format('%.0f', number)
 end
 
 -- Returns the string stored under a key, or nil if there is none.
@@ -583,6 +588,7 @@ end
 -- restore that finds another lock leaves a claim, which comes before all waiters. It runs again once the lock is free.
 
 local QUEUE_MS = 15000 -- how long a queue lasts after the last request
+local QUEUE_MS_TEXT = tostring(QUEUE_MS) -- Redis would format a number for each command
 local QUEUE_LEN_MAX = 1024
 local TICKET_SLACK_US = 500000 -- how far a ticket may be from this server's clock, not counting the time waited
 local TICKET_AGE_US_MAX = 3600000000
@@ -653,19 +659,19 @@ local function place_of(proposal, ticket)
 end
 
 -- Adds a waiter to the queue, or moves it, and stores its request. Returns how many waiters are ahead of it, or nil if it could not join.
-local function enqueue(name, owner, proposal, stripe, ttl, place)
+local function enqueue(name, owner, proposal, stripe, ttl, ticket)
   local queue, client = space.queue .. name, client_of(owner)
-  local added = pcall_redis('ZADD', queue, format('%.0f', place), client)
+  local added = pcall_redis('ZADD', queue, text_of(place_of(proposal, ticket), ticket), client)
   if type(added) ~= 'number' then return nil end
   remember_queue(name)
-  call('PEXPIRE', queue, QUEUE_MS)
+  call('PEXPIRE', queue, QUEUE_MS_TEXT)
   if added == 1 and call('ZCARD', queue) > QUEUE_LEN_MAX then call('ZREMRANGEBYRANK', queue, -1, -1) end
   local ahead = call('ZRANK', queue, client)
   if not ahead then return nil end
   -- The waiter may have stalled, so its grant lasts half of its TTL until it renews. It asks again before this request expires.
   local given_ms = max(floor(tonumber(ttl) / 2), 1)
-  local request = format('%s %s %s %d', owner, proposal, stripe, given_ms)
-  call('SET', space.waiter .. client .. ':' .. name, request, 'PX', max(floor(given_ms / 2), 1))
+  local request = owner .. ' ' .. proposal .. ' ' .. stripe .. format(' %d', given_ms)
+  call('SET', space.waiter .. client .. ':' .. name, request, 'PX', format('%d', max(floor(given_ms / 2), 1)))
   return ahead
 end
 
@@ -683,7 +689,7 @@ local function grant_to(name, request)
   local lock = space.lock .. name
   local token = take(lock, owner, proposal, stripe, given_ms) -- before the notification, which is a vote
   if not token then return nil end
-  local word = format('%s %s %s %.0f %s', name, owner, proposal, token, space.voter)
+  local word = name .. ' ' .. owner .. ' ' .. proposal .. ' ' .. text_of(token, proposal) .. ' ' .. space.voter
   if tell(client_of(owner), word) then return tonumber(given_ms) end
   call('DEL', lock)
   return nil
@@ -698,7 +704,7 @@ local function hand_over(name, asker, place)
   if claimed_ms then return claimed_ms end
   local queue = space.queue .. name
   for _ = 1, QUEUE_LEN_MAX do
-    local first = pcall_redis('ZRANGE', queue, 0, 0, 'WITHSCORES')
+    local first = place and pcall_redis('ZRANGE', queue, '0', '0', 'WITHSCORES') or pcall_redis('ZRANGE', queue, '0', '0')
     local client = first[1]
     if not client then
       forget_queue(name)
@@ -763,7 +769,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
     left_ms = value
   end
 
-  local ahead = ticket and enqueue(name, owner, proposal, stripe, ttl, place_of(proposal, ticket))
+  local ahead = ticket and enqueue(name, owner, proposal, stripe, ttl, ticket)
   if not ahead then return HELD, left_ms end
   return WAITING, ahead * 4294967296 + min(left_ms, 4294967295)
 end
@@ -902,10 +908,20 @@ local function space_of(caller)
   return of
 end
 
--- Runs a batch with one operation.
-local function run_one(caller, letter, lock, ...)
-  local name, voter = match(caller, '^(%S+) (.*)$')
-  return run({name, voter, letter, sub(lock, #match(name, '^(.*)@') + 7), ...}, false) -- NAMESPACE:lock:NAME
+-- Runs an operation as a batch of one would, and returns that batch's reply.
+local function run_one(caller, operation, lock, ...)
+  local of, refusal = callers[caller], nil
+  if of then refusal = begin(of.name, of.voter) else refusal = begin(match(caller, '^(%S+) (.*)$')) end
+  if refusal then return {-1, refusal} end
+  local is_done, code, value = pcall(operation, sub(lock, #space.lock + 1), ...)
+  if not is_done then return {now_us, REFUSED, reason_of(code)} end
+  return {now_us, code, value}
+end
+
+local function acquire_by_keys(name, holder, proposal, fence, ttl, ticket)
+  if trouble then return REFUSED, trouble end
+  if ticket == '0' then ticket = nil else ticket = ticket or proposal end
+  return acquire(name, sub(holder, 1, 32), proposal, sub(fence, #space.fence + 1), ttl, ticket)
 end
 
 local function acquire_one(arguments)
@@ -923,9 +939,7 @@ local function acquire_one(arguments)
       if token then return token == asked and time_us or {time_us, GRANTED, token} end
     end
   end
-  local ticket = arguments[6]
-  local letter = not ticket and 'w' or ticket == '0' and 'a' or 'q'
-  return run_one(caller, letter, lock, sub(holder, 1, 32), proposal, match(fence, '%d+$'), ttl, letter == 'q' and ticket or nil)
+  return run_one(caller, acquire_by_keys, lock, holder, proposal, fence, ttl, arguments[6])
 end
 
 -- The fast path reads neither the clock nor the record: the owner's lock may be deleted whatever data the server has.
@@ -939,7 +953,8 @@ local function release_one(arguments)
       return 0
     end
   end
-  return run_one(caller, 'x', lock, sub(owner, 1, 32))
+  local reply = run_one(caller, release, lock, sub(owner, 1, 32))
+  return reply[2] == RELEASED and 0 or reply
 end
 
 -- In a set that is made for failovers, a member's old primary may keep serving some clients after its replica was promoted. So each

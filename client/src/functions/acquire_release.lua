@@ -34,7 +34,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
     left_ms = value
   end
 
-  local ahead = ticket and enqueue(name, owner, proposal, stripe, ttl, place_of(proposal, ticket))
+  local ahead = ticket and enqueue(name, owner, proposal, stripe, ttl, ticket)
   if not ahead then return HELD, left_ms end
   return WAITING, ahead * 4294967296 + min(left_ms, 4294967295)
 end

@@ -28,7 +28,7 @@
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 7
+local LIBRARY_VERSION = 8
 
 -- Defines everything below, once, on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
 local function make_library()
@@ -48,6 +48,11 @@ local function read_clock()
   local time = call('TIME')
   now_us = (time[1] * 1000 + floor(time[2] / 1000)) * 1000
   return time[1] * 1000000 + time[2]
+end
+
+-- Returns a whole number as text. Formatting costs almost as much as a command, so a text that already has this value is used instead.
+local function text_of(number, likely)
+  return number == tonumber(likely) and likely or format('%.0f', number)
 end
 
 -- Returns the string stored under a key, or nil if there is none.

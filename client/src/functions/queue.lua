@@ -6,6 +6,7 @@
 -- restore that finds another lock leaves a claim, which comes before all waiters. It runs again once the lock is free.
 
 local QUEUE_MS = 15000 -- how long a queue lasts after the last request
+local QUEUE_MS_TEXT = tostring(QUEUE_MS) -- Redis would format a number for each command
 local QUEUE_LEN_MAX = 1024
 local TICKET_SLACK_US = 500000 -- how far a ticket may be from this server's clock, not counting the time waited
 local TICKET_AGE_US_MAX = 3600000000
@@ -76,19 +77,19 @@ local function place_of(proposal, ticket)
 end
 
 -- Adds a waiter to the queue, or moves it, and stores its request. Returns how many waiters are ahead of it, or nil if it could not join.
-local function enqueue(name, owner, proposal, stripe, ttl, place)
+local function enqueue(name, owner, proposal, stripe, ttl, ticket)
   local queue, client = space.queue .. name, client_of(owner)
-  local added = pcall_redis('ZADD', queue, format('%.0f', place), client)
+  local added = pcall_redis('ZADD', queue, text_of(place_of(proposal, ticket), ticket), client)
   if type(added) ~= 'number' then return nil end
   remember_queue(name)
-  call('PEXPIRE', queue, QUEUE_MS)
+  call('PEXPIRE', queue, QUEUE_MS_TEXT)
   if added == 1 and call('ZCARD', queue) > QUEUE_LEN_MAX then call('ZREMRANGEBYRANK', queue, -1, -1) end
   local ahead = call('ZRANK', queue, client)
   if not ahead then return nil end
   -- The waiter may have stalled, so its grant lasts half of its TTL until it renews. It asks again before this request expires.
   local given_ms = max(floor(tonumber(ttl) / 2), 1)
-  local request = format('%s %s %s %d', owner, proposal, stripe, given_ms)
-  call('SET', space.waiter .. client .. ':' .. name, request, 'PX', max(floor(given_ms / 2), 1))
+  local request = owner .. ' ' .. proposal .. ' ' .. stripe .. format(' %d', given_ms)
+  call('SET', space.waiter .. client .. ':' .. name, request, 'PX', format('%d', max(floor(given_ms / 2), 1)))
   return ahead
 end
 
@@ -106,7 +107,7 @@ local function grant_to(name, request)
   local lock = space.lock .. name
   local token = take(lock, owner, proposal, stripe, given_ms) -- before the notification, which is a vote
   if not token then return nil end
-  local word = format('%s %s %s %.0f %s', name, owner, proposal, token, space.voter)
+  local word = name .. ' ' .. owner .. ' ' .. proposal .. ' ' .. text_of(token, proposal) .. ' ' .. space.voter
   if tell(client_of(owner), word) then return tonumber(given_ms) end
   call('DEL', lock)
   return nil
@@ -121,7 +122,7 @@ local function hand_over(name, asker, place)
   if claimed_ms then return claimed_ms end
   local queue = space.queue .. name
   for _ = 1, QUEUE_LEN_MAX do
-    local first = pcall_redis('ZRANGE', queue, 0, 0, 'WITHSCORES')
+    local first = place and pcall_redis('ZRANGE', queue, '0', '0', 'WITHSCORES') or pcall_redis('ZRANGE', queue, '0', '0')
     local client = first[1]
     if not client then
       forget_queue(name)

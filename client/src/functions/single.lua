@@ -16,10 +16,20 @@ local function space_of(caller)
   return of
 end
 
--- Runs a batch with one operation.
-local function run_one(caller, letter, lock, ...)
-  local name, voter = match(caller, '^(%S+) (.*)$')
-  return run({name, voter, letter, sub(lock, #match(name, '^(.*)@') + 7), ...}, false) -- NAMESPACE:lock:NAME
+-- Runs an operation as a batch of one would, and returns that batch's reply.
+local function run_one(caller, operation, lock, ...)
+  local of, refusal = callers[caller], nil
+  if of then refusal = begin(of.name, of.voter) else refusal = begin(match(caller, '^(%S+) (.*)$')) end
+  if refusal then return {-1, refusal} end
+  local is_done, code, value = pcall(operation, sub(lock, #space.lock + 1), ...)
+  if not is_done then return {now_us, REFUSED, reason_of(code)} end
+  return {now_us, code, value}
+end
+
+local function acquire_by_keys(name, holder, proposal, fence, ttl, ticket)
+  if trouble then return REFUSED, trouble end
+  if ticket == '0' then ticket = nil else ticket = ticket or proposal end
+  return acquire(name, sub(holder, 1, 32), proposal, sub(fence, #space.fence + 1), ttl, ticket)
 end
 
 local function acquire_one(arguments)
@@ -37,9 +47,7 @@ local function acquire_one(arguments)
       if token then return token == asked and time_us or {time_us, GRANTED, token} end
     end
   end
-  local ticket = arguments[6]
-  local letter = not ticket and 'w' or ticket == '0' and 'a' or 'q'
-  return run_one(caller, letter, lock, sub(holder, 1, 32), proposal, match(fence, '%d+$'), ttl, letter == 'q' and ticket or nil)
+  return run_one(caller, acquire_by_keys, lock, holder, proposal, fence, ttl, arguments[6])
 end
 
 -- The fast path reads neither the clock nor the record: the owner's lock may be deleted whatever data the server has.
@@ -53,5 +61,6 @@ local function release_one(arguments)
       return 0
     end
   end
-  return run_one(caller, 'x', lock, sub(owner, 1, 32))
+  local reply = run_one(caller, release, lock, sub(owner, 1, 32))
+  return reply[2] == RELEASED and 0 or reply
 end

@@ -69,3 +69,15 @@ fn a_server_that_lost_its_data_gives_no_vote_by_them() {
     assert!(matches!(subject.ask(acquire("job")), Reply::Quarantined { .. }));
     assert_eq!(subject.ask(release("job")), Reply::Missing);
 }
+
+#[test]
+fn a_release_with_a_queue_costs_a_number_too() {
+    let subject = VotingServer::start();
+    subject.take("job");
+    let proposal = now_us(&subject);
+    let action = Action::AcquireOrWait { ttl_ms: 5_000, proposal, ticket: proposal };
+    let waiter = Operation { owner: OwnerId::new(0xb0b << 64), action, ..proposing("job", proposal) };
+    assert!(matches!(subject.ask(waiter), Reply::Waiting { ahead: 0, .. }));
+    assert_eq!(word(&subject, &release("job")), "0");
+    assert_eq!(subject.command(&["EXISTS", "lh:lock:job", "lh:queue:job"]), "0", "nobody listens");
+}

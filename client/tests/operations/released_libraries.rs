@@ -5,9 +5,11 @@ use std::time::Duration;
 use leasehold::functions::LIBRARY_VERSION;
 use leasehold::protocol::JoinRequest;
 use leasehold::{Client, Lease, admin};
-use leasehold_test_servers::RedisServers;
+use leasehold_test_servers::{RedisServers, Server};
 
 use crate::{common, library};
+
+const VERSIONS: [u32; 3] = [4, 6, 7];
 
 /// A set that runs a released library, a client that leaves it alone, and a lease of that client.
 async fn released_set(version: u32) -> (RedisServers, Client, Lease) {
@@ -41,7 +43,7 @@ async fn hand_over(from: &Client, to: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_replaces_a_released_library_without_a_quarantine_or_a_lost_lease() {
-    for version in [4, 6] {
+    for version in VERSIONS {
         let (servers, old, kept) = released_set(version).await;
         assert_all_vote_with(&servers, version);
         let new = common::client(&servers).await;
@@ -54,8 +56,25 @@ async fn a_client_replaces_a_released_library_without_a_quarantine_or_a_lost_lea
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_that_a_released_library_has_queued_gets_the_lock_from_the_release() {
+    for version in VERSIONS {
+        let (servers, old, kept) = released_set(version).await;
+        common::eventually("all three hold it", || kept.votes() == 3).await;
+        let waiting = tokio::spawn(old.lease("kept").wait(Duration::from_secs(60)).acquire());
+        let is_queued =
+            |server: &Server| server.command(&["ZCARD", "lh:queue:kept"]).unwrap().integer() == Some(1);
+        common::eventually("it is queued everywhere", || servers.servers().iter().all(is_queued)).await;
+        let new = common::client(&servers).await;
+        assert_all_vote_with(&servers, LIBRARY_VERSION);
+        kept.release().await.unwrap();
+        assert!(new.lease("kept").try_acquire().await.is_err(), "the lock was never free");
+        common::soon("the hand-over", waiting).await.unwrap().unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_may_not_load_functions_works_with_a_released_library() {
-    for version in [4, 6] {
+    for version in VERSIONS {
         let (servers, old, kept) = released_set(version).await;
         for server in servers.servers() {
             server.command(&["ACL", "SETUSER", "default", "-function"]).unwrap();
