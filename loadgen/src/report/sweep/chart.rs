@@ -47,16 +47,11 @@ impl Scale {
         (position * 10.0).round() / 10.0
     }
 
-    /// Round values within the scale.
-    fn ticks(&self) -> Vec<f64> {
+    /// Round values within a logarithmic scale.
+    fn ticks(&self) -> impl Iterator<Item = f64> {
         let (first, last) = self.values;
-        let mut round = (-2..9).flat_map(|decade| [1.0, 2.0, 5.0].map(|digit| digit * 10_f64.powi(decade)));
-        if self.is_logarithmic {
-            return round.filter(|value| (first..=last).contains(value)).collect();
-        }
-        let step = round.find(|step| step * 6.0 >= last).unwrap_or(last);
-        let ticks = (0..=6).map(|tick| (f64::from(tick) * step * 100.0).round() / 100.0);
-        ticks.filter(|tick| *tick <= last).collect()
+        let round = (0..12).flat_map(|decade| [1.0, 2.0, 5.0].map(|digit| digit * 10_f64.powi(decade) / 1e3));
+        round.filter(move |value| (first..=last).contains(value))
     }
 }
 
@@ -82,13 +77,13 @@ impl Sweep<'_> {
             positions: (bottom, top),
         };
         let as_time = |us: f64| if us < 1e6 { format!("{} ms", us / 1e3) } else { format!("{} s", us / 1e6) };
+        let retries = if self.axis == Axis::Contention { self.lines(&Metric::RETRIES) } else { Vec::new() };
         let plots = match self.axis {
             Axis::Rate => self.plot(&times, (70.0, 870.0), &y, as_time, "acquisitions requested per second"),
             Axis::Contention => {
-                let retries = self.lines(&Metric::RETRIES);
-                let most = finite_ends(&retries).map_or(1.0, |(_, most)| most.max(1.0) * 1.05);
-                let of_retries =
-                    Scale { is_logarithmic: false, values: (0.0, most), positions: (bottom, top) };
+                // One lock that collapses must not flatten the others. No retries at all are at the bottom.
+                let (least, most) = finite_ends(&retries).unwrap_or((0.1, 1.0));
+                let of_retries = Scale { values: (least.clamp(0.001, 0.1) * 0.8, most.max(1.0) * 1.25), ..y };
                 html! {
                     (self.plot(&times, (70.0, 550.0), &y, as_time, "how busy the hottest name is, in % of the time"))
                     (self.plot(&retries, (620.0, 880.0), &of_retries, |count| count.to_string(), "the same, in %"))
@@ -97,10 +92,11 @@ impl Sweep<'_> {
                 }
             }
         };
+        let retry_points = retries.iter().flat_map(|line| line.points.iter().flatten());
         let keys = [
             (points().any(|point| point.median.is_infinite()), MUTED, "✕ more than 1 % not granted"),
             (
-                points().any(|point| point.source == Source::Invalid),
+                points().chain(retry_points).any(|point| point.source == Source::Invalid),
                 BAD,
                 "○ INVALID: the machine was too busy",
             ),

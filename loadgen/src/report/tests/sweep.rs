@@ -70,3 +70,16 @@ fn contention_has_a_line_for_each_polling_interval_and_for_the_perfect_queue() {
     let chart = sweep.svg();
     assert!(names.iter().chain(&["retries per grant"]).all(|name| chart.contains(name)), "{chart}");
 }
+
+#[test]
+fn few_retries_stay_readable_beside_very_many_and_beside_none() {
+    let one = |lock: &str, retries: f64| {
+        let mut run = at(lock, 500.0, 9e3);
+        run.contention.retries_per_grant = Some(retries);
+        run
+    };
+    let runs = [one("quorum", 0.004), one("setnx", 0.4), one("redlock", 90.0), one("postgres", 0.0)];
+    let chart = Sweep::new(Axis::Contention, &runs).svg();
+    assert!([">0.005<", ">0.5<", ">50<"].iter().all(|tick| chart.contains(tick)), "{chart}");
+    assert!(!chart.contains("NaN") && !chart.contains(r#"inf""#), "{chart}");
+}
