@@ -68,7 +68,7 @@ async fn a_waiter_that_a_released_library_has_queued_gets_the_lock_from_the_rele
         assert_all_vote_with(&servers, LIBRARY_VERSION);
         kept.release().await.unwrap();
         assert!(new.lease("kept").try_acquire().await.is_err(), "the lock was never free");
-        common::soon("the hand-over", waiting).await.unwrap().unwrap();
+        let _lease = common::soon("the hand-over", waiting).await.unwrap().unwrap();
     }
 }
 
