@@ -93,24 +93,23 @@ local function enqueue(name, owner, proposal, stripe, ttl, ticket)
   return ahead
 end
 
--- Notifies a client, and returns whether it is listening. PUBLISH also counts clients subscribed to every channel.
-local function tell(client, word)
-  local heard = pcall_redis('PUBLISH', space.wake .. client, word)
+-- Returns whether a client listens on this server. The message is empty, so it is no vote. PUBLISH also counts clients subscribed to
+-- every channel.
+local function is_listening(channel)
+  local heard = pcall_redis('PUBLISH', channel, '')
   if type(heard) ~= 'number' or heard == 0 then return false end
   return space.eavesdroppers == 0 or heard > count_eavesdroppers(space)
 end
 
 -- Grants the free lock to a waiter if its client is listening. Returns the lock's TTL in ms, or nil if the lock is still free.
+-- The notification is a vote, and is never taken back: replicas and other nodes of a cluster deliver it too, and are not counted.
 local function grant_to(name, request)
   local owner, proposal, stripe, given_ms = match(request, '^(%x+) (%d+) (%d+) (%d+)$')
-  if not owner then return nil end
-  local lock = space.lock .. name
-  local token = take(lock, owner, proposal, stripe, given_ms) -- before the notification, which is a vote
+  local channel = owner and space.wake .. client_of(owner)
+  local token = channel and is_listening(channel) and take(space.lock .. name, owner, proposal, stripe, given_ms)
   if not token then return nil end
-  local word = name .. ' ' .. owner .. ' ' .. proposal .. ' ' .. text_of(token, proposal) .. ' ' .. space.voter
-  if tell(client_of(owner), word) then return tonumber(given_ms) end
-  call('DEL', lock)
-  return nil
+  call('PUBLISH', channel, name .. ' ' .. owner .. ' ' .. proposal .. ' ' .. text_of(token, proposal) .. ' ' .. space.voter)
+  return tonumber(given_ms)
 end
 
 -- Grants the free lock to a claim, or to the first waiter that is listening, but never to the asker, nor to a waiter that

@@ -121,12 +121,12 @@ impl Batch<'_> {
 
     fn give(&mut self, target: &Target, request: WaiterRequest) -> Option<u64> {
         let WaiterRequest { owner, proposal, stripe, provisional_ttl_ms } = request;
-        let fence_key = self.space.fence_key(stripe);
-        let fence = self.next_token(&fence_key, proposal).ok()?;
-        self.keys.set(&fence_key, Value::Text(fence.to_string()), None, self.now_ms);
         if !self.notifications.listeners.contains(&owner.client()) {
             return None;
         }
+        let fence_key = self.space.fence_key(stripe);
+        let fence = self.next_token(&fence_key, proposal).ok()?;
+        self.keys.set(&fence_key, Value::Text(fence.to_string()), None, self.now_ms);
         let lock = Value::Text(format!("{owner}:{fence}"));
         self.keys.set(&target.lock, lock, Some(provisional_ttl_ms.into()), self.now_ms);
         let name = target.name.clone();

@@ -80,6 +80,7 @@ impl Listener {
     }
 
     fn hand_over(&mut self) -> HandOver {
+        assert_eq!(self.next(), "", "the server first checks that the client listens");
         decode_hand_over(&self.next()).unwrap()
     }
 

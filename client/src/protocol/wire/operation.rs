@@ -81,6 +81,17 @@ pub enum Action {
     Release,
 }
 
+impl Action {
+    /// Whether the action can create a lock. If it runs after its owner's release, that lock blocks the name for nobody.
+    #[must_use]
+    pub const fn may_take_lock(self) -> bool {
+        matches!(
+            self,
+            Self::Acquire { .. } | Self::AcquireOrWait { .. } | Self::Restore { .. } | Self::Grace { .. }
+        )
+    }
+}
+
 /// The number of a round within a state machine. A reply counts only in the round of its request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Round(pub u32);
