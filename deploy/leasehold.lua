@@ -42,6 +42,7 @@ local TTL_MS_MAX = 30000 -- the longest TTL that any set allows
 -- State of the current call, set when it starts.
 local space         -- the space: see record.lua
 local now_us        -- this server's clock, in microseconds since 1970
+local quarantine_ms = 0 -- how long this server's quarantine still lasts
 
 -- Sets now_us, in whole milliseconds like clock_by_record. Returns the exact time in microseconds.
 local function read_clock()
@@ -168,6 +169,7 @@ local function new_space(name)
     voter = false,            -- SET:ID[:VIEW][:PROCESS], which each batch must name; false until the set has started
     quarantine_until_us = 0, quarantine_reason = '',
     is_unknown = false,       -- whether the quarantine is only a precaution, without a record of earlier votes: lh_new ends it
+    is_precaution = false,    -- whether that is also its reason, which `members new --force` asks
     plain_from_us = 0,        -- from this time on, there is no quarantine, no grace lock, and no queue except those in `queued`
     grace_until_us = 0,       -- no grace lock exists after this time
     queue_until_us = 0,       -- no wait queue exists after this time
@@ -179,6 +181,7 @@ local function new_space(name)
     failovers = false,        -- whether the set is made for failovers
     roster = nil,             -- in such a set, which processes vote together: see roster.lua
     is_founder = false,       -- whether this process accepted the set itself
+    expected = {}, swept_us = now_us, -- in a cluster, until when each key must exist: see migration.lua
     eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not known yet
   }
 end
@@ -236,18 +239,19 @@ local function update_plain(of)
 end
 
 -- Starts or extends a quarantine. Never shortens it.
-local function hold_votes(of, quarantine_ms, reason)
-  local until_us = now_us + quarantine_ms * 1000
+local function hold_votes(of, lasts_ms, reason, is_precaution)
+  local until_us = now_us + lasts_ms * 1000
   if until_us > of.quarantine_until_us then
-    of.quarantine_until_us, of.quarantine_reason = until_us, reason
+    of.quarantine_until_us, of.quarantine_reason, of.is_precaution = until_us, reason, is_precaution or false
   end
   of.is_unknown = false
   update_plain(of)
 end
 
 -- Starts a quarantine that outlasts all leases granted for ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
-local function start_quarantine(of, ttl_ms, reason)
-  hold_votes(of, max(ttl_ms + floor(ttl_ms / 100) + 1000, QUARANTINE_MS_MIN), reason)
+local function start_quarantine(of, ttl_ms, reason, is_precaution)
+  hold_votes(of, max(ttl_ms + floor(ttl_ms / 100) + 1000, QUARANTINE_MS_MIN), reason, is_precaution)
+  of.expected = {} -- the quarantine covers their loss too
 end
 
 local function quarantine_left_ms()
@@ -382,9 +386,12 @@ local function settle(name)
     if sub(found.err, 1, 9) ~= 'WRONGTYPE' then error(found) end -- for example, its slot has moved
     found = false
   end
+  -- A primary that is cut off from its cluster may still allow reads. This write changes nothing, and fails there.
+  if is_cluster then call('PEXPIRE', space.member, '1', 'GT') end
   if not found or found ~= space.record then
     -- In a set for failovers, another process may have written the record, and knows better.
     if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
+    local is_precaution = not (space.record or found)
     if space.record then
       -- The record in memory wins.
       reason = found and 'older data returned' or 'its data was deleted'
@@ -395,7 +402,7 @@ local function settle(name)
       if space.set == '-' then space.id = random_id() end
       space.process = space.process or random_id()
     end
-    start_quarantine(space, space.ttl_ms > 0 and space.ttl_ms or TTL_MS_MAX, reason)
+    start_quarantine(space, space.ttl_ms > 0 and space.ttl_ms or TTL_MS_MAX, reason, is_precaution)
     space.is_unknown = space.set == '-'
     space.witness = random_id()
     write_record()
@@ -404,6 +411,46 @@ local function settle(name)
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
   return reason
+end
+
+-- In a cluster, a slot may begin to migrate, lose some keys to the other node, and then stay here. The record may be among those that
+-- remain, and no counter in INFO tells one slot from another. So a member of a cluster remembers until when each key that it has
+-- written must exist. If one is missing earlier, the member has forgotten a vote, and goes into quarantine.
+
+local SWEEP_US = 30000000 -- how often to drop the keys that have expired
+local CHECKS_MAX = 1000   -- how many keys a request about membership checks; a vote checks the keys that it depends on
+
+-- Remembers that a key must exist for this many ms, or longer if that is known already.
+local function expect_key(key, ttl)
+  local expected = space.expected
+  expected[key] = max(expected[key] or 0, now_us + ttl * 1000)
+  if math.abs(now_us - space.swept_us) < SWEEP_US then return end
+  space.swept_us = now_us
+  for other, until_us in pairs(expected) do
+    if until_us <= now_us then expected[other] = nil end
+  end
+end
+
+-- While the slot migrates, EXISTS fails for a key that is missing.
+local function has_vanished(key)
+  return now_us < (space.expected[key] or 0) and pcall_redis('EXISTS', key) ~= 1
+end
+
+-- Starts a quarantine if the key has vanished. Returns whether it has.
+local function check_key(key)
+  if not has_vanished(key) then return false end
+  start_quarantine(space, space.ttl_ms, 'keys have vanished, as when the migration of its slot is called off')
+  quarantine_ms = quarantine_left_ms()
+  return true
+end
+
+-- Lets health checks and operators see a loss before the next vote on that name finds it.
+local function check_some_keys()
+  local left = CHECKS_MAX
+  for key in pairs(space.expected) do
+    left = left - 1
+    if check_key(key) or left == 0 then return end
+  end
 end
 
 -- Operations on a lock. Each returns a code and a value, and runs completely or not at
@@ -418,7 +465,6 @@ local TOKEN_END = 9007199254740992 -- 2^53: Lua's integers are exact below it
 local COLON = 58
 local NO_TOKEN = ' does not hold a token; restore or delete it'
 
-local quarantine_ms = 0 -- how long this server's quarantine still lasts
 local ttl_ms_max = 0 -- the set's longest TTL
 
 -- Whether a lock's value is OWNER:TOKEN with this owner.
@@ -441,8 +487,9 @@ end
 -- Reads a lock. Returns nil if there is none, otherwise what judge returns.
 local function lock_of(lock, owner)
   local held = pcall_redis('GET', lock)
-  if not held then return nil end
-  return judge(lock, held, owner)
+  if held then return judge(lock, held, owner) end
+  check_key(lock)
+  return nil
 end
 
 local function token_of(lock, held)
@@ -454,7 +501,10 @@ local function grace_of(name, owner)
   if now_us >= space.grace_until_us then return nil end
   local key = space.grace .. name
   local found = call('GET', key)
-  if not found then return nil end
+  if not found then
+    check_key(key)
+    return nil
+  end
   if found == owner then return true end
   local left_ms = call('PTTL', key)
   return false, left_ms == -1 and ttl_ms_max or left_ms
@@ -462,8 +512,26 @@ end
 
 -- Returns the largest token drawn from a stripe.
 local function drawn_from(fence)
-  local token = tonumber(call('GET', fence) or 0)
-  return token or error({err = 'key ' .. fence .. NO_TOKEN})
+  local text = call('GET', fence)
+  if not text then check_key(fence) end
+  return tonumber(text or 0) or error({err = 'key ' .. fence .. NO_TOKEN})
+end
+
+-- After the shortest quarantine, the clock has passed every token, so a stripe that is lost later does no harm.
+local function raise_stripe(fence, token)
+  call('SET', fence, token)
+  if is_cluster then expect_key(fence, QUARANTINE_MS_MIN) end
+end
+
+-- Never shortens a lock: an earlier, longer promise still counts.
+local function prolong(lock, ttl)
+  call('PEXPIRE', lock, ttl, 'GT')
+  if is_cluster then expect_key(lock, ttl) end
+end
+
+local function delete(key)
+  call('DEL', key)
+  space.expected[key] = nil
 end
 
 -- Acquires a lock, if it is free, for `holder`, which is OWNER:TOKEN. The token must be larger than all tokens drawn from
@@ -472,6 +540,10 @@ end
 local function take_as(lock, holder, fence, text, token, ttl)
   local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
   if held then return nil, held end
+  if is_cluster then
+    expect_key(lock, ttl)
+    expect_key(fence, QUARANTINE_MS_MIN)
+  end
   local last = pcall_redis('SET', fence, text, 'GET')
   -- Numbers with equally many digits compare correctly as strings.
   if not last or #last == #text and last < text then return token end
@@ -483,20 +555,23 @@ local function take_as(lock, holder, fence, text, token, ttl)
     call('SET', fence, text)
     return drawn + 1
   end
-  call('DEL', lock)
+  delete(lock)
   if last.err then return nil, false, last.err end
   call('SET', fence, last)
   return nil, false, 'key ' .. fence .. (drawn and ' has run out of tokens' or NO_TOKEN)
 end
 
--- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns.
+-- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns,
+-- or only nil in quarantine.
 local function take(lock, owner, proposal, stripe, ttl)
-  local ahead_us, text = proposal - now_us, proposal
+  local ahead_us, text, fence = proposal - now_us, proposal, space.fence .. stripe
+  -- Any check of a key may have started a quarantine since this call began.
+  if is_cluster and (quarantine_ms > 0 or check_key(lock) or check_key(fence)) then return nil end
   if ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US then
     ahead_us = ahead_us > 0 and PROPOSAL_SLACK_US or -PROPOSAL_SLACK_US
     text = format('%.0f', now_us + ahead_us)
   end
-  return take_as(lock, owner .. ':' .. text, space.fence .. stripe, text, now_us + ahead_us, ttl)
+  return take_as(lock, owner .. ':' .. text, fence, text, now_us + ahead_us, ttl)
 end
 
 -- Returns a positive reply. In quarantine, the operation has run, but the reply is not a vote.
@@ -522,8 +597,8 @@ local function extend(name, owner, token, stripe, ttl)
   if not is_own then return held, value end
   -- A token in a lock was written to its stripe in the same step.
   local is_behind = held ~= owner .. ':' .. token and drawn_from(fence) < tonumber(token)
-  call('PEXPIRE', lock, ttl, 'GT') -- never shortens: an earlier, longer promise still counts
-  if is_behind then call('SET', fence, token) end
+  prolong(lock, ttl)
+  if is_behind then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
 
@@ -532,12 +607,14 @@ local function restore(name, owner, token, stripe, ttl)
   if tonumber(ttl) > ttl_ms_max then return TTL_TOO_LONG, ttl_ms_max end
   local is_own_grace, left_ms = grace_of(name, owner)
   if is_own_grace == false then return HELD, left_ms end
-  local fence = space.fence .. stripe
+  local lock, fence = space.lock .. name, space.fence .. stripe
   local drawn = drawn_from(fence)
-  if not call('SET', space.lock .. name, owner .. ':' .. token, 'NX', 'PX', ttl) then
+  check_key(lock)
+  if not call('SET', lock, owner .. ':' .. token, 'NX', 'PX', ttl) then
     return extend(name, owner, token, stripe, ttl)
   end
-  if drawn < tonumber(token) then call('SET', fence, token) end
+  if is_cluster then expect_key(lock, ttl) end
+  if drawn < tonumber(token) then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
 
@@ -550,7 +627,7 @@ local function advance_token(name, owner, token, stripe)
   if not is_own then return held, value end
   if token_of(lock, held) > tonumber(token) then return SUPERSEDED, 0 end -- the lock expired and was acquired again
   call('SET', lock, owner .. ':' .. token, 'KEEPTTL')
-  if drawn < tonumber(token) then call('SET', fence, token) end
+  if drawn < tonumber(token) then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
 
@@ -565,6 +642,7 @@ local function grace(name, owner, ttl)
   local key = space.grace .. name
   ttl_ms = max(ttl_ms, call('PTTL', key))
   call('SET', key, owner, 'PX', ttl_ms)
+  if is_cluster then expect_key(key, ttl_ms) end
   space.grace_until_us = max(space.grace_until_us, now_us + (ttl_ms + 1000) * 1000)
   update_plain(space)
   return yes(0)
@@ -756,12 +834,13 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
       local token, refusal
       token, found, refusal = take(lock, owner, proposal, stripe, ttl)
       if token then return GRANTED, token end
+      if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
       if refusal then return REFUSED, refusal end
     end
     local is_own, held, value = judge(lock, found, owner)
     if is_own then
       -- A waiter counts its lease from this request, so the lock must last a full TTL from now.
-      if ticket then call('PEXPIRE', lock, ttl, 'GT') end
+      if ticket then prolong(lock, ttl) end
       return GRANTED, token_of(lock, held)
     end
     if held ~= HELD then return held, value end
@@ -776,10 +855,10 @@ end
 -- Deletes the owner's lock and grace lock, and grants the lock to the first waiter.
 local function release(name, owner)
   local is_own_grace = grace_of(name, owner)
-  if is_own_grace then call('DEL', space.grace .. name) end
+  if is_own_grace then delete(space.grace .. name) end
   local lock = space.lock .. name
   local is_own, code, value = lock_of(lock, owner)
-  if is_own then call('DEL', lock) end
+  if is_own then delete(lock) end
   if has_queue(name) then
     leave_queue(name, owner)
     -- A release that freed nothing must not grant the lock to a waiter.
@@ -796,6 +875,7 @@ end
 local function last_start(name, _, period)
   local left_ms = call('PTTL', space.last_start .. name)
   if left_ms > 0 then return HELD, left_ms end
+  check_key(space.last_start .. name)
   if now_us - space.quarantine_until_us < tonumber(period) * 1000 then return QUARANTINED, 0 end
   return GRANTED, 0
 end
@@ -806,6 +886,7 @@ local function record_start(name, owner, period)
   if is_own == nil then return MISSING, 0 end
   if not is_own then return code, value end
   call('SET', space.last_start .. name, owner, 'PX', period)
+  if is_cluster then expect_key(space.last_start .. name, period) end
   return yes(0)
 end
 
@@ -934,7 +1015,7 @@ local function acquire_one(arguments)
       and ahead_us <= PROPOSAL_SLACK_US and ahead_us >= -PROPOSAL_SLACK_US and (ttl == of.fit_ttl or ttl - of.ttl_ms <= 0) then
       space, now_us, of.voted_us, of.fit_ttl = of, time_us, time_us, ttl
       local asked = time_us + ahead_us
-      local token = take_as(lock, holder, fence, proposal, asked, ttl)
+      local token = not (is_cluster and (has_vanished(lock) or has_vanished(fence))) and take_as(lock, holder, fence, proposal, asked, ttl)
       if token then return token == asked and time_us or {time_us, GRANTED, token} end
     end
   end
@@ -949,6 +1030,7 @@ local function release_one(arguments)
     local held = pcall_redis('GET', lock)
     if held and not held.err and find(held, owner, 1, true) == 1 then
       call('DEL', lock)
+      if is_cluster then of.expected[lock] = nil end
       return 0
     end
   end
@@ -1022,7 +1104,8 @@ end
 -- ID in `accept`, and NOW in `return`, must be this server's current id. A server that loses its data gets a new id, so late requests do
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
--- roster}. Strings may be empty. The trouble does not apply in a set for failovers.
+-- roster, 1 if the quarantine is only a precaution and otherwise 0}. Strings may be empty.
+-- The trouble does not apply in a set for failovers.
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
@@ -1068,13 +1151,13 @@ local requests = {
 
   start = function(set, quarantine)
     if space.set ~= set or space.started == '1' then return end
-    local quarantine_ms = tonumber(quarantine)
-    if quarantine_ms > 0 and space.from == '-' then
+    local lasts_ms = tonumber(quarantine)
+    if lasts_ms > 0 and space.from == '-' then
       -- If one member of a first set forgot votes, the others must not grant those locks either.
-      hold_votes(space, quarantine_ms, 'a member of its set has no record of earlier votes')
+      hold_votes(space, lasts_ms, 'a member of its set has no record of earlier votes', true)
       space.is_unknown = true
-    elseif quarantine_ms > 0 then
-      start_quarantine(space, quarantine_ms, 'its set took the place of another')
+    elseif lasts_ms > 0 then
+      start_quarantine(space, lasts_ms, 'its set took the place of another')
     end
     space.started = '1'
     write_record()
@@ -1134,11 +1217,13 @@ local requests = {
 local function join(arguments)
   local exact_us = read_clock()
   settle(arguments[1])
+  check_some_keys()
   local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
   request(unpack(arguments, 3))
   local left_ms = quarantine_left_ms()
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
-    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text()}
+    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
+    space.is_precaution and 1 or 0}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -1147,6 +1232,7 @@ local function ready(arguments, is_new)
   local name = arguments[1] or 'lh@0'
   read_clock()
   settle(name)
+  check_some_keys()
   if is_new then requests.new() end
   if replication and not space.failovers then return redis.error_reply('NOTREADY ' .. replication) end
   if space.failovers and not (is_new or space.roster and space.roster.is_confirmed) then
@@ -1195,7 +1281,7 @@ local HANDOVER_MS = 10000
 -- The fields of a space that are handed over. Key names are not, because another version may use different ones.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
-  'roster', 'is_founder'}
+  'roster', 'is_founder', 'is_precaution', 'expected'}
 
 local function depart(arguments)
   read_clock()
@@ -1233,6 +1319,8 @@ local function arrive(arguments)
       of.failovers = find(of.members, FAILOVERS, 1, true) == 1
       update_plain(of)
       of.process = of.process or random_id() -- version 4 had no process id
+      -- Up to version 8, only the reason tells.
+      if state.is_precaution == nil then of.is_precaution = find(of.quarantine_reason, 'has no record of earlier votes$') ~= nil end
       spaces[name] = of
       count = count + 1
     end

@@ -22,12 +22,13 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
       local token, refusal
       token, found, refusal = take(lock, owner, proposal, stripe, ttl)
       if token then return GRANTED, token end
+      if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
       if refusal then return REFUSED, refusal end
     end
     local is_own, held, value = judge(lock, found, owner)
     if is_own then
       -- A waiter counts its lease from this request, so the lock must last a full TTL from now.
-      if ticket then call('PEXPIRE', lock, ttl, 'GT') end
+      if ticket then prolong(lock, ttl) end
       return GRANTED, token_of(lock, held)
     end
     if held ~= HELD then return held, value end
@@ -42,10 +43,10 @@ end
 -- Deletes the owner's lock and grace lock, and grants the lock to the first waiter.
 local function release(name, owner)
   local is_own_grace = grace_of(name, owner)
-  if is_own_grace then call('DEL', space.grace .. name) end
+  if is_own_grace then delete(space.grace .. name) end
   local lock = space.lock .. name
   local is_own, code, value = lock_of(lock, owner)
-  if is_own then call('DEL', lock) end
+  if is_own then delete(lock) end
   if has_queue(name) then
     leave_queue(name, owner)
     -- A release that freed nothing must not grant the lock to a waiter.

@@ -42,6 +42,7 @@ local TTL_MS_MAX = 30000 -- the longest TTL that any set allows
 -- State of the current call, set when it starts.
 local space         -- the space: see record.lua
 local now_us        -- this server's clock, in microseconds since 1970
+local quarantine_ms = 0 -- how long this server's quarantine still lasts
 
 -- Sets now_us, in whole milliseconds like clock_by_record. Returns the exact time in microseconds.
 local function read_clock()

@@ -18,7 +18,8 @@
 -- ID in `accept`, and NOW in `return`, must be this server's current id. A server that loses its data gets a new id, so late requests do
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
--- roster}. Strings may be empty. The trouble does not apply in a set for failovers.
+-- roster, 1 if the quarantine is only a precaution and otherwise 0}. Strings may be empty.
+-- The trouble does not apply in a set for failovers.
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
@@ -64,13 +65,13 @@ local requests = {
 
   start = function(set, quarantine)
     if space.set ~= set or space.started == '1' then return end
-    local quarantine_ms = tonumber(quarantine)
-    if quarantine_ms > 0 and space.from == '-' then
+    local lasts_ms = tonumber(quarantine)
+    if lasts_ms > 0 and space.from == '-' then
       -- If one member of a first set forgot votes, the others must not grant those locks either.
-      hold_votes(space, quarantine_ms, 'a member of its set has no record of earlier votes')
+      hold_votes(space, lasts_ms, 'a member of its set has no record of earlier votes', true)
       space.is_unknown = true
-    elseif quarantine_ms > 0 then
-      start_quarantine(space, quarantine_ms, 'its set took the place of another')
+    elseif lasts_ms > 0 then
+      start_quarantine(space, lasts_ms, 'its set took the place of another')
     end
     space.started = '1'
     write_record()
@@ -130,11 +131,13 @@ local requests = {
 local function join(arguments)
   local exact_us = read_clock()
   settle(arguments[1])
+  check_some_keys()
   local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
   request(unpack(arguments, 3))
   local left_ms = quarantine_left_ms()
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
-    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text()}
+    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
+    space.is_precaution and 1 or 0}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -143,6 +146,7 @@ local function ready(arguments, is_new)
   local name = arguments[1] or 'lh@0'
   read_clock()
   settle(name)
+  check_some_keys()
   if is_new then requests.new() end
   if replication and not space.failovers then return redis.error_reply('NOTREADY ' .. replication) end
   if space.failovers and not (is_new or space.roster and space.roster.is_confirmed) then

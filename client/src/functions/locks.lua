@@ -11,7 +11,6 @@ local TOKEN_END = 9007199254740992 -- 2^53: Lua's integers are exact below it
 local COLON = 58
 local NO_TOKEN = ' does not hold a token; restore or delete it'
 
-local quarantine_ms = 0 -- how long this server's quarantine still lasts
 local ttl_ms_max = 0 -- the set's longest TTL
 
 -- Whether a lock's value is OWNER:TOKEN with this owner.
@@ -34,8 +33,9 @@ end
 -- Reads a lock. Returns nil if there is none, otherwise what judge returns.
 local function lock_of(lock, owner)
   local held = pcall_redis('GET', lock)
-  if not held then return nil end
-  return judge(lock, held, owner)
+  if held then return judge(lock, held, owner) end
+  check_key(lock)
+  return nil
 end
 
 local function token_of(lock, held)
@@ -47,7 +47,10 @@ local function grace_of(name, owner)
   if now_us >= space.grace_until_us then return nil end
   local key = space.grace .. name
   local found = call('GET', key)
-  if not found then return nil end
+  if not found then
+    check_key(key)
+    return nil
+  end
   if found == owner then return true end
   local left_ms = call('PTTL', key)
   return false, left_ms == -1 and ttl_ms_max or left_ms
@@ -55,8 +58,26 @@ end
 
 -- Returns the largest token drawn from a stripe.
 local function drawn_from(fence)
-  local token = tonumber(call('GET', fence) or 0)
-  return token or error({err = 'key ' .. fence .. NO_TOKEN})
+  local text = call('GET', fence)
+  if not text then check_key(fence) end
+  return tonumber(text or 0) or error({err = 'key ' .. fence .. NO_TOKEN})
+end
+
+-- After the shortest quarantine, the clock has passed every token, so a stripe that is lost later does no harm.
+local function raise_stripe(fence, token)
+  call('SET', fence, token)
+  if is_cluster then expect_key(fence, QUARANTINE_MS_MIN) end
+end
+
+-- Never shortens a lock: an earlier, longer promise still counts.
+local function prolong(lock, ttl)
+  call('PEXPIRE', lock, ttl, 'GT')
+  if is_cluster then expect_key(lock, ttl) end
+end
+
+local function delete(key)
+  call('DEL', key)
+  space.expected[key] = nil
 end
 
 -- Acquires a lock, if it is free, for `holder`, which is OWNER:TOKEN. The token must be larger than all tokens drawn from
@@ -65,6 +86,10 @@ end
 local function take_as(lock, holder, fence, text, token, ttl)
   local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
   if held then return nil, held end
+  if is_cluster then
+    expect_key(lock, ttl)
+    expect_key(fence, QUARANTINE_MS_MIN)
+  end
   local last = pcall_redis('SET', fence, text, 'GET')
   -- Numbers with equally many digits compare correctly as strings.
   if not last or #last == #text and last < text then return token end
@@ -76,20 +101,23 @@ local function take_as(lock, holder, fence, text, token, ttl)
     call('SET', fence, text)
     return drawn + 1
   end
-  call('DEL', lock)
+  delete(lock)
   if last.err then return nil, false, last.err end
   call('SET', fence, last)
   return nil, false, 'key ' .. fence .. (drawn and ' has run out of tokens' or NO_TOKEN)
 end
 
--- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns.
+-- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns,
+-- or only nil in quarantine.
 local function take(lock, owner, proposal, stripe, ttl)
-  local ahead_us, text = proposal - now_us, proposal
+  local ahead_us, text, fence = proposal - now_us, proposal, space.fence .. stripe
+  -- Any check of a key may have started a quarantine since this call began.
+  if is_cluster and (quarantine_ms > 0 or check_key(lock) or check_key(fence)) then return nil end
   if ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US then
     ahead_us = ahead_us > 0 and PROPOSAL_SLACK_US or -PROPOSAL_SLACK_US
     text = format('%.0f', now_us + ahead_us)
   end
-  return take_as(lock, owner .. ':' .. text, space.fence .. stripe, text, now_us + ahead_us, ttl)
+  return take_as(lock, owner .. ':' .. text, fence, text, now_us + ahead_us, ttl)
 end
 
 -- Returns a positive reply. In quarantine, the operation has run, but the reply is not a vote.
@@ -115,8 +143,8 @@ local function extend(name, owner, token, stripe, ttl)
   if not is_own then return held, value end
   -- A token in a lock was written to its stripe in the same step.
   local is_behind = held ~= owner .. ':' .. token and drawn_from(fence) < tonumber(token)
-  call('PEXPIRE', lock, ttl, 'GT') -- never shortens: an earlier, longer promise still counts
-  if is_behind then call('SET', fence, token) end
+  prolong(lock, ttl)
+  if is_behind then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
 
@@ -125,12 +153,14 @@ local function restore(name, owner, token, stripe, ttl)
   if tonumber(ttl) > ttl_ms_max then return TTL_TOO_LONG, ttl_ms_max end
   local is_own_grace, left_ms = grace_of(name, owner)
   if is_own_grace == false then return HELD, left_ms end
-  local fence = space.fence .. stripe
+  local lock, fence = space.lock .. name, space.fence .. stripe
   local drawn = drawn_from(fence)
-  if not call('SET', space.lock .. name, owner .. ':' .. token, 'NX', 'PX', ttl) then
+  check_key(lock)
+  if not call('SET', lock, owner .. ':' .. token, 'NX', 'PX', ttl) then
     return extend(name, owner, token, stripe, ttl)
   end
-  if drawn < tonumber(token) then call('SET', fence, token) end
+  if is_cluster then expect_key(lock, ttl) end
+  if drawn < tonumber(token) then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
 
@@ -143,7 +173,7 @@ local function advance_token(name, owner, token, stripe)
   if not is_own then return held, value end
   if token_of(lock, held) > tonumber(token) then return SUPERSEDED, 0 end -- the lock expired and was acquired again
   call('SET', lock, owner .. ':' .. token, 'KEEPTTL')
-  if drawn < tonumber(token) then call('SET', fence, token) end
+  if drawn < tonumber(token) then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
 
@@ -158,6 +188,7 @@ local function grace(name, owner, ttl)
   local key = space.grace .. name
   ttl_ms = max(ttl_ms, call('PTTL', key))
   call('SET', key, owner, 'PX', ttl_ms)
+  if is_cluster then expect_key(key, ttl_ms) end
   space.grace_until_us = max(space.grace_until_us, now_us + (ttl_ms + 1000) * 1000)
   update_plain(space)
   return yes(0)

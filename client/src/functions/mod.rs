@@ -9,6 +9,7 @@ pub const LIBRARY: &str = concat!(
     include_str!("record.lua"),
     include_str!("server.lua"),
     include_str!("settle.lua"),
+    include_str!("migration.lua"),
     include_str!("locks.lua"),
     include_str!("queue.lua"),
     include_str!("acquire_release.lua"),

@@ -31,6 +31,7 @@ local function new_space(name)
     voter = false,            -- SET:ID[:VIEW][:PROCESS], which each batch must name; false until the set has started
     quarantine_until_us = 0, quarantine_reason = '',
     is_unknown = false,       -- whether the quarantine is only a precaution, without a record of earlier votes: lh_new ends it
+    is_precaution = false,    -- whether that is also its reason, which `members new --force` asks
     plain_from_us = 0,        -- from this time on, there is no quarantine, no grace lock, and no queue except those in `queued`
     grace_until_us = 0,       -- no grace lock exists after this time
     queue_until_us = 0,       -- no wait queue exists after this time
@@ -42,6 +43,7 @@ local function new_space(name)
     failovers = false,        -- whether the set is made for failovers
     roster = nil,             -- in such a set, which processes vote together: see roster.lua
     is_founder = false,       -- whether this process accepted the set itself
+    expected = {}, swept_us = now_us, -- in a cluster, until when each key must exist: see migration.lua
     eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not known yet
   }
 end
@@ -99,18 +101,19 @@ local function update_plain(of)
 end
 
 -- Starts or extends a quarantine. Never shortens it.
-local function hold_votes(of, quarantine_ms, reason)
-  local until_us = now_us + quarantine_ms * 1000
+local function hold_votes(of, lasts_ms, reason, is_precaution)
+  local until_us = now_us + lasts_ms * 1000
   if until_us > of.quarantine_until_us then
-    of.quarantine_until_us, of.quarantine_reason = until_us, reason
+    of.quarantine_until_us, of.quarantine_reason, of.is_precaution = until_us, reason, is_precaution or false
   end
   of.is_unknown = false
   update_plain(of)
 end
 
 -- Starts a quarantine that outlasts all leases granted for ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
-local function start_quarantine(of, ttl_ms, reason)
-  hold_votes(of, max(ttl_ms + floor(ttl_ms / 100) + 1000, QUARANTINE_MS_MIN), reason)
+local function start_quarantine(of, ttl_ms, reason, is_precaution)
+  hold_votes(of, max(ttl_ms + floor(ttl_ms / 100) + 1000, QUARANTINE_MS_MIN), reason, is_precaution)
+  of.expected = {} -- the quarantine covers their loss too
 end
 
 local function quarantine_left_ms()

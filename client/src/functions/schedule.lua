@@ -5,6 +5,7 @@
 local function last_start(name, _, period)
   local left_ms = call('PTTL', space.last_start .. name)
   if left_ms > 0 then return HELD, left_ms end
+  check_key(space.last_start .. name)
   if now_us - space.quarantine_until_us < tonumber(period) * 1000 then return QUARANTINED, 0 end
   return GRANTED, 0
 end
@@ -15,5 +16,6 @@ local function record_start(name, owner, period)
   if is_own == nil then return MISSING, 0 end
   if not is_own then return code, value end
   call('SET', space.last_start .. name, owner, 'PX', period)
+  if is_cluster then expect_key(space.last_start .. name, period) end
   return yes(0)
 end

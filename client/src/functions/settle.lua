@@ -16,9 +16,12 @@ local function settle(name)
     if sub(found.err, 1, 9) ~= 'WRONGTYPE' then error(found) end -- for example, its slot has moved
     found = false
   end
+  -- A primary that is cut off from its cluster may still allow reads. This write changes nothing, and fails there.
+  if is_cluster then call('PEXPIRE', space.member, '1', 'GT') end
   if not found or found ~= space.record then
     -- In a set for failovers, another process may have written the record, and knows better.
     if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
+    local is_precaution = not (space.record or found)
     if space.record then
       -- The record in memory wins.
       reason = found and 'older data returned' or 'its data was deleted'
@@ -29,7 +32,7 @@ local function settle(name)
       if space.set == '-' then space.id = random_id() end
       space.process = space.process or random_id()
     end
-    start_quarantine(space, space.ttl_ms > 0 and space.ttl_ms or TTL_MS_MAX, reason)
+    start_quarantine(space, space.ttl_ms > 0 and space.ttl_ms or TTL_MS_MAX, reason, is_precaution)
     space.is_unknown = space.set == '-'
     space.witness = random_id()
     write_record()

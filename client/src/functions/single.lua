@@ -43,7 +43,7 @@ local function acquire_one(arguments)
       and ahead_us <= PROPOSAL_SLACK_US and ahead_us >= -PROPOSAL_SLACK_US and (ttl == of.fit_ttl or ttl - of.ttl_ms <= 0) then
       space, now_us, of.voted_us, of.fit_ttl = of, time_us, time_us, ttl
       local asked = time_us + ahead_us
-      local token = take_as(lock, holder, fence, proposal, asked, ttl)
+      local token = not (is_cluster and (has_vanished(lock) or has_vanished(fence))) and take_as(lock, holder, fence, proposal, asked, ttl)
       if token then return token == asked and time_us or {time_us, GRANTED, token} end
     end
   end
@@ -58,6 +58,7 @@ local function release_one(arguments)
     local held = pcall_redis('GET', lock)
     if held and not held.err and find(held, owner, 1, true) == 1 then
       call('DEL', lock)
+      if is_cluster then of.expected[lock] = nil end
       return 0
     end
   end

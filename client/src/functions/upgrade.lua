@@ -8,7 +8,7 @@ local HANDOVER_MS = 10000
 -- The fields of a space that are handed over. Key names are not, because another version may use different ones.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
-  'roster', 'is_founder'}
+  'roster', 'is_founder', 'is_precaution', 'expected'}
 
 local function depart(arguments)
   read_clock()
@@ -46,6 +46,8 @@ local function arrive(arguments)
       of.failovers = find(of.members, FAILOVERS, 1, true) == 1
       update_plain(of)
       of.process = of.process or random_id() -- version 4 had no process id
+      -- Up to version 8, only the reason tells.
+      if state.is_precaution == nil then of.is_precaution = find(of.quarantine_reason, 'has no record of earlier votes$') ~= nil end
       spaces[name] = of
       count = count + 1
     end
