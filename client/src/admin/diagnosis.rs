@@ -20,6 +20,9 @@ use crate::runtime::clock;
 /// The highest acceptable memory usage, in percent.
 const MEMORY_PERCENT_MAX: u64 = 90;
 
+/// The first version of the function library that never takes back the vote of a hand-over.
+const VOTES_KEPT_SINCE: u32 = 9;
+
 /// A problem with a set, or a risk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -306,14 +309,18 @@ fn find_unlisted(looks: &[Look], membership: &Membership) -> Option<Finding> {
 /// Checks what the server reports about itself.
 fn check_server(look: &Look, findings: &mut Vec<Finding>) {
     let Ok(reply) = &look.reply else { return };
+    let failovers = reply.record.as_ref().is_some_and(|record| record.failovers);
     if reply.library_version < LIBRARY_VERSION {
+        let risk = match failovers && reply.library_version < VOTES_KEPT_SINCE {
+            true => "; with it, a failover can give one lease to two clients older than 0.1.4",
+            false => "",
+        };
         findings.push(Finding::advice(
             look,
-            format!("its function library has version {}, this command has {LIBRARY_VERSION}", reply.library_version),
+            format!("its function library has version {}, this command has {LIBRARY_VERSION}{risk}", reply.library_version),
             "allow this user +function|load, and run this command again; a library that is loaded by hand costs a quarantine",
         ));
     }
-    let failovers = reply.record.as_ref().is_some_and(|record| record.failovers);
     if let Some(trouble) = look.refusal.as_ref().filter(|_| reply.obstacle(failovers).is_none()) {
         findings.push(Finding::of(look, trouble));
     }

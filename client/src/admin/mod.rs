@@ -275,7 +275,7 @@ impl Servers {
         endpoint: &Arc<dyn Endpoint>,
         reply: &JoinReply,
     ) -> Result<Option<String>, CallError> {
-        if let Some(quarantine) = reply.quarantine.as_ref().filter(|quarantine| !quarantine.is_precaution()) {
+        if let Some(quarantine) = reply.quarantine.as_ref().filter(|quarantine| !quarantine.is_precaution) {
             return Ok(Some(quarantine.reason.to_string()));
         }
         if reply.record.as_ref().is_some_and(|record| !record.from.is_empty()) {

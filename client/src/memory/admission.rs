@@ -158,6 +158,7 @@ impl LibraryMemory {
                 (None, Some(_)) => "it restarted, or its data was replaced",
                 (None, None) => "it has no record of earlier votes",
             };
+            let is_precaution = known.is_none() && found.is_none();
             let mut admission = match known {
                 Some(admission) => admission.clone(),
                 None => {
@@ -174,7 +175,9 @@ impl LibraryMemory {
                 }
             };
             let ttl_ms = admission.ttl_ms();
-            admission.start_quarantine(now_us, if ttl_ms > 0 { ttl_ms } else { TTL_MS_MAX }, why);
+            if admission.start_quarantine(now_us, if ttl_ms > 0 { ttl_ms } else { TTL_MS_MAX }, why) {
+                admission.is_precaution = is_precaution;
+            }
             admission.is_unknown = admission.set.is_none();
             admission.witness = self.random_id();
             admission.write(keys, space, now_us);
@@ -229,7 +232,7 @@ impl LibraryMemory {
                 let is_first = admission.set.as_ref().is_some_and(|record| record.from.is_empty());
                 if *quarantine_ms > 0 && is_first {
                     let reason = "a member of its set has no record of earlier votes";
-                    admission.hold_votes(now_us, (*quarantine_ms).into(), reason);
+                    admission.is_precaution |= admission.hold_votes(now_us, (*quarantine_ms).into(), reason);
                     admission.is_unknown = true;
                 } else if *quarantine_ms > 0 {
                     admission.start_quarantine(now_us, *quarantine_ms, "its set took the place of another");
@@ -288,20 +291,21 @@ impl LibraryMemory {
             _ => {}
         }
         let left_ms = admission.quarantine_left_ms(now_us);
-        let reason = admission.quarantine_reason.into();
+        let (reason, is_precaution) = (admission.quarantine_reason.into(), admission.is_precaution);
         JoinReply {
             server_time_us: now_us,
             library_version: LIBRARY_VERSION,
             voter: admission.voter.as_deref().map(Into::into),
             id: admission.id,
             record: admission.set.clone(),
-            quarantine: (left_ms > 0).then_some(Quarantine { left_ms, reason }),
+            quarantine: (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution }),
             trouble: trouble.map(Trouble::from_library),
             process: Some(admission.process),
             peers: admission.peers.list(now_us),
             roster: admission.roster.clone().map(|(accepted, at_us)| {
                 Box::new(AcceptedRoster { age_ms: now_us.saturating_sub(at_us) / 1_000, ..accepted })
             }),
+            is_named: true,
         }
     }
 

@@ -41,6 +41,8 @@ pub(super) struct AdmissionRecord {
     /// Whether the quarantine is only a precaution, because there is no record of earlier votes. An operator
     /// may declare the server new.
     pub(super) is_unknown: bool,
+    /// Whether that is also its reason.
+    pub(super) is_precaution: bool,
     /// No grace lock exists after this time.
     pub(super) grace_until_us: u64,
     /// No wait queue exists after this time.
@@ -87,6 +89,7 @@ impl AdmissionRecord {
             quarantine_until_us: 0,
             quarantine_reason: "",
             is_unknown: false,
+            is_precaution: false,
             grace_until_us: 0,
             queue_until_us: 0,
             queued: BTreeMap::new(),
@@ -165,21 +168,24 @@ impl AdmissionRecord {
     }
 
     /// Starts a quarantine that outlasts every lease granted for up to `ttl_ms`. It adds 1 % for the drift of
-    /// the holder's clock, and a second.
-    pub(super) fn start_quarantine(&mut self, now_us: u64, ttl_ms: u32, reason: &'static str) {
+    /// the holder's clock, and a second. Returns what [`hold_votes`](Self::hold_votes) returns.
+    pub(super) fn start_quarantine(&mut self, now_us: u64, ttl_ms: u32, reason: &'static str) -> bool {
         let lasts_ms = u64::from(ttl_ms) + u64::from(ttl_ms) / 100 + 1_000;
-        self.hold_votes(now_us, lasts_ms.max(QUARANTINE_MS_MIN), reason);
+        self.hold_votes(now_us, lasts_ms.max(QUARANTINE_MS_MIN), reason)
     }
 
-    /// Extends the quarantine, and never shortens it.
-    pub(super) fn hold_votes(&mut self, now_us: u64, quarantine_ms: u64, reason: &'static str) {
+    /// Extends the quarantine, and never shortens it. Returns whether it ends later, and so has this reason.
+    pub(super) fn hold_votes(&mut self, now_us: u64, quarantine_ms: u64, reason: &'static str) -> bool {
         let until_us = now_us + quarantine_ms * 1_000;
-        if until_us > self.quarantine_until_us {
+        let is_later = until_us > self.quarantine_until_us;
+        if is_later {
             self.quarantine_until_us = until_us;
             self.quarantine_reason = reason;
+            self.is_precaution = false;
         }
         self.is_unknown = false;
         self.update_plain();
+        is_later
     }
 
     pub(super) fn update_plain(&mut self) {

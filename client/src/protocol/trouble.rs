@@ -38,6 +38,15 @@ impl Trouble {
         Self::new("no answer in time", UNANSWERED)
     }
 
+    /// A server that is a replica. During a failover, that passes by itself.
+    #[must_use]
+    pub fn replica() -> Self {
+        Self::new(
+            "it is a replica",
+            "during a failover, wait; otherwise name its primary, or send it REPLICAOF NO ONE if it is meant to be a server of its own",
+        )
+    }
+
     /// Parses `PROBLEM: REMEDY` from the function library. The problem may contain colons, the remedy may
     /// not. A remedy that begins with a word in capitals is a command.
     #[must_use]

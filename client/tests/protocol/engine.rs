@@ -125,12 +125,16 @@ impl World {
             voter: Some("voter".into()),
             id: MemberId::new(endpoint.index() as u64 + 1),
             record: Some(record),
-            quarantine: (self.quarantined == Some(endpoint))
-                .then(|| Quarantine { left_ms: QUARANTINE_MS, reason: "it lost its data".into() }),
+            quarantine: (self.quarantined == Some(endpoint)).then(|| Quarantine {
+                left_ms: QUARANTINE_MS,
+                reason: "it lost its data".into(),
+                is_precaution: false,
+            }),
             trouble: None,
             process: None,
             peers: Vec::new(),
             roster: None,
+            is_named: true,
         }
     }
 

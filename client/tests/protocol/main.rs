@@ -20,6 +20,7 @@ mod set_move;
 mod support;
 mod tally;
 mod troubles;
+mod unnamed_primaries;
 mod validation;
 mod validity;
 mod waiting;

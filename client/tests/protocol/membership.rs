@@ -39,6 +39,7 @@ impl Servers {
             process: None,
             peers: Vec::new(),
             roster: None,
+            is_named: true,
         };
         self.servers.insert(address, reply);
     }
@@ -121,6 +122,29 @@ fn blank_endpoints_become_one_set_whatever_the_order_of_the_list() {
     assert_eq!(other.settle(&mut servers, 300), [Ok(()), Ok(()), Ok(())]);
     assert_eq!(one.membership.set(), other.membership.set());
     assert_eq!(one.membership.set().unwrap().ttl_ms, 10_000);
+}
+
+#[test]
+fn a_quarantine_that_grows_by_a_little_is_seen_and_a_slower_reply_changes_nothing() {
+    let mut servers = Servers::start(&["a"]);
+    let mut client = Client::new(&["a"]);
+    client.settle(&mut servers, 0);
+    let mut report = |sent_ms, received_ms, left_ms| {
+        client.membership.handle_batch(at_ms(sent_ms), at_ms(received_ms), id(0), Some(left_ms));
+        client.membership.quarantined_until(id(0))
+    };
+    assert_eq!(report(0, 2, 5_000), at_ms(5_002));
+    assert_eq!(report(1_000, 1_050, 3_990), at_ms(5_002));
+    assert_eq!(report(2_000, 2_002, 3_020), at_ms(5_022));
+}
+
+#[test]
+fn a_first_set_does_not_begin_with_a_server_that_no_sentinel_names() {
+    let mut servers = Servers::start(&["a", "b", "c"]);
+    servers.servers.get_mut("b").unwrap().is_named = false;
+    let missing = || Err(MembershipError::FirstSet { missing: 2 });
+    let outcomes = Client::new(&["a", "b", "c"]).settle(&mut servers, 0);
+    assert_eq!(outcomes, [missing(), Err(MembershipError::Unnamed), missing()]);
 }
 
 #[test]
@@ -283,7 +307,8 @@ fn a_clock_that_is_far_from_all_others_gives_no_tokens() {
 fn a_first_set_waits_as_long_as_any_of_its_members() {
     let mut servers = Servers::start(&["a", "b", "c"]);
     let reason = Arc::from("it has no record of earlier votes");
-    servers.servers.get_mut("b").unwrap().quarantine = Some(Quarantine { left_ms: 20_000, reason });
+    servers.servers.get_mut("b").unwrap().quarantine =
+        Some(Quarantine { left_ms: 20_000, reason, is_precaution: true });
     let mut client = Client::new(&["a", "b", "c"]);
     for _ in 0..2 {
         for place in 0..3 {

@@ -39,6 +39,7 @@ fn servers() -> Servers {
             process: None,
             peers: Vec::new(),
             roster: None,
+            is_named: true,
         };
         (address, reply)
     };
@@ -192,7 +193,8 @@ fn a_dead_endpoint_can_be_replaced_again_and_again() {
 fn a_quarantine_that_a_member_reports_counts() {
     let mut servers = servers();
     let reason = Arc::from("an operator made it forget its set");
-    servers.get_mut("d").unwrap().quarantine = Some(Quarantine { left_ms: 29_000, reason });
+    servers.get_mut("d").unwrap().quarantine =
+        Some(Quarantine { left_ms: 29_000, reason, is_precaution: false });
     let mut command = command(9, &REPLACE_C);
     play(&mut command, &REPLACE_C, &mut servers, &[], 6).unwrap();
     assert_eq!(command.quarantine_ms(), 29_000);

@@ -346,7 +346,10 @@ fn an_endpoint_says_to_which_set_it_belongs_and_whether_it_votes() {
     let record = SetRecord::first(SetId::new(0xa), 30_000, members);
     assert_eq!(reply.record, Some(record));
     assert_eq!(reply.voter.as_deref(), Some("000000000000000a:000000000000000b"));
-    assert_eq!(reply.quarantine, Some(Quarantine { left_ms: 20, reason: "it restarted".into() }));
+    assert_eq!(
+        reply.quarantine,
+        Some(Quarantine { left_ms: 20, reason: "it restarted".into(), is_precaution: false })
+    );
     assert_eq!(reply.trouble, None);
 
     let mut blank = joined();
@@ -356,6 +359,20 @@ fn an_endpoint_says_to_which_set_it_belongs_and_whether_it_votes() {
     blank[8] = Owned::Int(0);
     let reply = decode(&blank).unwrap();
     assert_eq!((reply.voter, reply.record, reply.quarantine), (None, None, None));
+}
+
+#[test]
+fn a_code_says_whether_a_quarantine_is_a_precaution_and_only_without_one_the_reason_does() {
+    let is_precaution = |reason: &str, code: Option<i64>| {
+        let mut fields = joined();
+        fields[9] = Owned::text(reason);
+        fields.extend(["000000000000000c", "-", ""].map(Owned::text));
+        fields.extend(code.map(Owned::Int));
+        decode(&fields).unwrap().quarantine.unwrap().is_precaution
+    };
+    let released = "it has no record of earlier votes";
+    assert!(is_precaution("any words", Some(1)) && !is_precaution(released, Some(0)));
+    assert!(is_precaution(released, None) && !is_precaution("any words", None));
 }
 
 #[test]

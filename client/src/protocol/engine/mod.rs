@@ -71,6 +71,7 @@ use super::name::LeaseName;
 use super::quorum::{EndpointId, EndpointSet, Quorum};
 use super::round_times::RoundTimes;
 use super::time::Moment;
+use super::trouble::Trouble;
 use super::validation::Question;
 use super::wire::call::Connection;
 
@@ -236,7 +237,8 @@ impl Engine {
         for link in &self.links {
             match link.session.state(&self.membership) {
                 SessionState::Member { .. } => members += 1,
-                SessionState::Refused(_) => refused += 1,
+                // The address of a primary may lag behind its failover.
+                SessionState::Refused(trouble) if trouble != Trouble::replica() => refused += 1,
                 SessionState::Blocked(error) if !error.is_passing() => refused += 1,
                 _ => {}
             }

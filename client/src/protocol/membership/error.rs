@@ -62,6 +62,8 @@ pub enum MembershipError {
         /// The address of a member that has not answered. `None` if all have.
         missing: Option<Arc<str>>,
     },
+    /// The process does not vote yet, and no Sentinels say that it is still the primary.
+    Unnamed,
     /// The endpoint lost its data. Members that are missing from the client's list may still have theirs.
     Unlisted {
         /// The members of its set.
@@ -156,6 +158,10 @@ impl MembershipError {
                 "the other members count another primary in its place".to_owned(),
                 "wait a few seconds. If this lasts, clients reach two primaries of this member: stop the old one".to_owned(),
             ),
+            Self::Unnamed => (
+                "its Sentinels do not answer or disagree, and may have replaced this primary".to_owned(),
+                "start them, or let this client reach them".to_owned(),
+            ),
             Self::Unlisted { members } => (
                 "it lost its data, and this client's list does not name every member that may know its set"
                     .to_owned(),
@@ -202,6 +208,7 @@ impl MembershipError {
                 | Self::Copy { .. }
                 | Self::UnknownAddress { .. }
                 | Self::Unconfirmed { .. }
+                | Self::Unnamed
                 | Self::Unlisted { .. }
         )
     }

@@ -23,7 +23,7 @@ const PAUSE_MS: u64 = 5_000;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rosters {
     /// The largest group of endpoints that agree with each other.
-    agreeing: EndpointSet,
+    pub(super) agreeing: EndpointSet,
     /// The endpoints whose votes count. One is added only at its own reply, when the engine separates its votes from
     /// those that it contradicts.
     voting: EndpointSet,
@@ -73,6 +73,7 @@ struct Present<'a> {
     endpoint: EndpointId,
     process: ProcessId,
     accepted: Option<&'a AcceptedRoster>,
+    is_named: bool,
 }
 
 impl Present<'_> {
@@ -197,7 +198,8 @@ impl Membership {
             let reply =
                 self.reply(endpoint).filter(is_member).filter(|reply| reply.obstacle(true).is_none())?;
             let member = record.members.iter().position(|member| member.id == reply.id)?;
-            Some((member, Present { endpoint, process: reply.process?, accepted: reply.roster.as_deref() }))
+            let (process, accepted) = (reply.process?, reply.roster.as_deref());
+            Some((member, Present { endpoint, process, accepted, is_named: reply.is_named }))
         })
     }
 
@@ -228,8 +230,10 @@ impl Membership {
             return Progress::Rest;
         }
         let mut all = Vec::with_capacity(record.members.len());
+        let may_be_listed =
+            |one: &Present<'_>| one.is_named || group.iter().any(|kept| kept.endpoint == one.endpoint);
         for wanted in 0..record.members.len() {
-            match self.present(record).find(|(member, _)| *member == wanted) {
+            match self.present(record).find(|(member, one)| *member == wanted && may_be_listed(one)) {
                 Some((_, present)) => all.push(present),
                 None => return Progress::Missing(wanted),
             }

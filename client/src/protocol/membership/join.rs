@@ -234,6 +234,9 @@ pub struct JoinReply {
     pub peers: Vec<Peer>,
     /// In a set for failovers, the last roster that the process has accepted.
     pub roster: Option<Box<AcceptedRoster>>,
+    /// `false` if the client reached the server without the word of its Sentinels, which may have replaced it. The
+    /// connection adds this to the reply. Such a server keeps a place that it has, and gets none.
+    pub is_named: bool,
 }
 
 impl JoinReply {
@@ -251,6 +254,7 @@ impl JoinReply {
             process: None,
             peers: Vec::new(),
             roster: None,
+            is_named: true,
         }
     }
 
@@ -276,15 +280,8 @@ pub struct Quarantine {
     pub left_ms: u64,
     /// Why the endpoint is in quarantine.
     pub reason: Arc<str>,
-}
-
-impl Quarantine {
-    /// Whether the only reason is that a server was empty, as a new one is. Every version of the function library
-    /// words this alike.
-    #[must_use]
-    pub fn is_precaution(&self) -> bool {
-        self.reason.ends_with("has no record of earlier votes")
-    }
+    /// Whether the only reason is that a server was empty, as a new one is.
+    pub is_precaution: bool,
 }
 
 impl fmt::Display for Member {

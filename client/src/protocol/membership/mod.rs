@@ -31,7 +31,7 @@ use crate::protocol::validity::VOTE_MS_MAX;
 
 /// The pause between calls that change nothing. It doubles after every eight such calls, at most four times.
 const RETRY_MS: u64 = 250;
-/// How far the end of a quarantine must move to count as a new quarantine.
+/// How much earlier the end of a quarantine must be to count as news.
 const QUARANTINE_NEWS_NS: u64 = 1_000_000_000;
 
 /// How to end the quarantine of servers that nobody has declared new.
@@ -74,7 +74,7 @@ pub struct Membership {
 #[derive(Clone, Debug, Default)]
 struct KnownEndpoint {
     reply: Option<JoinReply>,
-    /// The end of its quarantine. Small corrections are ignored.
+    /// The end of its quarantine. Small corrections towards an earlier end are ignored.
     quarantined_until: Moment,
     /// The end of its quarantine, exactly as last reported.
     held_until: Moment,
@@ -96,12 +96,12 @@ struct KnownEndpoint {
 }
 
 impl KnownEndpoint {
-    /// Records a quarantine. Repeated reports of the same one differ slightly, and are ignored.
-    fn see_quarantine(&mut self, received: Moment, left_ms: u64) {
+    /// Records a quarantine. Repeated reports of the same one differ by their round trips, and are ignored.
+    fn see_quarantine(&mut self, sent: Moment, received: Moment, left_ms: u64) {
         let until = received.plus_ms(left_ms);
-        let difference_ns =
-            until.ns_since(self.quarantined_until).max(self.quarantined_until.ns_since(until));
-        if difference_ns > QUARANTINE_NEWS_NS {
+        // The endpoint rounds up to whole milliseconds.
+        let is_later = left_ms > 0 && sent.plus_ms(left_ms - 1) > self.quarantined_until;
+        if is_later || self.quarantined_until.ns_since(until) > QUARANTINE_NEWS_NS {
             self.quarantined_until = until;
         }
     }
@@ -208,7 +208,7 @@ impl Membership {
     ) {
         self.has_seen_votes |= reply.voter.is_some() && reply.quarantine.is_none();
         if let Some(quarantine) = &mut reply.quarantine
-            && quarantine.is_precaution()
+            && quarantine.is_precaution
             && !self.has_seen_votes
         {
             quarantine.reason = format!("{} ({IF_NEW})", quarantine.reason).into();
@@ -224,7 +224,7 @@ impl Membership {
         let pause_ms = RETRY_MS << (known.unchanged / 8).min(4);
         known.asked.push((tells_nothing, received.plus_ms(pause_ms)));
         let left_ms = reply.quarantine.as_ref().map_or(0, |quarantine| quarantine.left_ms);
-        known.see_quarantine(received, left_ms);
+        known.see_quarantine(sent, received, left_ms);
         known.answered_at = received;
         known.held_until = received.plus_ms(left_ms);
         known.clock = ClockOffset::new(received, reply.server_time_us, received.ns_since(sent) / 1_000);
@@ -292,7 +292,7 @@ impl Membership {
         let known = &mut self.endpoints[endpoint.index()];
         known.asked_at = sent;
         if let Some(left_ms) = quarantine_ms {
-            known.see_quarantine(received, left_ms);
+            known.see_quarantine(sent, received, left_ms);
         } else if known.quarantined_until <= received
             && let Some(reply) = &mut known.reply
         {
@@ -363,6 +363,9 @@ impl Membership {
         };
         if let Some(trouble) = self.obstacle(endpoint, reply) {
             return Err(MembershipError::Trouble(trouble));
+        }
+        if !reply.is_named && !self.rosters.agreeing.contains(endpoint) {
+            return Err(MembershipError::Unnamed);
         }
         if let Some(record) = &reply.record
             && let Some(leave) = self.misplaced(now, endpoint, reply, record)

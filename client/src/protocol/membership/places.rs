@@ -131,7 +131,8 @@ impl Membership {
         }
         let mut members: Vec<Member> = Vec::with_capacity(endpoints);
         for (place, (address, known)) in self.addresses.iter().zip(&self.endpoints).enumerate() {
-            let Some(reply) = known.reply.as_ref().filter(|reply| reply.obstacle(failovers).is_none()) else {
+            let is_fit = |reply: &&JoinReply| reply.is_named && reply.obstacle(failovers).is_none();
+            let Some(reply) = known.reply.as_ref().filter(is_fit) else {
                 return Err(MembershipError::FirstSet { missing: place + 1 });
             };
             if let Some(twin) = members.iter().position(|member| member.id == reply.id) {

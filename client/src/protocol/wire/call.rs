@@ -74,10 +74,7 @@ impl CallError {
         let parts = text.split_once(' ').filter(|(_, words)| !words.is_empty());
         let (code, words) = parts.unwrap_or((text, text));
         let advice = match code {
-            "READONLY" | "MASTERDOWN" => {
-                let advice = "during a failover, wait; otherwise name its primary, or send it REPLICAOF NO ONE if it is meant to be a server of its own";
-                return Some(Self::Unfit(Trouble::new("it is a replica", advice)));
-            }
+            "READONLY" | "MASTERDOWN" => return Some(Self::Unfit(Trouble::replica())),
             "NOTREADY" => return Some(Self::Unfit(Trouble::from_library(words))),
             "NOPERM" => {
                 let trouble = Trouble::from_library(words);

@@ -401,7 +401,6 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     };
     let left_ms = unsigned(fields.next())?;
     let reason = text(fields.next())?;
-    let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason });
     let trouble = text_or_none(fields.next())?.map(|text| Trouble::from_library(&text));
     // The reply of library version 4 ends here.
     let process = match fields.next() {
@@ -416,6 +415,12 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     let roster = fields.next().map(|roster| text_or_none(Some(roster))).transpose()?.flatten();
     let roster =
         roster.map(|text| AcceptedRoster::parse(&text).map(Box::new).ok_or(WireError)).transpose()?;
+    let is_precaution = match fields.next() {
+        // That of version 8 ends here. Released libraries never change, and all word this reason alike.
+        None => reason.ends_with("has no record of earlier votes"),
+        code => integer(code)? == 1,
+    };
+    let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
     Ok(JoinReply {
         server_time_us,
         library_version,
@@ -427,6 +432,7 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         process,
         peers,
         roster,
+        is_named: true,
     })
 }
 

@@ -216,7 +216,11 @@ impl Script<'_> {
             library_version: 1,
             voter: (byte & 4 == 0).then(|| "voter".into()),
             record: (byte & 8 == 0).then_some(record),
-            quarantine: (byte & 16 != 0).then_some(Quarantine { left_ms: u64::from(byte) * 100, reason }),
+            quarantine: (byte & 16 != 0).then_some(Quarantine {
+                left_ms: u64::from(byte) * 100,
+                reason,
+                is_precaution: false,
+            }),
             ..JoinReply::blank(MemberId::new(u64::from(byte >> 5) + 1))
         }
     }
