@@ -21,6 +21,7 @@ async fn a_lease_of_three_hundred_milliseconds_is_kept_for_as_long_as_it_is_want
     // On a machine that is too busy for such leases, each loss must have a cause.
     for attempt in 0..20 {
         let name = format!("job:{attempt}");
+        let stalls = common::Stalls::watch();
         let lease = client.lease(&name).ttl(Duration::from_millis(300)).acquire().await.unwrap();
         let fence = lease.fencing_token();
         let (begun, wanted) = (Instant::now(), recorder.renewed() + 12);
@@ -42,6 +43,7 @@ async fn a_lease_of_three_hundred_milliseconds_is_kept_for_as_long_as_it_is_want
             return;
         }
         // If requests take longer than a renewal may, losing such a lease is correct.
+        longest = longest.max(stalls.longest());
         assert!(longest > PUNCTUAL, "lost, though no request took longer than {longest:?}");
     }
 }
