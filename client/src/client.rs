@@ -211,7 +211,7 @@ pub(crate) fn endpoints(
     match &builder.endpoints {
         Endpoints::Memory(endpoints) => Ok(endpoints.endpoints(&config.space)),
         Endpoints::Urls(_) => {
-            let connector = Connector::new(config)?;
+            let mut connector = Connector::new(config)?;
             let connect = |address| -> Arc<dyn Endpoint> { Arc::new(connector.connect(address)) };
             Ok(config.addresses.iter().map(connect).collect())
         }

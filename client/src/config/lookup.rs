@@ -1,5 +1,7 @@
 //! URLs of a cluster or of Sentinels, whose servers are asked where a member's primary is.
 
+use std::collections::HashSet;
+
 use super::Credentials;
 use super::address::{Address, DEFAULT_PORT, Location, decoded, login, named, redact, tcp};
 use crate::error::ConfigError;
@@ -108,6 +110,9 @@ fn parts(url: &str, tls: bool, port: u16) -> Result<Parts<'_>, String> {
             (name, value) => options.push((name, value)),
         }
     }
+    // A node that is listed twice must not count twice.
+    let mut labels = HashSet::new();
+    nodes.retain(|node| labels.insert(node.label()));
     Ok(Parts { address, nodes, options })
 }
 

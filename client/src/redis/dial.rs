@@ -21,6 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::credentials::Login;
 use super::reply::{closed, trouble};
+use super::reset::Socket;
 use super::tls::Encryption;
 use crate::config::{Address, Location};
 use crate::protocol::trouble::{Trouble, UNANSWERED};
@@ -37,7 +38,6 @@ const HEAD_START: Duration = Duration::from_millis(250);
 /// How long a connection may be idle before the operating system probes it, even while this process is
 /// paused. Firewalls forget idle connections after a minute or more.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// The advice if a name leads to no address.
 const NAME_SERVICE: &str = "correct its address, or this machine's name service";
 
@@ -57,6 +57,8 @@ pub(super) struct Opened {
     pub(super) client: Client,
     /// fred's task for this connection. It ends with the connection.
     pub(super) task: AbortOnDropHandle<Result<(), Error>>,
+    /// `None` for a Unix socket.
+    pub(super) socket: Option<Socket>,
 }
 
 /// Opens connections to one server.
@@ -76,11 +78,7 @@ pub(super) struct Dialer {
 impl Dialer {
     /// Connects to the first address that answers. Returns this address too.
     pub(super) async fn dial(&self) -> Result<(ServerAddress, Opened), Trouble> {
-        // A little less than the caller waits, so that the reason arrives in time.
-        let addresses = timeout(self.timeout * 7 / 8, self.addresses());
-        let addresses = addresses
-            .await
-            .unwrap_or_else(|_| Err(Trouble::new("its name was not resolved in time", NAME_SERVICE)))?;
+        let addresses = self.addresses().await?;
         let dial = |address| async move { self.open(&address).await.map(|opened| (address, opened)) };
         first_success(addresses.into_iter().map(dial).collect(), self.timeout).await
     }
@@ -100,9 +98,14 @@ impl Dialer {
         if let Some(encryption) = &self.encryption {
             encryption.refresh().await;
         }
+        let socket = match address {
+            ServerAddress::Tcp(peer) => Some(Socket::to(*peer)),
+            ServerAddress::Unix(_) => None,
+        };
         // Do not use fred's reconnecting: it stops for good when its queue is full, and tries only one
         // address.
-        let client = Client::new(self.server(address), Some(performance), Some(self.connection()), None);
+        let client =
+            Client::new(self.server(address), Some(performance), Some(self.connection(socket)), None);
         // Subscribe before connecting, so that the event is not missed.
         let mut set_up = client.reconnect_rx();
         let mut task = AbortOnDropHandle::new(client.connect());
@@ -112,7 +115,7 @@ impl Dialer {
                 if let Some(login) = &self.login {
                     login.refusals.store(0, Relaxed);
                 }
-                return Ok(Opened { client, task });
+                return Ok(Opened { client, task, socket });
             }
         };
         if let (Some(login), Ok(Err(error))) = (&self.login, &ended)
@@ -169,8 +172,9 @@ impl Dialer {
         config
     }
 
-    fn connection(&self) -> ConnectionConfig {
-        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
+    fn connection(&self, socket: Option<Socket>) -> ConnectionConfig {
+        let idle = TcpKeepalive::new().with_time(KEEPALIVE_IDLE);
+        let keepalive = socket.map(|socket| idle.with_interval(socket.keepalive_interval));
         ConnectionConfig {
             // Time out slightly before the caller that waits for the client, so that the caller gets the
             // reason.
@@ -186,18 +190,21 @@ impl Dialer {
             auto_client_setname: false,
             // Callers detect a dead connection by their timeouts, and `reconnect` detects an idle one.
             unresponsive: UnresponsiveConfig { max_timeout: None, ..UnresponsiveConfig::default() },
-            tcp: TcpConfig { nodelay: Some(true), keepalive: Some(keepalive), ..TcpConfig::default() },
+            tcp: TcpConfig { nodelay: Some(true), keepalive, ..TcpConfig::default() },
             ..ConnectionConfig::default()
         }
     }
 
     /// The server's addresses, in order of preference.
-    async fn addresses(&self) -> Result<Vec<ServerAddress>, Trouble> {
+    pub(super) async fn addresses(&self) -> Result<Vec<ServerAddress>, Trouble> {
         match &self.address.location {
             Location::Unix { path } => Ok(vec![ServerAddress::Unix(path.clone())]),
             Location::Tcp { host, port, .. } => {
-                let addresses = lookup_host((host.as_str(), *port)).await;
-                let addresses = addresses.map_err(|error| Trouble::new(error.to_string(), NAME_SERVICE))?;
+                // A little less than the caller waits, so that the reason arrives in time.
+                let addresses = timeout(self.timeout * 7 / 8, lookup_host((host.as_str(), *port)))
+                    .await
+                    .map_err(|_| Trouble::new("its name was not resolved in time", NAME_SERVICE))?
+                    .map_err(|error| Trouble::new(error.to_string(), NAME_SERVICE))?;
                 Ok(addresses.take(ADDRESSES_LEN_MAX).map(ServerAddress::Tcp).collect())
             }
         }
@@ -220,14 +227,17 @@ pub(super) async fn first_success<T>(
         tokio::select! {
             outcome = running.next() => match outcome {
                 Some(Ok(success)) => return Ok(success),
-                // Prefer any other error to a timeout, because it says more.
-                Some(Err(trouble)) if failure.is_none() || trouble.remedy != Trouble::unanswered().remedy => {
-                    failure = Some(trouble);
-                }
-                Some(Err(_)) => {}
+                Some(Err(trouble)) => keep_failure(&mut failure, trouble),
                 None => return Err(failure.unwrap_or_else(no_address)),
             },
             () = sleep(head_start), if attempts.len() > 0 => {}
         }
+    }
+}
+
+/// Keeps the failure to report of several. Any other says more than a timeout.
+pub(super) fn keep_failure(failure: &mut Option<Trouble>, trouble: Trouble) {
+    if failure.is_none() || trouble.remedy != Trouble::unanswered().remedy {
+        *failure = Some(trouble);
     }
 }

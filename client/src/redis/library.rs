@@ -30,12 +30,13 @@ impl RedisEndpoint {
         } else {
             (Function::Run, Arguments::encode(&self.space, voter, operations))
         };
-        let mut reply = self.call("FCALL", values(function.name(), [], arguments), timeout_ms).await;
+        let mut reply =
+            self.call_with(operations, "FCALL", values(function.name(), [], arguments), timeout_ms).await;
         if matches!(reply, Err(CallError::OutOfMemory(_))) {
             let arguments = Arguments::encode(&self.space, voter, operations);
             let arguments = values(Function::RunOutOfMemory.name(), [], arguments);
             // Boxed, so that every other call's future is smaller.
-            reply = self.call("FCALL", arguments, timeout_ms).boxed().await;
+            reply = self.call_with(operations, "FCALL", arguments, timeout_ms).boxed().await;
         }
         match reply? {
             Value::Integer(number) => wire::decode_single(number, operations).map_err(no_reply),
@@ -52,7 +53,8 @@ impl RedisEndpoint {
     ) -> Result<JoinReply, CallError> {
         let reply = self.join_with_library(request, timeout_ms).await?;
         self.has_single_functions.store(reply.library_version >= wire::SINGLE_SINCE, Ordering::Relaxed);
-        Ok(reply)
+        let is_named = self.command_connection.borrow().as_ref().is_none_or(|open| open.is_named());
+        Ok(JoinReply { is_named, ..reply })
     }
 
     async fn join_with_library(

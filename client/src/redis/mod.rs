@@ -1,12 +1,14 @@
 //! Endpoints on real servers. This is the only module that uses fred, whose defaults are unsafe for locks.
 //!
-//! * `dial`: opens a connection. `tls`, `credentials`: encrypt and authenticate it. `reconnect`: replaces a
-//!   lost connection. `finder`: asks a cluster or Sentinels where it must lead.
+//! * `dial`: opens a connection. `tls`, `credentials`: encrypt and authenticate it. `connection`: the one
+//!   for commands. `reconnect`: replaces it. `finder`: asks a cluster or Sentinels where it must lead. `reset`: keeps
+//!   its last requests from arriving late.
 //! * `library`: calls the endpoint's functions. `reply`: classifies replies and errors. `saving`: writes the
 //!   server's data to disk.
 //! * `notifications`: the second connection, which wakes waiters.
 //! * `fuzzing`: entry points for fuzzing. `no_tls`: replaces `tls` in builds without that feature.
 
+mod connection;
 mod credentials;
 mod dial;
 mod finder;
@@ -15,6 +17,7 @@ mod library;
 mod notifications;
 mod reconnect;
 mod reply;
+mod reset;
 mod saving;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
@@ -35,10 +38,12 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
+use self::connection::CommandConnection;
 use self::credentials::Login;
 use self::dial::Dialer;
-use self::reconnect::{CommandConnection, keep_authenticated, keep_connected};
-use self::reply::{call_error, closed, is_closed, is_not_primary};
+use self::finder::{Cluster, Finder};
+use self::reconnect::{keep_authenticated, keep_connected};
+use self::reply::{call_error, closed, has_outage, is_closed, is_not_primary};
 use self::tls::Encryption;
 use crate::config::{Address, Config, Location};
 use crate::endpoint::{CallError, Connection, Endpoint, READING_TIME, ServerFacts};
@@ -58,6 +63,8 @@ const SCAN_LEN: u32 = 1_000;
 pub(crate) struct Connector<'a> {
     config: &'a Config,
     encryption: Option<Encryption>,
+    /// What the endpoints know of their cluster, if they are in one.
+    cluster: Option<Arc<Cluster>>,
 }
 
 /// A real server. The client uses one connection to it at a time.
@@ -91,11 +98,11 @@ impl<'a> Connector<'a> {
         let needed = config.tls.is_some() || config.addresses.iter().any(encrypted);
         let encryption =
             needed.then(|| Encryption::new(&config.tls.clone().unwrap_or_default())).transpose()?;
-        Ok(Self { config, encryption })
+        Ok(Self { config, encryption, cluster: None })
     }
 
     /// Starts to connect in the background. Must be called on a runtime.
-    pub(crate) fn connect(&self, address: &Address) -> RedisEndpoint {
+    pub(crate) fn connect(&mut self, address: &Address) -> RedisEndpoint {
         let Config { limits, space, credentials, .. } = self.config;
         let label = address.label();
         let (namespace, mut space) = (space.namespace.clone(), space.clone());
@@ -119,7 +126,8 @@ impl<'a> Connector<'a> {
         };
         let (command_sender, command_connection) = watch::channel(None);
         let (state_sender, state) = watch::channel(Connection::Connecting);
-        let connect = keep_connected(dialer.clone(), command_sender, state_sender);
+        let finder = Finder::new(&dialer, &mut self.cluster);
+        let connect = keep_connected(dialer.clone(), finder, command_sender, state_sender);
         let refresh = login.and_then(|login| {
             let every = login.source.refresh?;
             Some(AbortOnDropHandle::new(tokio::spawn(keep_authenticated(
@@ -151,6 +159,17 @@ impl RedisEndpoint {
         arguments: Vec<Value>,
         timeout_ms: u32,
     ) -> Result<Value, CallError> {
+        self.call_with(&[], command, arguments, timeout_ms).await
+    }
+
+    /// Makes a call that carries these operations.
+    async fn call_with(
+        &self,
+        operations: &[Operation],
+        command: &'static str,
+        arguments: Vec<Value>,
+        timeout_ms: u32,
+    ) -> Result<Value, CallError> {
         let options = Options {
             // Never send a command twice: a lock command replayed after a reconnect would acquire a lock for
             // nobody.
@@ -163,7 +182,13 @@ impl RedisEndpoint {
         let open = self.wait_for_connection(end).await?;
         let client = open.client.with_options(&options);
         let call = pin!(client.custom(command, arguments));
+        let number = open.unanswered.handle_call(operations);
         let answer: Result<_, Error> = answer_first(end, call).await;
+        match &answer {
+            Ok(_) => open.unanswered.handle_reply(number),
+            Err(error) if *error.kind() == ErrorKind::Timeout => open.unanswered.give_up(),
+            Err(_) => {}
+        }
         if answer.as_ref().is_err_and(|error| is_closed(error) || *error.kind() == ErrorKind::IO) {
             // Let the engine learn first that the connection has ended. Then the failure of this call says
             // nothing about the endpoint.
@@ -173,8 +198,8 @@ impl RedisEndpoint {
             };
             drop(timeout_at(end, current.wait_for(is_other)).await);
         }
-        if answer.as_ref().is_err_and(is_not_primary) {
-            open.leave();
+        if answer.as_ref().map_or_else(is_not_primary, |reply| !operations.is_empty() && has_outage(reply)) {
+            open.leave.notify_one();
         }
         answer.map_err(|error| call_error(&error))
     }
@@ -235,7 +260,7 @@ impl Endpoint for RedisEndpoint {
     }
 
     fn server(&self) -> Option<String> {
-        self.command_connection.borrow().as_ref().map(|open| open.dialer.address.location.label())
+        self.command_connection.borrow().as_ref().map(|open| open.location().label())
     }
 
     fn stored_key(&self, key: &str) -> String {

@@ -1,5 +1,8 @@
 //! The second connection to a server, which wakes a client's waiters. It is opened for the first waiter.
 //!
+//! It ends with the first connection, whose successor may lead to another server. The old one would pass on the new one's
+//! messages, and function libraries before version 9 take back a vote that they sent to no listener of their own.
+//!
 //! After the subscription, nothing is written to this connection, so a dead one would go unnoticed. The
 //! client therefore regularly sends itself an empty message through the first connection.
 
@@ -7,16 +10,16 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fred::prelude::{EventInterface as _, PubsubInterface as _, Value};
+use fred::prelude::{Client, EventInterface as _, PubsubInterface as _, Value};
 use fred::types::Message;
 use futures::FutureExt as _;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{Notify, broadcast, mpsc, watch};
+use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
+use super::connection::CommandConnection;
 use super::dial::Opened;
-use super::reconnect::CommandConnection;
-use super::reply::{closed, trouble};
+use super::reply::trouble;
 use crate::protocol::HandOver;
 use crate::protocol::engine::Notification;
 use crate::protocol::trouble::Trouble;
@@ -26,8 +29,7 @@ use crate::protocol::wire::decode_hand_over;
 const NOTIFICATIONS_LEN_MAX: usize = 256;
 /// The pause after a failed attempt to subscribe, unless the other connection is replaced meanwhile.
 const SUBSCRIBE_RETRY: Duration = Duration::from_secs(5);
-/// How often to check that messages arrive. The client also checks when the first connection is replaced,
-/// because the server may have restarted.
+/// How often to check that messages arrive.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How many empty messages to send until one arrives, and how long to wait for each.
 const MESSAGES_MAX: u32 = 20;
@@ -41,7 +43,7 @@ pub(super) fn listen(
 ) -> mpsc::Receiver<Notification> {
     let (sender, receiver) = mpsc::channel(NOTIFICATIONS_LEN_MAX);
     let mut endpoint = command_connection.clone();
-    let subscriber = Subscriber { command_connection, channel, sender: sender.clone(), heard: Notify::new() };
+    let subscriber = Subscriber { command_connection, channel, sender: sender.clone() };
     tokio::spawn(async move {
         // A logger may panic, and tokio does if it can start no thread to read TLS files.
         let subscribing = async {
@@ -62,8 +64,6 @@ struct Subscriber {
     command_connection: watch::Receiver<Option<Arc<CommandConnection>>>,
     channel: String,
     sender: mpsc::Sender<Notification>,
-    /// Notified of each message that arrives.
-    heard: Notify,
 }
 
 impl Subscriber {
@@ -73,14 +73,18 @@ impl Subscriber {
         // While the server is down, leave reconnecting to the other connection.
         while let Ok(open) = command_connection.wait_for(Option::is_some).await.map(|open| open.clone()) {
             let Some(open) = open else { continue };
-            let subscribed = match open.dialer.open(&open.address).await {
-                Ok(opened) => self.subscribe(opened).await,
-                Err(reason) => Err(reason),
+            let mut is_heard = false;
+            let subscribed = tokio::select! {
+                // First, so that no message is passed on once commands go elsewhere.
+                biased;
+                _ = command_connection.changed() => Ok(()),
+                subscribed = self.subscribe(&open, &mut is_heard) => subscribed,
             };
-            let Err(reason) = subscribed else {
+            if is_heard {
                 was_refused = false;
-                continue;
-            };
+                self.tell(Notification::Disconnected).await;
+            }
+            let Err(reason) = subscribed else { continue };
             if !std::mem::replace(&mut was_refused, true) {
                 let endpoint = open.dialer.address.label();
                 let channel = &self.channel;
@@ -90,22 +94,27 @@ impl Subscriber {
         }
     }
 
-    /// Subscribes, and forwards notifications until the connection is dead. `Err` is the reason if none ever
-    /// arrived.
-    async fn subscribe(&self, Opened { client, mut task }: Opened) -> Result<(), Trouble> {
+    /// Subscribes at the server of a command connection, and forwards notifications until they stop arriving. `Err` is
+    /// the reason if none ever did.
+    async fn subscribe(&self, open: &CommandConnection, is_heard: &mut bool) -> Result<(), Trouble> {
+        let Opened { client, mut task, .. } = open.dialer.open(&open.address).await?;
         let messages = client.message_rx();
         client.subscribe(self.channel.as_str()).await.map_err(|error| trouble(&error))?;
-        let mut is_heard = false;
-        let ended = tokio::select! {
-            () = self.hand_on(messages) => Err(closed()),
-            _ = &mut task => Err(closed()),
-            checked = self.check(&mut is_heard) => checked,
+        self.check(open, &client).await?;
+        *is_heard = true;
+        self.tell(Notification::Connected).await;
+        let keep_checking = async {
+            sleep(CHECK_INTERVAL).await;
+            while self.check(open, &client).await.is_ok() {
+                sleep(CHECK_INTERVAL).await;
+            }
         };
-        if is_heard {
-            self.tell(Notification::Disconnected).await;
-            return Ok(());
+        tokio::select! {
+            () = self.hand_on(messages) => {}
+            _ = &mut task => {}
+            () = keep_checking => {}
         }
-        ended
+        Ok(())
     }
 
     /// Forwards messages until the connection ends.
@@ -113,7 +122,6 @@ impl Subscriber {
         loop {
             match messages.recv().await {
                 Ok(message) => {
-                    self.heard.notify_one();
                     if let Some(hand_over) = hand_over(&message.value) {
                         self.tell(Notification::HandOver(hand_over)).await;
                     }
@@ -126,45 +134,21 @@ impl Subscriber {
         }
     }
 
-    /// Reports the connection once messages arrive, and returns when they no longer do.
-    async fn check(&self, is_heard: &mut bool) -> Result<(), Trouble> {
-        let mut command_connection = self.command_connection.clone();
-        loop {
-            command_connection.mark_unchanged();
-            self.check_subscription().await?;
-            if !std::mem::replace(is_heard, true) {
-                self.tell(Notification::Connected).await;
-            }
-            if let Ok(Err(_)) = timeout(CHECK_INTERVAL, command_connection.changed()).await {
-                return Ok(());
-            }
-        }
-    }
-
     /// Sends empty messages to the channel until one arrives. This proves three things: the subscription is
     /// allowed, which fred does not report; the connection is alive; and both connections lead to the same
     /// server.
-    async fn check_subscription(&self) -> Result<(), Trouble> {
-        // Forget earlier messages: they prove nothing now.
-        self.heard.notified().now_or_never();
+    async fn check(&self, open: &CommandConnection, subscriber: &Client) -> Result<(), Trouble> {
+        let mut messages = subscriber.message_rx();
         for _ in 0..MESSAGES_MAX {
-            let open = self.command_connection.borrow().clone();
-            // If the other connection is down, this one may still be fine.
-            let Some(open) = open else { return Ok(()) };
             match open.client.publish::<i64, _, _>(self.channel.as_str(), "").await {
                 Err(error) if error.details().starts_with("NOPERM") => {
                     return Err(Trouble::new(error.details(), "allow the channel"));
                 }
+                Err(error) => return Err(trouble(&error)),
                 // A replica, or another node of a cluster, gets the message too. But the server would skip its waiters.
-                Ok(0) => {
-                    sleep(MESSAGE_TIME).await;
-                    continue;
-                }
+                Ok(0) => sleep(MESSAGE_TIME).await,
+                Ok(_) if timeout(MESSAGE_TIME, messages.recv()).await.is_ok() => return Ok(()),
                 Ok(_) => {}
-                Err(_) => return Ok(()),
-            }
-            if timeout(MESSAGE_TIME, self.heard.notified()).await.is_ok() {
-                return Ok(());
             }
         }
         Err(Trouble::new(

@@ -8,12 +8,13 @@ use std::time::Duration;
 use fred::interfaces::ClientLike as _;
 use fred::prelude::{Client, ErrorKind};
 use futures::FutureExt as _;
-use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
 
+use super::connection::CommandConnection;
 use super::credentials::Login;
-use super::dial::{Dialer, Opened, ServerAddress};
-use super::finder::{Finder, at};
+use super::dial::{Dialer, Opened};
+use super::finder::Finder;
 use crate::endpoint::Connection;
 use crate::protocol::reconnect_delay::{delay_ns, login_delay_ns};
 use crate::protocol::trouble::Trouble;
@@ -23,24 +24,12 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// A connection that ends sooner than this counts as a failed attempt.
 const LASTING: Duration = Duration::from_secs(1);
 
-/// The open connection, and the address that it leads to.
-pub(super) struct CommandConnection {
-    /// Opens further connections to the same server.
-    pub(super) dialer: Dialer,
-    pub(super) address: ServerAddress,
-    pub(super) client: Client,
-    /// Notify this to replace the connection, for example because the server is silent.
-    pub(super) end: Notify,
-    opened: Instant,
-}
+/// Prepares a connection's socket for its end when this is dropped, which also happens with the endpoint.
+struct GiveUp<'a>(&'a CommandConnection);
 
-impl CommandConnection {
-    /// Replaces a connection whose server is not the primary: a new one may lead to its successor. A connection that
-    /// has only just been opened stays, so that a client does not keep connecting to a replica.
-    pub(super) fn leave(&self) {
-        if self.opened.elapsed() >= LASTING {
-            self.end.notify_one();
-        }
+impl Drop for GiveUp<'_> {
+    fn drop(&mut self) {
+        self.0.unanswered.give_up();
     }
 }
 
@@ -48,6 +37,7 @@ impl CommandConnection {
 /// the open connection, the second one its state for the engine.
 pub(super) async fn keep_connected(
     dialer: Dialer,
+    mut finder: Finder,
     command_connection: watch::Sender<Option<Arc<CommandConnection>>>,
     state: watch::Sender<Connection>,
 ) {
@@ -55,12 +45,11 @@ pub(super) async fn keep_connected(
     let mut failures = 0_u32;
     let mut away_since = Instant::now();
     let refusals = || dialer.login.as_ref().map_or(0, |login| login.refusals.load(Relaxed));
-    let mut finder = Finder::new(&dialer);
     for epoch in 1.. {
         let refused_before = refusals();
         // A logger may panic, and tokio does if it can start no thread for a name lookup.
         let connection =
-            AssertUnwindSafe(connect_once(&dialer, finder.as_mut(), epoch, &command_connection, &state));
+            AssertUnwindSafe(connect_once(&dialer, &mut finder, epoch, &command_connection, &state));
         let ended = connection.catch_unwind().await;
         command_connection.send_replace(None);
         match ended {
@@ -92,35 +81,27 @@ pub(super) async fn keep_connected(
 /// another server.
 async fn connect_once(
     dialer: &Dialer,
-    finder: Option<&mut Finder>,
+    finder: &mut Finder,
     epoch: u64,
     command_connection: &watch::Sender<Option<Arc<CommandConnection>>>,
     state: &watch::Sender<Connection>,
 ) -> Result<Duration, Trouble> {
-    let found = match finder {
-        Some(finder) => Some((finder.find().await?, finder)),
-        None => None,
-    };
-    let dialer = found.as_ref().map_or_else(|| dialer.clone(), |(found, _)| dialer.to(found.primary.clone()));
     // Dropping `task` closes the connection.
-    let (address, Opened { client, mut task }) = dialer.dial().await.map_err(|trouble| match &found {
-        Some((found, _)) => at("primary", &found.primary, trouble),
-        None => trouble,
-    })?;
-    let until_moved = async {
-        match found {
-            Some((found, finder)) => finder.until_moved(found).await,
-            None => std::future::pending().await,
-        }
-    };
-    let opened = Instant::now();
-    let current = Arc::new(CommandConnection { dialer, address, client, end: Notify::new(), opened });
+    let (current, Opened { mut task, .. }) = finder.connect(dialer).await?;
+    let (current, opened) = (Arc::new(current), Instant::now());
+    let _give_up = GiveUp(&current);
     command_connection.send_replace(Some(Arc::clone(&current)));
     state.send_replace(Connection::Up { epoch });
+    let until_left = async {
+        current.leave.notified().await;
+        // Otherwise a client would keep connecting to a replica without a pause.
+        sleep_until(opened + LASTING).await;
+    };
     tokio::select! {
         _ = &mut task => {}
         () = current.end.notified() => {}
-        () = until_moved => {}
+        () = until_left => {}
+        () = finder.until_moved(&current) => {}
         () = until_silent(&current.client) => {}
     }
     tracing::debug!(endpoint = current.dialer.address.label(), "the connection ended; reconnecting");

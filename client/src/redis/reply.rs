@@ -91,15 +91,29 @@ pub(super) fn is_closed(error: &Error) -> bool {
 
 /// Whether a call failed because the server is not the member's primary.
 pub(super) fn is_not_primary(error: &Error) -> bool {
-    let text = error.details();
-    ["READONLY", "MASTERDOWN"].iter().any(|code| text.starts_with(code)) || slot_trouble(text).is_some()
+    is_out_of_service(error.details()) || slot_trouble(error.details()).is_some()
+}
+
+/// Whether an operation in a batch's reply was refused for that reason. A slot that is moving does not count here: the
+/// other operations still run.
+pub(super) fn has_outage(reply: &Value) -> bool {
+    matches!(reply, Value::Array(fields) if fields.iter().any(|field| matches!(field, Value::String(text) if is_out_of_service(text))))
+}
+
+/// Whether a server's error says that it serves no writes at all, so that another one may have taken its place.
+fn is_out_of_service(text: &str) -> bool {
+    ["READONLY", "MASTERDOWN", "LOADING"].iter().any(|code| text.starts_with(code)) || is_cluster_down(text)
+}
+
+/// Inside a function, the error has no code.
+fn is_cluster_down(text: &str) -> bool {
+    text.starts_with("CLUSTERDOWN") || text.contains("cluster is down") || text.contains("slot not served")
 }
 
 /// Why a node of a cluster does not serve the member's slot, if its error says that. Redirections are not followed: a
 /// write on a node that is importing the slot would make the migration fail.
 fn slot_trouble(text: &str) -> Option<Trouble> {
-    if text.starts_with("CLUSTERDOWN") || text.contains("cluster is down") || text.contains("slot not served")
-    {
+    if is_cluster_down(text) {
         return Some(Trouble::new(
             "its cluster is down",
             "wait for the failover, or see `redis-cli --cluster check`",

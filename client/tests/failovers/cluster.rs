@@ -5,20 +5,10 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use leasehold::{Client, EndpointState, LeaseHandle, admin};
-use leasehold_test_servers::{ClusterShape, RedisCluster, ServerOptions};
+use leasehold_test_servers::RedisCluster;
 
-use crate::support::{Contest, await_state, await_successor, builder, command};
+use crate::support::{Contest, await_state, await_successor, builder, command, start_cluster};
 use crate::{common, library};
-
-fn start(primaries: usize, has_replicas: bool, spares: usize) -> RedisCluster {
-    // Without replicas, nothing is gained by noticing failures early.
-    let node_timeout = Duration::from_secs(if has_replicas { 3 } else { 15 });
-    RedisCluster::start(
-        ClusterShape { primaries, has_replicas, spares, node_timeout },
-        &ServerOptions::default(),
-    )
-    .unwrap()
-}
 
 async fn clients(cluster: &RedisCluster) -> [Client; 2] {
     let builder = builder([cluster.url()]);
@@ -28,7 +18,7 @@ async fn clients(cluster: &RedisCluster) -> [Client; 2] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_continues_through_a_planned_failover_and_a_killed_primary() {
-    let mut cluster = start(3, true, 0);
+    let mut cluster = start_cluster(3, true, 0);
     let [holder, rival] = clients(&cluster).await;
     let contest = Contest::begin(&holder, &rival).await;
     command(&cluster.nodes()[4], "CLUSTER FAILOVER");
@@ -48,7 +38,7 @@ async fn a_lease_continues_through_a_planned_failover_and_a_killed_primary() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_continues_while_a_slot_moves_away_and_back() {
-    let cluster = start(3, false, 1);
+    let cluster = start_cluster(3, false, 1);
     let [holder, rival] = clients(&cluster).await;
     let contest = Contest::begin(&holder, &rival).await;
     for nodes in [[0, 3], [3, 0]] {
@@ -67,7 +57,7 @@ async fn a_lease_continues_while_a_slot_moves_away_and_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_work_on_a_single_node_under_the_shipped_rights_and_warn_of_it() {
-    let cluster = start(1, false, 0);
+    let cluster = start_cluster(1, false, 0);
     let server = &cluster.nodes()[0];
     // A released client has tried this node.
     server.command(&["FUNCTION", "LOAD", library::released(6).text]).unwrap();
@@ -139,7 +129,7 @@ async fn compete(client: Client, last: &Mutex<Option<LeaseHandle>>, until: impl 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: make long"]
 async fn rebalancing_to_four_primaries_and_back_succeeds_under_load() {
-    let cluster = start(3, false, 1);
+    let cluster = start_cluster(3, false, 1);
     let clients = clients(&cluster).await;
     let (first, spare) =
         (format!("127.0.0.1:{}", cluster.nodes()[0].port()), command(&cluster.nodes()[3], "CLUSTER MYID"));

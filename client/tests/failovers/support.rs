@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, EndpointState, Lease};
-use leasehold_test_servers::{Server, ServerOptions};
+use leasehold_test_servers::{ClusterShape, RedisCluster, Server, ServerOptions};
 use tokio::task::JoinHandle;
 
 /// The set's longest TTL, which every lease uses. The quarantine is 5 s.
 pub(crate) const TTL: Duration = Duration::from_millis(3_900);
 /// Longer than a failover and a few quarantines on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(crate) fn options() -> ServerOptions {
     // By default, a server waits five seconds for more replicas.
@@ -22,6 +22,21 @@ pub(crate) fn builder<I: IntoIterator<Item: Into<String>>>(urls: I) -> ClientBui
 
 pub(crate) fn command(server: &Server, command: &str) -> String {
     server.command(&command.split(' ').collect::<Vec<_>>()).unwrap().to_string()
+}
+
+pub(crate) fn start_cluster(primaries: usize, has_replicas: bool, spares: usize) -> RedisCluster {
+    // Without replicas, nothing is gained by noticing failures early.
+    let node_timeout = Duration::from_secs(if has_replicas { 3 } else { 15 });
+    RedisCluster::start(
+        ClusterShape { primaries, has_replicas, spares, node_timeout },
+        &ServerOptions::default(),
+    )
+    .unwrap()
+}
+
+/// Whether no client has loaded a library into a server, or written a key there.
+pub(crate) fn is_untouched(server: &Server) -> bool {
+    command(server, "DBSIZE") == "0" && !command(server, "FUNCTION LIST").contains("leasehold")
 }
 
 /// Starts a replica that has the primary's data.
@@ -69,13 +84,9 @@ impl Contest {
         assert!(self.held.is_valid() && !self.rival.is_finished(), "{:?}", self.held);
     }
 
-    /// Renews the lease before it ends. A client shows an endpoint as ready up to a second before a quarantine that
-    /// was extended is over, so the first round may fail.
+    /// Renews the lease in a single round.
     pub(crate) async fn renew(&self) {
-        while self.held.renew().await.is_err() {
-            self.assert_held();
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        self.held.renew().await.unwrap();
     }
 
     /// Checks that the lease has continued, and that the rival gets it after its release.

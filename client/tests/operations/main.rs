@@ -4,6 +4,8 @@
 #[path = "../common/mod.rs"]
 mod common;
 mod grants;
+#[cfg(target_os = "linux")]
+mod late_requests;
 #[path = "../common/library.rs"]
 mod library;
 mod log_lines;

@@ -1,0 +1,55 @@
+//! The connection that carries an endpoint's commands.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use fred::prelude::Client;
+use tokio::sync::Notify;
+
+use super::dial::{Dialer, Opened, ServerAddress};
+use super::reset::Unanswered;
+use crate::config::Location;
+use crate::protocol::trouble::Trouble;
+
+/// An open connection, and the address that it leads to.
+pub(super) struct CommandConnection {
+    /// Opens further connections to the same server.
+    pub(super) dialer: Dialer,
+    pub(super) address: ServerAddress,
+    pub(super) client: Client,
+    pub(super) unanswered: Unanswered,
+    /// Notify this to replace the connection at once, because the server is silent.
+    pub(super) end: Notify,
+    /// Notify this if the server is not the primary: a new connection may lead to its successor.
+    pub(super) leave: Notify,
+    is_named: AtomicBool,
+}
+
+impl CommandConnection {
+    /// Connects to the dialer's server. The connection lasts until the second value is dropped.
+    pub(super) async fn open(dialer: Dialer) -> Result<(Self, Opened), Trouble> {
+        let (address, opened) = dialer.dial().await?;
+        let connection = Self {
+            dialer,
+            address,
+            client: opened.client.clone(),
+            unanswered: Unanswered::new(opened.socket),
+            end: Notify::new(),
+            leave: Notify::new(),
+            is_named: AtomicBool::new(true),
+        };
+        Ok((connection, opened))
+    }
+
+    pub(super) const fn location(&self) -> &Location {
+        &self.dialer.address.location
+    }
+
+    /// `false` while Sentinels that should name this server as the primary do not answer, or disagree.
+    pub(super) fn is_named(&self) -> bool {
+        self.is_named.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_named(&self, is_named: bool) {
+        self.is_named.store(is_named, Ordering::Relaxed);
+    }
+}

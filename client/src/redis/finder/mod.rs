@@ -1,0 +1,94 @@
+//! Connects to a member's primary, which the nodes of its `cluster` or its `sentinels` name. `poll` asks several of
+//! them. `slot_map`: the answer of a node.
+//!
+//! Rosters decide which process of a set votes, so an outdated answer costs a set of three only time. They cannot help
+//! if the answer leads to another set, or if the set has a single member. So no server decides alone while others answer.
+
+mod cluster;
+mod poll;
+mod sentinels;
+mod slot_map;
+
+use std::sync::Arc;
+
+use fred::prelude::{Client, ClientLike as _, Error, Value};
+use fred::types::{ClusterHash, CustomCommand};
+
+pub(super) use self::cluster::Cluster;
+use self::cluster::SlotFinder;
+use self::sentinels::Sentinels;
+pub(super) use self::slot_map::hash_tag;
+use super::connection::CommandConnection;
+use super::dial::{Dialer, Opened};
+use crate::config::{Location, Target};
+use crate::protocol::trouble::Trouble;
+
+/// The advice for a server that is not of the kind that its URL says.
+const PLAIN: &str = "name a single server with redis://";
+
+/// Finds the server of one member, again for each connection.
+pub(super) enum Finder {
+    /// The server is at the URL's address.
+    Fixed,
+    Slot(SlotFinder),
+    Service(Box<Sentinels>),
+}
+
+impl Finder {
+    /// `cluster` is what the client's members share. The first one creates it.
+    pub(super) fn new(dialer: &Dialer, cluster: &mut Option<Arc<Cluster>>) -> Self {
+        let Some(lookup) = &dialer.address.lookup else { return Self::Fixed };
+        let mut dialer = Dialer { selects: false, ..dialer.clone() };
+        match &lookup.target {
+            Target::Slot { slot, all } => {
+                let cluster = cluster.get_or_insert_with(|| Arc::new(Cluster::new(lookup.nodes.clone())));
+                Self::Slot(SlotFinder::new(Arc::clone(cluster), dialer, *slot, *all))
+            }
+            Target::Service { name, login } => {
+                dialer.address.login.clone_from(login);
+                dialer.login = None;
+                Self::Service(Box::new(Sentinels::new(dialer, name, &lookup.nodes)))
+            }
+        }
+    }
+
+    /// Opens a connection to the member's server. Nothing has been written there yet.
+    pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<(CommandConnection, Opened), Trouble> {
+        match self {
+            Self::Fixed => CommandConnection::open(dialer.clone()).await,
+            Self::Slot(finder) => finder.connect(dialer).await,
+            Self::Service(sentinels) => sentinels.connect(dialer).await,
+        }
+    }
+
+    /// Returns when the member's primary is elsewhere.
+    pub(super) async fn until_moved(&mut self, connection: &CommandConnection) {
+        match self {
+            Self::Fixed => std::future::pending().await,
+            Self::Slot(finder) => finder.until_moved(connection).await,
+            Self::Service(sentinels) => sentinels.until_moved(connection).await,
+        }
+    }
+}
+
+async fn call(client: &Client, command: &'static str, arguments: &[&str]) -> Result<Value, Error> {
+    let command = CustomCommand::new_static(command, ClusterHash::FirstKey, false);
+    client.custom(command, arguments.iter().copied().map(Value::from).collect()).await
+}
+
+/// Adds the server to a problem, because the endpoint's label names none.
+fn at(role: &str, server: &Location, trouble: Trouble) -> Trouble {
+    Trouble { problem: format!("{role} {}: {}", server.label(), trouble.problem).into(), ..trouble }
+}
+
+/// Parses `[host, port, …]`. A node without a host is on that of the node that was asked.
+fn location(node: &Value, asked: &Location) -> Option<Location> {
+    let (Value::Array(fields), Location::Tcp { host: asked, tls, .. }) = (node, asked) else { return None };
+    let [host, port, ..] = &fields[..] else { return None };
+    let host = host.as_string().filter(|host| !host.is_empty()).unwrap_or_else(|| asked.clone());
+    Some(Location::Tcp {
+        host: host.to_ascii_lowercase(),
+        port: u16::try_from(port.as_i64()?).ok()?,
+        tls: *tls,
+    })
+}

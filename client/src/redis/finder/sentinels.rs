@@ -1,0 +1,140 @@
+//! Finds the primary that a majority of the URL's Sentinels names. One that is cut off keeps naming an old primary.
+//!
+//! Their epochs would tell which one is right, but the rights that clients have there show only the address.
+
+use std::time::Duration;
+
+use fred::prelude::Client;
+use tokio::time::sleep;
+
+use super::poll::{gather, majority, verdict};
+use super::{PLAIN, at, call, location};
+use crate::config::Location;
+use crate::protocol::trouble::{Remedy, Trouble};
+use crate::redis::connection::CommandConnection;
+use crate::redis::dial::{Dialer, Opened};
+use crate::redis::reply::trouble;
+
+/// How often to ask the Sentinels whether they still name the same primary.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The Sentinels of one member.
+pub(in crate::redis) struct Sentinels {
+    /// Opens connections to Sentinels.
+    dialer: Dialer,
+    service: String,
+    sentinels: Vec<Sentinel>,
+    /// The primary that they named last, and the run id of the process that answered there.
+    named: Option<(Location, String)>,
+}
+
+struct Sentinel {
+    location: Location,
+    connection: Option<Opened>,
+}
+
+impl Sentinels {
+    pub(super) fn new(dialer: Dialer, service: &str, locations: &[Location]) -> Self {
+        let sentinel = |location: &Location| Sentinel { location: location.clone(), connection: None };
+        let sentinels = locations.iter().map(sentinel).collect();
+        Self { dialer, service: service.to_owned(), sentinels, named: None }
+    }
+
+    /// Connects to the primary that the Sentinels name. If they name none, only the process that they named last will
+    /// do: another one at its address may be an old primary that has restarted.
+    pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<(CommandConnection, Opened), Trouble> {
+        match self.poll(None).await {
+            Ok(primary) => {
+                let (connection, opened, run_id) = open(dialer, &primary).await?;
+                self.named = run_id.map(|run_id| (primary, run_id));
+                Ok((connection, opened))
+            }
+            Err(trouble) => {
+                let Some((primary, named_id)) = &self.named else { return Err(trouble) };
+                match open(dialer, primary).await {
+                    Ok((connection, opened, Some(run_id))) if run_id == *named_id => {
+                        connection.set_named(false);
+                        Ok((connection, opened))
+                    }
+                    _ => Err(trouble),
+                }
+            }
+        }
+    }
+
+    /// Returns when the Sentinels name another primary: the old one may be cut off from them, and never learn that.
+    pub(super) async fn until_moved(&mut self, connection: &CommandConnection) {
+        let primary = connection.location();
+        loop {
+            sleep(WATCH_INTERVAL).await;
+            match self.poll(Some(primary)).await {
+                Ok(named) if named != *primary => return,
+                outcome => connection.set_named(outcome.is_ok()),
+            }
+        }
+    }
+
+    /// Asks all Sentinels. While a majority names the `current` primary, there is time to connect to the others too.
+    async fn poll(&mut self, current: Option<&Location>) -> Result<Location, Trouble> {
+        let asked = self.sentinels.len();
+        let asks = self.sentinels.iter_mut().map(|one| one.ask(&self.dialer, &self.service)).collect();
+        let is_news = |named: &[Location]| {
+            majority(named, asked, Location::eq).is_some_and(|primary| Some(primary) != current)
+        };
+        let named = gather(asks, self.dialer.timeout, is_news).await?;
+        let Some(primary) = verdict(&named, asked, Location::eq) else {
+            let named: Vec<String> = named.iter().map(Location::label).collect();
+            return Err(Trouble::new(
+                format!("no majority of its {asked} Sentinels agrees on the primary: {}", named.join(", ")),
+                "wait for the failover; if this lasts, let this client and the Sentinels reach all of them",
+            ));
+        };
+        self.named.take_if(|(last, _)| last != primary);
+        Ok(primary.clone())
+    }
+}
+
+impl Sentinel {
+    /// The primary that this Sentinel names.
+    async fn ask(&mut self, dialer: &Dialer, service: &str) -> Result<Location, Trouble> {
+        self.connection.take_if(|opened| opened.task.is_finished());
+        let named = async {
+            let opened = match &mut self.connection {
+                Some(opened) => opened,
+                none => none.insert(dialer.to(self.location.clone()).dial().await?.1),
+            };
+            primary(&opened.client, service, &self.location).await
+        };
+        named.await.map_err(|mut trouble| {
+            self.connection = None;
+            if ["NOAUTH", "WRONGPASS"].iter().any(|code| trouble.problem.starts_with(code)) {
+                trouble.remedy =
+                    Some(Remedy::Advice("correct sentinelUsername and sentinelPassword in its URL".into()));
+            }
+            at("Sentinel", &self.location, trouble)
+        })
+    }
+}
+
+async fn primary(client: &Client, service: &str, sentinel: &Location) -> Result<Location, Trouble> {
+    let reply = call(client, "SENTINEL", &["get-master-addr-by-name", service]).await;
+    let reply = reply.map_err(|error| match error.details() {
+        text if text.contains("unknown command") => Trouble::new("it is no Sentinel", PLAIN),
+        _ => trouble(&error),
+    })?;
+    let unknown = || Trouble::new(format!("it monitors no service {service}"), "correct sentinelServiceName");
+    location(&reply, sentinel).ok_or_else(unknown)
+}
+
+/// Connects to a primary, and reads its run id if it shows one.
+async fn open(
+    dialer: &Dialer,
+    primary: &Location,
+) -> Result<(CommandConnection, Opened, Option<String>), Trouble> {
+    let opened = CommandConnection::open(dialer.to(primary.clone())).await;
+    let (connection, opened) = opened.map_err(|trouble| at("primary", primary, trouble))?;
+    let info = call(&opened.client, "INFO", &["server"]).await.ok().and_then(|info| info.into_string());
+    let run_id =
+        info.and_then(|info| Some(info.lines().find_map(|line| line.strip_prefix("run_id:"))?.to_owned()));
+    Ok((connection, opened, run_id))
+}

@@ -1,0 +1,75 @@
+//! Tests a client that has waited once, and is idle during a failover. It then still listens at the old primary, which
+//! passes the new one's messages on.
+
+use futures::future::{Either, select};
+use leasehold::functions::Library;
+use leasehold::{Client, admin};
+use leasehold_test_servers::{Proxy, Server};
+
+use crate::support::{self, PATIENCE, await_successor, builder, command, replica_of};
+use crate::{common, library};
+
+/// Makes a client wait for a lease, and then gives it up. The client keeps listening.
+async fn wait_once(holder: &Client, waiter: &Client, server: &Server, listeners: usize) {
+    let held = holder.lease("earlier").acquire().await.unwrap();
+    let listens = || command(server, "PUBSUB CHANNELS").matches(":wake:").count() == listeners;
+    tokio::select! {
+        lease = waiter.lease("earlier").wait(PATIENCE).acquire() => panic!("{lease:?}"),
+        () = common::eventually("it listens", listens) => held.release().await.unwrap(),
+    }
+}
+
+async fn hand_over_after_a_failover(library: Library) {
+    let old = Server::start(support::options()).unwrap();
+    let new = replica_of(&old);
+    let address = Proxy::start(old.port()).unwrap();
+    let builder = builder([address.url()]).function_library(library);
+    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+    let (holder, idle) = (common::connect(builder.clone()).await, common::connect(builder.clone()).await);
+    wait_once(&holder, &idle, &old, 1).await;
+
+    command(&old, "FAILOVER");
+    old.await_following(&new).unwrap();
+    address.set_target(new.port());
+    await_successor(&holder, 0).await;
+    let other = common::connect(builder).await;
+    wait_once(&holder, &other, &new, 1).await;
+
+    let held = holder.lease("job").acquire().await.unwrap();
+    let first = tokio::spawn(idle.lease("job").wait(PATIENCE).acquire());
+    common::eventually("the idle client waits", || command(&new, "ZCARD lh:queue:job") == "1").await;
+    let second = tokio::spawn(other.lease("job").wait(PATIENCE).acquire());
+    common::eventually("both wait", || command(&new, "ZCARD lh:queue:job") == "2").await;
+    held.release().await.unwrap();
+
+    let (Either::Left((lease, next)) | Either::Right((lease, next))) = select(first, second).await;
+    let lease = lease.unwrap().unwrap();
+    assert!(lease.renew().await.is_ok() && !next.is_finished(), "two hold it: {:?}", next.await);
+    lease.release().await.unwrap();
+    next.await.unwrap().unwrap().renew().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_waiter_gets_the_lease() {
+    hand_over_after_a_failover(Library::CURRENT).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_waiter_gets_the_lease_from_a_library_that_takes_votes_back() {
+    hand_over_after_a_failover(library::released(8)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_a_member_with_such_a_library() {
+    let server = common::lone_server();
+    let builder = builder([server.url()]);
+    admin::declare_new_for_failovers(builder.clone().function_library(library::released(8))).await.unwrap();
+    let warned = async || {
+        let findings = admin::diagnose(&builder).await.unwrap();
+        findings.into_iter().find(|found| found.finding.contains("one lease to two clients"))?.endpoint
+    };
+    command(&server, "ACL SETUSER default -function");
+    assert_eq!(warned().await, Some(format!("127.0.0.1:{}", server.port())));
+    command(&server, "ACL SETUSER default +function");
+    assert_eq!(warned().await, None);
+}

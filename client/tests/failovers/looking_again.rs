@@ -1,0 +1,52 @@
+//! Tests servers that answer, but serve no writes for now. The client keeps looking for the primary.
+
+use leasehold::functions::Library;
+use leasehold::{EndpointState, admin};
+use leasehold_test_servers::{Proxy, Server};
+
+use crate::support::{self, PATIENCE, await_state, builder, command, replica_of, start_cluster};
+use crate::{common, library};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_starts_although_its_address_lags_behind_a_failover() {
+    let primary = Server::start(support::options()).unwrap();
+    let replica = replica_of(&primary);
+    let address = Proxy::start(primary.port()).unwrap();
+    admin::declare_new_for_failovers(builder([address.url()])).await.unwrap();
+
+    address.set_target(replica.port());
+    let client = builder([address.url()]).connect_lazy().unwrap();
+    let catch_up = async {
+        common::eventually("it finds the replica", || common::refused_for(&client, 0, "it is a replica"))
+            .await;
+        address.set_target(primary.port());
+    };
+    tokio::join!(client.connected(PATIENCE), catch_up).0.unwrap();
+    client.lease("job").acquire().await.unwrap().release().await.unwrap();
+}
+
+/// Such a node runs functions. Library 8 refuses only their writes, inside the reply.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_leaves_a_node_that_is_down_and_allows_reads() {
+    for library in [Library::CURRENT, library::released(8)] {
+        let cluster = start_cluster(1, false, 0);
+        let node = &cluster.nodes()[0];
+        let builder = builder([cluster.url()]).function_library(library);
+        admin::declare_new(builder.clone()).await.unwrap();
+        let client = common::connect(builder).await;
+        command(node, "CONFIG SET cluster-allow-reads-when-down yes cluster-require-full-coverage yes");
+        command(node, "CLUSTER DELSLOTS 0");
+        common::eventually("it is down", || command(node, "CLUSTER INFO").contains("state:fail")).await;
+
+        command(node, "CONFIG RESETSTAT");
+        let told = client.lease("job").try_acquire().await.unwrap_err().to_string();
+        assert!(told.contains("cluster is down"), "{told}");
+        // Only a new connection asks for its id.
+        let has_reconnected = || command(node, "INFO commandstats").contains("cmdstat_client|id");
+        common::eventually("it looks for the primary", has_reconnected).await;
+
+        command(node, "CLUSTER ADDSLOTS 0");
+        await_state(&client, 0, |state| *state == EndpointState::Ready).await;
+        client.lease("job").wait(PATIENCE).acquire().await.unwrap().release().await.unwrap();
+    }
+}
