@@ -102,7 +102,8 @@ pub(super) fn has_outage(reply: &Value) -> bool {
 
 /// Whether a server's error says that it serves no writes at all, so that another one may have taken its place.
 fn is_out_of_service(text: &str) -> bool {
-    ["READONLY", "MASTERDOWN", "LOADING"].iter().any(|code| text.starts_with(code)) || is_cluster_down(text)
+    ["READONLY", "MASTERDOWN", "LOADING", "NOREPLICAS"].iter().any(|code| text.starts_with(code))
+        || is_cluster_down(text)
 }
 
 /// Inside a function, the error has no code.

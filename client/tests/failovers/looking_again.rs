@@ -25,6 +25,23 @@ async fn a_client_starts_although_its_address_lags_behind_a_failover() {
     client.lease("job").acquire().await.unwrap().release().await.unwrap();
 }
 
+/// With `min-replicas-to-write`, this is a primary that is cut off. It never becomes a replica.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_follows_its_address_away_from_a_primary_that_has_lost_its_replicas() {
+    let old = Server::start(support::options()).unwrap();
+    let new = replica_of(&old);
+    let address = Proxy::start(old.port()).unwrap();
+    admin::declare_new_for_failovers(builder([address.url()])).await.unwrap();
+    let client = common::connect(builder([address.url()])).await;
+    common::eventually("the replica has the set", || command(&new, "GET lh:member").contains("started=1"))
+        .await;
+
+    command(&old, "CONFIG SET min-replicas-to-write 2");
+    command(&new, "REPLICAOF NO ONE");
+    address.set_target(new.port());
+    client.lease("job").wait(PATIENCE).acquire().await.unwrap().release().await.unwrap();
+}
+
 /// Such a node runs functions. Library 8 refuses only their writes, inside the reply.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_leaves_a_node_that_is_down_and_allows_reads() {

@@ -92,7 +92,9 @@ impl CallError {
             "LOADING" => "wait until it has read its data",
             "MISCONF" => "it cannot write its data: look at its log and its disk",
             "BUSY" => "end the script that it runs: SCRIPT KILL, FUNCTION KILL, or a restart",
-            "NOREPLICAS" => "set its min-replicas-to-write to 0",
+            "NOREPLICAS" => {
+                "let its replicas reach it, or wait for its failover; if it is meant to have none, set its min-replicas-to-write to 0"
+            }
             // The server's text is several paragraphs.
             "DENIED" => {
                 return Some(Self::Refused(Trouble::new(
