@@ -29,7 +29,7 @@ impl Network {
                 for (from, to) in [(&client, &server), (&server, &client)] {
                     let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
                     std::thread::spawn(move || {
-                        drop((io::copy(&mut from, &mut to), to.shutdown(Shutdown::Write)))
+                        drop((io::copy(&mut from, &mut to), to.shutdown(Shutdown::Write)));
                     });
                 }
                 connections.lock().unwrap().push((client, from.port()));

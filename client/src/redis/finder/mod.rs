@@ -31,7 +31,7 @@ pub(super) enum Finder {
     /// The server is at the URL's address.
     Fixed,
     Slot(SlotFinder),
-    Service(Box<Sentinels>),
+    Service(Sentinels),
 }
 
 impl Finder {
@@ -47,7 +47,7 @@ impl Finder {
             Target::Service { name, login } => {
                 dialer.address.login.clone_from(login);
                 dialer.login = None;
-                Self::Service(Box::new(Sentinels::new(dialer, name, &lookup.nodes)))
+                Self::Service(Sentinels::new(dialer, name, &lookup.nodes))
             }
         }
     }
