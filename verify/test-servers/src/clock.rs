@@ -9,7 +9,6 @@ use std::{
     io,
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -37,15 +36,7 @@ struct Control {
 impl OwnClock {
     /// Builds the library in the server's directory. The clock starts with the correct time.
     pub(crate) fn build(dir: &Path) -> io::Result<Self> {
-        let (source, library, control) =
-            (dir.join("clock.c"), dir.join("clock.so"), dir.join("clock.control"));
-        fs::write(&source, SOURCE)?;
-        let mut compiler = Command::new("cc");
-        compiler.args(["-O2", "-shared", "-fPIC", "-o"]).arg(&library).arg(&source).stdin(Stdio::null());
-        let built = compiler.output()?;
-        if !built.status.success() {
-            return Err(io::Error::other(String::from_utf8_lossy(&built.stderr).into_owned()));
-        }
+        let (library, control) = (crate::preload::build(dir, "clock", SOURCE)?, dir.join("clock.control"));
         fs::write(&control, [0; FIELDS * 8])?;
         Ok(Self { library, control })
     }

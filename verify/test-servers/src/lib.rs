@@ -46,6 +46,8 @@
 //! * `fault`: faults of a server.
 //! * `proxy`: a TCP proxy in front of a server, for faults of the link. `alarm`: precise sleeps for its
 //!   delays.
+//! * `network`: a proxy for each pair of processes, so that clusters and Sentinels can be split. `preload`: builds
+//!   the C libraries for it and for `clock`.
 //! * `postgres`: a PostgreSQL server. `pgbouncer`: a connection pooler in front of it. `standby`: its
 //!   replicas, dumps, and an address that can lead to another server.
 //! * `resp`: sends a command and reads the reply. `error`: errors.
@@ -57,10 +59,12 @@ mod cluster;
 mod error;
 mod fault;
 mod log;
+mod network;
 mod options;
 mod pgbouncer;
 mod port;
 mod postgres;
+mod preload;
 mod process;
 mod program;
 mod proxy;
@@ -76,6 +80,7 @@ pub use alarm::{Alarm, Sleep};
 pub use cluster::{ClusterShape, RedisCluster};
 pub use error::{CommandError, ServerError, StartError};
 pub use fault::Fault;
+pub use network::{Host, Network};
 pub use options::{Fsync, Persistence, ServerOptions, TlsFiles};
 pub use pgbouncer::{PgBouncer, PoolMode};
 pub use port::ReservedPort;

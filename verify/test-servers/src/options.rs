@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{ServerProgram, StartError};
+use crate::{Network, ServerProgram, StartError};
 
 /// When the append-only file is written to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +61,8 @@ pub struct ServerOptions {
     /// [`set_clock_rate`](crate::Server::set_clock_rate). Linux only, and needs a C compiler (`cc`). Default:
     /// no.
     pub own_clock: bool,
+    /// The network in which the server, and any Sentinel for it, is a host. It excludes `own_clock`. Default: none.
+    pub network: Option<Network>,
     /// How long the process may take to become ready. Default: 10 s, for a slow machine that loads data.
     pub start_timeout: Duration,
 }
@@ -74,6 +76,7 @@ impl Default for ServerOptions {
             tls: None,
             settings: Vec::new(),
             own_clock: false,
+            network: None,
             start_timeout: Duration::from_secs(10),
         }
     }
@@ -88,8 +91,17 @@ impl ServerOptions {
     }
 
     pub(crate) fn password(&self) -> Option<&str> {
-        let found = self.settings.iter().rev().find(|(name, _)| name.eq_ignore_ascii_case("requirepass"));
-        found.map(|(_, value)| value.trim_matches('"')).filter(|password| !password.is_empty())
+        self.value_of("requirepass").filter(|password| !password.is_empty())
+    }
+
+    /// The port on which the nodes of a cluster talk to each other.
+    pub(crate) fn bus_port(&self) -> Option<u16> {
+        self.value_of("cluster-port")?.parse().ok()
+    }
+
+    fn value_of(&self, setting: &str) -> Option<&str> {
+        let found = self.settings.iter().rev().find(|(name, _)| name.eq_ignore_ascii_case(setting));
+        found.map(|(_, value)| value.trim_matches('"'))
     }
 
     /// The text of the configuration file. Settings are not passed as arguments, because `ps` would show a
@@ -157,6 +169,7 @@ impl fmt::Debug for ServerOptions {
             .field("tls", &self.tls)
             .field("settings", &settings)
             .field("own_clock", &self.own_clock)
+            .field("network", &self.network.is_some())
             .field("start_timeout", &self.start_timeout)
             .finish()
     }

@@ -4,7 +4,7 @@ use std::{
     collections::VecDeque,
     future::pending,
     io,
-    net::Ipv4Addr,
+    net::{Ipv4Addr, SocketAddrV4},
     sync::{
         Arc, LazyLock,
         atomic::{AtomicU64, Ordering},
@@ -140,7 +140,11 @@ impl Proxy {
 
     /// Like [`start`](Self::start), for any server given as `host:port`.
     pub fn start_to(target: String) -> io::Result<Self> {
-        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        Self::start_at(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0), target)
+    }
+
+    pub(crate) fn start_at(address: SocketAddrV4, target: String) -> io::Result<Self> {
+        let listener = std::net::TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
         let port = listener.local_addr()?.port();
         let (link, watched) = watch::channel(Link { target, faults: Vec::new(), age: 0, reset: 0 });
@@ -175,7 +179,11 @@ impl Proxy {
 
     /// Forwards new connections to another loopback port.
     pub fn set_target(&self, port: u16) {
-        self.link.send_modify(|link| link.target = format!("127.0.0.1:{port}"));
+        self.forward_to(format!("127.0.0.1:{port}"));
+    }
+
+    pub(crate) fn forward_to(&self, target: String) {
+        self.link.send_modify(|link| link.target = target);
     }
 
     /// Resets all current connections. New ones work.

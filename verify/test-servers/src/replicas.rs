@@ -31,13 +31,14 @@ impl Server {
     }
 
     /// Sends a command whose arguments contain no spaces, and returns the reply as text.
-    pub(crate) fn ask(&self, command: &str) -> Result<String, ServerError> {
+    pub fn ask(&self, command: &str) -> Result<String, ServerError> {
         let reply = self.command(&command.split(' ').collect::<Vec<_>>());
         reply.map(|reply| reply.to_string()).map_err(|error| ServerError(error.to_string()))
     }
 
     /// Whether the reply to a command contains a text.
-    pub(crate) fn says(&self, command: &str, text: &str) -> bool {
+    #[must_use]
+    pub fn says(&self, command: &str, text: &str) -> bool {
         self.ask(command).is_ok_and(|reply| reply.contains(text))
     }
 }

@@ -1,11 +1,12 @@
 //! A Sentinel on loopback.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use tempfile::TempDir;
 
 use crate::resp::{Connection, Login};
-use crate::{CommandError, Process, Reply, ReservedPort, Server, StartError};
+use crate::{CommandError, Host, Process, Reply, ReservedPort, Server, StartError};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -14,7 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Sentinel {
     _process: Process,
     port: ReservedPort,
-    _folder: TempDir,
+    host: Option<Host>,
+    folder: TempDir,
 }
 
 impl Sentinel {
@@ -46,18 +48,34 @@ impl Sentinel {
         std::fs::write(&file, settings.join("\n")).map_err(|error| StartError::files(&file, &error))?;
         let mut command = std::process::Command::new(first.program().path());
         command.arg(file).arg("--sentinel");
+        let host = first.network().map(|network| network.add(vec![port.number()])).transpose()?;
+        if let Some((network, host)) = first.network().zip(host) {
+            network.place(&mut command, host);
+        }
         let failed = |why: String| StartError::new(format!("Sentinel did not start: {why}"));
         let mut process = Process::start_logged(command, &folder.path().join("sentinel.log"))
             .map_err(|error| failed(error.to_string()))?;
         let ready = process.await_ready(TIMEOUT, || send(port.number(), &["PING"]).map(drop));
         ready.map_err(|error| failed(format!("{error}\n{}", process.log_tail())))?;
-        Ok(Self { _process: process, port, _folder: folder })
+        Ok(Self { _process: process, port, host, folder })
     }
 
     /// The port.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port.number()
+    }
+
+    /// The Sentinel's host, if its servers are in a [network](crate::ServerOptions::network).
+    #[must_use]
+    pub fn host(&self) -> Option<Host> {
+        self.host
+    }
+
+    /// The path of the Sentinel's log.
+    #[must_use]
+    pub fn log(&self) -> PathBuf {
+        self.folder.path().join("sentinel.log")
     }
 
     /// The URL of a service's primary.

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 #[cfg(target_os = "linux")]
 use crate::clock::OwnClock;
 use crate::{
-    CommandError, Process, Reply, ServerError, ServerOptions, ServerProgram, StartError,
+    CommandError, Host, Network, Process, Reply, ServerError, ServerOptions, ServerProgram, StartError,
     port::ReservedPort,
     resp::{Connection, Login},
 };
@@ -48,6 +48,7 @@ pub struct Server {
     dir: TempDir,
     #[cfg(target_os = "linux")]
     clock: Option<OwnClock>,
+    host: Option<Host>,
     /// The id of the current process, or of the last one.
     pid: u32,
 }
@@ -88,7 +89,10 @@ impl Server {
             .map_err(|source| StartError::files(&std::env::temp_dir(), &source))?;
         let (program, options) = (program.clone(), options.clone());
         let tls_port = options.tls.as_ref().map(|_| ReservedPort::reserve(None)).transpose()?;
+        let ports = [Some(port.number()), tls_port.as_ref().map(ReservedPort::number), options.bus_port()];
+        let add = |network: &Network| network.add(ports.into_iter().flatten().collect());
         let mut server = Self {
+            host: options.network.as_ref().map(add).transpose()?,
             program,
             #[cfg(target_os = "linux")]
             clock: own_clock(&options, dir.path())?,
@@ -133,6 +137,16 @@ impl Server {
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.pid
+    }
+
+    /// The server's host, if it is in a [network](ServerOptions::network). It stays the same after restarts.
+    #[must_use]
+    pub fn host(&self) -> Option<Host> {
+        self.host
+    }
+
+    pub(crate) fn network(&self) -> Option<&Network> {
+        self.options.network.as_ref()
     }
 
     /// The server's directory, with `server.conf`, `server.log` and `data/`.
@@ -268,6 +282,9 @@ impl Server {
         command.arg(self.config_path()).current_dir(self.dir()).stdin(Stdio::null());
         #[cfg(target_os = "linux")]
         command.envs(self.clock.iter().flat_map(OwnClock::env));
+        if let Some((network, host)) = self.network().zip(self.host) {
+            network.place(&mut command, host);
+        }
         let program = self.program.path().display();
         let process = Process::start_logged(command, &self.log_path())
             .map_err(|source| StartError::new(format!("cannot start {program}: {source}")))?;

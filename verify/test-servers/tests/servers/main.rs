@@ -4,6 +4,8 @@
 mod data;
 mod end;
 mod failures;
+#[cfg(target_os = "linux")]
+mod network;
 mod pause;
 mod process;
 mod program;
