@@ -1,7 +1,7 @@
 # What there is to do here. The work is in scripts/, so that it can be run without make as well.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo payments crashes check test long rollout semver prove fuzz bench alerts renewals chaos doc fmt lint package
+.PHONY: help demo payments crashes check test long rollout semver prove fuzz bench alerts renewals chaos splits doc fmt lint package
 
 # With it, `cd` prints the folder into the output of scripts.
 unexport CDPATH
@@ -71,6 +71,14 @@ CHAOS_TIME ?= 5m
 chaos: ## Real servers under kill, stop, amnesia and a lossy network, judged, for CHAOS_TIME (5m)
 	@cargo build --release --locked -p loadgen
 	@$(WITH) redis -- "$(TARGET)/release/loadgen" run --scenario chaos --duration "$(CHAOS_TIME)"
+
+# What `make splits` plays: see verify/splits/README.md.
+SERVERS ?= cluster sentinel stable
+CLIENTS ?= this
+ROUNDS ?= 12
+
+splits: ## Split and fail over a real cluster, Sentinels and stable addresses, judged, for ROUNDS (12) faults each
+	@export SERVERS="$(SERVERS)" CLIENTS="$(CLIENTS)"; $(WITH) redis -- scripts/splits --rounds "$(ROUNDS)" $(if $(SEED),--seed "$(SEED)")
 
 renewals: ## Hold 100,000 leases with one client for two minutes, and measure (results in results/renewals-*)
 	@$(WITH) redis -- cargo bench --locked -p leasehold-bench --bench renewals

@@ -1,0 +1,243 @@
+//! Three primaries with a replica each, and whatever replaces a primary: the cluster, Sentinels or a provider.
+
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use leasehold_test_servers::{
+    ClusterShape, Fsync, Host, Network, Persistence, RedisCluster, Reply, ReservedPort, Sentinel, Server,
+    ServerOptions,
+};
+
+use crate::Outcome;
+
+/// How long a primary may be silent until it is replaced.
+const DOWN_AFTER: Duration = Duration::from_secs(2);
+/// How long servers may take to agree, with repeated elections on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(90);
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+const SERVICES: [&str; 3] = ["m0", "m1", "m2"];
+
+/// How clients find the primaries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Kind {
+    /// One Redis Cluster
+    Cluster,
+    /// Three Sentinels, of which two decide
+    Sentinel,
+    /// Stable addresses. This program is the provider that promotes replicas and moves the addresses
+    Stable,
+}
+
+enum Setup {
+    Cluster(RedisCluster),
+    Sentinel(Vec<Server>, Vec<Sentinel>),
+    Stable(Vec<Server>, Vec<ReservedPort>),
+}
+
+/// Member `m` has the nodes `m` and `m + 3`.
+pub(crate) struct Servers {
+    setup: Setup,
+    network: Network,
+    /// Each member's primary when the servers last settled.
+    primaries: [usize; 3],
+}
+
+impl Servers {
+    pub(crate) fn start(kind: Kind, network: &Network) -> Outcome<Self> {
+        let options = ServerOptions {
+            persistence: Persistence::AppendOnly(Fsync::Never),
+            network: Some(network.clone()),
+            start_timeout: PATIENCE,
+            ..ServerOptions::default()
+        };
+        // A short file keeps restarts short.
+        let options =
+            options.setting("auto-aof-rewrite-min-size", "1mb").setting("repl-diskless-sync-delay", "0");
+        let pairs = || -> Outcome<Vec<Server>> {
+            let nodes = (0..6).map(|_| Server::start(options.clone())).collect::<Result<Vec<_>, _>>()?;
+            (0..3).try_for_each(|member| nodes[member + 3].follow(&nodes[member]))?;
+            Ok(nodes)
+        };
+        let setup = match kind {
+            Kind::Cluster => {
+                let shape =
+                    ClusterShape { primaries: 3, has_replicas: true, spares: 0, node_timeout: DOWN_AFTER };
+                // A node keeps its identity when it loses its data, and a replica may be behind by any amount.
+                let options = options
+                    .setting("cluster-config-file", "../nodes.conf")
+                    .setting("cluster-replica-validity-factor", "0");
+                Setup::Cluster(RedisCluster::start(shape, &options)?)
+            }
+            Kind::Sentinel => {
+                let nodes = pairs()?;
+                let sentinels = (0..3).map(|_| sentinel(&nodes)).collect::<Outcome<_>>()?;
+                Setup::Sentinel(nodes, sentinels)
+            }
+            Kind::Stable => {
+                Setup::Stable(pairs()?, (0..3).map(|_| ReservedPort::free()).collect::<Result<_, _>>()?)
+            }
+        };
+        Ok(Self { setup, network: network.clone(), primaries: [0, 1, 2] })
+    }
+
+    pub(crate) fn urls(&self) -> Vec<String> {
+        let node = |port: u16| format!("node=127.0.0.1:{port}");
+        match &self.setup {
+            Setup::Cluster(cluster) => {
+                let [second, third] = [1, 2].map(|index| node(cluster.nodes()[index].port()));
+                vec![format!("{}?{second}&{third}", cluster.url())]
+            }
+            Setup::Sentinel(_, sentinels) => {
+                let [second, third] = [1, 2].map(|index| node(sentinels[index].port()));
+                SERVICES.map(|service| format!("{}&{second}&{third}", sentinels[0].url(service))).into()
+            }
+            Setup::Stable(_, addresses) => {
+                addresses.iter().map(|address| format!("redis://127.0.0.1:{}", address.number())).collect()
+            }
+        }
+    }
+
+    pub(crate) fn primary(&self, member: usize) -> &Server {
+        &self.nodes()[self.primaries[member]]
+    }
+
+    pub(crate) fn primary_mut(&mut self, member: usize) -> &mut Server {
+        let nodes = match &mut self.setup {
+            Setup::Cluster(cluster) => cluster.nodes_mut(),
+            Setup::Sentinel(nodes, _) | Setup::Stable(nodes, _) => nodes,
+        };
+        &mut nodes[self.primaries[member]]
+    }
+
+    pub(crate) fn replica(&self, member: usize) -> &Server {
+        &self.nodes()[(self.primaries[member] + 3) % 6]
+    }
+
+    pub(crate) fn sentinels(&self) -> &[Sentinel] {
+        if let Setup::Sentinel(_, sentinels) = &self.setup { sentinels } else { &[] }
+    }
+
+    /// The hosts of all nodes and Sentinels.
+    pub(crate) fn hosts(&self) -> Vec<Host> {
+        self.nodes()
+            .iter()
+            .map(Server::host)
+            .chain(self.sentinels().iter().map(Sentinel::host))
+            .flatten()
+            .collect()
+    }
+
+    /// Fails a member over as an operator does.
+    pub(crate) fn fail_over(&self, member: usize) -> Outcome {
+        let is_done = || self.replica(member).is_primary();
+        // A refusal or an attempt that times out is followed by another.
+        await_that("a planned failover", PATIENCE, || {
+            match &self.setup {
+                Setup::Cluster(_) => drop(self.replica(member).ask("CLUSTER FAILOVER")),
+                Setup::Sentinel(_, all) => drop(all[0].command(&["SENTINEL", "FAILOVER", SERVICES[member]])),
+                Setup::Stable(..) => drop(self.primary(member).ask("FAILOVER")),
+            }
+            await_that("", 3 * DOWN_AFTER, is_done).is_ok()
+        })
+    }
+
+    /// Waits until the replica has replaced a primary that fell silent. Nobody tells a cluster or a Sentinel.
+    pub(crate) fn await_successor(&self, member: usize) -> Outcome {
+        if matches!(self.setup, Setup::Stable(..)) {
+            sleep(DOWN_AFTER);
+            self.replica(member).ask("REPLICAOF NO ONE")?;
+        }
+        await_that("a failover", PATIENCE, || self.replica(member).is_primary())
+    }
+
+    /// Leads a member's stable address, if it has one, to a server. Open connections stay where they are.
+    pub(crate) fn route(&self, member: usize, server: &Server, clients: &[Host]) -> io::Result<()> {
+        let Setup::Stable(_, addresses) = &self.setup else { return Ok(()) };
+        let alias = addresses[member].number();
+        clients.iter().try_for_each(|&client| self.network.route(client, alias, server.port()))
+    }
+
+    /// Waits until each member has one primary and one replica, and all agree. Returns how many primaries changed.
+    pub(crate) fn settle(&mut self, clients: &[Host]) -> Outcome<usize> {
+        let before = self.primaries;
+        for member in 0..3 {
+            let [old, new] = [self.primary(member), self.replica(member)];
+            let is_replaced = new.is_primary();
+            self.route(member, if is_replaced { new } else { old }, clients)?;
+            if is_replaced && matches!(self.setup, Setup::Stable(..)) && old.is_primary() {
+                old.ask(&format!("REPLICAOF 127.0.0.1 {}", new.port()))?;
+            }
+        }
+        await_that("the servers agree on their roles", PATIENCE, || {
+            self.primaries =
+                [0, 1, 2].map(|member| member + if self.nodes()[member].is_primary() { 0 } else { 3 });
+            (0..3).all(|member| self.is_settled(member))
+        })?;
+        Ok((0..3).filter(|&member| self.primaries[member] != before[member]).count())
+    }
+
+    /// Copies the logs to files that are named after the ports.
+    pub(crate) fn save_logs(&self, folder: &Path) -> io::Result<()> {
+        for node in self.nodes() {
+            fs::copy(node.dir().join("server.log"), folder.join(format!("server-{}.log", node.port())))?;
+        }
+        for sentinel in self.sentinels() {
+            fs::copy(sentinel.log(), folder.join(format!("sentinel-{}.log", sentinel.port())))?;
+        }
+        Ok(())
+    }
+
+    fn nodes(&self) -> &[Server] {
+        match &self.setup {
+            Setup::Cluster(cluster) => cluster.nodes(),
+            Setup::Sentinel(nodes, _) | Setup::Stable(nodes, _) => nodes,
+        }
+    }
+
+    fn is_settled(&self, member: usize) -> bool {
+        let (primary, replica) = (self.primary(member), self.replica(member));
+        let node_agrees = |node: &Server| {
+            let is_calm = |known: String| known.matches("slave").count() == 3 && !known.contains("fail");
+            node.says("CLUSTER INFO", "cluster_state:ok") && node.ask("CLUSTER NODES").is_ok_and(is_calm)
+        };
+        let sentinel_agrees = |sentinel: &Sentinel| {
+            let says = |topic, texts: &[&str]| {
+                let reply = sentinel.command(&["SENTINEL", topic, SERVICES[member]]).unwrap_or(Reply::Nil);
+                texts.iter().all(|text| reply.to_string().contains(text))
+            };
+            let port = format!(" port, {},", primary.port());
+            says("MASTER", &[&port, "flags, master, ", "num-other-sentinels, 2,"])
+                && says("REPLICAS", &["flags, slave, ", "master-link-status, ok"])
+        };
+        primary.says("INFO replication", &format!("port={},state=online", replica.port()))
+            && replica.says("INFO replication", "master_link_status:up")
+            && (!matches!(self.setup, Setup::Cluster(_)) || [primary, replica].into_iter().all(node_agrees))
+            && self.sentinels().iter().all(sentinel_agrees)
+    }
+}
+
+fn sentinel(nodes: &[Server]) -> Outcome<Sentinel> {
+    let services: Vec<_> = SERVICES.into_iter().zip(nodes).collect();
+    let sentinel = Sentinel::start(&services, DOWN_AFTER)?;
+    for service in SERVICES {
+        sentinel.command(&["SENTINEL", "SET", service, "quorum", "2"])?;
+    }
+    // By default, an old primary is demoted after up to 20 s, and a Sentinel that the machine held up rests for 30 s.
+    let periods = "SENTINEL DEBUG info-period 1000 publish-period 1000 tilt-period 3000";
+    sentinel.command(&periods.split(' ').collect::<Vec<_>>())?;
+    Ok(sentinel)
+}
+
+/// Waits for a state that servers announce by no event.
+fn await_that(what: &str, within: Duration, mut is_so: impl FnMut() -> bool) -> Outcome {
+    let begun = Instant::now();
+    while !is_so() {
+        if begun.elapsed() > within {
+            return Err(format!("not within {within:?}: {what}").into());
+        }
+        sleep(LOOK_EVERY);
+    }
+    Ok(())
+}
