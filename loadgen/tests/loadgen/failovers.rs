@@ -3,15 +3,20 @@
 use crate::{Run, command, count, text};
 use serde_json::Value;
 
-const LOAD: &str =
-    "--nodes 4 --rate 40 --keys 30 --hold 1s --ttl 3s --warm-up 0s --duration 3s --cool-down 0s";
+const LOAD: &str = "--nodes 4 --rate 40 --keys 30 --hold 1s --ttl 3s --warm-up 0s --cool-down 0s";
 const FAILOVER: &str =
     r#"{ kind = "failover", endpoints = [0], start = "500ms", lag = "500ms", length = "1500ms" }"#;
 
 fn run(args: &str, faults: &str) -> Run {
+    run_for("3s", args, faults)
+}
+
+fn run_for(duration: &str, args: &str, faults: &str) -> Run {
     let scenario = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
     std::fs::write(&scenario, format!("fault = [{faults}]")).unwrap();
-    let run = Run::with(command(&format!("run {LOAD} {args} --scenario")).arg(scenario.path()));
+    let run = Run::with(
+        command(&format!("run {LOAD} --duration {duration} {args} --scenario")).arg(scenario.path()),
+    );
     run.assert_complete();
     run
 }
@@ -27,11 +32,31 @@ fn set_nx_grants_twice_when_a_replica_was_behind() {
     assert!(run.seen("exclusion_violations") > 0);
 }
 
-#[test]
-fn leasehold_grants_nothing_twice_when_some_nodes_keep_the_old_primary() {
-    let run = run("", &FAILOVER.replace("endpoints", r#"nodes = "50%", endpoints"#));
+/// Nodes 0 and 1 reach only the old primary and member 1. The others reach the new primary, and those in `without_member_1`
+/// only member 2 besides. So each side would have a majority without rosters. The split outlasts the new primary's
+/// quarantine of 31 s, which would hide that.
+fn assert_safe_in_a_split(without_member_1: &str, refusal: &str) {
+    let when = r#"start = "500ms", length = "39s""#;
+    let faults = format!(
+        r#"{{ kind = "failover", nodes = [0, 1], endpoints = [0], lag = "500ms", {when} }},
+        {{ kind = "partition", nodes = [0, 1], endpoints = [2], {when} }},
+        {{ kind = "partition", nodes = {without_member_1}, endpoints = [1], {when} }}"#
+    );
+    let run = run_for("40s", "--wait 0s", &faults);
     assert!(run.seen("exposure") > 0);
     run.assert_safe();
+    assert!(run.json.to_string().contains(refusal), "{}", run.json);
+}
+
+#[test]
+fn leasehold_grants_nothing_twice_when_some_nodes_keep_the_old_primary() {
+    assert_safe_in_a_split("[2]", "the old one may have granted leases");
+}
+
+#[test]
+#[ignore = "long: make long"]
+fn leasehold_grants_nothing_twice_when_a_member_never_hears_of_the_new_primary() {
+    assert_safe_in_a_split("[2, 3]", "votes only after every member has given up the old one");
 }
 
 #[test]
