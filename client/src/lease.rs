@@ -16,7 +16,7 @@ use crate::protocol::engine::{Command, LeaseId};
 use crate::protocol::{FencingToken, LeaseName, LossReason, Moment};
 use crate::runtime::clock::Clock;
 use crate::runtime::inner::ClientInner;
-use crate::runtime::shared_lease::{SharedLease, Work};
+use crate::runtime::shared_lease::{SharedLease, View, Work};
 use crate::runtime::threads;
 
 /// A held lease. The client renews it, and releases it when this value is dropped. If the process then exits, it waits
@@ -306,20 +306,20 @@ impl LeaseHandle {
     /// When the lease ends unless a renewal succeeds, on this process's monotonic clock. For a lease that is
     /// over: when it ended, or earlier.
     ///
-    /// The deadline counts from just before the first request of the last successful round, minus clock
-    /// drift. `Instant` does not advance while the machine is suspended; [`is_valid`](Self::is_valid) and
-    /// [`remaining`](Self::remaining) count that time.
+    /// From this moment on, [`is_valid`](Self::is_valid) is false, and the client may release the lock. That is 5 ms before
+    /// the deadline: the TTL from just before the first request of the last successful round, minus clock drift.
+    ///
+    /// `Instant` does not advance while the machine is suspended; `is_valid` and [`remaining`](Self::remaining) count
+    /// that time.
     #[must_use]
     pub fn valid_until(&self) -> Instant {
         // Read the clocks in this order: a pause between them makes the answer too early, never too late.
         let instant = self.client.clock.instant();
         let now = self.client.clock.now();
-        let loss = self.loss();
-        let deadline = self.deadline();
         // In a forked process, the lease is over whatever its parent had noted.
-        let deadline = if loss.is_some() { deadline.min(now) } else { deadline };
-        let ahead = Duration::from_nanos(deadline.ns_since(now));
-        let behind = Duration::from_nanos(now.ns_since(deadline));
+        let end = if self.loss().is_some() { self.ends_at().min(now) } else { self.ends_at() };
+        let ahead = Duration::from_nanos(end.ns_since(now));
+        let behind = Duration::from_nanos(now.ns_since(end));
         (instant + ahead).checked_sub(behind).unwrap_or(instant)
     }
 
@@ -335,15 +335,14 @@ impl LeaseHandle {
     pub fn remaining(&self) -> Duration {
         let now = self.client.clock.now();
         let left_ns = match self.loss() {
-            None => self.deadline().ns_since(now),
+            None => self.ends_at().ns_since(now),
             Some(_) => 0,
         };
         Duration::from_nanos(left_ns)
     }
 
-    fn deadline(&self) -> Moment {
-        let deadlines = self.each().iter().map(|lease| lease.look(|view| view.status.deadline));
-        deadlines.min().unwrap_or_default()
+    fn ends_at(&self) -> Moment {
+        self.each().iter().map(|lease| lease.look(View::ends_at)).min().unwrap_or_default()
     }
 
     /// Whether the lease is held, as far as this process knows. No request is sent. Once false, it stays
@@ -434,8 +433,8 @@ impl LeaseHandle {
         }
     }
 
-    /// Resolves with the reason when the lease is over. A local timer fires a few milliseconds before the
-    /// deadline, even if no endpoint ever answers again. The loss is final.
+    /// Resolves with the reason when the lease is over. A local timer fires at [`valid_until`](Self::valid_until),
+    /// 5 ms before the locks can expire, even if no endpoint ever answers again. The loss is final.
     ///
     /// That leaves no time to finish a step: [`expiring_soon`](Self::expiring_soon) warns earlier.
     /// A process that was paused or suspended learns of the loss when it next polls this future.

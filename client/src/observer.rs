@@ -153,7 +153,7 @@ pub struct RenewalReport {
     pub grace: bool,
     /// The time from just before the first request until the decision.
     pub latency: Duration,
-    /// The time left until the old deadline when the round was decided.
+    /// The time that the lease had left without this renewal, when the round was decided.
     pub slack: Duration,
 }
 
@@ -165,6 +165,7 @@ pub struct LossReport {
     pub name: String,
     /// Why it was lost.
     pub reason: LossReason,
-    /// How late the holder was notified after the deadline. Zero if it was notified before.
+    /// How late the holder was notified after the deadline, at which its locks may expire. Zero if it was notified
+    /// before. The deadline is 5 ms after [`valid_until`](crate::LeaseHandle::valid_until).
     pub after_deadline: Duration,
 }

@@ -292,7 +292,8 @@ impl Job {
         }
         // Stop this process too, so that the shell sees that its job has stopped.
         self.terminal.take_back(self.group());
-        let left_s = self.lease.remaining().as_secs_f32();
+        // Round down, so that the message promises no more than the lease.
+        let left_s = (self.lease.remaining().as_secs_f32() * 10.0).floor() / 10.0;
         log!("continue within {left_s:.1} s: a stopped job cannot renew its lease, and ends with it");
         let _ = kill(OWN_GROUP, Signal::SIGTSTP);
         // The process stops here, unless no shell could continue it.

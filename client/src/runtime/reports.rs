@@ -8,11 +8,11 @@ use std::time::Duration;
 use crate::observer::{AttemptOutcome, AttemptReport, LossReport, RenewalReport};
 use crate::protocol::engine::{AttemptSummary, Engine, LeaseId, LeaseStatus};
 use crate::protocol::limiter::Delays;
-use crate::protocol::{AttemptFailure, EndpointId, LossReason, Moment};
+use crate::protocol::{AttemptFailure, EndpointId, LossReason, Moment, validity};
 use crate::runtime::identity;
 use crate::runtime::metrics::{Figures, Outcome, RenewalOutcome};
 use crate::runtime::observer_queue::{ObserverQueue, Report};
-use crate::runtime::shared_lease::SharedLease;
+use crate::runtime::shared_lease::{SharedLease, View};
 
 /// If a loss is noticed this long after the deadline, the process was paused: a timer announces it earlier.
 const PAUSED: Duration = Duration::from_millis(500);
@@ -139,10 +139,12 @@ impl Reports {
         confirmed: Option<(Moment, bool)>,
     ) {
         let took_ns = now.ns_since(t0);
-        let deadline = lease.look(|view| view.status.deadline);
+        let end = lease.look(View::ends_at);
+        let old_end = confirmed.map_or(end, |(deadline, _)| validity::notice_at(deadline, lease.ttl_ms()));
+        let slack_ns = old_end.ns_since(now);
         let outcome = match confirmed {
-            Some((old_deadline, false)) => {
-                self.figures.record_slack(old_deadline.ns_since(now), deadline.ns_since(t0));
+            Some((_, false)) => {
+                self.figures.record_slack(slack_ns, end.ns_since(t0));
                 RenewalOutcome::Confirmed
             }
             Some((_, true)) => RenewalOutcome::Grace,
@@ -150,13 +152,12 @@ impl Reports {
         };
         self.figures.count_renewal(outcome, took_ns);
         self.observer.send(|| {
-            let deadline = confirmed.map_or(deadline, |(old_deadline, _)| old_deadline);
             Report::Renewal(RenewalReport {
                 name: lease.name.to_string(),
                 succeeded: confirmed.is_some(),
                 grace: confirmed.is_some_and(|(_, grace)| grace),
                 latency: Duration::from_nanos(took_ns),
-                slack: Duration::from_nanos(deadline.ns_since(now)),
+                slack: Duration::from_nanos(slack_ns),
             })
         });
         match outcome {
@@ -221,7 +222,7 @@ impl Reports {
     fn ended(&mut self, lease: &SharedLease, reason: LossReason) {
         self.degraded.remove(&lease.id);
         self.short.remove(&lease.id);
-        let end = lease.look(|view| view.status.deadline);
+        let end = lease.look(View::ends_at);
         self.figures.count_end(reason, end.ns_since(lease.since()));
     }
 

@@ -41,6 +41,8 @@ pub(crate) struct View {
     pub(crate) status: LeaseStatus,
     /// The reason if the lease is over. This is final.
     pub(crate) loss: Option<LossReason>,
+    /// When the lease ended, if it is over.
+    ended: Option<Moment>,
     /// The operator's reason, if the lease was revoked.
     pub(crate) revocation: Option<Arc<str>>,
     /// When the last confirmed renewal round began, and the last failed one.
@@ -69,9 +71,14 @@ pub(crate) enum Work {
 }
 
 impl View {
+    /// When the lease ends for its holder. The client gives up its locks then, before their deadline.
+    pub(crate) fn ends_at(&self) -> Moment {
+        self.ended.unwrap_or(self.status.notice_at)
+    }
+
     fn end(&mut self, now: Moment, reason: LossReason) -> LossReason {
         if self.loss.is_none() {
-            self.status.deadline = self.status.deadline.min(now);
+            self.ended = Some(self.status.notice_at.min(now));
         }
         *self.loss.get_or_insert(reason)
     }
@@ -96,6 +103,7 @@ impl SharedLease {
             fence: FencingToken::new(0),
             status,
             loss: None,
+            ended: None,
             revocation: None,
             renewed: None,
             failed: None,

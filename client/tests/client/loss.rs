@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use leasehold::{LossReason, ReleaseError, RenewError, ValidateError};
+use leasehold::memory::MemoryEndpoints;
+use leasehold::{Client, LossReason, ReleaseError, RenewError, Renewal, ValidateError};
 
 use crate::common::{self, Recorder, Stalls};
 
@@ -123,4 +124,57 @@ async fn everybody_who_waits_for_the_end_is_told() {
     let told = common::soon("the loss", waiting.join_all()).await;
     assert_eq!(told, [LossReason::Expired; 20]);
     common::soon("the cancellation", token.cancelled()).await;
+}
+
+// On real servers, a busy machine hides a few milliseconds.
+#[tokio::test(start_paused = true)]
+async fn the_next_holder_begins_after_the_end_that_an_expiring_lease_reported() {
+    let endpoints = MemoryEndpoints::with_seed(3, 1).unwrap();
+    let client = common::connect(Client::builder().memory(&endpoints)).await;
+    let rival = common::connect(Client::builder().memory(&endpoints)).await;
+    let lease = client.lease("job").ttl(SHORT).renewal(Renewal::Manual).acquire().await.unwrap();
+    let until = lease.valid_until();
+    let _next = rival.lease("job").wait(2 * SHORT).acquire().await.unwrap();
+    let overlap = until.saturating_duration_since(tokio::time::Instant::now().into_std());
+    assert_eq!(overlap, Duration::ZERO, "two holders at once");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_is_valid_for_exactly_the_time_that_it_reports() {
+    let tick = Duration::from_nanos(1);
+    let endpoints = MemoryEndpoints::with_seed(3, 1).unwrap();
+    let recorder = Recorder::new();
+    let client =
+        common::connect(Client::builder().memory(&endpoints).observer(Arc::clone(&recorder) as _)).await;
+    for request in [client.lease("one"), client.lease("first").and("second")] {
+        let lease = request.ttl(SHORT).renewal(Renewal::Manual).acquire().await.unwrap();
+        let (before, reported) = (lease.remaining(), recorder.renewed());
+        lease.renew().await.unwrap();
+        let (until, remaining) = (lease.valid_until(), lease.remaining());
+        assert_eq!(until, tokio::time::Instant::now().into_std() + remaining);
+        assert!(lease.each_name().all(|name| name.valid_until() == until));
+
+        tokio::time::advance(remaining - tick).await;
+        assert!(lease.is_valid(), "it ended before the time that it reported");
+        assert_eq!(lease.remaining(), tick);
+        tokio::time::advance(tick).await;
+        assert!(!lease.is_valid());
+
+        tokio::time::advance(SHORT).await;
+        assert_eq!((lease.valid_until(), lease.remaining()), (until, Duration::ZERO));
+        common::eventually("the renewal is reported", || recorder.renewed() > reported).await;
+        assert!(recorder.renewals.lock().unwrap()[reported].slack <= before);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loss_that_is_noticed_late_does_not_move_the_end() {
+    let endpoints = MemoryEndpoints::with_seed(3, 1).unwrap();
+    let client = common::connect(Client::builder().memory(&endpoints)).await;
+    let lease = client.lease("job").ttl(SHORT).renewal(Renewal::Manual).acquire().await.unwrap();
+    let until = lease.valid_until();
+    // Like a pause of the process.
+    tokio::time::advance(2 * SHORT).await;
+    assert_eq!(lease.lost().await, LossReason::Expired);
+    assert_eq!(lease.valid_until(), until);
 }

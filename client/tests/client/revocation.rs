@@ -42,8 +42,7 @@ async fn a_holder_that_does_not_hear_of_it_keeps_the_lease_until_its_ttl_is_over
     let until = held.valid_until();
     admin::revoke(&common::builder(&servers), "job", "it is stuck").await.unwrap();
     let next = common::client(&servers).await.lease("job").ttl(TTL).wait(TTL * 5).acquire().await.unwrap();
-    // The holder is notified a few milliseconds early, and releases the lock.
-    assert!(Instant::now() + Duration::from_millis(10) >= until, "two holders at once");
+    assert!(Instant::now() >= until, "two holders at once");
     assert!(!held.is_valid() && next.is_valid());
 }
 
