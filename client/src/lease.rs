@@ -225,19 +225,24 @@ impl LeaseHandle {
 
     /// A handle for each name of the lease, in the order of their bytes. They differ in name, generation and fencing token.
     pub fn each_name(&self) -> impl Iterator<Item = Self> {
-        self.each().iter().map(|lease| Self { shared: Arc::clone(lease), ..self.clone() })
+        self.all().iter().map(|lease| Self { shared: Arc::clone(lease), ..self.clone() })
     }
 
     /// The handle for one name of the lease, with that name's fencing token. `None` if the lease has no such name.
     #[must_use]
     pub fn by_name(&self, name: impl AsRef<str>) -> Option<Self> {
-        let lease = self.each().iter().find(|lease| lease.name.as_str() == name.as_ref())?;
+        let lease = self.all().iter().find(|lease| lease.name.as_str() == name.as_ref())?;
         Some(Self { shared: Arc::clone(lease), ..self.clone() })
     }
 
     /// The state of each name's lease.
-    fn each(&self) -> &[Arc<SharedLease>] {
+    fn all(&self) -> &[Arc<SharedLease>] {
         self.joined.as_deref().unwrap_or_else(|| slice::from_ref(&self.shared))
+    }
+
+    /// The states that this process may lock. A fork has none, because a thread of its parent may have held them.
+    fn each(&self) -> &[Arc<SharedLease>] {
+        if self.client.is_forked() { &[] } else { self.all() }
     }
 
     /// Sends a command for each name. Returns `false` if the driver has ended.
@@ -316,7 +321,6 @@ impl LeaseHandle {
         // Read the clocks in this order: a pause between them makes the answer too early, never too late.
         let instant = self.client.clock.instant();
         let now = self.client.clock.now();
-        // In a forked process, the lease is over whatever its parent had noted.
         let end = if self.loss().is_some() { self.ends_at().min(now) } else { self.ends_at() };
         let ahead = Duration::from_nanos(end.ns_since(now));
         let behind = Duration::from_nanos(now.ns_since(end));
@@ -440,7 +444,12 @@ impl LeaseHandle {
     /// A process that was paused or suspended learns of the loss when it next polls this future.
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
         let handle = self.clone();
-        async move { handle.shared.until(|_| handle.loss()).await }
+        async move {
+            match handle.loss() {
+                Some(reason) => reason,
+                None => handle.shared.until(|_| handle.loss()).await,
+            }
+        }
     }
 
     /// Resolves when a fifth of the TTL is left and no renewal has succeeded, or when the lease is over. A
@@ -450,7 +459,9 @@ impl LeaseHandle {
         async move {
             let is_ending =
                 |lease: &SharedLease| (handle.loss().is_some() || lease.is_warned()).then_some(());
-            select_all(handle.each().iter().map(|lease| Box::pin(lease.until(is_ending)))).await;
+            if handle.is_valid() {
+                select_all(handle.each().iter().map(|lease| Box::pin(lease.until(is_ending)))).await;
+            }
         }
     }
 
@@ -471,7 +482,8 @@ impl LeaseHandle {
     /// A token that is cancelled when the lease is lost or released.
     #[must_use]
     pub fn cancellation_token(&self) -> CancellationToken {
-        let token = self.shared.cancelled().child_token();
+        let token =
+            if self.is_valid() { self.shared.cancelled().child_token() } else { CancellationToken::new() };
         if self.loss().is_some() {
             token.cancel();
         }

@@ -94,6 +94,8 @@ pub use observer::{
 };
 pub use protocol::{FencingToken, LeaseName, LossReason, NameError, Quorum, QuorumError, Renewal};
 pub use request::LeaseRequest;
+#[doc(hidden)]
+pub use runtime::fork::PerProcess;
 pub use runtime::metrics::Metrics;
 pub use schedule::OnUnknown;
 pub use status::{EndpointState, EndpointStatus};

@@ -2,7 +2,8 @@
 
 use std::fmt;
 use std::future::poll_fn;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -266,15 +267,15 @@ impl LeaseRequest {
     /// A request for each of the possible holders. They begin at different ones, so that callers do not
     /// compete for the same.
     fn slots(&self, count: u16) -> Result<Vec<Self>, NameError> {
-        static WARNING: Once = Once::new();
-        if let Some(other) = self.others.first() {
-            WARNING.call_once(|| {
-                tracing::warn!(
-                    name = other.as_str(),
-                    "`holders` with `and` takes a slot of each name, and does not protect this name itself; for that, \
-                     acquire a slot first, and then this name"
-                );
-            });
+        static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+        if let Some(other) = self.others.first()
+            && !HAS_WARNED.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(
+                name = other.as_str(),
+                "`holders` with `and` takes a slot of each name, and does not protect this name itself; for that, \
+                 acquire a slot first, and then this name"
+            );
         }
         let slot = |number: u16| {
             let name_of = |name: &LeaseName| LeaseName::from_text(&format!("{name}.{number}"));

@@ -3,50 +3,36 @@
 
 use std::any::{TypeId, type_name};
 use std::collections::HashMap;
-use std::sync::{LazyLock, Mutex};
+use std::sync::{Arc, Mutex, Weak};
+
+use leasehold::PerProcess;
 
 use crate::locked;
 
 /// The database, and the name of the work.
 type WorkId = (String, &'static str);
 
+static CLAIMS: PerProcess<Mutex<HashMap<WorkId, Weak<Claim>>>> = PerProcess::new();
+
+/// Reserves a name for one type of work until it is dropped.
 #[derive(Debug)]
-struct Owner {
+pub(crate) struct Claim {
     work: TypeId,
     type_name: &'static str,
-    claims: usize,
 }
-
-static OWNERS: LazyLock<Mutex<HashMap<WorkId, Owner>>> = LazyLock::new(Mutex::default);
-
-/// Reserves a name for one type of work until the last claim is dropped.
-#[derive(Debug)]
-pub(crate) struct Claim(WorkId);
 
 impl Claim {
     /// If another type has the name, the error is that type.
-    pub(crate) fn new<W: 'static>(database: String, name: &'static str) -> Result<Self, &'static str> {
+    pub(crate) fn new<W: 'static>(database: String, name: &'static str) -> Result<Arc<Self>, &'static str> {
         let id = (database, name);
         let work = TypeId::of::<W>();
-        let mut owners = locked(&OWNERS);
-        let owner = owners.entry(id.clone());
-        let owner = owner.or_insert_with(|| Owner { work, type_name: type_name::<W>(), claims: 0 });
-        if owner.work != work {
-            return Err(owner.type_name);
+        let mut claims = locked(CLAIMS.get());
+        if let Some(claim) = claims.get(&id).and_then(Weak::upgrade) {
+            return if claim.work == work { Ok(claim) } else { Err(claim.type_name) };
         }
-        owner.claims += 1;
-        Ok(Self(id))
-    }
-}
-
-impl Drop for Claim {
-    fn drop(&mut self) {
-        let mut owners = locked(&OWNERS);
-        if let Some(owner) = owners.get_mut(&self.0) {
-            owner.claims -= 1;
-            if owner.claims == 0 {
-                owners.remove(&self.0);
-            }
-        }
+        let claim = Arc::new(Self { work, type_name: type_name::<W>() });
+        claims.retain(|_, claim| claim.strong_count() > 0);
+        claims.insert(id, Arc::downgrade(&claim));
+        Ok(claim)
     }
 }

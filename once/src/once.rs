@@ -55,7 +55,7 @@ impl<D: OnceDb, W: Work<D>> Once<D, W> {
         let slots = || Arc::new(Semaphore::new(settings.in_flight_max.min(Semaphore::MAX_PERMITS)));
         let (slots, decision_slots) = (slots(), slots());
         let leases = leases.into();
-        let claim = Claim::new::<W>(D::address(&pool), W::NAME).map(Arc::new);
+        let claim = Claim::new::<W>(D::address(&pool), W::NAME);
         let store = Store::new(pool);
         let turns = Semaphore::new((store.connections_max() / 4).max(1));
         let engine = Arc::new(Engine { store, leases, work, settings, counters: Counters::default(), turns });

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 use crate::config::{Config, Endpoints, Limits};
 use crate::endpoint::Endpoint;
-use crate::error::{self, EndpointReason, EndpointReasons};
+use crate::error::{self, ConnectError, EndpointReason, EndpointReasons};
 use crate::observer::Observer;
 use crate::protocol::engine::{
     Command, Engine, EngineParams, LeaseId, LeaseTerms, SessionState, ValidationId,
@@ -183,9 +183,9 @@ impl ClientInner {
         lease
     }
 
-    /// Sends a command to the engine. Returns `false` if the driver has ended.
+    /// Sends a command to the engine. Returns `false` if the driver has ended, or belongs to the parent process.
     pub(crate) fn command(&self, command: Command) -> bool {
-        self.inbox.push(Input::Command(command)).is_ok()
+        !self.is_forked() && self.inbox.push(Input::Command(command)).is_ok()
     }
 
     /// Sends a message to the driver, and waits for the reply. `None` if the driver has ended.
@@ -203,7 +203,7 @@ impl ClientInner {
     }
 
     /// Whether the client was created before this process was forked. The driver then does not exist in this
-    /// process.
+    /// process, and may have left any of the client's locks locked.
     pub(crate) fn is_forked(&self) -> bool {
         self.process.is_left()
     }
@@ -319,14 +319,18 @@ impl ClientInner {
     pub(crate) fn status(&self) -> Vec<EndpointStatus> {
         let status = |endpoint: &EndpointHandle| EndpointStatus {
             label: endpoint.server.label().to_owned(),
-            state: endpoint.state(&self.clock),
+            state: if self.is_forked() {
+                EndpointState::Unreachable { reason: ConnectError::Forked.to_string() }
+            } else {
+                endpoint.state(&self.clock)
+            },
         };
         self.endpoints.iter().map(status).collect()
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
-        let servers: Vec<String> =
-            self.endpoints.iter().filter_map(|endpoint| endpoint.server.server()).collect();
+        let connected = self.endpoints.iter().filter(|_| !self.is_forked());
+        let servers: Vec<String> = connected.filter_map(|endpoint| endpoint.server.server()).collect();
         let is_shared = |server: &&String| servers.iter().filter(|other| other == server).count() > 1;
         let sharing = servers.iter().filter(is_shared).count() as u64;
         Metrics { figures: Arc::clone(&self.figures), endpoints: self.status(), sharing }

@@ -5,10 +5,9 @@
 //! process that has a logger of the crate `log` but no subscriber. If such a logger blocks,
 //! [`watchdog`](crate::runtime::watchdog) still notifies holders in time.
 
-use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use tokio::sync::{mpsc, oneshot};
 use tracing::dispatcher::{self, Dispatch};
@@ -18,15 +17,27 @@ use tracing::metadata::Kind;
 use tracing::subscriber::{Interest, NoSubscriber};
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
-use crate::runtime::sync::lock;
+use crate::runtime::fork::{PerProcess, between_forks};
+use crate::runtime::threads;
 
 /// The most lines that wait for a slow subscriber. Further ones are dropped.
 const LINES_LEN_MAX: usize = 16_384;
 /// The most fields in a line, as in the macros of `tracing`.
 const FIELDS_LEN_MAX: usize = 32;
 
-/// The channel to the writing thread, once it exists.
-static WRITER: Mutex<Option<mpsc::Sender<Message>>> = Mutex::new(None);
+static WRITER: PerProcess<Writer> = PerProcess::new();
+/// The subscriber of the clients' thread. A fork keeps its parent's: making another one would wait for a lock of
+/// `tracing`, which any thread of the parent may have held for reading.
+static DIVERTED: OnceLock<Dispatch> = OnceLock::new();
+
+/// The way to the writing thread.
+#[derive(Default)]
+struct Writer {
+    /// Set once the thread exists.
+    messages: OnceLock<mpsc::Sender<Message>>,
+    /// The number of dropped lines that have not been reported yet.
+    left_out: AtomicU64,
+}
 
 enum Message {
     Line(Line),
@@ -57,16 +68,20 @@ pub(crate) fn diversion() -> impl Fn() + Send + Sync + 'static {
             return;
         }
         is_done.store(true, Ordering::Relaxed);
-        if let Ok(diverted) = Diverted::new(subscriber) {
+        let writer = WRITER.get();
+        let (sender, messages) = mpsc::channel(LINES_LEN_MAX);
+        if threads::spawn("leasehold-log", || write(messages, &writer.left_out)).is_ok() {
+            writer.messages.get_or_init(|| sender);
+            let diverted = between_forks(|| DIVERTED.get_or_init(|| Dispatch::new(Diverted { subscriber })));
             // Keep it for the thread's lifetime.
-            std::mem::forget(dispatcher::set_default(&Dispatch::new(diverted)));
+            std::mem::forget(dispatcher::set_default(diverted));
         }
     }
 }
 
 /// Waits until all lines so far have been written.
 pub(crate) async fn flush() {
-    let Some(writer) = lock(&WRITER).clone() else { return };
+    let Some(writer) = WRITER.get().messages.get() else { return };
     let (sender, flushed) = oneshot::channel();
     if writer.send(Message::Flush(sender)).await.is_ok() {
         // The writing thread lives as long as the process.
@@ -78,23 +93,6 @@ pub(crate) async fn flush() {
 struct Diverted {
     /// The user's subscriber.
     subscriber: Dispatch,
-    writer: mpsc::Sender<Message>,
-    /// The number of dropped lines that have not been reported yet.
-    left_out: Arc<AtomicU64>,
-}
-
-impl Diverted {
-    fn new(subscriber: Dispatch) -> io::Result<Self> {
-        let (writer, messages) = mpsc::channel(LINES_LEN_MAX);
-        let left_out = Arc::<AtomicU64>::default();
-        let thread = std::thread::Builder::new().name("leasehold-log".to_owned());
-        thread.spawn({
-            let left_out = Arc::clone(&left_out);
-            move || write(messages, &left_out)
-        })?;
-        *lock(&WRITER) = Some(writer.clone());
-        Ok(Self { subscriber, writer, left_out })
-    }
 }
 
 impl Subscriber for Diverted {
@@ -118,8 +116,9 @@ impl Subscriber for Diverted {
     fn event(&self, event: &Event<'_>) {
         let mut line = Line { metadata: event.metadata(), fields: Vec::new(), target: None };
         event.record(&mut line);
-        if self.writer.try_send(Message::Line(line)).is_err() {
-            self.left_out.fetch_add(1, Ordering::Relaxed);
+        let writer = WRITER.get();
+        if writer.messages.get().is_none_or(|messages| messages.try_send(Message::Line(line)).is_err()) {
+            writer.left_out.fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -156,7 +155,7 @@ impl Subscriber for Diverted {
 fn write(mut messages: mpsc::Receiver<Message>, left_out: &AtomicU64) {
     while let Some(message) = messages.blocking_recv() {
         // A subscriber that panics loses this line, and gets the next one.
-        let written = catch_unwind(AssertUnwindSafe(|| {
+        let write = AssertUnwindSafe(|| {
             match message {
                 Message::Line(line) => line.write(),
                 // The caller may have stopped waiting.
@@ -166,8 +165,8 @@ fn write(mut messages: mpsc::Receiver<Message>, left_out: &AtomicU64) {
             if lines > 0 {
                 tracing::warn!(lines, "the log is written too slowly: dropping lines");
             }
-        }));
-        drop(written);
+        });
+        drop(between_forks(|| catch_unwind(write)));
     }
 }
 

@@ -4,7 +4,7 @@
 //! * `inner`, `shared_lease`: the state that all handles of a client, or of a lease, share. `registry`: all
 //!   leases of a client.
 //! * `threads`: the threads that drivers run on, apart from users' code. `watchdog`: notifies holders if a
-//!   driver is blocked. `fork`: detects that the process was forked. `exit`: completes releases when the process exits.
+//!   driver is blocked. `fork`: keeps a fork apart from its parent. `exit`: completes releases when the process exits.
 //! * `reports`: passes events on to `metrics`, to the log (`log_thread`) and to the
 //!   [`Observer`](crate::Observer) (`observer_queue`). `acquisition`: reports a caller's whole wait.
 //!   `identity`: the host and process that `leasehold status` shows.

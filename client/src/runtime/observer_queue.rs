@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use crate::observer::{AcquisitionReport, AttemptReport, LossReport, Observer, RenewalReport};
+use crate::runtime::fork::between_forks;
 
 /// The most reports that wait for a slow observer. Further ones are dropped.
 const REPORTS_LEN_MAX: usize = 65_536;
@@ -62,9 +63,11 @@ async fn call(observer: Arc<dyn Observer>, mut reports: mpsc::Receiver<Report>) 
             Report::Renewal(report) => observer.on_renewal(report),
             Report::Loss(report) => observer.on_loss(report),
         });
-        if catch_unwind(call).is_err() {
-            tracing::error!("the observer panicked; it still gets later reports");
-        }
+        between_forks(|| {
+            if catch_unwind(call).is_err() {
+                tracing::error!("the observer panicked; it still gets later reports");
+            }
+        });
         if reports.is_empty() {
             sleep(COLLECT).await;
         }

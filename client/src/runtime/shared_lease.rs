@@ -1,6 +1,6 @@
 //! The state of an acquisition and its lease. The driver writes it, and any handle may read it.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker};
 
@@ -23,6 +23,10 @@ pub(crate) struct SharedLease {
     since: AtomicU64,
     /// The time of day of the grant, in milliseconds since 1970, for the log.
     granted_unix_ms: AtomicU64,
+    /// The token, the TTL, and the number of confirmed renewals. A fork reads them too, so they need no lock.
+    fence: AtomicU64,
+    ttl_ms: AtomicU32,
+    renewals: AtomicU32,
     view: Mutex<View>,
     /// Notified of renewals, the warning, the end, and the release.
     changed: Notify,
@@ -37,7 +41,6 @@ pub(crate) struct View {
     outcome: Option<Result<(), Box<Refusal>>>,
     /// The task that waits for the outcome.
     waker: Option<Waker>,
-    pub(crate) fence: FencingToken,
     pub(crate) status: LeaseStatus,
     /// The reason if the lease is over. This is final.
     pub(crate) loss: Option<LossReason>,
@@ -48,8 +51,6 @@ pub(crate) struct View {
     /// When the last confirmed renewal round began, and the last failed one.
     renewed: Option<Moment>,
     failed: Option<Moment>,
-    /// The number of confirmed renewals.
-    renewals: u32,
     /// Whether the holder has been warned since the last renewal.
     is_warned: bool,
     /// Whether the holder has reported progress since the last renewal.
@@ -100,14 +101,12 @@ impl SharedLease {
         let view = View {
             outcome: None,
             waker: None,
-            fence: FencingToken::new(0),
             status,
             loss: None,
             ended: None,
             revocation: None,
             renewed: None,
             failed: None,
-            renewals: 0,
             is_warned: false,
             has_reported: false,
             work: Work::None,
@@ -118,6 +117,9 @@ impl SharedLease {
             name,
             since: AtomicU64::new(requested.as_nanos()),
             granted_unix_ms: AtomicU64::default(),
+            fence: AtomicU64::default(),
+            ttl_ms: AtomicU32::default(),
+            renewals: AtomicU32::default(),
             view: Mutex::new(view),
             changed: Notify::new(),
             cancelled: OnceLock::new(),
@@ -139,16 +141,16 @@ impl SharedLease {
     }
 
     pub(crate) fn ttl_ms(&self) -> u32 {
-        self.look(|view| view.status.ttl_ms)
+        self.ttl_ms.load(Ordering::Relaxed)
     }
 
     pub(crate) fn fencing_token(&self) -> FencingToken {
-        self.look(|view| view.fence)
+        FencingToken::new(self.fence.load(Ordering::Relaxed))
     }
 
     /// The number of renewals, which orders the events of a lease.
     pub(crate) fn generation(&self) -> u32 {
-        self.look(|view| view.renewals)
+        self.renewals.load(Ordering::Relaxed)
     }
 
     /// Reads the state.
@@ -174,7 +176,8 @@ impl SharedLease {
             let mut view = lock(&self.view);
             view.outcome = Some(match outcome {
                 Ok((fence, status)) => {
-                    view.fence = fence;
+                    self.fence.store(fence.get(), Ordering::Relaxed);
+                    self.ttl_ms.store(status.ttl_ms, Ordering::Relaxed);
                     view.status = status;
                     Ok(())
                 }
@@ -207,6 +210,7 @@ impl SharedLease {
     pub(crate) fn update(&self, status: LeaseStatus) {
         let mut view = lock(&self.view);
         if view.loss.is_none() {
+            self.ttl_ms.store(status.ttl_ms, Ordering::Relaxed);
             view.status = status;
         } else {
             // The locks may outlast the lease. The watchdog waits until then for the release.
@@ -220,7 +224,7 @@ impl SharedLease {
             let mut view = lock(&self.view);
             if is_confirmed {
                 view.renewed = Some(t0);
-                view.renewals = view.renewals.saturating_add(1);
+                self.renewals.store(self.generation().saturating_add(1), Ordering::Relaxed);
                 view.is_warned = false;
                 view.has_reported = false;
             } else {

@@ -12,63 +12,70 @@ use std::sync::{Mutex, mpsc};
 
 use tokio::runtime::{Builder, Handle};
 
-use crate::runtime::fork::Process;
+use crate::runtime::fork::{PerProcess, between_forks};
 use crate::runtime::log_thread;
 use crate::runtime::sync::lock;
 
 /// A runtime on its own thread. It is started when first needed, and lasts as long as the process.
-struct Lazy(Mutex<Option<Started>>);
-
-struct Started {
-    /// The process in which the thread runs. A fork inherits the handle, but not the thread.
-    process: Process,
-    handle: Handle,
-}
+struct Lazy(PerProcess<Mutex<Option<Handle>>>);
 
 /// The runtime for all clients of this process.
 pub(crate) fn clients() -> io::Result<Handle> {
-    static CLIENTS: Lazy = Lazy(Mutex::new(None));
-    let mut runtime = Builder::new_current_thread();
-    runtime.on_thread_unpark(log_thread::diversion());
-    CLIENTS.handle("leasehold", runtime)
+    static CLIENTS: Lazy = Lazy(PerProcess::new());
+    CLIENTS.handle("leasehold", |runtime| {
+        // The first client of fred runs a `Once` of the crate `rand`. Finish that before the caller can fork.
+        drop(fred::clients::Client::default());
+        runtime.on_thread_unpark(log_thread::diversion());
+    })
 }
 
 /// The runtime for observers.
 pub(crate) fn callbacks() -> io::Result<Handle> {
-    static CALLBACKS: Lazy = Lazy(Mutex::new(None));
-    CALLBACKS.handle("leasehold-calls", Builder::new_current_thread())
+    static CALLBACKS: Lazy = Lazy(PerProcess::new());
+    CALLBACKS.handle("leasehold-calls", |_| {})
 }
 
 /// The runtime for credential callbacks. New connections need them, so a slow observer must not delay them.
 pub(crate) fn credentials() -> io::Result<Handle> {
-    static CREDENTIALS: Lazy = Lazy(Mutex::new(None));
-    CREDENTIALS.handle("leasehold-login", Builder::new_current_thread())
+    static CREDENTIALS: Lazy = Lazy(PerProcess::new());
+    CREDENTIALS.handle("leasehold-login", |_| {})
+}
+
+/// Starts a thread, and waits until it runs. A starting thread holds a lock of `std`, which a fork must not inherit.
+pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let (sender, started) = mpsc::channel();
+    let thread = std::thread::Builder::new().name(name.to_owned());
+    between_forks(|| {
+        thread.spawn(move || {
+            // The starter waits for this.
+            let _ = sender.send(());
+            run();
+        })?;
+        started.recv().map_err(io::Error::other)
+    })
 }
 
 impl Lazy {
-    fn handle(&self, name: &str, mut runtime: Builder) -> io::Result<Handle> {
-        let mut started = lock(&self.0);
-        if let Some(Started { handle, .. }) = started.as_ref().filter(|started| !started.process.is_left()) {
+    fn handle(&self, name: &str, prepare: impl FnOnce(&mut Builder)) -> io::Result<Handle> {
+        let mut started = lock(self.0.get());
+        if let Some(handle) = &*started {
             return Ok(handle.clone());
         }
+        let mut runtime = Builder::new_current_thread();
+        prepare(&mut runtime);
         let (sender, built) = mpsc::channel();
         // Build the runtime on its own thread. If no thread can be started, there is no runtime to drop: tokio would
         // panic, because the caller may run on another one.
-        std::thread::Builder::new().name(name.to_owned()).spawn(move || {
-            match runtime.enable_all().build() {
-                Ok(runtime) => {
-                    // The starter waits for this.
-                    let _ = sender.send(Ok(runtime.handle().clone()));
-                    runtime.block_on(std::future::pending::<()>());
-                }
-                Err(error) => {
-                    let _ = sender.send(Err(error));
-                }
+        spawn(name, move || match runtime.enable_all().build() {
+            Ok(runtime) => {
+                // The starter waits for this.
+                let _ = sender.send(Ok(runtime.handle().clone()));
+                runtime.block_on(std::future::pending::<()>());
+            }
+            Err(error) => {
+                let _ = sender.send(Err(error));
             }
         })?;
-        let handle = built.recv().map_err(io::Error::other)??;
-        // After a fork, the old runtime belongs to a thread that does not exist here. Do not drop it.
-        std::mem::forget(started.replace(Started { process: Process::current(), handle: handle.clone() }));
-        Ok(handle)
+        Ok(started.insert(built.recv().map_err(io::Error::other)??).clone())
     }
 }

@@ -13,25 +13,26 @@ use std::time::Duration;
 use crate::protocol::Moment;
 use crate::protocol::engine::Command;
 use crate::runtime::clock::Clock;
-use crate::runtime::fork::Process;
+use crate::runtime::fork::PerProcess;
 use crate::runtime::inbox::{Inbox, Input};
 use crate::runtime::registry::Registry;
 use crate::runtime::shared_lease::SharedLease;
 use crate::runtime::sync::lock;
+use crate::runtime::threads;
 
 /// The number of leases to check at once. The client's thread can use them between these steps.
 const STEP_LEN: usize = 64;
 
-/// When the thread checks next, in nanoseconds of the machine's clock.
-static NEXT_NS: AtomicU64 = AtomicU64::new(u64::MAX);
-/// Notified when the next check is earlier than planned.
-static SOONER: Condvar = Condvar::new();
-static WATCH: Mutex<Watch> = Mutex::new(Watch { process: None, clients: Vec::new() });
+static WATCH: PerProcess<Watch> = PerProcess::new();
 
+/// What the thread shares with the clients of its process.
 struct Watch {
-    /// The process in which the thread runs.
-    process: Option<Process>,
-    clients: Vec<Weak<Client>>,
+    /// When the thread checks next, in nanoseconds of the machine's clock.
+    next_ns: AtomicU64,
+    /// Notified when the next check is earlier than planned.
+    sooner: Condvar,
+    /// `None` until the thread runs.
+    clients: Mutex<Option<Vec<Weak<Client>>>>,
 }
 
 /// The leases of one client, and the queue of its driver.
@@ -50,24 +51,25 @@ impl Watchdog {
     /// Starts the thread if this is the first client of the process.
     pub(crate) fn start(leases: Arc<Registry>, inbox: Arc<Inbox>) -> io::Result<Self> {
         let client = Arc::new(Client { leases, inbox });
-        let mut watch = lock(&WATCH);
-        if watch.process.is_none_or(Process::is_left) {
-            std::thread::Builder::new().name("leasehold-watch".to_owned()).spawn(run)?;
-            // A fork inherits its parent's clients, but has nothing to notify them of.
-            *watch = Watch { process: Some(Process::current()), clients: Vec::new() };
+        let watch = WATCH.get();
+        let mut clients = lock(&watch.clients);
+        if clients.is_none() {
+            threads::spawn("leasehold-watch", || watch.run())?;
         }
-        watch.clients.retain(|client| client.strong_count() > 0);
-        watch.clients.push(Arc::downgrade(&client));
+        let clients = clients.get_or_insert_default();
+        clients.retain(|client| client.strong_count() > 0);
+        clients.push(Arc::downgrade(&client));
         Ok(Self { _client: client })
     }
 
     /// Makes sure that the thread checks a newly granted lease in time.
     #[expect(clippy::unused_self, reason = "without a watchdog there is no thread")]
     pub(crate) fn expect(&self, lease: &SharedLease) {
+        let watch = WATCH.get();
         if let Some(at) = lease.late_notice()
-            && at.as_nanos() < NEXT_NS.load(Ordering::Relaxed)
+            && at.as_nanos() < watch.next_ns.load(Ordering::Relaxed)
         {
-            look_at(at);
+            watch.look_at(at);
         }
     }
 }
@@ -92,36 +94,44 @@ impl Client {
     }
 }
 
-fn look_at(at: Moment) {
-    // Hold the lock, so that the thread cannot begin a longer sleep at the same time.
-    let _watch = lock(&WATCH);
-    NEXT_NS.fetch_min(at.as_nanos(), Ordering::Relaxed);
-    SOONER.notify_one();
+impl Default for Watch {
+    fn default() -> Self {
+        Self { next_ns: AtomicU64::new(u64::MAX), sooner: Condvar::new(), clients: Mutex::default() }
+    }
 }
 
-/// The thread's main loop.
-fn run() {
-    let clock = Clock::Machine;
-    let mut watch = lock(&WATCH);
-    loop {
-        let now = clock.now();
-        let next_ns = NEXT_NS.load(Ordering::Relaxed);
-        if now.as_nanos() < next_ns {
-            // Without leases, it sleeps forever.
-            let latest_ns = if next_ns == u64::MAX { next_ns } else { clock.timer_end().as_nanos() };
-            let left = Duration::from_nanos(next_ns.min(latest_ns).saturating_sub(now.as_nanos()));
-            watch = SOONER.wait_timeout(watch, left).unwrap_or_else(PoisonError::into_inner).0;
-            continue;
+impl Watch {
+    fn look_at(&self, at: Moment) {
+        // Hold the lock, so that the thread cannot begin a longer sleep at the same time.
+        let _watch = lock(&self.clients);
+        self.next_ns.fetch_min(at.as_nanos(), Ordering::Relaxed);
+        self.sooner.notify_one();
+    }
+
+    /// The thread's main loop.
+    fn run(&self) {
+        let clock = Clock::Machine;
+        let mut watch = lock(&self.clients);
+        loop {
+            let now = clock.now();
+            let next_ns = self.next_ns.load(Ordering::Relaxed);
+            if now.as_nanos() < next_ns {
+                // Without leases, it sleeps forever.
+                let latest_ns = if next_ns == u64::MAX { next_ns } else { clock.timer_end().as_nanos() };
+                let left = Duration::from_nanos(next_ns.min(latest_ns).saturating_sub(now.as_nanos()));
+                watch = self.sooner.wait_timeout(watch, left).unwrap_or_else(PoisonError::into_inner).0;
+                continue;
+            }
+            // Leases granted from now on set their own next check.
+            self.next_ns.store(u64::MAX, Ordering::Relaxed);
+            let clients: Vec<_> = watch.iter().flatten().filter_map(Weak::upgrade).collect();
+            drop(watch);
+            let next = clients.iter().filter_map(|client| client.notify_overdue(now)).min();
+            drop(clients);
+            if let Some(next) = next {
+                self.look_at(next);
+            }
+            watch = lock(&self.clients);
         }
-        // Leases granted from now on set their own next check.
-        NEXT_NS.store(u64::MAX, Ordering::Relaxed);
-        let clients: Vec<_> = watch.clients.iter().filter_map(Weak::upgrade).collect();
-        drop(watch);
-        let next = clients.iter().filter_map(|client| client.notify_overdue(now)).min();
-        drop(clients);
-        if let Some(next) = next {
-            look_at(next);
-        }
-        watch = lock(&WATCH);
     }
 }
