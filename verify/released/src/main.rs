@@ -5,7 +5,7 @@
 //! * `data/`: what that version wrote, unless an earlier one wrote the same formats. The tests of this crate open it.
 //!
 //! `leasehold-released rollout OLD NEW` replaces running instances of one version by those of another, and back again. `leasehold-released write
-//! OLD DIR` writes the data of a version. OLD and NEW are folders with built programs: `scripts/released` builds them.
+//! OLD DIR` writes the data of a version, and `write-failovers OLD DIR` its sets for failovers. OLD and NEW are folders with built programs: `scripts/released` builds them.
 
 use std::error::Error;
 use std::fs;
@@ -16,6 +16,7 @@ use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
 use leasehold::LeaseName;
+use leasehold_released::{Kind, Set};
 use leasehold_test_servers::{Fsync, Persistence, PostgresServer, RedisServers, ServerOptions};
 
 type Outcome = Result<(), Box<dyn Error>>;
@@ -28,7 +29,8 @@ fn main() -> ExitCode {
     let outcome = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["rollout", old, new] => rollout(Path::new(old), Path::new(new)),
         ["write", old, to] => write(Path::new(old), Path::new(to)),
-        _ => Err("rollout OLD NEW, or write OLD DIR".into()),
+        ["write-failovers", old, to] => write_failovers(Path::new(old), Path::new(to)),
+        _ => Err("rollout OLD NEW, write OLD DIR, or write-failovers OLD DIR".into()),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -135,40 +137,37 @@ fn rollout(old: &Path, new: &Path) -> Outcome {
     Ok(())
 }
 
-/// Lets a version write its data, and takes what it left when it was killed.
-fn write(old: &Path, to: &Path) -> Outcome {
+/// Lets a program write to servers, and takes what it left when it was killed.
+fn write_servers(mut writer: Command, kind: Kind, to: &Path, library_file: &Path) -> Outcome {
     fs::create_dir_all(to)?;
-    let writer = |target: &str| {
-        let mut command = Command::new(old.join("write_data"));
-        command.arg(target).stdout(Stdio::piped());
-        command
-    };
     let persistence = Persistence::AppendOnly(Fsync::Always);
     let options =
         ServerOptions { persistence, ..ServerOptions::default() }.setting("aof-use-rdb-preamble", "no");
-    let servers = RedisServers::start_with(options)?;
-    let mut process = writer("servers").env("LEASEHOLD_ENDPOINTS", servers.urls().join(",")).spawn()?;
+    let set = Set::start(kind, &options)?;
+    let servers = set.servers();
+    let mut process =
+        writer.stdout(Stdio::piped()).env("LEASEHOLD_ENDPOINTS", set.urls().join(",")).spawn()?;
     let mut lines = BufReader::new(process.stdout.take().ok_or("no output")?).lines();
     let line = lines.next().ok_or("it wrote nothing")??;
     assert_eq!(line, "stop two");
-    servers.servers()[..2].iter().try_for_each(|server| server.pause())?;
+    servers[..2].iter().try_for_each(|server| server.pause())?;
     // Less than a quarter of the TTL of 3 s is left then.
     sleep(Duration::from_millis(2_400));
-    servers.servers()[..2].iter().try_for_each(|server| server.resume())?;
+    servers[..2].iter().try_for_each(|server| server.resume())?;
     let mut written: Vec<String> = lines.collect::<Result<_, _>>()?;
     process.wait()?;
-    for server in servers.servers() {
+    for server in servers {
         // See `tests/servers.rs`.
         server.command(&[
             "SET",
-            &format!("lh:fence:{}", LeaseName::new("free")?.stripe()),
+            &leasehold_released::key(server, &format!("fence:{}", LeaseName::new("free")?.stripe()))?,
             "4102444800000000",
         ])?;
     }
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
     written.push(format!("at {}", now.as_millis()));
     fs::write(to.join("servers.txt"), written.join("\n") + "\n")?;
-    for (index, server) in servers.servers().iter().enumerate() {
+    for (index, server) in servers.iter().enumerate() {
         let mut files = Vec::new();
         for entry in fs::read_dir(server.dir().join("data/appendonlydir"))? {
             let path = entry?.path();
@@ -179,8 +178,34 @@ fn write(old: &Path, to: &Path) -> Outcome {
         let text = parts.concat();
         let (library, data) = split_library(&text).ok_or("it has no function library")?;
         fs::write(to.join(format!("server-{index}.aof")), data)?;
-        fs::write(to.join("library.lua"), library)?;
+        fs::write(library_file, library)?;
     }
+    Ok(())
+}
+
+/// Lets a version write a set for failovers on each kind of servers.
+fn write_failovers(old: &Path, to: &Path) -> Outcome {
+    for (kind, folder) in
+        [(Kind::Addresses, "addresses"), (Kind::Sentinel, "sentinel"), (Kind::Cluster, "cluster")]
+    {
+        write_servers(
+            Command::new(old.join("write_failovers")),
+            kind,
+            &to.join(folder),
+            &to.join("library.lua"),
+        )?;
+    }
+    Ok(())
+}
+
+/// Lets a version write its data.
+fn write(old: &Path, to: &Path) -> Outcome {
+    let writer = |target: &str| {
+        let mut command = Command::new(old.join("write_data"));
+        command.arg(target);
+        command
+    };
+    write_servers(writer("servers"), Kind::Addresses, to, &to.join("library.lua"))?;
 
     let database = PostgresServer::start()?;
     let sqlite = format!("sqlite:{}", to.join("sqlite.db").display());

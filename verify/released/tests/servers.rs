@@ -7,13 +7,17 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use leasehold::admin::{self, LeaseReport, LeaseStanding};
 use leasehold::functions::LIBRARY;
 use leasehold::{AcquireError, Client, ClientBuilder};
-use leasehold_test_servers::{RedisServers, Server};
+use leasehold_released::{Kind, Set, key};
+use leasehold_test_servers::{Server, ServerOptions};
 
 /// Expiries lie so long after the start of a test that locks outlast the quarantine of servers that restarted.
 const LEFT_MS: u64 = 8_000;
 
 /// The last token of the name `free`: of the year 2100, as from a server whose clock was wrong. Only the record makes the next one larger.
 const TOKEN_OF_FREE: u64 = 4_102_444_800_000_000;
+
+/// The users of the first release that knew clusters.
+const RULES: &str = include_str!("../b795f8ed/data/leasehold.acl");
 
 /// The commands of an append-only file.
 fn commands(text: &str) -> Vec<Vec<String>> {
@@ -61,45 +65,89 @@ async fn lease(builder: &ClientBuilder, name: &str) -> LeaseReport {
     admin::status(builder, Some(name), 1).await.unwrap().leases.remove(0)
 }
 
+fn start(kind: Kind) -> Set {
+    Set::start(kind, &ServerOptions::default()).unwrap()
+}
+
+/// The first client loads today's library, to which the released one hands its memory over.
+fn keep_library(_: &Server) {}
+
+/// An operator loads it after a restart, as in docs/operations.md. Nothing but the data is left then.
+fn load_library(server: &Server) {
+    server.command(&["FUNCTION", "LOAD", "REPLACE", LIBRARY]).unwrap();
+}
+
 #[tokio::test]
 async fn released_servers_keep_leases_tokens_starts_and_their_set() {
-    // The first client loads today's library, to which the released one hands its memory over.
-    tokio::join!(assert_kept("e3ac7e3", |_| {}), assert_kept("56c2a7f", |_| {}));
+    let kept = |release| assert_kept(start(Kind::Addresses), release, "", keep_library);
+    tokio::join!(kept("e3ac7e3"), kept("56c2a7f"));
 }
 
 #[tokio::test]
 async fn todays_library_reads_released_records() {
-    // An operator loads it after a restart, as in docs/operations.md. Nothing but the data is left then.
-    let load = |server: &Server| {
-        server.command(&["FUNCTION", "LOAD", "REPLACE", LIBRARY]).unwrap();
-    };
-    tokio::join!(assert_kept("e3ac7e3", load), assert_kept("56c2a7f", load));
+    let kept = |release| assert_kept(start(Kind::Addresses), release, "", load_library);
+    tokio::join!(kept("e3ac7e3"), kept("56c2a7f"));
 }
 
-/// Starts servers with the data of a release, prepares them, and checks what they know.
-async fn assert_kept(release: &str, prepare: fn(&Server)) {
+#[tokio::test]
+async fn a_released_set_for_failovers_is_kept_behind_stable_addresses() {
+    assert_failovers_kept(Kind::Addresses, "addresses").await;
+}
+
+#[tokio::test]
+async fn a_released_set_for_failovers_is_kept_under_a_sentinel() {
+    assert_failovers_kept(Kind::Sentinel, "sentinel").await;
+}
+
+#[tokio::test]
+async fn a_released_set_for_failovers_is_kept_in_a_cluster() {
+    assert_failovers_kept(Kind::Cluster, "cluster").await;
+}
+
+async fn assert_failovers_kept(kind: Kind, folder: &str) {
+    let kept = |prepare| assert_kept(start(kind), "b795f8ed", folder, prepare);
+    tokio::join!(kept(keep_library), kept(load_library));
+}
+
+/// Gives servers the data of a release, prepares them, and checks what they know. Sets for failovers have a `folder`.
+async fn assert_kept(set: Set, release: &str, folder: &str, prepare: fn(&Server)) {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join(release).join("data");
-    let read = |file: &str| std::fs::read_to_string(data.join(file)).unwrap();
+    let read = |file: &str| std::fs::read_to_string(data.join(folder).join(file)).unwrap();
     let written = read("servers.txt");
-    let servers = RedisServers::start().unwrap();
+    let failovers = !folder.is_empty();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let later_ms =
         u64::try_from(now.as_millis()).unwrap() - value(&written, "at").parse::<u64>().unwrap() + LEFT_MS;
-    for (index, server) in servers.servers().iter().enumerate() {
+    for (index, server) in set.servers().iter().enumerate() {
         // In the data of e3ac7e3, each file has the library.
-        if data.join("library.lua").exists() {
-            server.command(&["FUNCTION", "LOAD", &read("library.lua")]).unwrap();
+        if let Ok(library) = std::fs::read_to_string(data.join("library.lua")) {
+            server.command(&["FUNCTION", "LOAD", &library]).unwrap();
         }
         replay(server, &read(&format!("server-{index}.aof")), later_ms);
         // The lock of a degraded lease may expire before renewals succeed again. Then only the grace lock is left.
-        assert_eq!(server.command(&["DEL", "lh:lock:degraded"]).unwrap().to_string(), "1");
+        assert_eq!(
+            server.command(&["DEL", &key(server, "lock:degraded").unwrap()]).unwrap().to_string(),
+            "1"
+        );
         prepare(server);
+        for rules in RULES
+            .lines()
+            .filter_map(|line| line.strip_prefix("user "))
+            .filter(|rules| rules.starts_with("leasehold"))
+        {
+            let command = ["ACL", "SETUSER"].into_iter().chain(rules.split(' ')).chain([">word"]);
+            server.command(&command.collect::<Vec<_>>()).unwrap();
+        }
     }
 
     // What an operator sees at once.
-    let builder = Client::builder().endpoints(servers.urls()).max_ttl(Duration::from_secs(3));
+    let logged_in = |user: &str| {
+        let urls = set.urls().into_iter().map(|url| url.replacen("://", &format!("://{user}:word@"), 1));
+        Client::builder().endpoints(urls).max_ttl(Duration::from_secs(3))
+    };
+    let builder = logged_in("leasehold-operator");
     for report in admin::members(&builder).await.unwrap() {
-        assert_eq!(report.members.len(), 3, "{report}");
+        assert_eq!((report.members.len(), report.failovers), (3, failovers), "{report}");
     }
     let held = lease(&builder, "held").await;
     let holder = held.holder.unwrap();
@@ -112,16 +160,17 @@ async fn assert_kept(release: &str, prepare: fn(&Server)) {
     assert_eq!(lease(&builder, "revoked").await.revocation.as_deref(), Some("maintenance"));
 
     // After a restart, a client waits for the quarantine of 5 s. Real grace locks do not outlast it.
-    let locks = builder.clone().connect().await.unwrap();
+    let locks = logged_in("leasehold").connect().await.unwrap();
     let free = locks.lease("free").wait(Duration::from_secs(15)).acquire().await.unwrap();
     assert!(free.fencing_token().get() > TOKEN_OF_FREE, "tokens grow, whatever the clocks say");
-    for name in ["held", "revoked"] {
+    for name in ["held", "revoked"].into_iter().chain(failovers.then(|| value(&written, "text"))) {
         let refused = locks.lease(name).try_acquire().await;
         assert!(matches!(refused, Err(AcquireError::Held { .. })), "{name}: {refused:?}");
     }
     let month = Duration::from_secs(31 * 24 * 3_600);
     let refused = locks.lease("nightly").once_per(month).acquire().await;
     assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "{refused:?}");
+    locks.wait_until_all_vote(Duration::from_secs(15)).await.unwrap();
     // They end when their TTL is over.
     drop(locks.lease("held").wait(Duration::from_millis(2 * LEFT_MS)).acquire().await.unwrap());
 }
