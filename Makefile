@@ -30,7 +30,7 @@ long: ## Run the tests that take longer: hours of outage, millions of rows
 	@$(WITH) all -- scripts/long
 
 # The released commit that `make rollout` and `make semver` compare with: a folder in verify/released.
-RELEASE ?= b4c5016
+RELEASE ?= b795f8ed
 
 rollout: ## Replace running instances of a released version (RELEASE) by this one, and back again; needs git history
 	@old="$$(scripts/released restore "$(RELEASE)")" && new="$$(scripts/released build "$(RELEASE)")" && \
