@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::protocol::engine::Notification;
 use crate::protocol::membership::join::{JoinReply, JoinRequest};
+use crate::protocol::trouble::Trouble;
 use crate::protocol::wire::BatchReply;
 pub(crate) use crate::protocol::wire::call::{CallError, Connection};
 use crate::protocol::wire::operation::Operation;
@@ -119,4 +120,6 @@ pub(crate) struct ServerFacts {
     pub(crate) save: Option<String>,
     /// Whether the server, if it is in a cluster, stops while any slot has no primary.
     pub(crate) requires_full_coverage: bool,
+    /// Problems with its Sentinels, if it has any.
+    pub(crate) sentinels: Vec<Trouble>,
 }

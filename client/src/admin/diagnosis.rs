@@ -324,7 +324,9 @@ fn check_server(look: &Look, findings: &mut Vec<Finding>) {
     if let Some(trouble) = look.refusal.as_ref().filter(|_| reply.obstacle(failovers).is_none()) {
         findings.push(Finding::of(look, trouble));
     }
-    let Some(ServerFacts { info, save, requires_full_coverage }) = &look.facts else { return };
+    let Some(ServerFacts { info, save, requires_full_coverage, sentinels }) = &look.facts else { return };
+    findings
+        .extend(sentinels.iter().map(|trouble| Finding { is_fault: false, ..Finding::of(look, trouble) }));
     let number =
         |name: &str| field(info, name).and_then(|value| value.parse::<u64>().ok()).unwrap_or_default();
     let (used, most) = (number("used_memory"), number("maxmemory"));

@@ -348,7 +348,9 @@ impl Endpoint for RedisEndpoint {
             let info = self.call("INFO", Vec::new(), timeout_ms).await?.into_string().unwrap_or_default();
             let save = self.setting("save", timeout_ms).await;
             let full_coverage = self.setting("cluster-require-full-coverage", timeout_ms).await;
+            let open = self.wait_for_connection(deadline(timeout_ms)).await?;
             Ok(Some(ServerFacts {
+                sentinels: Finder::check_sentinels(&self.dialer, open.location()).await,
                 info,
                 save,
                 requires_full_coverage: full_coverage.as_deref() == Some("yes"),

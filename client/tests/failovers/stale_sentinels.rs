@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, EndpointState, admin};
-use leasehold_test_servers::{Data, LinkDirection, LinkFault, Proxy, Sentinel, Server};
+use leasehold_test_servers::{Data, LinkDirection, LinkFault, Proxy, ReservedPort, Sentinel, Server};
 
 use crate::support::{PATIENCE, await_state, builder, command, is_untouched};
 use crate::{common, library};
@@ -41,6 +41,26 @@ async fn a_majority_of_the_urls_sentinels_decides_and_fewer_only_if_they_agree()
 
     ways[0].begin(LinkDirection::Both, LinkFault::Partition);
     take_lease(&common::connect(builder(url(&good[0], &ports))).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_sentinels_that_are_stale_gone_or_too_few() {
+    let (old, new) = (common::lone_server(), common::lone_server());
+    let (stale, good, gone) = (naming(&old), [naming(&new), naming(&new)], ReservedPort::free().unwrap());
+    admin::declare_new_for_failovers(builder(url(&good[0], &[]))).await.unwrap();
+    let cases = [
+        (vec![good[1].port(), stale.port()], format!("{}: it names another primary", stale.port())),
+        (vec![good[1].port(), gone.number()], format!("{}: Connection refused", gone.number())),
+        (vec![good[1].port()], "fewer than three".to_owned()),
+    ];
+    for (others, words) in cases {
+        let mut findings = admin::diagnose(&builder(url(&good[0], &others))).await.unwrap();
+        findings.retain(|found| found.finding.contains("Sentinel"));
+        assert!(
+            matches!(&findings[..], [one] if one.finding.contains(&words) && !one.is_fault),
+            "{findings:?}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -61,6 +61,14 @@ impl Finder {
         }
     }
 
+    /// Problems with the member's Sentinels, if it has any. `server` is the primary in use.
+    pub(super) async fn check_sentinels(dialer: &Dialer, server: &Location) -> Vec<Trouble> {
+        match Self::new(dialer, &mut None) {
+            Self::Service(mut sentinels) => sentinels.check(server).await,
+            Self::Fixed | Self::Slot(_) => Vec::new(),
+        }
+    }
+
     /// Returns when the member's primary is elsewhere.
     pub(super) async fn until_moved(&mut self, connection: &CommandConnection) {
         match self {

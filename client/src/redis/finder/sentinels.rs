@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use fred::prelude::Client;
+use futures::future::join_all;
 use tokio::time::sleep;
 
 use super::poll::{gather, majority, verdict};
@@ -74,6 +75,29 @@ impl Sentinels {
         }
     }
 
+    /// What an operator should know: Sentinels that are too few, do not answer, or name another server than this one.
+    pub(super) async fn check(&mut self, server: &Location) -> Vec<Trouble> {
+        let Self { dialer, service, sentinels, .. } = self;
+        let mut troubles = Vec::new();
+        if sentinels.len() < 3 {
+            troubles.push(Trouble::new(
+                "its URL lists fewer than three Sentinels, so no majority corrects one that is out of date",
+                "list all of them with &node=HOST:PORT",
+            ));
+        }
+        let check = async |sentinel: &mut Sentinel| match sentinel.ask(dialer, service).await {
+            Ok(named) if named == *server => None,
+            Ok(named) => {
+                let problem = format!("it names another primary, {}", named.label());
+                let advice = "during a failover, wait; otherwise let it reach the other Sentinels";
+                Some(at("Sentinel", &sentinel.location, Trouble::new(problem, advice)))
+            }
+            Err(trouble) => Some(trouble),
+        };
+        troubles.extend(join_all(sentinels.iter_mut().map(check)).await.into_iter().flatten());
+        troubles
+    }
+
     /// Asks all Sentinels. While a majority names the `current` primary, there is time to connect to the others too.
     async fn poll(&mut self, current: Option<&Location>) -> Result<Location, Trouble> {
         let asked = self.sentinels.len();
@@ -81,7 +105,13 @@ impl Sentinels {
         let is_news = |named: &[Location]| {
             majority(named, asked, Location::eq).is_some_and(|primary| Some(primary) != current)
         };
-        let named = gather(asks, self.dialer.timeout, is_news).await?;
+        let named = gather(asks, self.dialer.timeout, is_news).await.map_err(|trouble| match asked {
+            1 => trouble,
+            _ => {
+                let problem = format!("none of its {asked} Sentinels names a primary; {}", trouble.problem);
+                Trouble { problem: problem.into(), ..trouble }
+            }
+        })?;
         let Some(primary) = verdict(&named, asked, Location::eq) else {
             let named: Vec<String> = named.iter().map(Location::label).collect();
             return Err(Trouble::new(
