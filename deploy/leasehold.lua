@@ -663,7 +663,8 @@ end
 -- queue is a hint, never a vote: if it cannot be read, nobody waits, and all other operations still work.
 --
 -- A holder whose lock is missing here, after an outage for example, would never find it free between two waiters. So a
--- restore that finds another lock leaves a claim, which comes before all waiters. It runs again once the lock is free.
+-- restore that finds another lock leaves a claim. The next release runs that restore again, before it looks for a waiter.
+-- Nothing else does: the claim's owner may be gone, and a caller that finds the lock free must get it.
 
 local QUEUE_MS = 15000 -- how long a queue lasts after the last request
 local QUEUE_MS_TEXT = tostring(QUEUE_MS) -- Redis would format a number for each command
@@ -712,15 +713,15 @@ local function restore_or_claim(name, owner, token, stripe, ttl)
 end
 
 -- Grants the free lock to the holder that has claimed it, until the end that its renewal asked for. The holder finds it at
--- its next renewal. Returns the lock's TTL in ms, or nil if the lock is still free.
+-- its next renewal. Returns whether it got the lock.
 local function grant_claim(name)
   local claim = claim_on(name)
-  if not claim then return nil end
+  if not claim then return false end
   space.queued[name] = true
   local left_ms = min(floor((claim.until_us - now_us) / 1000), ttl_ms_max)
   -- An error in this restore must not fail the request that freed the lock.
   local is_done, code = pcall(restore, name, claim.owner, claim.token, claim.stripe, left_ms)
-  return is_done and code == GRANTED and left_ms or nil
+  return is_done and code == GRANTED
 end
 
 -- Returns the first half of an owner id, which names the client. All owners of a client share one place in a queue.
@@ -772,19 +773,18 @@ local function grant_to(name, request)
   return tonumber(given_ms)
 end
 
--- Grants the free lock to a claim, or to the first waiter that is listening, but never to the asker, nor to a waiter that
--- has not waited longer than the asker. Returns the lock's remaining time in ms, or nil if it is still free.
+-- Grants the free lock to the first waiter that is listening, but never to the asker, nor to a waiter that has not waited
+-- longer than the asker. Returns the TTL of the waiter's lock in ms, or nil. A release has no asker, and serves a claim first.
 local function hand_over(name, asker, place)
   if quarantine_ms > 0 or trouble then return nil end -- a grant would be a vote
   if now_us < space.grace_until_us and call('EXISTS', space.grace .. name) == 1 then return nil end
-  local claimed_ms = grant_claim(name)
-  if claimed_ms then return claimed_ms end
+  if not asker and grant_claim(name) then return nil end
   local queue = space.queue .. name
   for _ = 1, QUEUE_LEN_MAX do
     local first = place and pcall_redis('ZRANGE', queue, '0', '0', 'WITHSCORES') or pcall_redis('ZRANGE', queue, '0', '0')
     local client = first[1]
     if not client then
-      forget_queue(name)
+      if not claim_on(name) then forget_queue(name) end
       return nil
     end
     if client ~= asker and place and place <= tonumber(first[2]) then return nil end
@@ -824,7 +824,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
   if is_own_grace ~= false and has_queue(name) then
     -- A lock with a queue is nearly always held, so this read usually decides.
     found = pcall_redis('GET', lock)
-    if not found and (claim_on(name) or call('EXISTS', space.queue .. name) == 1) then
+    if not found and call('EXISTS', space.queue .. name) == 1 then
       left_ms = hand_over(name, client_of(owner), place_of(proposal, ticket))
     end
   end

@@ -336,11 +336,24 @@ rules! {
         Ask(A, Action::Release, Released),
         Notified(C, T + 1),
     ]
-    a_claim_gets_a_lock_that_has_expired_before_a_newcomer: [
+    a_claim_never_takes_a_free_lock_from_a_caller_and_gets_it_at_the_next_release: [
         Ask(B, acquire(1_000, T), granted(T)),
         Ask(A, restore(9_000, T - 1), Held { left_ms: 1_000 }),
         Pass(2_000),
-        Ask(C, acquire(5_000, T), Held { left_ms: 7_000 }),
+        Ask(C, acquire(5_000, T + 2 * SECOND_US), granted(T + 2 * SECOND_US)),
+        Ask(C, Action::Release, Released),
+        Ask(A, Action::Validate, granted(T - 1)),
+        Ask(B, Action::Validate, Held { left_ms: 7_000 }),
+    ]
+    a_claim_outlasts_a_queue_of_waiters_that_are_gone: [
+        Ask(B, acquire(1_000, T), granted(T)),
+        Ask(C, wait(1), queued(1_000, 0)),
+        Ask(A, restore(9_000, T - 1), Held { left_ms: 1_000 }),
+        Deaf(C),
+        Pass(4_000),
+        Ask(D, acquire(5_000, T + 4 * SECOND_US), granted(T + 4 * SECOND_US)),
+        Ask(D, Action::Release, Released),
+        Ask(A, Action::Validate, granted(T - 1)),
     ]
     a_claim_ends_with_its_ttl_or_its_owners_release: [
         Ask(B, acquire(5_000, T), granted(T)),

@@ -12,7 +12,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
   if is_own_grace ~= false and has_queue(name) then
     -- A lock with a queue is nearly always held, so this read usually decides.
     found = pcall_redis('GET', lock)
-    if not found and (claim_on(name) or call('EXISTS', space.queue .. name) == 1) then
+    if not found and call('EXISTS', space.queue .. name) == 1 then
       left_ms = hand_over(name, client_of(owner), place_of(proposal, ticket))
     end
   end

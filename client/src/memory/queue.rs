@@ -73,31 +73,34 @@ impl Batch<'_> {
         }
     }
 
-    /// Grants the free lock to the holder that has claimed it. Returns the TTL of the lock.
-    fn grant_claim(&mut self, target: &Target) -> Option<u64> {
-        let Claim { owner, fence, until_us } = self.admission.claim_on(&target.name, self.server_time_us)?;
+    /// Grants the free lock to the holder that has claimed it. Returns whether it got the lock.
+    fn grant_claim(&mut self, target: &Target) -> bool {
+        let claim = self.admission.claim_on(&target.name, self.server_time_us);
+        let Some(Claim { owner, fence, until_us }) = claim else { return false };
         self.admission.queued.insert(target.name.clone(), None);
         let left_ms = u32::try_from((until_us - self.server_time_us) / 1_000).unwrap_or(u32::MAX);
         let left_ms = left_ms.min(self.admission.ttl_ms());
         let restored = self.restore(&Target { owner, ..target.clone() }, left_ms, fence);
-        matches!(restored, Ok(Reply::Granted { .. })).then_some(left_ms.into())
+        matches!(restored, Ok(Reply::Granted { .. }))
     }
 
-    /// Grants the free lock to a claim, or to the first waiter that listens, and notifies that waiter. Returns the
-    /// TTL of the lock. The lock stays free if the first waiter is the caller itself, or has waited for less time
-    /// than the caller.
+    /// Grants the free lock to the first waiter that listens, and notifies it. Returns the TTL of that waiter's lock.
+    /// The lock stays free if the first waiter is the asker itself, or has waited for less time than the asker. A
+    /// release has no asker, and serves a claim first.
     pub(super) fn hand_over(&mut self, target: &Target, asker: Option<(ClientId, u64)>) -> Option<u64> {
         let any_grace = self.server_time_us < self.admission.grace_until_us;
         let has_grace = any_grace && self.keys.exists(&target.grace, self.now_ms);
         if self.quarantine_ms > 0 || self.trouble.is_some() || has_grace {
             return None;
         }
-        if let Some(claimed_ms) = self.grant_claim(target) {
-            return Some(claimed_ms);
+        if asker.is_none() && self.grant_claim(target) {
+            return None;
         }
         for _ in 0..QUEUE_LEN_MAX {
             let Some((place, client)) = self.keys.queue_first(&target.queue, self.now_ms) else {
-                self.admission.forget_queue(&target.name);
+                if self.admission.claim_on(&target.name, self.server_time_us).is_none() {
+                    self.admission.forget_queue(&target.name);
+                }
                 return None;
             };
             let own = asker.is_some_and(|(asker, _)| asker == client);
@@ -137,10 +140,8 @@ impl Batch<'_> {
 
     /// If another client has waited longer than the caller, grants it the free lock and returns its TTL.
     pub(super) fn grant_waiter(&mut self, target: &Target, place: u64) -> Option<u64> {
-        let is_claimed = self.admission.claim_on(&target.name, self.server_time_us).is_some();
-        let is_wanted = is_claimed || self.keys.exists(&target.queue, self.now_ms);
         // If the lock is held, the caller finds out by itself.
-        if !is_wanted || self.keys.exists(&target.lock, self.now_ms) {
+        if !self.keys.exists(&target.queue, self.now_ms) || self.keys.exists(&target.lock, self.now_ms) {
             return None;
         }
         self.hand_over(target, Some((target.owner.client(), place)))

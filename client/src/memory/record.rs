@@ -17,7 +17,7 @@ pub(super) const QUARANTINE_MS_MAX: u64 = TTL_MS_MAX as u64 + TTL_MS_MAX as u64 
 /// The number of names for which the library remembers that they have a wait queue.
 const QUEUES_MAX: usize = 4_096;
 
-/// The lock that a holder gets as soon as it is free, because its renewal found another owner's.
+/// The lock that a holder gets at its next release, because its renewal found another owner's.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
     pub(super) owner: OwnerId,

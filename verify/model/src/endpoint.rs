@@ -93,12 +93,11 @@ impl Endpoint {
     }
 
     /// Gives a free lock to the holder that has claimed it. Nobody is told, so this is no vote.
-    pub(crate) fn grant_claim(&mut self) -> bool {
+    pub(crate) fn grant_claim(&mut self) {
         let is_free = self.quarantine == 0 && self.lock.is_none() && self.grace.is_none();
-        let Some(claim) = self.claim.take_if(|_| is_free) else { return false };
+        let Some(claim) = self.claim.take_if(|_| is_free) else { return };
         self.lock = Some(claim);
         self.stripe = self.stripe.max(claim.token);
-        true
     }
 
     fn restore(&mut self, rules: &Rules, request: Request) -> Answer {

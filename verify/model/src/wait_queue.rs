@@ -1,7 +1,7 @@
 //! The wait queue. An acquire that finds the lock held waits on the endpoint. When the lock is released, the
 //! endpoint hands it over to the first waiter in the same step, and notifies that client.
 //!
-//! A holder that lacks its lock on an endpoint claims it there, and gets it before any waiter.
+//! A holder that lacks its lock on an endpoint claims it there, and gets it at the next release, before any waiter.
 //!
 //! Tickets may have any order, and a different one on each endpoint, so any waiter may be the first. Pausing
 //! a waiter needs no separate step: its notification arrives late.
@@ -29,8 +29,8 @@ impl Endpoint {
             }
             _ => false,
         };
-        // A claim comes before all waiters.
-        let gives = gives && self.claim.is_none_or(|claim| op == Op::Release && claim.owner == owner);
+        // A release serves a claim before all waiters.
+        let gives = gives && self.claim.is_none_or(|claim| op.asks() || claim.owner == owner);
         // The requester acquires the lock itself. A client that releases may have another attempt in the
         // queue.
         let other = move |waiter: Waiter| {
@@ -128,11 +128,8 @@ impl State {
         let Request { op, owner, .. } = request;
         let may_give = here.lock.is_none() && here.grace.is_none();
         let frees = op == Op::Release && here.frees(owner);
-        let answer = if op.asks() && (first.is_some() || here.grant_claim()) {
-            Answer::Held
-        } else {
-            here.execute(rules, now, request)
-        };
+        let answer =
+            if op.asks() && first.is_some() { Answer::Held } else { here.execute(rules, now, request) };
         if op == Op::Release {
             here.leave(owner);
         }

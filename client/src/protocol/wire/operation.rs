@@ -47,7 +47,7 @@ pub enum Action {
         fence: FencingToken,
     },
     /// Set the owner's lock again if no lock exists. If another owner has it, this leaves a claim: the owner gets
-    /// the lock as soon as it is free, before all waiters.
+    /// the lock when it is released, before all waiters.
     Restore {
         /// The lock's TTL.
         ttl_ms: u32,
