@@ -21,6 +21,7 @@ impl Played {
             quorum,
             first,
             patience_ns: 5_000_000,
+            patience_ns_max: 500_000_000,
             ttl_ms: TTL_MS,
             proposal: 100,
             t0: T0,

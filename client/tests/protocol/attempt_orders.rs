@@ -63,6 +63,7 @@ impl World {
             quorum: self.quorum,
             first: self.first,
             patience_ns: 1_000_000,
+            patience_ns_max: 500_000_000,
             ttl_ms: TTL_MS,
             proposal: TOKEN,
             t0: T0,

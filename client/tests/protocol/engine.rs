@@ -31,6 +31,8 @@ struct World {
     delay_ms: u64,
     hung: Vec<EndpointId>,
     quarantined: Option<EndpointId>,
+    /// The endpoint on which another owner has left a lock on every name.
+    littered: Option<EndpointId>,
     /// What each endpoint has run.
     run: Vec<(EndpointId, Operation)>,
     events: Vec<Event>,
@@ -62,7 +64,7 @@ impl World {
         };
         let engine = Engine::new(T0, T0.as_nanos() / 1_000, params);
         let (hung, quarantined, run, events) = (Vec::new(), None, Vec::new(), Vec::new());
-        Self { engine, members, now: T0, delay_ms: 0, hung, quarantined, run, events }
+        Self { engine, members, now: T0, delay_ms: 0, hung, quarantined, littered: None, run, events }
     }
 
     fn connect(&mut self, endpoint: EndpointId, connection: Connection) {
@@ -99,7 +101,8 @@ impl World {
             let answer = match ask {
                 Ask::Join(_) => Answer::Join(Ok(self.member(endpoint))),
                 Ask::Run { operations, .. } => {
-                    let replies = operations.iter().map(reply).collect();
+                    let is_littered = self.littered == Some(endpoint);
+                    let replies = operations.iter().map(|operation| reply(operation, is_littered)).collect();
                     self.run.extend(operations.into_iter().map(|operation| (endpoint, operation)));
                     let server_time_us = Some(self.now.as_nanos() / 1_000);
                     Answer::Run(Ok(BatchReply::Done { server_time_us, replies }))
@@ -151,10 +154,10 @@ impl World {
     }
 }
 
-fn reply(operation: &Operation) -> Reply {
+fn reply(operation: &Operation, is_littered: bool) -> Reply {
     match operation.action {
         Action::Release => Reply::Released,
-        _ if operation.name.as_str() == "held" => Reply::Held { left_ms: 1_000 },
+        _ if is_littered || operation.name.as_str() == "held" => Reply::Held { left_ms: 1_000 },
         Action::AcquireOrWait { .. } if operation.name.as_str() == "queued" => {
             Reply::Waiting { left_ms: 1_000, ahead: 0 }
         }
@@ -209,6 +212,28 @@ fn a_long_request_timeout_does_not_delay_asking_the_third_endpoint() {
         world.command(acquire());
         world.pass_ms(51, |_| false);
         assert!(world.events.iter().any(|event| matches!(event, Event::Granted { .. })), "{hung} hangs");
+    }
+}
+
+/// The client waits longer for the first endpoints once one of them has said "held".
+#[test]
+fn a_caller_that_does_not_wait_hears_the_third_endpoint_if_one_has_another_lock_and_one_hangs() {
+    for (littered, hung) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
+        let mut world = World::connected();
+        // One slow attempt makes the client patient.
+        world.engine.handle_command(world.now, Command::Acquire(LeaseId(9), Box::new(terms("held", 0))));
+        world.now = world.now.plus_ms(20);
+        world.serve();
+        world.events.clear();
+        world.littered = Some(id(littered));
+        world.hung.push(id(hung));
+        world.command(acquire());
+        world.pass_ms(10_000, |event| matches!(event, Event::NotGranted { .. }));
+        let failure = world.events.iter().find_map(|event| match event {
+            Event::NotGranted { refusal: Refusal::Attempt { failure, .. }, .. } => Some(*failure),
+            _ => None,
+        });
+        assert_eq!(failure, Some(AttemptFailure::Held { left_ms: 1_000 }), "{:?}", world.events);
     }
 }
 

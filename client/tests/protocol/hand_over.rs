@@ -19,6 +19,7 @@ fn params() -> AttemptParams {
         quorum: three(),
         first: three().all(),
         patience_ns: 0,
+        patience_ns_max: 500_000_000,
         ttl_ms: TTL_MS,
         proposal: FIRST,
         t0: T0,

@@ -13,6 +13,8 @@ pub struct AttemptParams {
     pub first: EndpointSet,
     /// How long to wait for their replies before asking the others, in nanoseconds.
     pub patience_ns: u64,
+    /// The limit of that wait, which grows if the lock is held. The others must reply before the caller gives up.
+    pub patience_ns_max: u64,
     /// The requested TTL.
     pub ttl_ms: u32,
     /// The client's wall clock, in microseconds. Endpoints use it as the token if they can.

@@ -252,7 +252,7 @@ impl Attempt {
 
     /// How long to wait for the missing replies before asking the other endpoints, or deciding without them.
     fn patience_ns(&self) -> u64 {
-        let AttemptParams { patience_ns, reply_timeout_ms, .. } = self.params;
+        let AttemptParams { patience_ns, patience_ns_max, reply_timeout_ms, .. } = self.params;
         let timeout_ns = u64::from(reply_timeout_ms) * NS_PER_MS;
         let is_held = self.count(|reply| matches!(reply, Reply::Held { .. } | Reply::Waiting { .. })) > 0;
         let held_ns = patience_ns.saturating_mul(HELD_FACTOR);
@@ -260,7 +260,7 @@ impl Attempt {
             (true, true) if self.was_handed_over() => HAND_OVER_NS_MAX.min(timeout_ns),
             (true, true) if !is_held => patience_ns.min(timeout_ns),
             // Where the lock is known to be held, a lock on another endpoint would only be in the holder's way.
-            (true, true) => held_ns.min(timeout_ns / 2),
+            (true, true) => held_ns.min(patience_ns_max),
             (true, false) if self.ticket.is_some() && self.votes().is_split(self.params.quorum) => {
                 held_ns.max(SPLIT_NS_MIN).min(timeout_ns)
             }

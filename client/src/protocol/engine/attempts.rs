@@ -49,10 +49,13 @@ impl Engine {
         self.congestion.handle_begin();
         let ttl_ms = acquisition.terms.ttl.ms(&self.rounds, longest_ms);
         let timeout_ms = request_timeout_ms(self.params.request_timeout_ms, ttl_ms);
+        acquisition.answers_until = acquisition.answers_until.max(answers_until);
+        let left_ns = acquisition.give_up().max(acquisition.answers_until).ns_since(now);
         let params = AttemptParams {
             quorum,
             first,
             patience_ns,
+            patience_ns_max: (left_ns / 2).min(u64::from(timeout_ms) * NS_PER_MS),
             ttl_ms,
             proposal,
             t0: now,
@@ -68,7 +71,6 @@ impl Engine {
         if let Some(waiting) = &mut acquisition.waiting {
             waiting.handle_start();
         }
-        acquisition.answers_until = acquisition.answers_until.max(answers_until);
         acquisition.attempt = Some(number);
         let claim = Claim {
             name: acquisition.terms.name.clone(),
