@@ -117,6 +117,11 @@ impl Server {
         self.store.membership(&self.space).map(|(record, voter)| (record, voter.is_some()))
     }
 
+    /// The text that batches must name.
+    pub(crate) fn voter(&self) -> Option<&str> {
+        self.store.membership(&self.space).and_then(|(_, voter)| voter)
+    }
+
     /// The value of a name's lock key, if it is a string.
     pub(crate) fn lock(&self, name: &LeaseName, now: At) -> Option<&str> {
         match self.store.get(&self.space.lock_key(name), self.time_us(now)) {

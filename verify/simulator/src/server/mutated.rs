@@ -91,7 +91,7 @@ impl Server {
         time_us: u64,
     ) -> Result<BatchReply, Arc<str>> {
         self.settle_mutated(mutation, time_us)?;
-        let own = self.store.membership(&self.space).and_then(|(_, own)| own).map(str::to_owned);
+        let own = self.voter().map(str::to_owned);
         let voter = match own {
             Some(own)
                 if matches!(mutation, SimMutation::VotersUnchecked | SimMutation::RosterUnannounced) =>

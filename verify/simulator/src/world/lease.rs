@@ -1,6 +1,8 @@
 //! Acquisitions and leases from their callers' point of view: handles the engine's events, and informs the
 //! checker.
 
+use std::collections::BTreeMap;
+
 use leasehold::FencingToken;
 use leasehold::protocol::engine::{Command, Event as Told, LeaseId, LeaseStatus, Refusal};
 use leasehold::protocol::{AttemptFailure, LeaseEvent, LossReason, Moment, OwnerId};
@@ -28,6 +30,8 @@ pub(super) struct Lease {
     pub(super) outcome: Option<Result<FencingToken, Refusal>>,
     pub(super) owner: Option<OwnerId>,
     pub(super) status: Option<LeaseStatus>,
+    /// When each server last answered the holder with another owner's lock.
+    pub(super) refused: BTreeMap<usize, At>,
     /// The grant, after the caller has taken the lease.
     pub(super) grant: Option<GrantId>,
     pub(super) loss: Option<LossReason>,
@@ -49,6 +53,7 @@ impl Lease {
             outcome: None,
             owner: None,
             status: None,
+            refused: BTreeMap::new(),
             grant: None,
             loss: None,
             is_given_up: false,

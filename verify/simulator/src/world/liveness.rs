@@ -264,12 +264,19 @@ impl World<'_> {
         let (true, Some(owner)) = (is_judged && self.was_well(host, since), owner) else {
             return false;
         };
+        // Nobody tells a holder that its claim was granted. It finds the lock when it repeats its renewal, which it does
+        // within a seventh of the TTL, on a clock that may be slow.
+        let retry_ms = lease.status.map_or(0, |status| status.ttl_ms / 7 * 102 / 100);
+        let asked_since = self.now.minus_ms(u64::from(retry_ms + NOTICE_MS_MAX));
+        let asked_since = At(asked_since.0.saturating_sub(self.plan.network.delay_us_max() * 2_000));
+        let refused = lease.refused.clone();
         self.counts.losses_judged += 1;
         let holds = |&&endpoint: &&usize| {
             self.endpoint_was_well(endpoint, since)
                 && self.voted_since(endpoint, since)
                 && self.is_member(host, endpoint)
                 && self.holds(endpoint, &self.names[name], owner)
+                && refused.get(&endpoint).is_none_or(|&at| at < asked_since)
         };
         let holding = self.hosts[host].list.iter().filter(holds).count();
         holding >= self.majority(host) as usize

@@ -15,6 +15,8 @@ mod requests;
 mod revocation;
 mod task;
 mod terms;
+#[cfg(test)]
+mod tests;
 
 use std::rc::Rc;
 
@@ -188,16 +190,7 @@ struct Busy {
 pub fn simulate(plan: &Plan, options: Options) -> Outcome {
     let mut world = World::new(plan, options);
     world.begin();
-    while let Some((at, event)) = world.queue.pop() {
-        world.now = at.max(world.now);
-        world.counts.events += 1;
-        if let Some(event) = world.wait_for_core(event) {
-            world.handle(event);
-        }
-        if world.over || world.counts.events > EVENTS_MAX {
-            break;
-        }
-    }
+    while world.step() {}
     world.finish()
 }
 
@@ -259,6 +252,17 @@ impl<'a> World<'a> {
         self.start_neighbours();
         self.start_requests();
         self.queue.plan(self.plan.length, Event::Calm(liveness::CalmStage::Begin));
+    }
+
+    /// Handles the next event. Returns whether the run goes on.
+    fn step(&mut self) -> bool {
+        let Some((at, event)) = self.queue.pop() else { return false };
+        self.now = at.max(self.now);
+        self.counts.events += 1;
+        if let Some(event) = self.wait_for_core(event) {
+            self.handle(event);
+        }
+        !self.over && self.counts.events <= EVENTS_MAX
     }
 
     fn handle(&mut self, event: Event) {

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use leasehold::protocol::engine::{Answer, Ask, Call, CallId};
 use leasehold::protocol::wire::BatchReply;
 use leasehold::protocol::wire::call::{CallError, Connection};
-use leasehold::protocol::wire::operation::{Action, Operation};
+use leasehold::protocol::wire::operation::{Action, Operation, Reply};
 
 use super::edge::Changed;
 use super::{Event, Message, World};
@@ -20,7 +20,7 @@ use crate::time::{At, NS_PER_MS};
 pub(super) struct Path {
     dice: Dice,
     /// The number of the current connection.
-    wire: u64,
+    pub(super) wire: u64,
     /// The number of a connection that loses everything.
     silent_wire: Option<u64>,
     /// The number of connections that the host knows of.
@@ -287,6 +287,7 @@ impl World<'_> {
         }
         let answer = self.servers[endpoint].execute_for(host, self.now, &message.ask);
         self.note_quarantine(endpoint, &answer);
+        self.note_refusals(&message, &answer);
         self.tell_hand_overs(endpoint);
         let how = if ghost { " (a duplicate)" } else { "" };
         self.note(|_| {
@@ -316,6 +317,23 @@ impl World<'_> {
         };
         let free = operations.iter().filter(|asked| self.servers[endpoint].is_free(&asked.name, self.now));
         free.filter_map(ttl_ms).max()
+    }
+
+    /// Records the holders that an endpoint has answered with another owner's lock.
+    fn note_refusals(&mut self, message: &Message, answer: &Answer) {
+        let (Ask::Run { operations, .. }, Answer::Run(Ok(BatchReply::Done { replies, .. }))) =
+            (&*message.ask, answer)
+        else {
+            return;
+        };
+        for (operation, _) in
+            operations.iter().zip(replies).filter(|(_, reply)| matches!(reply, Reply::Held { .. }))
+        {
+            let mut leases = self.hosts[message.host].leases.values_mut();
+            if let Some(lease) = leases.find(|lease| lease.owner == Some(operation.owner)) {
+                lease.refused.insert(message.endpoint, self.now);
+            }
+        }
     }
 
     /// Records the quarantine that an endpoint's reply reveals.
