@@ -450,5 +450,8 @@ pub(crate) fn describe(reply: &Reply) -> String {
         Reply::Refused(reason) => format!("refused: {reason}"),
         Reply::NotSent(reason) | Reply::Dropped(reason) => format!("not asked: {reason}"),
         Reply::Unknown(reason) => format!("unknown: {reason}"),
+        Reply::Contradicted => {
+            "not counted: the endpoints count different processes as one member".to_owned()
+        }
     }
 }

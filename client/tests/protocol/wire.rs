@@ -51,7 +51,9 @@ fn library_fields(reply: &Reply) -> [Owned; 2] {
         Reply::TtlTooLong { max_ms } => [Owned::Int(8), number(*max_ms)],
         Reply::Revoked(reason) => [Owned::Int(9), Owned::text(&format!("REVOKED {reason}"))],
         Reply::Refused(reason) => [Owned::Int(9), Owned::text(reason)],
-        Reply::NotSent(_) | Reply::Dropped(_) | Reply::Unknown(_) => unreachable!("no endpoint answers that"),
+        Reply::NotSent(_) | Reply::Dropped(_) | Reply::Unknown(_) | Reply::Contradicted => {
+            unreachable!("no endpoint answers that")
+        }
     }
 }
 

@@ -89,9 +89,6 @@ const HAND_OVER_NS_MAX: u64 = NS_PER_MS / 2;
 /// missing replies. Then it gives its part back, and tries again.
 const SPLIT_NS_MIN: u64 = 20 * NS_PER_MS;
 
-/// Why a vote does not count together with another endpoint's.
-pub(super) const CONTRADICTED: &str = "the endpoints count different processes as one member";
-
 /// The number of refreshes to remember. Refreshes are usually at least 50 ms apart. Forgetting
 /// one too early only costs time.
 const REQUESTS_LEN_MAX: usize = 64;
@@ -415,7 +412,7 @@ impl Attempt {
             for member in members.iter() {
                 let pair = [witness, member].map(|endpoint| &self.replies[endpoint.index()]);
                 if let [Some(Reply::Granted { .. }), Some(Reply::Granted { .. })] = pair {
-                    self.replies[member.index()] = Some(Reply::Unknown(CONTRADICTED.into()));
+                    self.replies[member.index()] = Some(Reply::Contradicted);
                 }
             }
         }

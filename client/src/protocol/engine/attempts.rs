@@ -323,7 +323,7 @@ impl Engine {
         let unable =
             count(|reply| matches!(reply, Reply::NotSent(_) | Reply::Quarantined { .. } | Reply::Refused(_)));
         count(|reply| matches!(reply, Reply::Dropped(_))) > 0
-            && count(|reply| matches!(reply, Reply::Unknown(_))) == 0
+            && count(|reply| matches!(reply, Reply::Unknown(_) | Reply::Contradicted)) == 0
             && unable <= self.quorum().spare() as usize
     }
 

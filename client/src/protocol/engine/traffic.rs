@@ -6,7 +6,6 @@ use super::link::{Delivery, Flight, QueuedRequest, ReplyTo};
 use super::messages::{Answer, Ask, Call, CallId, Event, SessionState};
 use super::session::{Readiness, Verdict};
 use super::{Claim, Engine};
-use crate::protocol::attempt::CONTRADICTED;
 use crate::protocol::lease::HeldLease;
 use crate::protocol::membership::join::JoinReply;
 use crate::protocol::quorum::{EndpointId, EndpointSet};
@@ -211,7 +210,7 @@ impl Engine {
             if matches!(request.reply_to, ReplyTo::Attempt(_)) {
                 self.links[endpoint.index()].queue.push_back(request);
             } else {
-                self.give_up(now, endpoint, request, Reply::NotSent(CONTRADICTED.into()));
+                self.give_up(now, endpoint, request, Reply::Contradicted);
             }
         }
     }

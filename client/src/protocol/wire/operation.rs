@@ -164,6 +164,8 @@ pub enum Reply {
     Dropped(Arc<str>),
     /// A timeout or a broken connection. The operation may have run, or may still run.
     Unknown(Arc<str>),
+    /// The reply does not count, or was not asked for: two endpoints count different processes as one member.
+    Contradicted,
 }
 
 /// A notification that an endpoint has granted a lock to a queued request. It is a reply without a new
@@ -197,7 +199,7 @@ impl Reply {
     /// Whether the endpoint sent this reply. Otherwise the client made it up, because none came.
     #[must_use]
     pub const fn is_answer(&self) -> bool {
-        !matches!(self, Self::NotSent(_) | Self::Dropped(_) | Self::Unknown(_))
+        !matches!(self, Self::NotSent(_) | Self::Dropped(_) | Self::Unknown(_) | Self::Contradicted)
     }
 
     /// How this reply to an acquire, extend, restore, advance token or validate counts.
@@ -217,7 +219,8 @@ impl Reply {
             | Self::Revoked(_)
             | Self::Refused(_)
             | Self::NotSent(_)
-            | Self::Dropped(_) => Vote::No,
+            | Self::Dropped(_)
+            | Self::Contradicted => Vote::No,
         }
     }
 }

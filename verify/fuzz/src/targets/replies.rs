@@ -99,7 +99,9 @@ fn print(reply: &Reply) -> [Element; 2] {
         Reply::Revoked(reason) => (9, Element::Text(format!("REVOKED {reason}"))),
         // Any code that this client does not know.
         Reply::Unknown(_) => return [Element::Null, Element::Null],
-        Reply::NotSent(_) | Reply::Dropped(_) => panic!("no endpoint replies {reply:?}"),
+        Reply::NotSent(_) | Reply::Dropped(_) | Reply::Contradicted => {
+            panic!("no endpoint replies {reply:?}")
+        }
     };
     [Element::Int(code), value]
 }

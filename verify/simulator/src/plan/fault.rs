@@ -188,6 +188,31 @@ impl FaultKind {
         matches!(self, Self::StepForward { .. } | Self::RunOff { .. } | Self::Freeze { .. })
     }
 
+    /// Whether the fault may bring back data that the server had earlier.
+    #[must_use]
+    pub const fn needs_older_data(&self) -> bool {
+        matches!(
+            self,
+            Self::CrashServer { data: Data::LastSecondLost | Data::Older { .. }, .. }
+                | Self::Failover { .. }
+                | Self::Split { .. }
+        )
+    }
+
+    /// Whether clients may find another set afterwards: an operator moves it, or endpoints may lose their record of it.
+    #[must_use]
+    pub const fn may_replace_set(&self) -> bool {
+        matches!(
+            self,
+            Self::CrashServer { .. }
+                | Self::Flush { .. }
+                | Self::Failover { .. }
+                | Self::Split { .. }
+                | Self::SwapData { .. }
+                | Self::MoveSet { .. }
+        )
+    }
+
     /// Whether the fault affects this host.
     #[must_use]
     pub const fn touches_host(&self, place: usize) -> bool {

@@ -2,7 +2,7 @@
 //! checks that every lock can be granted again.
 
 use leasehold::protocol::engine::{LeaseId, Refusal, SessionState};
-use leasehold::protocol::wire::operation::Operation;
+use leasehold::protocol::wire::operation::{Operation, Reply};
 use leasehold::protocol::{LossReason, OwnerId};
 
 use super::faults::is_about_clocks;
@@ -199,7 +199,8 @@ impl World<'_> {
         let well = (0..self.servers.len()).filter(is_well).count();
         let is_alone = self.busy[name].newest <= called && self.busy[name].count <= 1;
         // After a failover, the attempt that learns of it may have begun with the old primary.
-        let is_mixed = self.plan.failovers && format!("{refusal:?}").contains("count different processes");
+        let is_mixed = self.plan.failovers
+            && matches!(refusal, Refusal::Attempt { replies, .. } if replies.contains(&Some(Reply::Contradicted)));
         if due != 0 && is_alone && !is_mixed && self.was_well(host, called) && well >= needed {
             let what = format!(
                 "name {name} was free and a majority healthy at {called}, but host {host} was refused: {refusal:?}"
@@ -228,9 +229,7 @@ impl World<'_> {
             LossReason::ClockSuspect if !faults.iter().any(|fault| is_about_clocks(fault.kind)) => {
                 "its clock is suspected, but all clocks are correct"
             }
-            LossReason::SetReplaced
-                if !faults.iter().any(|fault| matches!(fault.kind.index(), 3..=8 | 15 | 16)) =>
-            {
+            LossReason::SetReplaced if !faults.iter().any(|fault| fault.kind.may_replace_set()) => {
                 "its set is said to be replaced, but nothing happened to any endpoint"
             }
             LossReason::Revoked if self.revocation_of(host, id).is_none() => "nobody revoked it",

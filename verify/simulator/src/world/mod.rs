@@ -242,7 +242,7 @@ impl<'a> World<'a> {
             self.queue.plan(fault.from, Event::Fault { place, begins: true });
             self.queue.plan(fault.until, Event::Fault { place, begins: false });
         }
-        if self.plan.faults.iter().any(|fault| matches!(fault.kind.index(), 4..=6 | 8)) {
+        if self.plan.faults.iter().any(|fault| fault.kind.needs_older_data()) {
             self.queue.plan(At(0), Event::Snapshot);
         }
         self.queue.plan(At(0), Event::Operator(operator::OperatorEvent::Check));
