@@ -38,6 +38,8 @@ pub enum Stream {
     Request = 14,
     /// Whether a plan consists of elections, and their faults.
     Elections = 15,
+    /// Whether a plan has a set for failovers, or a copy.
+    Successors = 16,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

@@ -43,6 +43,10 @@ fn a_fixed_range_of_seeds_finds_nothing() {
     // Make sure that the seeds meet enough faults to prove something.
     assert!(counts.grants > 20_000 && counts.exposed_any > 10_000, "{counts:?}");
     assert!(counts.grace_renewals > 0 && counts.due_grants > 1_000, "{counts:?}");
+    assert!(
+        counts.failover_runs > 10 && counts.failover_grants > 1_000 && counts.copy_runs > 2,
+        "{counts:?}"
+    );
 }
 
 #[test]

@@ -147,6 +147,10 @@ fn print_report(report: &Report, first: u64) {
 
 fn print_counts(counts: &Counts) {
     println!(
+        "{} seeds had a set for failovers, with {} grants; {} had a copy of an endpoint",
+        counts.failover_runs, counts.failover_grants, counts.copy_runs
+    );
+    println!(
         "{} attempts, {} grants, of which {} met a fault:",
         counts.attempts, counts.grants, counts.exposed_any
     );

@@ -9,6 +9,12 @@ use crate::plan::KINDS;
 pub struct Counts {
     /// Granted leases.
     pub grants: u64,
+    /// Runs with a set for failovers, and their grants.
+    pub failover_runs: u64,
+    /// See `failover_runs`.
+    pub failover_grants: u64,
+    /// Runs in which a server started with a copy of another's data.
+    pub copy_runs: u64,
     /// Attempts to acquire.
     pub attempts: u64,
     /// Simulated events.
@@ -56,6 +62,9 @@ pub struct Counts {
 impl AddAssign<&Self> for Counts {
     fn add_assign(&mut self, other: &Self) {
         self.grants += other.grants;
+        self.failover_runs += other.failover_runs;
+        self.failover_grants += other.failover_grants;
+        self.copy_runs += other.copy_runs;
         self.attempts += other.attempts;
         self.events += other.events;
         self.virtual_ms += other.virtual_ms;

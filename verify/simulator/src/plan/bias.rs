@@ -72,35 +72,39 @@ impl Plan {
     /// The plan of a seed, with or without a bias.
     #[must_use]
     pub fn draw_from(bias: Option<Bias>, seed: u64) -> Self {
-        let mut plan = if bias.is_some() { Self::draw_any(seed) } else { Self::draw(seed) };
-        if let Some(bias) = bias {
-            let mut dice = Dice::new(seed, Stream::Bias, 0);
-            if bias != Bias::FailoversAnywhere {
-                plan.be_plain();
-            }
-            match bias {
-                Bias::VotesForgotten => votes_forgotten(&mut plan, &mut dice),
-                Bias::LocksRunOut => locks_run_out(&mut plan, &mut dice),
-                Bias::AnswersHeldUp => answers_held_up(&mut plan, &mut dice),
-                Bias::ClocksApart => clocks_apart(&mut plan, &mut dice),
-                Bias::WinnersAsleep => winners_asleep(&mut plan, &mut dice),
-                Bias::FlushedAgain => flushed_again(&mut plan, &mut dice),
-                Bias::HoldersDie => holders_die(&mut plan, &mut dice),
-                Bias::HandedOverUnheard => handed_over_unheard(&mut plan, &mut dice),
-                Bias::DistrustedWhileWaiting => distrusted_while_waiting(&mut plan, &mut dice),
-                Bias::DataReturns => data_returns(&mut plan, &mut dice),
-                Bias::SetMoves => set_moves(&mut plan, &mut dice),
-                Bias::DataCopied => data_copied(&mut plan, &mut dice),
-                Bias::NamedOtherwise => named_otherwise(&mut plan, &mut dice),
-                Bias::NetworkSplits => plan.draw_network_splits(&mut dice),
-                Bias::FailoversAnywhere => plan.draw_failovers(&mut dice),
-                Bias::Forked => forked(&mut plan, &mut dice),
-                Bias::AllAway => all_away(&mut plan, &mut dice),
-                Bias::TtlFalls => ttl_falls(&mut plan, &mut dice),
-                Bias::CutOffOnGrace => cut_off_on_grace(&mut plan, &mut dice),
-            }
-        }
+        let Some(bias) = bias else { return Self::draw(seed) };
+        let mut plan = Self::draw_any(seed);
+        plan.apply(bias);
         plan
+    }
+
+    /// Turns the plan into one of this kind.
+    pub(super) fn apply(&mut self, bias: Bias) {
+        let mut dice = Dice::new(self.seed, Stream::Bias, 0);
+        if bias != Bias::FailoversAnywhere {
+            self.be_plain();
+        }
+        match bias {
+            Bias::VotesForgotten => votes_forgotten(self, &mut dice),
+            Bias::LocksRunOut => locks_run_out(self, &mut dice),
+            Bias::AnswersHeldUp => answers_held_up(self, &mut dice),
+            Bias::ClocksApart => clocks_apart(self, &mut dice),
+            Bias::WinnersAsleep => winners_asleep(self, &mut dice),
+            Bias::FlushedAgain => flushed_again(self, &mut dice),
+            Bias::HoldersDie => holders_die(self, &mut dice),
+            Bias::HandedOverUnheard => handed_over_unheard(self, &mut dice),
+            Bias::DistrustedWhileWaiting => distrusted_while_waiting(self, &mut dice),
+            Bias::DataReturns => data_returns(self, &mut dice),
+            Bias::SetMoves => set_moves(self, &mut dice),
+            Bias::DataCopied => data_copied(self, &mut dice),
+            Bias::NamedOtherwise => named_otherwise(self, &mut dice),
+            Bias::NetworkSplits => self.draw_network_splits(&mut dice),
+            Bias::FailoversAnywhere => self.draw_failovers(&mut dice),
+            Bias::Forked => forked(self, &mut dice),
+            Bias::AllAway => all_away(self, &mut dice),
+            Bias::TtlFalls => ttl_falls(self, &mut dice),
+            Bias::CutOffOnGrace => cut_off_on_grace(self, &mut dice),
+        }
     }
 
     /// Three endpoints, three hosts and one name, without faults or special work. Clocks are as drawn.

@@ -2,8 +2,8 @@
 //! and none occurs in every run.
 
 use super::{
-    Assumptions, Data, Direction, Extra, Fault, FaultKind, HostPlan, Names, NetworkPlan, Plan, ServerPlan,
-    Terms, Work, first_endpoints,
+    Assumptions, Bias, Data, Direction, Extra, Fault, FaultKind, HostPlan, Names, NetworkPlan, Plan,
+    ServerPlan, Terms, Work, first_endpoints,
 };
 use crate::random::{Dice, Stream};
 use crate::time::At;
@@ -26,6 +26,12 @@ impl Plan {
     pub fn draw(seed: u64) -> Self {
         let mut plan = Self::draw_any(seed);
         plan.draw_elections();
+        // Two ninths of the other plans are a fifth of all.
+        let mut dice = Dice::new(seed, Stream::Successors, 0);
+        if !plan.keeps_leases && dice.below(9) < 2 {
+            use Bias::{DataCopied, FailoversAnywhere, NetworkSplits};
+            plan.apply(dice.pick(&[FailoversAnywhere, FailoversAnywhere, NetworkSplits, DataCopied]));
+        }
         plan
     }
 

@@ -118,7 +118,7 @@ pub enum Direction {
 }
 
 /// The names of the kinds, for counts. Disturbed messages come last.
-pub const KINDS: [&str; 25] = [
+pub const KINDS: [&str; 26] = [
     "pause-host",
     "crash-host",
     "hang-server",
@@ -128,6 +128,7 @@ pub const KINDS: [&str; 25] = [
     "crash-server-older-data",
     "flush",
     "failover",
+    "split",
     "partition",
     "slow",
     "stall",
@@ -164,21 +165,22 @@ impl FaultKind {
             Self::CrashServer { data: Data::LastSecondLost, .. } => 5,
             Self::CrashServer { data: Data::Older { .. }, .. } => 6,
             Self::Flush { .. } => 7,
-            Self::Failover { .. } | Self::Split { .. } => 8,
-            Self::Partition { .. } => 9,
-            Self::Slow { .. } => 10,
-            Self::Stall { .. } => 11,
-            Self::Break { .. } => 12,
-            Self::StepBack { .. } => 13,
-            Self::StepWall { .. } => 14,
-            Self::SwapData { .. } => 15,
-            Self::MoveSet { .. } => 16,
-            Self::Revoke { .. } => 17,
-            Self::CopyData { .. } => 18,
-            Self::StepForward { .. } => 19,
-            Self::RunOff { .. } => 20,
-            Self::Freeze { .. } => 21,
-            Self::Silence { .. } => 22,
+            Self::Failover { .. } => 8,
+            Self::Split { .. } => 9,
+            Self::Partition { .. } => 10,
+            Self::Slow { .. } => 11,
+            Self::Stall { .. } => 12,
+            Self::Break { .. } => 13,
+            Self::StepBack { .. } => 14,
+            Self::StepWall { .. } => 15,
+            Self::SwapData { .. } => 16,
+            Self::MoveSet { .. } => 17,
+            Self::Revoke { .. } => 18,
+            Self::CopyData { .. } => 19,
+            Self::StepForward { .. } => 20,
+            Self::RunOff { .. } => 21,
+            Self::Freeze { .. } => 22,
+            Self::Silence { .. } => 23,
         }
     }
 

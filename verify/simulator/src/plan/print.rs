@@ -6,10 +6,10 @@ use super::Plan;
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, endpoints, names, length, declared_new, assumptions, .. } = self;
+        let Self { seed, endpoints, names, length, declared_new, assumptions, failovers, .. } = self;
         writeln!(
             f,
-            "seed {seed}: {endpoints} endpoints, {names} names, {length} s, assumptions {assumptions:?}, declared new: {declared_new}"
+            "seed {seed}: {endpoints} endpoints, {names} names, {length} s, assumptions {assumptions:?}, declared new: {declared_new}, for failovers: {failovers}"
         )?;
         writeln!(f, "  {:?}", self.terms)?;
         writeln!(f, "  {:?}", self.work)?;

@@ -47,6 +47,7 @@ impl World<'_> {
             FaultKind::CopyData { endpoint, copy } => {
                 if let Ok([original, copied]) = self.servers.get_disjoint_mut([endpoint, copy]) {
                     copied.start_copy(original);
+                    self.counts.copy_runs = 1;
                     self.lose_connections(copy);
                 }
             }

@@ -314,6 +314,10 @@ impl<'a> World<'a> {
         let (mut counts, mut violations) = self.checker.finish(self.now, &self.plan.faults, &quarantines);
         self.counts.virtual_ms = self.now.0 / NS_PER_MS;
         counts += &self.counts;
+        if self.plan.failovers {
+            counts.failover_runs = 1;
+            counts.failover_grants = counts.grants;
+        }
         if self.plan.assumptions == Assumptions::Broken {
             violations.retain(|violation| !violation.rule.needs_assumptions());
         }
