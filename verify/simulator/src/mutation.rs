@@ -97,11 +97,15 @@ pub enum SimMutation {
     ConfirmedVotesAtOnce,
     /// An endpoint keeps running batches of clients that do not know its new roster.
     RosterUnannounced,
+    /// An endpoint sends a hand-over, and deletes the lock if it counts no listener, like a library before version 9.
+    VoteTakenBack,
+    /// A client never resets a connection that it gives up, so its kernel keeps sending the requests in it.
+    NoReset,
 }
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 44] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -144,6 +148,8 @@ impl SimMutation {
         Self::ProcessesUnknown,
         Self::ConfirmedVotesAtOnce,
         Self::RosterUnannounced,
+        Self::VoteTakenBack,
+        Self::NoReset,
     ];
 
     /// The bias for this mutation's seeds, if it needs one.
@@ -162,7 +168,8 @@ impl SimMutation {
             Self::VotersUnchecked => Bias::SetMoves,
             Self::ForkedRandom => Bias::Forked,
             Self::ProcessesUnknown => Bias::DataCopied,
-            Self::ConfirmedVotesAtOnce | Self::RosterUnannounced => Bias::NetworkSplits,
+            Self::ConfirmedVotesAtOnce | Self::RosterUnannounced | Self::VoteTakenBack => Bias::NetworkSplits,
+            Self::NoReset => Bias::NetworkAway,
             Self::LimiterDrained => Bias::AllAway,
             Self::ExtendShortens => Bias::TtlFalls,
             Self::ExtendDeletesGrace | Self::GraceIgnored => Bias::CutOffOnGrace,

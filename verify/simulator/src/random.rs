@@ -40,6 +40,8 @@ pub enum Stream {
     Elections = 15,
     /// Whether a plan has a set for failovers, or a copy.
     Successors = 16,
+    /// Whether there is a proxy between hosts and servers.
+    Proxy = 17,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

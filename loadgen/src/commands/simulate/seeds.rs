@@ -180,6 +180,10 @@ fn print_counts(counts: &Counts) {
         counts.starved_us_max / 1_000,
     );
     println!(
+        "{} listeners stayed at an old primary; {} connections were reset; {} calls ran after their connection was given up, and took {} locks for nobody",
+        counts.stranded, counts.resets, counts.late_calls, counts.late_locks,
+    );
+    println!(
         "exclusion violations, token regressions, accepted stale writes per grant: 95 % upper bound {} unless listed below",
         bound(0, counts.grants)
     );

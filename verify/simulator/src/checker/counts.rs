@@ -47,6 +47,14 @@ pub struct Counts {
     pub hand_overs: u64,
     /// See `hand_overs`.
     pub hand_overs_lost: u64,
+    /// Connections for notifications that stayed at an old primary.
+    pub stranded: u64,
+    /// Connections that a client reset when it gave them up.
+    pub resets: u64,
+    /// Calls that ran after their client had given up the connection, and the locks that they took for released owners.
+    pub late_calls: u64,
+    /// See `late_calls`.
+    pub late_locks: u64,
     /// Checks of a free lock with waiters and a healthy majority.
     pub queues_judged: u64,
     /// The longest time that such a lock stayed free, in microseconds.
@@ -81,6 +89,10 @@ impl AddAssign<&Self> for Counts {
         self.waited += other.waited;
         self.hand_overs += other.hand_overs;
         self.hand_overs_lost += other.hand_overs_lost;
+        self.stranded += other.stranded;
+        self.resets += other.resets;
+        self.late_calls += other.late_calls;
+        self.late_locks += other.late_locks;
         self.queues_judged += other.queues_judged;
         self.starved_us_max = self.starved_us_max.max(other.starved_us_max);
         self.remains_judged += other.remains_judged;

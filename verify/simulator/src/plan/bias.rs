@@ -61,6 +61,8 @@ pub enum Bias {
     /// One host's requests are lost until its leases depend on grace locks. Then replies are lost, and
     /// finally everything.
     CutOffOnGrace,
+    /// All requests are lost for 5 to 14 s while callers wait, so that clients give up connections with requests in them.
+    NetworkAway,
     /// In a set for failovers, a holder keeps reaching an old primary and a second member, and another host reaches the
     /// new primary and the third member. Leases are long.
     NetworkSplits,
@@ -102,6 +104,7 @@ impl Plan {
             Bias::FailoversAnywhere => self.draw_failovers(&mut dice),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
+            Bias::NetworkAway => network_away(self, &mut dice),
             Bias::TtlFalls => ttl_falls(self, &mut dice),
             Bias::CutOffOnGrace => cut_off_on_grace(self, &mut dice),
         }
@@ -502,6 +505,21 @@ fn all_away(plan: &mut Plan, dice: &mut Dice) {
     for turn in 1..5 {
         let at_us = turn * ttl_ms * 1_200 + dice.between(0, 1_000_000);
         plan.cut(1, 0b111, Direction::Both, at_us, dice.between(1_500_000, 3_000_000));
+    }
+}
+
+fn network_away(plan: &mut Plan, dice: &mut Dice) {
+    let ttl_ms = dice.between(4_000, 10_000);
+    plan.set_ttl(ttl_ms, ttl_ms);
+    plan.terms.request_timeout_ms = 500;
+    plan.set_delay(dice.between(100, 1_000), dice.between(100, 500));
+    plan.network.has_proxy = dice.percent(30);
+    plan.set_work(dice.between(500_000, 5_000_000), dice.between(500_000, 2_000_000));
+    plan.work.wait_ms = 30_000;
+    plan.length = At::from_ms(90_000);
+    for turn in 0..3 {
+        let at_us = turn * 30_000_000 + dice.between(2_000_000, 6_000_000);
+        plan.cut(dice.between(1, 0b111), 0b111, Direction::Both, at_us, dice.between(5_000_000, 14_000_000));
     }
 }
 

@@ -44,7 +44,7 @@ impl Plan {
         let names = usize::try_from(dice.spread(1, 12)).unwrap_or(1);
         let terms = draw_terms(&mut dice);
         let length = draw_length(&mut dice, &terms);
-        let network = draw_network(&mut dice, &terms);
+        let network = draw_network(&mut dice, &terms, Dice::new(seed, Stream::Proxy, 0).percent(30));
         let coarse = dice.percent(30);
         let mut plan = Self {
             seed,
@@ -112,7 +112,7 @@ fn draw_length(dice: &mut Dice, terms: &Terms) -> At {
     At::from_ms(if dice.percent(40) { base_ms + dice.between(35_000, 60_000) } else { base_ms })
 }
 
-fn draw_network(dice: &mut Dice, terms: &Terms) -> NetworkPlan {
+fn draw_network(dice: &mut Dice, terms: &Terms, has_proxy: bool) -> NetworkPlan {
     let timeout_us = u64::from(terms.request_timeout_ms.min(terms.ttl_ms_low * 2 / 5)) * 1_000;
     // Sometimes the network is so slow that requests time out.
     let share = if dice.percent(85) { 40 } else { 6 };
@@ -130,6 +130,7 @@ fn draw_network(dice: &mut Dice, terms: &Terms) -> NetworkPlan {
         stall_ppm: noise(30, 30_000),
         break_ppm: noise(30, 20_000),
         reconnect_ms: dice.spread(2, 500),
+        has_proxy,
     }
 }
 

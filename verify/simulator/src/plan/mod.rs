@@ -179,6 +179,8 @@ pub struct NetworkPlan {
     pub break_ppm: u32,
     /// How long reconnecting takes.
     pub reconnect_ms: u64,
+    /// Whether a proxy takes the requests, and still delivers them after their client has reset its connection.
+    pub has_proxy: bool,
 }
 
 impl NetworkPlan {
@@ -188,7 +190,7 @@ impl NetworkPlan {
         self.delay_us_min + 6 * self.delay_us_tail
     }
 
-    /// The same network, without lost, duplicated or stalled messages.
+    /// The same network, without lost, duplicated, stalled or late messages.
     #[must_use]
     pub const fn without_noise(mut self) -> Self {
         self.lose_request_ppm = 0;
@@ -196,6 +198,7 @@ impl NetworkPlan {
         self.duplicate_ppm = 0;
         self.stall_ppm = 0;
         self.break_ppm = 0;
+        self.has_proxy = false;
         self
     }
 }

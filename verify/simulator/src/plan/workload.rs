@@ -53,6 +53,7 @@ impl Workload {
             stall_ppm: 0,
             break_ppm: 0,
             reconnect_ms: dice.spread(2, 100),
+            has_proxy: false,
         };
         let beyond = faults.iter().any(|fault| fault.kind.is_beyond());
         let mut host = || {

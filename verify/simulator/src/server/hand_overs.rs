@@ -23,6 +23,13 @@ impl Server {
         self.store.listen(client);
     }
 
+    /// Notes a client that still listens at the old primary. This server's messages reach it, but it is not counted.
+    pub(crate) fn listen_elsewhere(&mut self, client: ClientId) {
+        if self.mutation == Some(SimMutation::VoteTakenBack) {
+            self.store.listen(client);
+        }
+    }
+
     /// Stops notifying a client.
     pub(crate) fn stop_listening(&mut self, client: ClientId) {
         self.listeners.remove(&client);
@@ -45,6 +52,11 @@ impl Server {
             let second = self.second_waiter(&word, time_us);
             for word in std::iter::once(word).chain(second) {
                 self.look_at(&word, time_us);
+                if self.mutation == Some(SimMutation::VoteTakenBack)
+                    && !self.listeners.contains(&word.owner.client())
+                {
+                    self.store.del(&self.space.lock_key(&word.name), time_us);
+                }
                 self.hand_overs.untold.push_back(word);
             }
         }

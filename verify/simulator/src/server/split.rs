@@ -5,7 +5,6 @@ use std::mem::swap;
 
 use leasehold::memory::store::Store;
 use leasehold::protocol::ClientId;
-use leasehold::protocol::engine::{Answer, Ask};
 
 use super::Server;
 use crate::time::At;
@@ -43,14 +42,14 @@ impl Server {
         self.old.as_ref().filter(|old| old.serves(host)).map_or(self.process, |old| old.process)
     }
 
-    /// Runs a call on the primary that the host reaches.
-    pub(crate) fn execute_for(&mut self, host: usize, now: At, ask: &Ask) -> Answer {
-        let Some(mut old) = self.old.take_if(|old| old.serves(host)) else { return self.execute(now, ask) };
+    /// Acts on the primary that the host reaches.
+    pub(crate) fn on_primary_of<T>(&mut self, host: usize, act: impl FnOnce(&mut Self) -> T) -> T {
+        let Some(mut old) = self.old.take_if(|old| old.serves(host)) else { return act(self) };
         old.change_places(self);
-        let answer = self.execute(now, ask);
+        let result = act(self);
         old.change_places(self);
         self.old = Some(old);
-        answer
+        result
     }
 }
 

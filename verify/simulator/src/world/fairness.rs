@@ -66,7 +66,8 @@ impl World<'_> {
         // An unhealthy caller may be the first in a queue, and there is no promise how often that happens.
         let all_well =
             (0..self.hosts.len()).all(|host| self.was_well(host, calm_since) && !self.is_deaf(host));
-        if !all_well || !self.answers_in_time() || self.clocks_wrong_since.is_some() {
+        let is_blocked = self.was_taken_late(name, self.now.minus_ms(self.plan.terms.ttl_ms_max.into()));
+        if !all_well || is_blocked || !self.answers_in_time() || self.clocks_wrong_since.is_some() {
             return None;
         }
         let can_grant = |endpoint: &usize| {

@@ -56,14 +56,14 @@ impl World<'_> {
                 if self.servers[endpoint].down == 0 {
                     self.servers[endpoint].go_back(now, lag_ms, within);
                     if !within {
-                        self.lose_connections(endpoint);
+                        self.lose_connections_of(u64::MAX, endpoint, Self::strand_subscription);
                     }
                 }
             }
             FaultKind::Split { endpoint, lag_ms, hosts, .. } => {
                 if self.servers[endpoint].down == 0 {
                     self.servers[endpoint].split(now, lag_ms, hosts);
-                    self.lose_connections_of(!hosts, endpoint);
+                    self.lose_connections_of(!hosts, endpoint, Self::strand_subscription);
                 }
             }
             FaultKind::Break { host, endpoint, silent } => {
@@ -130,7 +130,7 @@ impl World<'_> {
             }
             FaultKind::Split { endpoint, returns, .. } => {
                 let hosts = self.servers[endpoint].end_split(returns);
-                self.lose_connections_of(hosts, endpoint);
+                self.lose_connections_of(hosts, endpoint, Self::strand_subscription);
             }
             FaultKind::RunOff { endpoint, .. } => self.servers[endpoint].set_rate(now, None),
             FaultKind::CopyData { copy, .. } => {
@@ -158,22 +158,22 @@ impl World<'_> {
             return;
         }
         for message in std::mem::take(&mut self.inboxes[endpoint]) {
-            self.handle_arrival(message);
+            self.serve(message);
         }
     }
 
     /// Ends the connections to a process that died. Some hosts notice, others get no more replies.
     fn lose_connections(&mut self, endpoint: usize) {
-        self.lose_connections_of(u64::MAX, endpoint);
+        self.lose_connections_of(u64::MAX, endpoint, Self::break_subscription);
     }
 
-    /// The same for some hosts, given as bits.
-    fn lose_connections_of(&mut self, hosts: u64, endpoint: usize) {
+    /// The same for some hosts, given as bits. `unsubscribe` decides about each host's connection for notifications.
+    fn lose_connections_of(&mut self, hosts: u64, endpoint: usize, unsubscribe: fn(&mut Self, usize, usize)) {
         for host in (0..self.hosts.len()).filter(|host| hosts & (1 << (host % 64)) != 0) {
             if self.hosts[host].dead == 0 && self.hosts[host].dice.percent(70) {
                 self.break_link(host, endpoint, false);
             }
-            self.break_subscription(host, endpoint);
+            unsubscribe(self, host, endpoint);
         }
     }
 
@@ -228,7 +228,7 @@ fn touches_host(kind: FaultKind, place: usize) -> bool {
     matches!(kind, FaultKind::PauseHost { host } | FaultKind::CrashHost { host } | FaultKind::Freeze { host } if host == place)
 }
 
-fn touches_path(kind: FaultKind, from: usize, to: usize) -> bool {
+pub(super) fn touches_path(kind: FaultKind, from: usize, to: usize) -> bool {
     match kind {
         FaultKind::PauseHost { host } | FaultKind::CrashHost { host } | FaultKind::Freeze { host } => {
             host == from

@@ -116,7 +116,7 @@ impl World<'_> {
             Told::Listen => self.listen(host),
             Told::Reconnect(endpoint) => {
                 let endpoint = self.hosts[host].list[endpoint.index()];
-                self.break_link(host, endpoint, false);
+                self.give_up_connection(host, endpoint);
             }
             told @ (Told::ClockFault(_) | Told::OwnClockFault | Told::SetReplaced) => {
                 self.note(|_| format!("host {host}: {told:?}"));

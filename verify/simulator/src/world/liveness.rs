@@ -25,6 +25,8 @@ const JOIN_RETRY_MS: u64 = 250;
 #[derive(Clone, Debug)]
 pub(super) struct Remains {
     host: usize,
+    /// The servers to check, as bits.
+    endpoints: u32,
     operation: Operation,
     since: At,
 }
@@ -55,22 +57,27 @@ impl World<'_> {
     /// Schedules a check after an owner has released its lock somewhere. The lock must be gone everywhere
     /// once no message can be pending.
     pub(super) fn look_for_remains(&mut self, host: usize, operation: &Operation) {
-        if !self.hosts[host].released.insert(operation.owner) {
-            return;
+        if self.hosts[host].released.insert(operation.owner) {
+            self.expect_no_lock(host, u32::MAX, operation);
         }
+    }
+
+    /// Schedules a check that these servers, given as bits, have no lock of the operation's owner.
+    pub(super) fn expect_no_lock(&mut self, host: usize, endpoints: u32, operation: &Operation) {
         let timeout_ms = u64::from(self.plan.terms.request_timeout_ms);
         let delays_ns = self.plan.network.delay_us_max() * 4_000;
         let at = self.now.plus_ms(timeout_ms * 3 + JOIN_RETRY_MS + 100).plus_ns(delays_ns);
         // A lock that expires before the check proves nothing.
         if at.ns_since(self.now) < u64::from(self.plan.terms.ttl_ms_low) * NS_PER_MS * 9 / 10 {
-            let remains = Remains { host, operation: operation.clone(), since: self.now };
+            let remains = Remains { host, endpoints, operation: operation.clone(), since: self.now };
             self.queue.plan(at, Event::Remains(Box::new(remains)));
         }
     }
 
     pub(super) fn handle_remains(&mut self, remains: &Remains) {
-        let Remains { host, operation: Operation { name, owner, .. }, since } = remains;
-        if !self.was_well(*host, *since) {
+        let Remains { host, endpoints, operation: Operation { name, owner, .. }, since } = remains;
+        let place = self.names.iter().position(|other| other == name);
+        if !self.was_well(*host, *since) || place.is_some_and(|place| self.was_taken_late(place, *since)) {
             return;
         }
         self.counts.remains_judged += 1;
@@ -78,9 +85,9 @@ impl World<'_> {
             // A client keeps its releases while an endpoint does not vote. A quarantine outlasts their locks.
             let votes = self.is_member(*host, endpoint) && self.voted_since(endpoint, *since);
             let could_go = votes && self.path_was_well(*host, endpoint, *since);
-            if could_go && self.holds(endpoint, name, *owner) {
+            if endpoints & (1 << endpoint) != 0 && could_go && self.holds(endpoint, name, *owner) {
                 let what = format!(
-                    "endpoint {endpoint} still has a lock on {name} that host {host} released at {since}"
+                    "endpoint {endpoint} still has a lock on {name} that host {host} had released by {since}"
                 );
                 self.checker.violation(Rule::Litter, self.now, what);
             }
@@ -197,7 +204,9 @@ impl World<'_> {
                 && self.is_member(host, *endpoint)
         };
         let well = (0..self.servers.len()).filter(is_well).count();
-        let is_alone = self.busy[name].newest <= called && self.busy[name].count <= 1;
+        let is_alone = self.busy[name].newest <= called
+            && self.busy[name].count <= 1
+            && !self.was_taken_late(name, called);
         // After a failover, the attempt that learns of it may have begun with the old primary.
         let is_mixed = self.plan.failovers
             && matches!(refusal, Refusal::Attempt { replies, .. } if replies.contains(&Some(Reply::Contradicted)));

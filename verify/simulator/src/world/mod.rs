@@ -5,6 +5,7 @@ mod edge;
 mod fairness;
 mod faults;
 mod host;
+mod late;
 mod lease;
 mod liveness;
 mod machine;
@@ -183,6 +184,8 @@ struct Busy {
     quiet_since: At,
     /// The number of pending acquisitions.
     waiters: u32,
+    /// When a proxy last delivered a request for the name that its client had given up, and that may take a lock.
+    late_at: Option<At>,
 }
 
 /// Simulates a plan.

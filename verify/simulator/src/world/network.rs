@@ -10,6 +10,7 @@ use leasehold::protocol::wire::call::{CallError, Connection};
 use leasehold::protocol::wire::operation::{Action, Operation, Reply};
 
 use super::edge::Changed;
+use super::late::{Backlog, GivenUp};
 use super::{Event, Message, World};
 use crate::mutation::SimMutation;
 use crate::plan::{Direction, Extra, FaultKind};
@@ -18,7 +19,7 @@ use crate::time::{At, NS_PER_MS};
 
 /// The network between one host and one endpoint.
 pub(super) struct Path {
-    dice: Dice,
+    pub(super) dice: Dice,
     /// The number of the current connection.
     pub(super) wire: u64,
     /// The number of a connection that loses everything.
@@ -28,8 +29,10 @@ pub(super) struct Path {
     /// The server process that the current connection leads to.
     process: u64,
     up: bool,
-    /// Whether messages sent over older connections still arrive.
+    /// Whether messages sent over connections that broke still arrive.
     stale_arrives: bool,
+    pub(super) backlog: Backlog,
+    pub(super) given_up: GivenUp,
     /// When the last request and the last reply arrive. Later messages of the connection arrive after them.
     request_at: At,
     reply_at: At,
@@ -55,7 +58,7 @@ struct Flight {
 }
 
 impl Path {
-    pub(super) const fn new(dice: Dice) -> Self {
+    pub(super) fn new(dice: Dice) -> Self {
         Self {
             dice,
             wire: 0,
@@ -64,6 +67,8 @@ impl Path {
             process: 0,
             up: false,
             stale_arrives: false,
+            backlog: Backlog::default(),
+            given_up: GivenUp::new(),
             request_at: At(0),
             reply_at: At(0),
             stamp: 0,
@@ -80,6 +85,15 @@ impl Path {
         let is_like =
             |flight: &Flight| flight.changed.as_ref().is_some_and(|newer| old.is_repeated_by(newer));
         self.flights.iter().rposition(is_like).unwrap_or(place)
+    }
+
+    /// Ends the current connection.
+    fn end_connection(&mut self, now: At) {
+        self.wire += 1;
+        self.backlog = Backlog::default();
+        self.request_at = now;
+        self.reply_at = now;
+        self.disturb(now);
     }
 
     /// Lets the current connection lose everything, without an error.
@@ -165,6 +179,7 @@ impl World<'_> {
         if path.wire != wire {
             return;
         }
+        path.backlog.handle_reply(call);
         let Some(place) = path.flights.iter().position(|flight| flight.call == call) else { return };
         let place = path.newest_like(place);
         let call = path.flights[place].call;
@@ -225,6 +240,7 @@ impl World<'_> {
         let wire = path.wire;
         let process = path.process;
         let message = Message { host, endpoint, wire, process, call, ask: Rc::new(ask), ghost: false };
+        path.backlog.handle_sent(now, &message, held == Some(None) && path.silent_wire != Some(wire));
         if let Some(ghost_at) = ghost_at {
             noisy = true;
             // The duplicate may take the lock again for nobody. Also allow for an attempt that continues and
@@ -259,7 +275,8 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn handle_arrival(&mut self, message: Message) {
+    /// Runs a request that has arrived, or keeps it while the server is paused.
+    pub(super) fn serve(&mut self, message: Message) {
         let Message { host, endpoint, wire, process, call, ghost, .. } = message;
         let path = &self.paths[host][endpoint];
         if self.servers[endpoint].down > 0 {
@@ -275,7 +292,7 @@ impl World<'_> {
             self.refuse_connection(host, endpoint, wire);
             return;
         }
-        if !ghost && wire != path.wire {
+        if !ghost && wire != path.wire && !path.given_up.contains_key(&wire) {
             if !path.stale_arrives {
                 return;
             }
@@ -285,7 +302,8 @@ impl World<'_> {
             // The owner may have released the lock already, and will not do so again.
             self.paths[host][endpoint].disturb(self.now.plus_ms(ttl_ms.into()));
         }
-        let answer = self.servers[endpoint].execute_for(host, self.now, &message.ask);
+        let answer =
+            self.servers[endpoint].on_primary_of(host, |server| server.execute(self.now, &message.ask));
         self.note_quarantine(endpoint, &answer);
         self.note_refusals(&message, &answer);
         self.tell_hand_overs(endpoint);
@@ -447,11 +465,8 @@ impl World<'_> {
         let stamp = self.next_serial();
         let delay_ns = self.plan.network.delay_us_min * 1_000;
         let path = &mut self.paths[host][endpoint];
-        path.disturb(self.now);
-        path.wire += 1;
+        path.end_connection(self.now);
         path.stale_arrives = path.dice.percent(30);
-        path.request_at = self.now;
-        path.reply_at = self.now;
         if silent && !down {
             path.process = process;
             path.up = true;
@@ -466,16 +481,13 @@ impl World<'_> {
     pub(super) fn cut(&mut self, host: usize, endpoint: usize) {
         let stamp = self.next_serial();
         let path = &mut self.paths[host][endpoint];
-        path.disturb(self.now);
-        path.wire += 1;
+        path.end_connection(self.now);
         path.stale_arrives = path.dice.percent(50);
         path.up = false;
         path.stamp = stamp;
         path.epoch = 0;
         path.is_timed = false;
         path.flights.clear();
-        path.request_at = self.now;
-        path.reply_at = self.now;
     }
 
     pub(super) fn handle_broken(&mut self, host: usize, endpoint: usize, stamp: u64) {
@@ -519,13 +531,10 @@ impl World<'_> {
         }
         let process = self.servers[endpoint].process_for(host);
         let path = &mut self.paths[host][endpoint];
-        path.wire += 1;
+        path.end_connection(self.now);
         path.epoch += 1;
         path.up = true;
         path.process = process;
-        path.request_at = self.now;
-        path.reply_at = self.now;
-        path.disturb(self.now);
         let epoch = path.epoch;
         self.note(|_| format!("host {host}: connected to {endpoint}"));
         self.tell_connection(host, endpoint, Connection::Up { epoch });

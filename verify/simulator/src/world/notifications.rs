@@ -1,6 +1,9 @@
 //! Notifications of hand-overs. They use their own connection, and may be lost, late, or from an old
 //! connection. A connection may be dead for seconds before the client notices, as behind a firewall that drops
 //! it silently.
+//!
+//! After a failover, a connection may stay open at the old primary. Replication or the cluster bus then delivers the new
+//! primary's messages, although that server counts no listener. Clients before 0.1.4 keep such a connection for good.
 
 use leasehold::protocol::engine::Notification;
 
@@ -54,7 +57,7 @@ impl World<'_> {
             return;
         }
         let client = self.hosts[host].client;
-        self.servers[endpoint].listen(client);
+        self.servers[endpoint].on_primary_of(host, |server| server.listen(client));
         self.hosts[host].subscriptions[endpoint].up = true;
         self.notify(host, endpoint, Notification::Connected);
     }
@@ -65,7 +68,7 @@ impl World<'_> {
         let client = self.hosts[host].client;
         // Half of the time, the server does not notice, and keeps sending to the old connection.
         if self.hosts[host].dice.percent(50) {
-            self.servers[endpoint].stop_listening(client);
+            self.servers[endpoint].on_primary_of(host, |server| server.stop_listening(client));
         }
         // Taken from the number, so that the host's other random draws stay the same.
         let is_deaf = number % 4 == 0;
@@ -78,6 +81,17 @@ impl World<'_> {
         subscription.is_deaf = is_deaf;
     }
 
+    /// Leaves half of the subscriptions at a primary that was replaced, and breaks the others.
+    pub(super) fn strand_subscription(&mut self, host: usize, endpoint: usize) {
+        if self.subscription(host, endpoint).up && self.hosts[host].dice.percent(50) {
+            self.note(|_| format!("host {host}: still listens at the old primary of {endpoint}"));
+            self.counts.stranded += 1;
+            self.servers[endpoint].listen_elsewhere(self.hosts[host].client);
+        } else {
+            self.break_subscription(host, endpoint);
+        }
+    }
+
     /// Whether a host has a dead connection without knowing it.
     pub(super) fn is_deaf(&self, host: usize) -> bool {
         self.hosts[host].subscriptions.iter().any(|subscription| subscription.is_deaf)
@@ -88,7 +102,7 @@ impl World<'_> {
         self.hosts[host].subscriptions.clear();
         let client = self.hosts[host].client;
         for endpoint in self.hosts[host].list.clone() {
-            self.servers[endpoint].stop_listening(client);
+            self.servers[endpoint].on_primary_of(host, |server| server.stop_listening(client));
         }
     }
 

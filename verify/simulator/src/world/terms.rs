@@ -24,7 +24,7 @@ impl World<'_> {
             let is_free = self.servers[endpoint].lock(&self.names[name], self.now).is_none();
             let leftover_ms = if self.plan.keeps_leases && !is_free { 0 } else { terms.ttl_ms_max.into() };
             let since = self.now.minus_ms(leftover_ms + terms.two_renewals_ms());
-            if granted >= since || !self.was_well(host, since) {
+            if granted >= since || !self.was_well(host, since) || self.was_taken_late(name, since) {
                 continue;
             }
             let votes = self.is_member(host, endpoint) && self.voted_since(endpoint, since);
