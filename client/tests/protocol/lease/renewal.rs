@@ -321,3 +321,20 @@ fn a_renewal_that_is_not_wanted_when_its_turn_comes_is_not_the_last_one() {
     machine.handle_work();
     assert!(is_due(&mut machine));
 }
+
+/// The first vote may be an old primary's, which the second endpoint has given up since.
+#[test]
+fn a_later_round_does_not_complete_one_whose_voters_were_contradicted() {
+    for is_contradicted in [false, true] {
+        let mut played = Played::start();
+        let granted_until = played.machine.deadline();
+        played.renewal();
+        played.answer(0, &granted(TOKEN));
+        if is_contradicted {
+            played.machine.handle_contradiction();
+        }
+        played.renewal();
+        played.answer(1, &granted(TOKEN));
+        assert_eq!(played.machine.deadline() == granted_until, is_contradicted);
+    }
+}
