@@ -54,6 +54,8 @@ fn without_a_mutation_no_bias_finds_a_violation() {
     biases.push(Bias::NamedOtherwise);
     // Mutations with the same bias are adjacent.
     biases.dedup();
+    // Ordinary seeds draw these too.
+    biases.retain(|bias| !matches!(bias, Bias::NetworkSplits | Bias::DataCopied));
     for bias in biases {
         let seeds = if matches!(bias, Bias::WinnersAsleep | Bias::LocksRunOut) { 2 } else { 10 };
         let swarm = Swarm {
