@@ -1,7 +1,7 @@
 //! Runs a fixed range of seeds, and all seeds that once found a problem.
 #![allow(missing_docs, reason = "a test")]
 
-use leasehold_sim::plan::Plan;
+use leasehold_sim::plan::{FaultKind, Plan};
 use leasehold_sim::swarm::Swarm;
 use leasehold_sim::world::{Options, simulate};
 
@@ -48,6 +48,19 @@ fn a_fixed_range_of_seeds_finds_nothing() {
         "{counts:?}"
     );
     assert!(counts.stranded > 10 && counts.resets > 10 && counts.late_locks > 0, "{counts:?}");
+}
+
+/// That gives two holders, as `docs/failovers.md` says.
+#[test]
+fn no_plan_lets_the_only_member_of_a_set_have_two_primaries() {
+    let is_single = |kind| matches!(kind, FaultKind::MoveSet { members, .. } if members.count_ones() == 1);
+    let plans =
+        (0..2_000).map(Plan::draw).filter(|plan| plan.faults.iter().any(|fault| is_single(fault.kind)));
+    let splits = plans.flat_map(|plan| plan.faults).filter_map(|fault| match fault.kind {
+        FaultKind::Split { hosts, returns, .. } => Some(hosts != 0 || returns),
+        _ => None,
+    });
+    assert_eq!(splits.max(), Some(false));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Draws plans for sets that are made for failovers.
 
-use super::{Direction, FaultKind, Names, Plan};
+use super::{Direction, Fault, FaultKind, Names, Plan};
 use crate::random::Dice;
 use crate::time::At;
 
@@ -15,6 +15,9 @@ impl Plan {
         }
         // A copy is a second primary too.
         self.faults.retain(|fault| !matches!(fault.kind, FaultKind::CopyData { .. }));
+        // Nor is it promised while the only member of a set has two. Its old primary stops at once, and for good.
+        let is_single = |fault: &Fault| matches!(fault.kind, FaultKind::MoveSet { members, .. } if members.count_ones() == 1);
+        let may_stay = !self.faults.iter().any(is_single);
         let length_us = self.length.0 / 1_000;
         let mut at_us = dice.between(0, length_us / 2);
         while at_us < length_us {
@@ -23,8 +26,8 @@ impl Plan {
             let kind = FaultKind::Split {
                 endpoint,
                 lag_ms: dice.spread(1, 20_000),
-                hosts,
-                returns: dice.percent(30),
+                hosts: if may_stay { hosts } else { 0 },
+                returns: dice.percent(30) && may_stay,
             };
             if self.failovers {
                 self.add_fault(kind, at_us, lasts_us);
