@@ -94,6 +94,8 @@ pub(crate) struct RedisEndpoint {
 impl<'a> Connector<'a> {
     /// Reads certificates and keys, if TLS is used.
     pub(crate) fn new(config: &'a Config) -> Result<Self, ConfigError> {
+        // The first client of fred runs a `Once` of the crate `rand`. Finish that here, before the caller can fork.
+        drop(fred::clients::Client::default());
         let encrypted = |address: &Address| matches!(address.location, Location::Tcp { tls: true, .. });
         let needed = config.tls.is_some() || config.addresses.iter().any(encrypted);
         let encryption =

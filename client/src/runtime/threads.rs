@@ -23,8 +23,6 @@ struct Lazy(PerProcess<Mutex<Option<Handle>>>);
 pub(crate) fn clients() -> io::Result<Handle> {
     static CLIENTS: Lazy = Lazy(PerProcess::new());
     CLIENTS.handle("leasehold", |runtime| {
-        // The first client of fred runs a `Once` of the crate `rand`. Finish that before the caller can fork.
-        drop(fred::clients::Client::default());
         runtime.on_thread_unpark(log_thread::diversion());
     })
 }
