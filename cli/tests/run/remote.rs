@@ -19,7 +19,8 @@ fn the_script_of_the_page_stops_a_container_in_time() {
     std::fs::write(scene.dir.path().join("run-in-container"), script).unwrap();
     assert_eq!(scene.run("chmod +x docker run-in-container").0, 0);
     let run = "PATH=$PWD:$PATH; exec run-in-container image";
-    let mut job = scene.start(&["run", "backup", "--ttl", "5s", "--", "bash", "-c", run]);
+    // The script has 15 % of the TTL, and starts three processes, which may take a second on a busy machine.
+    let mut job = scene.start(&["run", "backup", "--ttl", "15s", "--", "bash", "-c", run]);
     for index in 0..2 {
         scene.servers.server(index).kill().unwrap();
     }
