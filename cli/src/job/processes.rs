@@ -156,8 +156,9 @@ impl Run {
     /// Those of all processes that run in this session, or in one that the command leads, without watchdogs. `None` if
     /// this session is unknown.
     fn candidates(&self, ids: &[(i32, i32)]) -> Option<Vec<Process>> {
-        let sessions = [getsid(None).ok()?.as_raw(), self.command()];
-        let near = ids.iter().filter(|(_, session)| sessions.contains(session));
+        let (own, command) = (getsid(None).ok()?.as_raw(), self.command());
+        // `leasehold` may have been stopped before it told a watchdog the command's id. Any session may then be its.
+        let near = ids.iter().filter(|(_, session)| command == 0 || [own, command].contains(session));
         let is_part =
             |process: &Process| !process.has_ended && process.name.as_bytes() != WATCHDOG.to_bytes();
         Some(near.filter_map(|&(id, _)| read(id).ok()).filter(is_part).collect())
@@ -241,7 +242,23 @@ fn parse(stat: &str) -> Option<Process> {
 
 #[cfg(test)]
 mod tests {
-    use super::parse;
+    use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_command_in_its_own_session_is_killed_before_its_id_is_known() {
+        use std::io::Read as _;
+        use std::os::unix::process::ExitStatusExt as _;
+        use std::process::{Command, Stdio};
+
+        let run = Run::new(Pid::from_raw(i32::MAX), format!("job/{}", std::process::id()));
+        let mut command = Command::new("setsid");
+        command.args(["sh", "-c", "echo; sleep 10"]).env(VARIABLE, run.path()).stdout(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        run.kill();
+        assert_eq!(child.wait().unwrap().signal(), Some(Signal::SIGKILL as i32));
+    }
 
     #[test]
     fn a_name_may_hold_anything() {
