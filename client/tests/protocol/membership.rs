@@ -301,6 +301,18 @@ fn a_clock_that_is_far_from_all_others_gives_no_tokens() {
     assert_eq!(client.settle(&mut servers, 0), [ahead, Ok(())]);
 }
 
+/// This machine's clocks are wrong, and it has lost 2 s when one endpoint joins again.
+#[test]
+fn the_own_drift_is_not_taken_for_that_of_an_endpoint() {
+    let mut servers = Servers::start(&["a", "b", "c"]);
+    let mut client = Client::new(&["a", "b", "c"]);
+    client.membership.handle_wall_clock(at_ms(0), 3_600_000_000);
+    client.settle(&mut servers, 0);
+    servers.servers.values_mut().for_each(|server| server.server_time_us = 1_002_000_000);
+    client.membership.forget(at_ms(1_000_000), id(1));
+    assert_eq!(client.settle(&mut servers, 1_000_000), [Ok(()), Ok(()), Ok(())]);
+}
+
 /// Two endpoints lost their data one after the other. The one that votes twice need not be the one that is
 /// still waiting.
 #[test]

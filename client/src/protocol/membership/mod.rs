@@ -33,6 +33,8 @@ use crate::protocol::validity::VOTE_MS_MAX;
 const RETRY_MS: u64 = 250;
 /// How much earlier the end of a quarantine must be to count as news.
 const QUARANTINE_NEWS_NS: u64 = 1_000_000_000;
+/// The largest difference in age at which two readings of clocks are trusted to show a wrong one.
+const CLOCK_AGE_MS_MAX: u64 = 5_000;
 
 /// How to end the quarantine of servers that nobody has declared new.
 const IF_NEW: &str = "if the servers really are new, run `leasehold members new --force`";
@@ -316,6 +318,16 @@ impl Membership {
         Some(MembershipError::Clock { ahead_s })
     }
 
+    /// Whether another endpoint's clock seems wrong beside an old reading of this one's. This machine's clock has
+    /// drifted since that reading, so only a new one can tell.
+    fn is_clock_wanted(&self, endpoint: EndpointId) -> bool {
+        let stale_at = self.known(endpoint).answered_at.plus_ms(CLOCK_AGE_MS_MAX);
+        self.quorum().ids().any(|other| {
+            let known = self.known(other);
+            known.reply.is_some() && known.answered_at > stale_at && self.clock_error(other).is_some()
+        })
+    }
+
     fn known(&self, endpoint: EndpointId) -> &KnownEndpoint {
         &self.endpoints[endpoint.index()]
     }
@@ -395,6 +407,7 @@ impl Membership {
             (Some(_), Some(_), _) if self.known(endpoint).asked_at < self.word_wanted_since(endpoint) => {
                 Ok(Next::Confirm)
             }
+            (Some(_), Some(_), _) if self.is_clock_wanted(endpoint) => Ok(Next::Confirm),
             (Some(record), Some(voter), _) if record.failovers => {
                 self.next_by_roster(now, endpoint, reply, voter)
             }
