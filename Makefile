@@ -94,5 +94,5 @@ lint: ## Run the linter, with warnings as errors
 	@# Users build the crate without the features that other crates in this workspace enable.
 	@cargo check --locked -p leasehold --lib
 
-package: ## Pack the three crates for users, and build each from its .crate file
+package: ## Pack the four crates for users, and build each from its .crate file
 	@exec scripts/package

@@ -40,5 +40,5 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: cargo build --locked -p leasehold -p leasehold-cli --all-features
-      - run: cargo test --locked -p leasehold --test protocol
+      - run: cargo test --locked -p leasehold-proto
       - run: scripts/with-tools redis -- cargo test --locked -p leasehold-cli --test run exclusion

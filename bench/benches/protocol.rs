@@ -3,8 +3,8 @@
 use std::hint::black_box;
 
 use criterion::{BenchmarkId, Criterion, Throughput};
-use leasehold::protocol::wire::{Arguments, BATCH_LEN_MAX, Field, decode_batch};
-use leasehold::protocol::{
+use leasehold_proto::wire::{Arguments, BATCH_LEN_MAX, Field, decode_batch};
+use leasehold_proto::{
     Action, Attempt, AttemptParams, FencingToken, LeaseName, Moment, Operation, OwnerId, Quorum, Reply, Space,
 };
 

@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use leasehold_proto::engine::Notification;
+use leasehold_proto::membership::join::{JoinReply, JoinRequest};
+use leasehold_proto::trouble::Trouble;
+use leasehold_proto::wire::BatchReply;
+pub(crate) use leasehold_proto::wire::call::{CallError, Connection};
+use leasehold_proto::wire::operation::Operation;
+use leasehold_proto::{ClientId, LeaseName, LockRecord};
 use tokio::sync::{mpsc, watch};
-
-use crate::protocol::engine::Notification;
-use crate::protocol::membership::join::{JoinReply, JoinRequest};
-use crate::protocol::trouble::Trouble;
-use crate::protocol::wire::BatchReply;
-pub(crate) use crate::protocol::wire::call::{CallError, Connection};
-use crate::protocol::wire::operation::Operation;
-use crate::protocol::{ClientId, LeaseName, LockRecord};
 
 /// The most names in one call to [`Endpoint::show`].
 pub(crate) const NAMES_LEN_MAX: usize = 256;

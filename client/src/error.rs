@@ -4,8 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::protocol::wire::operation::Reply;
-use crate::protocol::{LeaseName, LossReason, NameError, QuorumError};
+use leasehold_proto::wire::operation::Reply;
+use leasehold_proto::{LeaseName, LossReason, NameError, QuorumError};
 
 /// An invalid setting. Nothing has been sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,9 +1,10 @@
 //! Entry points for fuzzing and tests: parsers of external text that are otherwise private. Not a part of the API.
 
+use leasehold_proto::Space;
+
 pub use crate::config::text as settings;
 use crate::config::{Address, ClientBuilder, Location};
 use crate::error::ConfigError;
-use crate::protocol::Space;
 pub use crate::redis::fuzzing::{Element, batch_reply, join_reply, server_error, wake};
 
 /// The parts of an endpoint's URL.

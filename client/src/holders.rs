@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{join_all, select_ok};
+use leasehold_proto::LeaseName;
 
 use crate::error::AcquireError;
 use crate::lease::Lease;
-use crate::protocol::LeaseName;
 use crate::request::LeaseRequest;
 use crate::schedule::StartGate;
 

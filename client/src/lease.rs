@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::{join_all, select_all, try_join_all};
+use leasehold_proto::engine::{Command, LeaseId};
+use leasehold_proto::{FencingToken, LeaseName, LossReason, Moment};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use crate::error::{ReleaseError, RenewError, ValidateError};
-use crate::protocol::engine::{Command, LeaseId};
-use crate::protocol::{FencingToken, LeaseName, LossReason, Moment};
 use crate::runtime::clock::Clock;
 use crate::runtime::inner::ClientInner;
 use crate::runtime::shared_lease::{SharedLease, View, Work};

@@ -44,9 +44,8 @@
 //!
 //! * `client`, `request`, `lease`: the public API. [`Client`] makes a [`LeaseRequest`], which returns a
 //!   [`Lease`]. `election`, `schedule`, `several_names` and `holders` build on it. `lookup` asks who holds a lease.
-//! * `protocol`: the rules, without clock, socket or runtime. `functions`: the function library that
-//!   endpoints run. Both are public only for this repository's own programs, and may change at any time.
-//! * `runtime`: drives the rules, and carries messages between them, the callers and the endpoints.
+//! * `runtime`: drives the rules, which are in the crate `leasehold-proto`. It carries messages between them, the
+//!   callers and the endpoints.
 //! * `endpoint`: what the client requires of an endpoint. `redis`: real servers, and the only module that
 //!   uses fred. [`memory`]: endpoints in this process, for tests.
 //! * [`admin`]: operators' commands.
@@ -60,22 +59,16 @@ mod election;
 mod endpoint;
 mod error;
 #[doc(hidden)]
-pub mod functions;
-#[doc(hidden)]
 pub mod fuzzing;
 mod holders;
 mod lease;
 mod lookup;
 pub mod memory;
 mod observer;
-#[doc(hidden)]
-pub mod protocol;
 mod redis;
 mod request;
 mod runtime;
 mod schedule;
-#[cfg(feature = "serde")]
-mod serialization;
 mod several_names;
 mod status;
 mod work;
@@ -88,11 +81,14 @@ pub use error::{
     ReauthenticateError, ReleaseError, RenewError, ValidateError,
 };
 pub use lease::{Lease, LeaseHandle, LeaseState};
+// Paths that released versions had. They promise no stability.
+#[doc(hidden)]
+pub use leasehold_proto::{self as protocol, server::library as functions};
+pub use leasehold_proto::{FencingToken, LeaseName, LossReason, NameError, Quorum, QuorumError, Renewal};
 pub use lookup::LeaseHolder;
 pub use observer::{
     AcquisitionOutcome, AcquisitionReport, AttemptOutcome, AttemptReport, LossReport, Observer, RenewalReport,
 };
-pub use protocol::{FencingToken, LeaseName, LossReason, NameError, Quorum, QuorumError, Renewal};
 pub use request::LeaseRequest;
 #[doc(hidden)]
 pub use runtime::fork::PerProcess;

@@ -4,13 +4,13 @@ use std::fmt;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use leasehold_proto::wire::lock_record::{Lock, LockRecord, possible_holders};
+use leasehold_proto::{FencingToken, LeaseName};
 use tokio::time::sleep;
 
 use crate::admin::Holder;
 use crate::client::Client;
 use crate::error::{EndpointReason, EndpointReasons, HolderError};
-use crate::protocol::wire::lock_record::{Lock, LockRecord, possible_holders};
-use crate::protocol::{FencingToken, LeaseName};
 use crate::runtime::inner::ClientInner;
 
 /// A client describes itself just after its first grant. How long to wait for that before each further look.

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
+use leasehold_proto::engine::{Command, LeaseId, LeaseTerms, Refusal};
+use leasehold_proto::wire::operation::Reply;
+use leasehold_proto::{AttemptFailure, LeaseName, LossReason, NameError, Renewal};
 use tokio::time::sleep;
 
 use crate::config;
 use crate::error::{AcquireError, EndpointReasons, HELD_HERE};
 use crate::lease::{Lease, LeaseHandle, Untaken};
-use crate::protocol::engine::{Command, LeaseId, LeaseTerms, Refusal};
-use crate::protocol::wire::operation::Reply;
-use crate::protocol::{AttemptFailure, LeaseName, LossReason, NameError, Renewal};
 use crate::runtime::acquisition::Acquisition;
 use crate::runtime::inner::ClientInner;
 use crate::schedule::{OnUnknown, StartGate, StartRequest};

@@ -18,6 +18,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold_proto::engine::Command;
+use leasehold_proto::name::marked;
+use leasehold_proto::wire::operation::Reply;
+use leasehold_proto::{LeaseName, Moment};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -25,9 +29,6 @@ use tokio::time::{Instant, sleep};
 use crate::config;
 use crate::error::{AcquireError, ConfigError, EndpointReasons};
 use crate::lease::Lease;
-use crate::protocol::engine::Command;
-use crate::protocol::wire::operation::Reply;
-use crate::protocol::{LeaseName, Moment};
 use crate::runtime::inner::ClientInner;
 
 /// The longest period: 31 days.
@@ -257,13 +258,13 @@ impl StartRequest {
 
     /// Reads `@tick` or `@open`.
     async fn mark(&self, mark: &str) -> Record {
-        self.record(self.name.marked(mark)).await
+        self.record(marked(&self.name, mark)).await
     }
 
     /// Writes `@tick` or `@open`, to be kept for `ttl_ms`. If this fails, the last start blocks the job
     /// for its full time.
     fn set_mark(&self, mark: &str, ttl_ms: u64) -> JoinHandle<()> {
-        let key = self.client.space.started_key(&self.name.marked(mark));
+        let key = self.client.space.started_key(&marked(&self.name, mark));
         self.client.write(key, "1", ttl_ms)
     }
 }

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::protocol::Moment;
-use crate::protocol::engine::SessionState;
+use leasehold_proto::Moment;
+use leasehold_proto::engine::SessionState;
 
 /// One endpoint as a client sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,9 @@
 //! Work that the client runs under a lease, and stops when the lease is over.
 
+use leasehold_proto::LossReason;
+
 use crate::error::ReleaseError;
 use crate::lease::{Lease, LeaseHandle};
-use crate::protocol::LossReason;
 use crate::runtime::shared_lease::Work;
 
 /// How work under a lease ended.

@@ -15,10 +15,10 @@ use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
-use leasehold::memory::store::{Data, Left, Role, Store, Value};
-use leasehold::protocol::membership::roster::{self, Roster};
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::{
+use leasehold_proto::membership::roster::{self, Roster};
+use leasehold_proto::server::store::{Data, Left, Role, Store, Value};
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::{
     Action, ClientId, FencingToken, Introduction, JoinReply, JoinRequest, LeaseName, Member, MemberId,
     Operation, OwnerId, ProcessId, Reply, SetId, SetRecord, Space,
 };

@@ -6,8 +6,8 @@ mod common;
 use std::time::Duration;
 
 use leasehold::admin::{self, AdminError};
-use leasehold::functions::LIBRARY;
 use leasehold::{Client, ClientBuilder, EndpointState};
+use leasehold_proto::server::library::LIBRARY;
 use leasehold_test_servers::{Data, RedisServers};
 
 /// With this, a quarantine lasts two seconds.

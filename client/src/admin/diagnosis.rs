@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
+use leasehold_proto::membership::address::{SLOT, is_same};
+use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member};
+use leasehold_proto::membership::{Membership, MembershipError, NextStep};
+use leasehold_proto::server::library::LIBRARY_VERSION;
+use leasehold_proto::trouble::{Remedy, Trouble};
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::{Action, ClientId, LeaseName, Moment, Operation, OwnerId, Reply};
 
 use super::AdminError;
 use super::servers::Servers;
 use crate::config::{ClientBuilder, NAMESPACE};
 use crate::endpoint::{CallError, Endpoint, ServerFacts};
-use crate::functions::LIBRARY_VERSION;
-use crate::protocol::membership::address::{SLOT, is_same};
-use crate::protocol::membership::join::{JoinReply, JoinRequest, Member};
-use crate::protocol::membership::{Membership, MembershipError, NextStep};
-use crate::protocol::trouble::{Remedy, Trouble};
-use crate::protocol::wire::BatchReply;
-use crate::protocol::{Action, ClientId, LeaseName, Moment, Operation, OwnerId, Reply};
 use crate::runtime::clock;
 
 /// The highest acceptable memory usage, in percent.

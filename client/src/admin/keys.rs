@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use leasehold_proto::name::marked;
+use leasehold_proto::validity::VOTE_MS_MAX;
+use leasehold_proto::wire::lock_record::Lock;
+use leasehold_proto::wire::{BATCH_LEN_MAX, BatchReply};
+use leasehold_proto::{Action, ClientId, LeaseName, Operation, OwnerId, Reply};
 
 use super::diagnosis::{Finding, Look, redis_cli};
 use super::servers::Servers;
 use crate::endpoint::{CallError, NAMES_LEN_MAX};
-use crate::protocol::validity::VOTE_MS_MAX;
-use crate::protocol::wire::lock_record::Lock;
-use crate::protocol::wire::{BATCH_LEN_MAX, BatchReply};
-use crate::protocol::{Action, ClientId, LeaseName, Operation, OwnerId, Reply};
 use crate::schedule::{PERIOD_MS_MAX, TICK};
 
 /// How many keys of each kind are checked.
@@ -120,7 +121,7 @@ impl Servers {
                 owner: OwnerId::of(ClientId::new(0), 0),
                 action: Action::LastStart { period_ms: 0 },
             };
-            let operations = jobs.iter().flat_map(|job| [job.clone(), job.marked(TICK)].map(operation));
+            let operations = jobs.iter().flat_map(|job| [job.clone(), marked(job, TICK)].map(operation));
             let operations: Vec<Operation> = operations.collect();
             let BatchReply::Done { replies, .. } = endpoint.run(voter, &operations, self.timeout_ms).await?
             else {

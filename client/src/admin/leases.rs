@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
+use leasehold_proto::LeaseName;
+use leasehold_proto::membership::join::{JoinReply, JoinRequest};
+use leasehold_proto::trouble::Trouble;
+use leasehold_proto::wire::lock_record::{Lock, LockRecord, possible_holders};
 
 use super::servers::{Servers, failed};
 use super::{AdminError, EndpointReport, Holder, JobRun};
 use crate::config::ClientBuilder;
 use crate::endpoint::{CallError, Endpoint, NAMES_LEN_MAX};
-use crate::protocol::LeaseName;
-use crate::protocol::membership::join::{JoinReply, JoinRequest};
-use crate::protocol::trouble::Trouble;
-use crate::protocol::wire::lock_record::{Lock, LockRecord, possible_holders};
 
 /// The most `SCAN` calls per endpoint. Each covers about a thousand keys, so this many take about a second.
 const SCANS_MAX: u32 = 2_000;

@@ -29,6 +29,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use leasehold_proto::NameError;
+use leasehold_proto::membership::address::{is_found, is_same};
+use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetId};
+use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
 
 pub use self::diagnosis::{Finding, diagnose};
 pub use self::leases::{LeaseReport, LeaseStanding, Status, status};
@@ -38,10 +42,6 @@ use self::servers::{Servers, addresses, failed};
 use crate::config::ClientBuilder;
 use crate::endpoint::{CallError, Endpoint};
 use crate::error::{ConfigError, ConnectError, EndpointReasons};
-use crate::protocol::NameError;
-use crate::protocol::membership::address::{is_found, is_same};
-use crate::protocol::membership::join::{JoinReply, JoinRequest, SetId};
-use crate::protocol::membership::set_move::{MoveError, SetMove, Step};
 
 /// Why an operator's command failed. If a variant says that nothing was written, that holds for every
 /// endpoint.

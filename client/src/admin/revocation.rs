@@ -1,6 +1,10 @@
 //! Revocation: an operator takes a lease away from its holder.
 
 use futures::future::join_all;
+use leasehold_proto::membership::join::{JoinReply, JoinRequest};
+use leasehold_proto::trouble::Trouble;
+use leasehold_proto::wire::lock_record::{REVOCATION_MS, possible_holders};
+use leasehold_proto::{LeaseName, OwnerId};
 
 use super::leases::{member_count, records_at};
 use super::servers::Servers;
@@ -8,10 +12,6 @@ use super::{AdminError, LeaseReport, LeaseStanding};
 use crate::config::ClientBuilder;
 use crate::endpoint::CallError;
 use crate::error::{EndpointReason, EndpointReasons};
-use crate::protocol::membership::join::{JoinReply, JoinRequest};
-use crate::protocol::trouble::Trouble;
-use crate::protocol::wire::lock_record::{REVOCATION_MS, possible_holders};
-use crate::protocol::{LeaseName, OwnerId};
 
 /// The first version of the function library that can refuse renewals.
 const LIBRARY_VERSION_MIN: u32 = 3;

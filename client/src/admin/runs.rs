@@ -4,9 +4,9 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
+use leasehold_proto::LeaseName;
 
 use super::servers::Servers;
-use crate::protocol::LeaseName;
 
 /// The holder of a lease, as its client describes itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetRecord};
+use leasehold_proto::membership::{Membership, NextStep};
+use leasehold_proto::trouble::Trouble;
+use leasehold_proto::{EndpointId, Space};
 use tokio::time::{Instant, timeout_at};
 
 use super::AdminError;
 use crate::client::endpoints;
 use crate::config::{Address, ClientBuilder};
 use crate::endpoint::{CallError, Connection, Endpoint};
-use crate::protocol::membership::join::{JoinReply, JoinRequest, SetRecord};
-use crate::protocol::membership::{Membership, NextStep};
-use crate::protocol::trouble::Trouble;
-use crate::protocol::{EndpointId, Space};
 use crate::runtime::clock::{self, Clock};
 
 /// How long to keep trying an endpoint that refuses connections.

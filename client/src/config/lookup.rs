@@ -2,10 +2,11 @@
 
 use std::collections::HashSet;
 
+use leasehold_proto::membership::address::{SERVICE, SLOT};
+
 use super::Credentials;
 use super::address::{Address, DEFAULT_PORT, Location, decoded, login, named, redact, tcp};
 use crate::error::ConfigError;
-use crate::protocol::membership::address::{SERVICE, SLOT};
 
 /// The last slot of each primary in a new cluster of three. Rebalancing moves the lowest slots first.
 const DEFAULT_SLOTS: [u16; 3] = [5_460, 10_922, 16_383];

@@ -11,19 +11,20 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold_proto::Space;
+use leasehold_proto::quorum::{ENDPOINTS_MAX, QuorumError};
+use leasehold_proto::round_times::Ttl;
+use leasehold_proto::server::library::Library;
+use leasehold_proto::validity::{TTL_MS_MAX, TTL_MS_MIN};
+
 pub(crate) use self::address::{Address, Location};
 pub(crate) use self::credentials::CredentialSource;
 pub use self::credentials::Credentials;
 pub(crate) use self::lookup::{Lookup, NODES_LEN_MAX, Target};
 pub use self::tls::Tls;
 use crate::error::ConfigError;
-use crate::functions::Library;
 use crate::memory::MemoryEndpoints;
 use crate::observer::Observer;
-use crate::protocol::Space;
-use crate::protocol::quorum::{ENDPOINTS_MAX, QuorumError};
-use crate::protocol::round_times::Ttl;
-use crate::protocol::validity::{TTL_MS_MAX, TTL_MS_MIN};
 use crate::runtime::clock::Clock;
 use crate::runtime::identity::Identity;
 use crate::runtime::random::RandomSource;

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
+use leasehold_proto::engine::Notification;
+use leasehold_proto::membership::join::{JoinReply, JoinRequest};
+use leasehold_proto::server::store::Value;
+use leasehold_proto::trouble::Trouble;
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::wire::operation::Operation;
+use leasehold_proto::{ClientId, LeaseName, LockRecord, Space};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time;
 
-use super::keyspace::Value;
 use super::server::{MemoryServer, Passage, ServerProcess};
 use crate::endpoint::{CallError, Connection, Endpoint, ServerFacts};
-use crate::protocol::engine::Notification;
-use crate::protocol::membership::join::{JoinReply, JoinRequest};
-use crate::protocol::trouble::Trouble;
-use crate::protocol::wire::BatchReply;
-use crate::protocol::wire::operation::Operation;
-use crate::protocol::{ClientId, LeaseName, LockRecord, Space};
 use crate::runtime::sync::lock;
 
 pub(super) struct MemoryEndpoint {

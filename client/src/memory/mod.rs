@@ -33,28 +33,21 @@
 //!
 //! # Layout
 //!
-//! * `store`: the data and replies of one endpoint, without I/O. `admission`, `batch`, `queue`, `peers`,
-//!   `keyspace`: its parts.
-//! * [`MemoryServer`]: the process around a store, and its faults.
+//! * [`MemoryServer`]: the process around a store of `leasehold-proto`, and its faults.
 //! * `endpoint`: one client's connection, which delivers calls in order.
 
-mod admission;
-mod batch;
 mod endpoint;
-mod keyspace;
-mod peers;
-mod queue;
-mod record;
 mod server;
-#[doc(hidden)]
-pub mod store;
 
 use std::sync::Arc;
+
+#[doc(hidden)]
+pub use leasehold_proto::server::store;
+use leasehold_proto::{Quorum, QuorumError, Space};
 
 use self::endpoint::MemoryEndpoint;
 pub use self::server::{MemoryServer, Snapshot};
 use crate::endpoint::Endpoint;
-use crate::protocol::{Quorum, QuorumError, Space};
 use crate::runtime::clock::{self, Clock};
 use crate::runtime::random::RandomSource;
 

@@ -7,16 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold_proto::engine::Notification;
+use leasehold_proto::membership::join::{JoinReply, JoinRequest};
+use leasehold_proto::server::store::{Data, Role, Store, Value};
+use leasehold_proto::{ClientId, Moment, Space};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc, watch};
 
-use super::admission::Role;
-use super::keyspace::Value;
-use super::store::{Data, Store};
 use crate::endpoint::{CallError, Connection};
-use crate::protocol::engine::Notification;
-use crate::protocol::membership::join::{JoinReply, JoinRequest};
-use crate::protocol::{ClientId, Moment, Space};
 use crate::runtime::clock::Clock;
 use crate::runtime::random::RandomSource;
 use crate::runtime::sync::lock;

@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fred::prelude::Client;
+use leasehold_proto::trouble::Trouble;
 use tokio::sync::Notify;
 
 use super::dial::{Dialer, Opened, ServerAddress};
 use super::reset::Unanswered;
 use crate::config::Location;
-use crate::protocol::trouble::Trouble;
 
 /// An open connection, and the address that it leads to.
 pub(super) struct CommandConnection {

@@ -15,6 +15,7 @@ use fred::types::RespVersion;
 use fred::types::config::{CredentialProvider, UnresponsiveConfig};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use leasehold_proto::trouble::{Trouble, UNANSWERED};
 use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -24,7 +25,6 @@ use super::reply::{closed, trouble};
 use super::reset::Socket;
 use super::tls::Encryption;
 use crate::config::{Address, Location};
-use crate::protocol::trouble::{Trouble, UNANSWERED};
 
 /// The longest queue of commands in fred for one connection. The engine keeps at most 32
 /// batches and one request to join in flight.

@@ -1,13 +1,13 @@
 //! Entry points for fuzzing: replies, errors and messages in the form that fred returns them.
 
 use fred::prelude::{Error, ErrorKind, Value};
+use leasehold_proto::HandOver;
+use leasehold_proto::membership::join::JoinReply;
+use leasehold_proto::wire::{self, BatchReply};
 
 use super::notifications::hand_over;
 use super::reply::{call_error, decode};
 use crate::endpoint::CallError;
-use crate::protocol::HandOver;
-use crate::protocol::membership::join::JoinReply;
-use crate::protocol::wire::{self, BatchReply};
 
 /// A value from a server.
 #[derive(Clone, Debug, PartialEq, Eq)]

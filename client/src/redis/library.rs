@@ -7,15 +7,15 @@ use fred::clients::Pipeline;
 use fred::prelude::{Client, ClientLike as _, Value};
 use fred::types::{ClusterHash, CustomCommand};
 use futures::FutureExt as _;
+use leasehold_proto::membership::join::{JoinReply, JoinRequest};
+use leasehold_proto::trouble::Trouble;
+use leasehold_proto::wire::operation::Operation;
+use leasehold_proto::wire::{self, Arguments, BatchReply, Function};
+use leasehold_proto::{LeaseName, LockRecord};
 
 use super::reply::{call_error, decode, no_reply};
 use super::{RedisEndpoint, deadline};
 use crate::endpoint::CallError;
-use crate::protocol::membership::join::{JoinReply, JoinRequest};
-use crate::protocol::trouble::Trouble;
-use crate::protocol::wire::operation::Operation;
-use crate::protocol::wire::{self, Arguments, BatchReply, Function};
-use crate::protocol::{LeaseName, LockRecord};
 
 impl RedisEndpoint {
     /// Runs a batch for this voter text. A server that is out of memory still renews and releases locks.

@@ -34,6 +34,13 @@ use fred::prelude::{ClientLike as _, Error, ErrorKind, Options, Value};
 use fred::types::{ClusterHash, CustomCommand};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use leasehold_proto::engine::Notification;
+use leasehold_proto::membership::join::{JoinReply, JoinRequest};
+use leasehold_proto::server::library::Library;
+use leasehold_proto::trouble::Trouble;
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::wire::operation::Operation;
+use leasehold_proto::{ClientId, LeaseName, LockRecord, Space};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -48,13 +55,6 @@ use self::tls::Encryption;
 use crate::config::{Address, Config, Location};
 use crate::endpoint::{CallError, Connection, Endpoint, READING_TIME, ServerFacts};
 use crate::error::ConfigError;
-use crate::functions::Library;
-use crate::protocol::engine::Notification;
-use crate::protocol::membership::join::{JoinReply, JoinRequest};
-use crate::protocol::trouble::Trouble;
-use crate::protocol::wire::BatchReply;
-use crate::protocol::wire::operation::Operation;
-use crate::protocol::{ClientId, LeaseName, LockRecord, Space};
 
 /// The number of keys that a server checks in one step of a scan. A step takes less than a millisecond.
 const SCAN_LEN: u32 = 1_000;

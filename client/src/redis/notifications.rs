@@ -13,6 +13,10 @@ use std::time::Duration;
 use fred::prelude::{Client, EventInterface as _, PubsubInterface as _, Value};
 use fred::types::Message;
 use futures::FutureExt as _;
+use leasehold_proto::HandOver;
+use leasehold_proto::engine::Notification;
+use leasehold_proto::trouble::Trouble;
+use leasehold_proto::wire::decode_hand_over;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -20,10 +24,6 @@ use tokio::time::{sleep, timeout};
 use super::connection::CommandConnection;
 use super::dial::Opened;
 use super::reply::trouble;
-use crate::protocol::HandOver;
-use crate::protocol::engine::Notification;
-use crate::protocol::trouble::Trouble;
-use crate::protocol::wire::decode_hand_over;
 
 /// The most unread notifications.
 const NOTIFICATIONS_LEN_MAX: usize = 256;

@@ -8,6 +8,8 @@ use std::time::Duration;
 use fred::interfaces::ClientLike as _;
 use fred::prelude::{Client, ErrorKind};
 use futures::FutureExt as _;
+use leasehold_proto::reconnect_delay::{delay_ns, login_delay_ns};
+use leasehold_proto::trouble::Trouble;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -16,8 +18,6 @@ use super::credentials::Login;
 use super::dial::{Dialer, Opened};
 use super::finder::Finder;
 use crate::endpoint::Connection;
-use crate::protocol::reconnect_delay::{delay_ns, login_delay_ns};
-use crate::protocol::trouble::Trouble;
 
 /// How often to ping, so that an idle connection is checked too.
 const PING_INTERVAL: Duration = Duration::from_secs(10);

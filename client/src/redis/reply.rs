@@ -1,10 +1,10 @@
 //! Classifies fred's replies and errors by what they prove.
 
 use fred::prelude::{Error, ErrorKind, Value};
+use leasehold_proto::trouble::Trouble;
+use leasehold_proto::wire::{self, Field};
 
 use crate::endpoint::CallError;
-use crate::protocol::trouble::Trouble;
-use crate::protocol::wire::{self, Field};
 
 /// Classifies an error. Only a server's own error from before the execution proves that nothing ran.
 pub(super) fn call_error(error: &Error) -> CallError {

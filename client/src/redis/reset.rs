@@ -10,9 +10,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use leasehold_proto::Operation;
 use rustix::net::{getpeername, sockopt};
 
-use crate::protocol::Operation;
 use crate::runtime::sync::lock;
 
 /// The keepalive intervals that tell sockets apart, in seconds. Linux allows up to 32,767.

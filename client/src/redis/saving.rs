@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use fred::prelude::Value;
+use leasehold_proto::trouble::Trouble;
 use tokio::time::sleep;
 
 use super::RedisEndpoint;
 use crate::endpoint::CallError;
-use crate::protocol::trouble::Trouble;
 
 /// How often to check whether a server has written its data, and the number of checks.
 const LOOK: Duration = Duration::from_millis(50);

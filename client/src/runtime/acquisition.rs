@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use leasehold_proto::{FencingToken, Moment};
 use tracing::Span;
 use tracing::field::Empty;
 
 use crate::error::AcquireError;
 use crate::observer::{AcquisitionOutcome, AcquisitionReport};
-use crate::protocol::{FencingToken, Moment};
 use crate::runtime::inner::ClientInner;
 use crate::runtime::observer_queue::Report;
 

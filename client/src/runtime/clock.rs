@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use leasehold_proto::Moment;
 use libc::{CLOCK_REALTIME, clock_gettime, clockid_t, timespec};
 use tokio::runtime;
 use tokio::time;
-
-use crate::protocol::Moment;
 
 /// A monotonic clock that also advances while the machine is suspended, like the endpoints' clocks.
 #[cfg(target_os = "linux")]

@@ -11,15 +11,15 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use leasehold_proto::engine::{
+    Answer, Ask, Call, CallId, Command, Engine, Event, LeaseId, SessionState, ValidationId,
+};
+use leasehold_proto::{EndpointId, LeaseEvent, LossReason, Moment};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 use crate::config::Config;
 use crate::endpoint::{CallError, Endpoint, READING_TIME};
-use crate::protocol::engine::{
-    Answer, Ask, Call, CallId, Command, Engine, Event, LeaseId, SessionState, ValidationId,
-};
-use crate::protocol::{EndpointId, LeaseEvent, LossReason, Moment};
 use crate::runtime::clock::Clock;
 use crate::runtime::identity::{Description, Descriptions};
 use crate::runtime::inbox::{Inbox, Input, Validated};

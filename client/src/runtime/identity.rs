@@ -5,7 +5,7 @@ use std::env;
 use std::ffi::OsStr;
 use std::path::Path;
 
-use crate::protocol::{ClientId, Moment, Space};
+use leasehold_proto::{ClientId, Moment, Space};
 
 /// How long endpoints keep this text, and how often it is rewritten while the client holds leases. The
 /// longest lock ends 30 s after the last renewal.

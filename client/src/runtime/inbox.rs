@@ -3,12 +3,12 @@
 use std::sync::Mutex;
 use std::task::{Context, Waker};
 
+use leasehold_proto::EndpointId;
+use leasehold_proto::engine::{Command, Notification, ValidationId};
+use leasehold_proto::wire::call::Connection;
+use leasehold_proto::wire::operation::Reply;
 use tokio::sync::oneshot;
 
-use crate::protocol::EndpointId;
-use crate::protocol::engine::{Command, Notification, ValidationId};
-use crate::protocol::wire::call::Connection;
-use crate::protocol::wire::operation::Reply;
 use crate::runtime::sync::lock;
 
 /// `Err` contains each endpoint's reply.
@@ -18,7 +18,7 @@ pub(crate) type Validated = Result<(), Vec<Option<Reply>>>;
 pub(crate) enum Input {
     /// A handle sends a command to the engine.
     Command(Command),
-    /// Like `Command`, for a command that [`Event::Validated`](crate::protocol::engine::Event::Validated)
+    /// Like `Command`, for a command that [`Event::Validated`](leasehold_proto::engine::Event::Validated)
     /// answers. The sender gets the outcome.
     Validate(ValidationId, Command, oneshot::Sender<Validated>),
     /// Release all held leases, and return their names.

@@ -7,6 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, Stream};
+use leasehold_proto::engine::{
+    Command, Engine, EngineParams, LeaseId, LeaseTerms, SessionState, ValidationId,
+};
+use leasehold_proto::wire::operation::Reply;
+use leasehold_proto::{ClientId, FencingToken, LeaseName, LockRecord, Space};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -15,11 +20,6 @@ use crate::config::{Config, Endpoints, Limits};
 use crate::endpoint::Endpoint;
 use crate::error::{self, ConnectError, EndpointReason, EndpointReasons};
 use crate::observer::Observer;
-use crate::protocol::engine::{
-    Command, Engine, EngineParams, LeaseId, LeaseTerms, SessionState, ValidationId,
-};
-use crate::protocol::wire::operation::Reply;
-use crate::protocol::{ClientId, FencingToken, LeaseName, LockRecord, Space};
 use crate::runtime::clock::{self, Clock};
 use crate::runtime::driver::Driver;
 use crate::runtime::fork::Process;

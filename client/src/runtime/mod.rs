@@ -1,4 +1,4 @@
-//! Drives `protocol::Engine`: carries its messages and sets its timers, and reports what it does.
+//! Drives `leasehold_proto::Engine`: carries its messages and sets its timers, and reports what it does.
 //!
 //! * `driver`: the task that drives the engine. `inbox`: its queue of commands.
 //! * `inner`, `shared_lease`: the state that all handles of a client, or of a lease, share. `registry`: all

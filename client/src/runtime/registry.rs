@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::{Arc, Mutex};
 
-use crate::protocol::LeaseName;
-use crate::protocol::engine::LeaseId;
+use leasehold_proto::LeaseName;
+use leasehold_proto::engine::LeaseId;
+
 use crate::runtime::shared_lease::SharedLease;
 use crate::runtime::sync::lock;
 

@@ -5,10 +5,11 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold_proto::engine::{AttemptSummary, Engine, LeaseId, LeaseStatus};
+use leasehold_proto::limiter::Delays;
+use leasehold_proto::{AttemptFailure, EndpointId, LossReason, Moment, validity};
+
 use crate::observer::{AttemptOutcome, AttemptReport, LossReport, RenewalReport};
-use crate::protocol::engine::{AttemptSummary, Engine, LeaseId, LeaseStatus};
-use crate::protocol::limiter::Delays;
-use crate::protocol::{AttemptFailure, EndpointId, LossReason, Moment, validity};
 use crate::runtime::identity;
 use crate::runtime::metrics::{Figures, Outcome, RenewalOutcome};
 use crate::runtime::observer_queue::{ObserverQueue, Report};

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker};
 
+use leasehold_proto::engine::{LeaseId, LeaseStatus, Refusal};
+use leasehold_proto::{EndpointSet, FencingToken, LeaseName, LossReason, Moment};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::protocol::engine::{LeaseId, LeaseStatus, Refusal};
-use crate::protocol::{EndpointSet, FencingToken, LeaseName, LossReason, Moment};
 use crate::runtime::sync::lock;
 
 /// How long after the client's thread the watchdog notifies a holder. This is less than the head start of the

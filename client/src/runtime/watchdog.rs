@@ -10,8 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use crate::protocol::Moment;
-use crate::protocol::engine::Command;
+use leasehold_proto::Moment;
+use leasehold_proto::engine::Command;
+
 use crate::runtime::clock::Clock;
 use crate::runtime::fork::PerProcess;
 use crate::runtime::inbox::{Inbox, Input};

@@ -6,8 +6,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
-use leasehold::protocol::attempt::waiting::QUEUE_MS;
 use leasehold::{Client, Lease};
+use leasehold_proto::attempt::waiting::QUEUE_MS;
 
 use crate::common::{self, Dice};
 

@@ -23,6 +23,7 @@ mod forgetting;
 mod handles;
 mod holders;
 mod identity;
+mod layers;
 mod loss;
 mod majority_first;
 mod memory;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use leasehold::functions::{LIBRARY_VERSION, Library};
-use leasehold::protocol::JoinRequest;
 use leasehold::{Client, EndpointState, Lease};
+use leasehold_proto::JoinRequest;
+use leasehold_proto::server::library::{LIBRARY_VERSION, Library};
 use leasehold_test_servers::RedisServers;
 
 use crate::{common, library};

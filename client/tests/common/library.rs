@@ -1,11 +1,11 @@
 //! Calls the function library on a real server without a client. Shared by several test programs.
 #![allow(unreachable_pub, dead_code, clippy::unwrap_used, reason = "two test programs use it")]
 
-use leasehold::functions::{LIBRARY, LIBRARY_VERSION, Library};
-use leasehold::protocol::wire::{
+use leasehold_proto::server::library::{LIBRARY, LIBRARY_VERSION, Library};
+use leasehold_proto::wire::{
     Arguments, BatchReply, Field, decode_batch, decode_join, decode_lock_records, decode_single,
 };
-use leasehold::protocol::{JoinReply, JoinRequest, LeaseName, LockRecord, Operation, Space};
+use leasehold_proto::{JoinReply, JoinRequest, LeaseName, LockRecord, Operation, Space};
 use leasehold_test_servers::{self as servers, CommandError, Server};
 
 /// The space used by the tests.

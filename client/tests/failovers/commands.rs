@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::protocol::Member;
 use leasehold::{Client, EndpointState, admin};
+use leasehold_proto::Member;
 use leasehold_test_servers::{Data, RedisServers};
 
 use crate::support::{self, TTL, await_state, builder, command, replica_of};

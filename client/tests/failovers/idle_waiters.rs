@@ -2,8 +2,8 @@
 //! passes the new one's messages on.
 
 use futures::future::{Either, select};
-use leasehold::functions::Library;
 use leasehold::{Client, admin};
+use leasehold_proto::server::library::Library;
 use leasehold_test_servers::{Proxy, Server};
 
 use crate::support::{self, PATIENCE, await_successor, builder, command, replica_of};

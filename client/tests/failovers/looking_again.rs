@@ -1,7 +1,7 @@
 //! Tests servers that answer, but serve no writes for now. The client keeps looking for the primary.
 
-use leasehold::functions::Library;
 use leasehold::{EndpointState, admin};
+use leasehold_proto::server::library::Library;
 use leasehold_test_servers::{Proxy, Server};
 
 use crate::support::{self, PATIENCE, await_state, builder, command, replica_of, start_cluster};

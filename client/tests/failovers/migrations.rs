@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::protocol::LeaseName;
 use leasehold::{Client, admin};
+use leasehold_proto::LeaseName;
 use leasehold_test_servers::{RedisCluster, Reply, Server};
 
 use crate::support::{PATIENCE, builder, command, start_cluster};

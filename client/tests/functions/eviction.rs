@@ -1,7 +1,7 @@
 //! Tests that a server that may evict keys votes, but never after it has evicted one.
 
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::{JoinRequest, Operation, Reply};
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::{JoinRequest, Operation, Reply};
 use leasehold_test_servers::ServerOptions;
 
 use crate::member::{VotingServer, acquire, extend, restore, validate};

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use leasehold::protocol::{Action, JoinRequest, LeaseName, Operation, OwnerId, Reply, SetId, SetRecord};
+use leasehold_proto::{Action, JoinRequest, LeaseName, Operation, OwnerId, Reply, SetId, SetRecord};
 use leasehold_test_servers::{Server, ServerOptions};
 
 use crate::member::{SET, VotingServer, follow, release, set_of};

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::{
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::{
     Action, FencingToken, JoinReply, JoinRequest, LeaseName, Member, MemberId, Operation, OwnerId, Reply,
     SetId, SetRecord,
 };

@@ -1,7 +1,7 @@
 //! Tests that a server that is out of memory still renews and releases locks, but grants none.
 
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::{FencingToken, JoinRequest, LeaseName, Reply};
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::{FencingToken, JoinRequest, LeaseName, Reply};
 
 use crate::library::{run_by, space};
 use crate::member::{VotingServer, acquire, extend, release, restore, validate};

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use leasehold::protocol::{JoinRequest, MemberId, Reply};
+use leasehold_proto::{JoinRequest, MemberId, Reply};
 use leasehold_test_servers::{Data, Server, ServerOptions};
 
 use crate::library;

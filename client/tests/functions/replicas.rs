@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use leasehold::protocol::{JoinRequest, Reply};
+use leasehold_proto::{JoinRequest, Reply};
 use leasehold_test_servers::{Server, ServerOptions};
 
 use crate::library;

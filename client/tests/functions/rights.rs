@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use leasehold::functions::LIBRARY;
+use leasehold_proto::server::library::LIBRARY;
 use leasehold_test_servers::{Data, Fsync, Persistence, Server, ServerOptions};
 
 use crate::member::{VotingServer, start_set};

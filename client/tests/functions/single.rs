@@ -1,14 +1,14 @@
 //! Tests the functions for a single operation. They do the same as a batch with one operation, but reply with
 //! just a number if everything went as requested.
 
-use leasehold::protocol::wire::{Arguments, BatchReply, Function};
-use leasehold::protocol::{Action, FencingToken, LeaseName, Operation, OwnerId, Reply};
+use leasehold_proto::wire::{Arguments, BatchReply, Function};
+use leasehold_proto::{Action, FencingToken, LeaseName, Operation, OwnerId, Reply};
 
 use crate::library;
 use crate::member::{VotingServer, acquire, release};
 
 fn now_us(subject: &VotingServer) -> u64 {
-    subject.join(&leasehold::protocol::JoinRequest::Look).server_time_us
+    subject.join(&leasehold_proto::JoinRequest::Look).server_time_us
 }
 
 fn proposing(name: &str, proposal: u64) -> Operation {

@@ -1,6 +1,6 @@
 //! Tests the text of the function library.
 
-use leasehold::functions::{LIBRARY, LIBRARY_VERSION};
+use leasehold_proto::server::library::{LIBRARY, LIBRARY_VERSION};
 
 const DEPLOYED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/leasehold.lua");
 

@@ -1,6 +1,6 @@
 //! Tests that servers that cannot be endpoints say so.
 
-use leasehold::protocol::JoinRequest;
+use leasehold_proto::JoinRequest;
 use leasehold_test_servers::{Server, ServerOptions};
 
 use crate::library;

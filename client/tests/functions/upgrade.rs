@@ -4,8 +4,8 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
-use leasehold::functions::{LIBRARY, LIBRARY_VERSION};
-use leasehold::protocol::{JoinRequest, Reply};
+use leasehold_proto::server::library::{LIBRARY, LIBRARY_VERSION};
+use leasehold_proto::{JoinRequest, Reply};
 
 use crate::library::{self, SPACE};
 use crate::member::{VotingServer, extend, validate};

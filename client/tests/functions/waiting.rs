@@ -5,9 +5,9 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use leasehold::protocol::attempt::waiting::QUEUE_LEN_MAX;
-use leasehold::protocol::wire::{BatchReply, decode_hand_over};
-use leasehold::protocol::{Action, ClientId, FencingToken, HandOver, LeaseName, Operation, OwnerId, Reply};
+use leasehold_proto::attempt::waiting::QUEUE_LEN_MAX;
+use leasehold_proto::wire::{BatchReply, decode_hand_over};
+use leasehold_proto::{Action, ClientId, FencingToken, HandOver, LeaseName, Operation, OwnerId, Reply};
 
 use crate::member::VotingServer;
 

@@ -1,7 +1,7 @@
 //! Tests that a server detects whether its data is still the data it voted with. Every history that loses,
 //! replaces or restores data must cause a quarantine, and no other may.
 
-use leasehold::protocol::JoinRequest;
+use leasehold_proto::JoinRequest;
 use leasehold_test_servers::{Data, Fsync, Persistence, Server, ServerOptions};
 
 use crate::member::{VotingServer, follow, promote};
@@ -144,7 +144,7 @@ fn a_library_that_is_loaded_again_has_no_memory() {
 
 #[test]
 fn a_batch_notices_too_and_nothing_of_it_runs() {
-    use leasehold::protocol::wire::BatchReply;
+    use leasehold_proto::wire::BatchReply;
     let subject = VotingServer::start();
     subject.command(&["FLUSHALL"]);
     let reply = subject.run(&[crate::member::acquire("job")]).unwrap();
@@ -168,7 +168,7 @@ fn a_call_in_another_database_reaches_its_space() {
 
 #[test]
 fn a_restart_shortens_no_quarantine() {
-    use leasehold::protocol::{JoinRequest, SetId, SetRecord};
+    use leasehold_proto::{JoinRequest, SetId, SetRecord};
     let persistence = Persistence::AppendOnly(Fsync::Always);
     let options = ServerOptions { persistence, ..ServerOptions::default() };
     let mut subject = VotingServer::start_with(options);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::functions::LIBRARY;
 use leasehold::{Client, ConnectError, EndpointState, admin};
+use leasehold_proto::server::library::LIBRARY;
 use leasehold_test_servers::{Data, Fault, Proxy, Server, ServerOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use leasehold::functions::LIBRARY_VERSION;
-use leasehold::protocol::JoinRequest;
 use leasehold::{Client, Lease, admin};
+use leasehold_proto::JoinRequest;
+use leasehold_proto::server::library::LIBRARY_VERSION;
 use leasehold_test_servers::{RedisServers, Server};
 
 use crate::{common, library};

@@ -61,7 +61,7 @@ async fn a_server_without_a_set_is_not_ready() {
     let servers = RedisServers::start().unwrap();
     let server = &servers.servers()[0];
     common::eventually("the library is there", || {
-        let text = leasehold::functions::LIBRARY;
+        let text = leasehold_proto::server::library::LIBRARY;
         server.command(&["FUNCTION", "LOAD", "REPLACE", text]).is_ok()
     })
     .await;

@@ -1,4 +1,4 @@
-//! The operations of the function library on one endpoint, as in `client/src/functions/`.
+//! The operations of the function library on one endpoint, as in `client/proto/src/server/`.
 
 use crate::rules::{ModelMutation, Rules, Tokens};
 use crate::state::{Answer, Endpoint, Lock, Op, Owner, Request, UNITS};

@@ -156,7 +156,7 @@ impl Failovers {
         entries
     }
 
-    /// `propose` in `functions/roster.lua`.
+    /// `propose` in `server/roster.lua`.
     fn deliver(&self, state: &mut FailoversState, proposal: u8, process: usize) -> Option<()> {
         let new = state.roster(Some(proposal))?;
         let old = state.roster(state.processes[process].proposal);

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use leasehold::admin::{self, LeaseReport, LeaseStanding};
-use leasehold::functions::LIBRARY;
 use leasehold::{AcquireError, Client, ClientBuilder};
+use leasehold_proto::server::library::LIBRARY;
 use leasehold_released::{Kind, Set, key};
 use leasehold_test_servers::{Server, ServerOptions};
 

@@ -2,7 +2,7 @@
 //! sees everything.
 //!
 //! The simulator does not model the client. Each host runs the client's own
-//! [`Engine`](leasehold::protocol::Engine), as a production process does. Servers run the in-memory store,
+//! [`Engine`](leasehold_proto::Engine), as a production process does. Servers run the in-memory store,
 //! which a differential test compares with the function library. Sockets, tasks and timers are events in one
 //! queue, and the seed determines all of them.
 //!

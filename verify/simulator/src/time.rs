@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use leasehold::protocol::Moment;
+use leasehold_proto::Moment;
 
 /// Nanoseconds in a millisecond.
 pub const NS_PER_MS: u64 = 1_000_000;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold_proto::trouble::Trouble;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
@@ -13,7 +14,6 @@ use super::at;
 use super::poll::{gather, majority, verdict};
 use super::slot_map::SlotMap;
 use crate::config::{Location, NODES_LEN_MAX};
-use crate::protocol::trouble::Trouble;
 use crate::redis::connection::CommandConnection;
 use crate::redis::dial::{Dialer, Opened, first_success};
 

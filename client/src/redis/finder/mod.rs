@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use fred::prelude::{Client, ClientLike as _, Error, Value};
 use fred::types::{ClusterHash, CustomCommand};
+use leasehold_proto::trouble::Trouble;
 
 pub(super) use self::cluster::Cluster;
 use self::cluster::SlotFinder;
@@ -21,7 +22,6 @@ pub(super) use self::slot_map::hash_tag;
 use super::connection::CommandConnection;
 use super::dial::{Dialer, Opened};
 use crate::config::{Location, Target};
-use crate::protocol::trouble::Trouble;
 
 /// The advice for a server that is not of the kind that its URL says.
 const PLAIN: &str = "name a single server with redis://";

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use leasehold_proto::trouble::Trouble;
 use tokio::time::sleep;
 
-use crate::protocol::trouble::Trouble;
 use crate::redis::dial::keep_failure;
 
 /// Collects answers until they are enough, or all servers have answered or failed. `Err` if there is none.

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use fred::prelude::Client;
 use futures::future::join_all;
+use leasehold_proto::trouble::{Remedy, Trouble};
 use tokio::time::sleep;
 
 use super::poll::{gather, majority, verdict};
 use super::{PLAIN, at, call, location};
 use crate::config::Location;
-use crate::protocol::trouble::{Remedy, Trouble};
 use crate::redis::connection::CommandConnection;
 use crate::redis::dial::{Dialer, Opened};
 use crate::redis::reply::trouble;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use fred::prelude::{Client, Value};
+use leasehold_proto::trouble::Trouble;
 
 use super::{PLAIN, call, location};
 use crate::config::Location;
-use crate::protocol::trouble::Trouble;
 use crate::redis::reply::trouble;
 
 /// Which nodes serve which slots.

@@ -10,10 +10,11 @@ mod view;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use leasehold_proto::engine::Refusal;
+use leasehold_proto::{AttemptFailure, Engine, LossReason};
+
 use self::histogram::{Histogram, RATIO_BOUNDS, TIME_BOUNDS_NS};
 pub use self::view::Metrics;
-use crate::protocol::engine::Refusal;
-use crate::protocol::{AttemptFailure, Engine, LossReason};
 
 /// Defines an enum whose variants are the values of one label.
 macro_rules! label {
@@ -171,6 +172,8 @@ impl Figures {
             LossReason::SetReplaced => Loss::SetReplaced,
             LossReason::Revoked => Loss::Revoked,
             LossReason::Released => return,
+            // The enum is non-exhaustive, so the compiler cannot ask for the label of a new reason.
+            _ => return debug_assert!(false, "{reason:?} has no label"),
         };
         add(&self.losses[loss as usize]);
     }

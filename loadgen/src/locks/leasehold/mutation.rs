@@ -160,7 +160,8 @@ impl Mutated {
 /// Replaces the function library with one that has no quarantine.
 async fn replace_library(servers: &[Client]) {
     let right = "local function quarantine_left_ms()";
-    let wrong = leasehold::functions::LIBRARY.replacen(right, &format!("{right} do return 0 end"), 1);
+    let wrong =
+        leasehold_proto::server::library::LIBRARY.replacen(right, &format!("{right} do return 0 end"), 1);
     for server in servers {
         // A server that is down has no library.
         let load = CustomCommand::new_static("FUNCTION", None, false);

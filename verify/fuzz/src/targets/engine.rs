@@ -3,15 +3,13 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use leasehold::protocol::engine::{
-    Answer, Ask, Call, Command, Engine, EngineParams, Event, LeaseId, LeaseTerms,
-};
-use leasehold::protocol::membership::join::{JoinReply, Member, MemberId, Quarantine, SetId, SetRecord};
-use leasehold::protocol::quorum::EndpointId;
-use leasehold::protocol::round_times::Ttl;
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::wire::call::{CallError, Connection};
-use leasehold::protocol::{ClientId, FencingToken, LeaseName, Moment, Renewal, Reply};
+use leasehold_proto::engine::{Answer, Ask, Call, Command, Engine, EngineParams, Event, LeaseId, LeaseTerms};
+use leasehold_proto::membership::join::{JoinReply, Member, MemberId, Quarantine, SetId, SetRecord};
+use leasehold_proto::quorum::EndpointId;
+use leasehold_proto::round_times::Ttl;
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::wire::call::{CallError, Connection};
+use leasehold_proto::{ClientId, FencingToken, LeaseName, Moment, Renewal, Reply};
 
 const INPUTS_MAX: usize = 400;
 /// A closed engine whose calls all fail must be idle after this many timeouts.

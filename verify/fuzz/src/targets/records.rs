@@ -1,9 +1,9 @@
 //! An endpoint's data, written by any program. Each line is `key=value`, or `key~value` for a key that expires; keys
 //! have no namespace. A client then adds the endpoint to a set, if possible, and runs every operation.
 
-use leasehold::memory::store::{Store, Value};
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::{
+use leasehold_proto::server::store::{Store, Value};
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::{
     Action, ClientId, FencingToken, JoinRequest, LeaseName, Member, Operation, OwnerId, Reply, SetId,
     SetRecord, Space, Vote,
 };

@@ -2,9 +2,9 @@
 //! element, or `-` for null. The first line is the number of operations.
 
 use leasehold::fuzzing::{Element, batch_reply, join_reply, server_error, wake};
-use leasehold::protocol::wire::call::CallError;
-use leasehold::protocol::wire::{BATCH_LEN_MAX, BatchReply};
-use leasehold::protocol::{HandOver, Reply};
+use leasehold_proto::wire::call::CallError;
+use leasehold_proto::wire::{BATCH_LEN_MAX, BatchReply};
+use leasehold_proto::{HandOver, Reply};
 
 pub(super) fn run(text: &str) {
     let mut lines = text.split('\n');

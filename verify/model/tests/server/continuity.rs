@@ -2,12 +2,12 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use leasehold::memory::store::{Data, Role, Store};
-use leasehold::protocol::validity::TTL_MS_MAX;
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::{Action, JoinRequest, Member, Operation, OwnerId, Reply, SetId, SetRecord};
 use leasehold_model::continuity::{Continuity, ContinuityState, ContinuityStep};
 use leasehold_model::rules::ModelMutation;
+use leasehold_proto::server::store::{Data, Role, Store};
+use leasehold_proto::validity::TTL_MS_MAX;
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::{Action, JoinRequest, Member, Operation, OwnerId, Reply, SetId, SetRecord};
 use stateright::Model;
 
 use super::{BEGIN_US, name, space};

@@ -12,8 +12,8 @@
 mod continuity;
 mod operations;
 
-use leasehold::LeaseName;
-use leasehold::protocol::Space;
+use leasehold_proto::LeaseName;
+use leasehold_proto::Space;
 
 /// The server's clock at the start.
 const BEGIN_US: u64 = 1_700_000_000_000_000;

@@ -4,15 +4,15 @@
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
-use leasehold::memory::store::{Left, Store, Value};
-use leasehold::protocol::validity::provisional_ttl_ms;
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::{
+use leasehold_model::rules::{ModelMutation, Rules, Tokens};
+use leasehold_model::state::{Answer, Endpoint, Lock, Op, Owner, Request, State, Waiter};
+use leasehold_proto::server::store::{Left, Store, Value};
+use leasehold_proto::validity::provisional_ttl_ms;
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::{
     Action, ClientId, FencingToken, JoinReply, JoinRequest, Member, Operation, OwnerId, Reply, SetId,
     SetRecord,
 };
-use leasehold_model::rules::{ModelMutation, Rules, Tokens};
-use leasehold_model::state::{Answer, Endpoint, Lock, Op, Owner, Request, State, Waiter};
 
 use super::{BEGIN_US, name, space};
 

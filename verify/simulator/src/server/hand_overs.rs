@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use leasehold::memory::store::Value;
-use leasehold::protocol::wire::operation::HandOver;
-use leasehold::protocol::{ClientId, FencingToken, OwnerId};
+use leasehold_proto::server::store::Value;
+use leasehold_proto::wire::operation::HandOver;
+use leasehold_proto::{ClientId, FencingToken, OwnerId};
 
 use super::Server;
 use crate::mutation::SimMutation;

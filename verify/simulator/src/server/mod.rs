@@ -8,19 +8,19 @@ mod split;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use leasehold::LeaseName;
-use leasehold::memory::store::{Data as OtherData, Store, Value};
-use leasehold::protocol::engine::{Answer, Ask};
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::wire::call::CallError;
-use leasehold::protocol::wire::lock_record::REVOCATION_MS;
-use leasehold::protocol::wire::operation::Operation;
-use leasehold::protocol::{ClientId, JoinRequest, LockRecord, OwnerId, SetRecord, Space};
+use hand_overs::HandOvers;
+use leasehold_proto::LeaseName;
+use leasehold_proto::engine::{Answer, Ask};
+use leasehold_proto::server::store::{Data as OtherData, Store, Value};
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::wire::call::CallError;
+use leasehold_proto::wire::lock_record::REVOCATION_MS;
+use leasehold_proto::wire::operation::Operation;
+use leasehold_proto::{ClientId, JoinRequest, LockRecord, OwnerId, SetRecord, Space};
 
 use crate::mutation::SimMutation;
 use crate::plan::{Data, ServerPlan};
 use crate::time::{At, Clock, NS_PER_MS};
-use hand_overs::HandOvers;
 
 /// The number of older data sets to keep.
 const EARLIER_LEN: usize = 64;

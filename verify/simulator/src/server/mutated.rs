@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use leasehold::FencingToken;
-use leasehold::memory::store::{Left, Value};
-use leasehold::protocol::validity::drift_ns;
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::wire::operation::{Action, HandOver, Operation, Reply};
-use leasehold::protocol::{JoinReply, JoinRequest, OwnerId};
+use leasehold_proto::FencingToken;
+use leasehold_proto::server::store::{Left, Value};
+use leasehold_proto::validity::drift_ns;
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::wire::operation::{Action, HandOver, Operation, Reply};
+use leasehold_proto::{JoinReply, JoinRequest, OwnerId};
 
 use super::Server;
 use crate::mutation::SimMutation;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::mem::swap;
 
-use leasehold::memory::store::Store;
-use leasehold::protocol::ClientId;
+use leasehold_proto::ClientId;
+use leasehold_proto::server::store::Store;
 
 use super::Server;
 use crate::time::At;

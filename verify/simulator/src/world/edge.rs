@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use leasehold::protocol::engine::{Answer, Ask};
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::wire::operation::{Action, HandOver, Operation, Reply};
-use leasehold::protocol::{FencingToken, LeaseName, OwnerId};
+use leasehold_proto::engine::{Answer, Ask};
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::wire::operation::{Action, HandOver, Operation, Reply};
+use leasehold_proto::{FencingToken, LeaseName, OwnerId};
 
 use super::World;
 use crate::mutation::SimMutation;

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use leasehold::protocol::engine::{Engine, EngineParams, LeaseId, Notification};
-use leasehold::protocol::membership::address::SERVICE;
-use leasehold::protocol::wire::call::Connection;
-use leasehold::protocol::{ClientId, EndpointId, Moment, OwnerId};
+use leasehold_proto::engine::{Engine, EngineParams, LeaseId, Notification};
+use leasehold_proto::membership::address::SERVICE;
+use leasehold_proto::wire::call::Connection;
+use leasehold_proto::{ClientId, EndpointId, Moment, OwnerId};
 
 use super::edge::Edge;
 use super::lease::Lease;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use leasehold::protocol::engine::{Ask, CallId};
-use leasehold::protocol::wire::operation::Operation;
+use leasehold_proto::engine::{Ask, CallId};
+use leasehold_proto::wire::operation::Operation;
 
 use super::{Event, Message, World};
 use crate::mutation::SimMutation;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use leasehold::FencingToken;
-use leasehold::protocol::engine::{Command, Event as Told, LeaseId, LeaseStatus, Refusal};
-use leasehold::protocol::{AttemptFailure, LeaseEvent, LossReason, Moment, OwnerId};
+use leasehold_proto::FencingToken;
+use leasehold_proto::engine::{Command, Event as Told, LeaseId, LeaseStatus, Refusal};
+use leasehold_proto::{AttemptFailure, LeaseEvent, LossReason, Moment, OwnerId};
 
 use super::World;
 use crate::checker::{End, GrantId};

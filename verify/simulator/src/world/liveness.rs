@@ -1,9 +1,9 @@
 //! Checks on the world itself: leftover keys, false losses, wrong refusals. After the faults, a quiet phase
 //! checks that every lock can be granted again.
 
-use leasehold::protocol::engine::{LeaseId, Refusal, SessionState};
-use leasehold::protocol::wire::operation::{Operation, Reply};
-use leasehold::protocol::{LossReason, OwnerId};
+use leasehold_proto::engine::{LeaseId, Refusal, SessionState};
+use leasehold_proto::wire::operation::{Operation, Reply};
+use leasehold_proto::{LossReason, OwnerId};
 
 use super::faults::is_about_clocks;
 use super::host::{address, other_address};
@@ -94,7 +94,7 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn holds(&self, endpoint: usize, name: &leasehold::LeaseName, owner: OwnerId) -> bool {
+    pub(super) fn holds(&self, endpoint: usize, name: &leasehold_proto::LeaseName, owner: OwnerId) -> bool {
         let lock = self.servers[endpoint].lock(name, self.now);
         lock.is_some_and(|lock| lock.starts_with(&owner.to_string()))
     }
@@ -407,7 +407,7 @@ impl World<'_> {
     }
 
     /// Records that a message about leases on a name was lost, duplicated or stalled.
-    pub(super) fn note_disturbed_name(&mut self, host: usize, name: &leasehold::LeaseName) {
+    pub(super) fn note_disturbed_name(&mut self, host: usize, name: &leasehold_proto::LeaseName) {
         let leases = self.hosts[host].leases.values().filter(|lease| self.names[lease.name] == *name);
         leases.filter_map(|lease| lease.grant).for_each(|grant| self.checker.noise(grant));
     }

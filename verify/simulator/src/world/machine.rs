@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use leasehold::protocol::engine::Ask;
+use leasehold_proto::engine::Ask;
 
 use super::{Event, World};
 use crate::plan::{Machine, Plan};

@@ -21,8 +21,10 @@ mod tests;
 
 use std::rc::Rc;
 
-use leasehold::LeaseName;
-use leasehold::protocol::engine::{Answer, Ask, CallId, Notification};
+use host::Host;
+use leasehold_proto::LeaseName;
+use leasehold_proto::engine::{Answer, Ask, CallId, Notification};
+pub use requests::Second;
 
 use crate::checker::{Checker, Counts, Violation};
 use crate::mutation::SimMutation;
@@ -31,8 +33,6 @@ use crate::queue::Queue;
 use crate::random::{Dice, Stream};
 use crate::server::{SNAPSHOT_MS, Server};
 use crate::time::{At, NS_PER_MS};
-use host::Host;
-pub use requests::Second;
 
 /// An event. `endpoint` is the index of a server in the plan.
 #[derive(Debug)]

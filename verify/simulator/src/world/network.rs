@@ -4,10 +4,10 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use leasehold::protocol::engine::{Answer, Ask, Call, CallId};
-use leasehold::protocol::wire::BatchReply;
-use leasehold::protocol::wire::call::{CallError, Connection};
-use leasehold::protocol::wire::operation::{Action, Operation, Reply};
+use leasehold_proto::engine::{Answer, Ask, Call, CallId};
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::wire::call::{CallError, Connection};
+use leasehold_proto::wire::operation::{Action, Operation, Reply};
 
 use super::edge::Changed;
 use super::late::{Backlog, GivenUp};

@@ -5,7 +5,7 @@
 //! After a failover, a connection may stay open at the old primary. Replication or the cluster bus then delivers the new
 //! primary's messages, although that server counts no listener. Clients before 0.1.4 keep such a connection for good.
 
-use leasehold::protocol::engine::Notification;
+use leasehold_proto::engine::Notification;
 
 use super::{Event, World};
 use crate::plan::Direction;

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use leasehold::protocol::engine::{Answer, Ask};
-use leasehold::protocol::membership::set_move::{SetMove, Step};
-use leasehold::protocol::{JoinReply, JoinRequest, SetId, SetRecord};
+use leasehold_proto::engine::{Answer, Ask};
+use leasehold_proto::membership::set_move::{SetMove, Step};
+use leasehold_proto::{JoinReply, JoinRequest, SetId, SetRecord};
 
 use super::host::address;
 use super::{Event, World};

@@ -1,9 +1,9 @@
 //! Operators that revoke leases, and may be interrupted after any endpoint. A lease must never be renewed
 //! after a majority knows that it was revoked.
 
-use leasehold::protocol::engine::LeaseId;
-use leasehold::protocol::wire::lock_record::possible_holders;
-use leasehold::protocol::{Moment, OwnerId};
+use leasehold_proto::engine::LeaseId;
+use leasehold_proto::wire::lock_record::possible_holders;
+use leasehold_proto::{Moment, OwnerId};
 
 use super::operator::OperatorEvent;
 use super::{Event, World};

@@ -1,8 +1,8 @@
 //! Tasks: they request leases, work under them, and release them, or fail to.
 
-use leasehold::protocol::Renewal;
-use leasehold::protocol::engine::{Command, LeaseId, LeaseTerms, Refusal, ValidationId};
-use leasehold::protocol::round_times::Ttl;
+use leasehold_proto::Renewal;
+use leasehold_proto::engine::{Command, LeaseId, LeaseTerms, Refusal, ValidationId};
+use leasehold_proto::round_times::Ttl;
 
 use super::lease::Lease;
 use super::{Event, World};

@@ -1,7 +1,7 @@
 //! Checks that a long lease can survive the next fault, and that it survives each single one.
 
-use leasehold::protocol::LossReason;
-use leasehold::protocol::engine::LeaseId;
+use leasehold_proto::LossReason;
+use leasehold_proto::engine::LeaseId;
 
 use super::World;
 use crate::checker::{GrantId, Rule};

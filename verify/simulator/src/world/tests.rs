@@ -1,8 +1,8 @@
 //! Tests that the checks on the world excuse what they should, and no more.
 
-use leasehold::protocol::engine::LeaseId;
-use leasehold::protocol::wire::operation::{Action, Operation};
-use leasehold::protocol::{FencingToken, LossReason, OwnerId};
+use leasehold_proto::engine::LeaseId;
+use leasehold_proto::wire::operation::{Action, Operation};
+use leasehold_proto::{FencingToken, LossReason, OwnerId};
 
 use super::*;
 use crate::checker::Rule;

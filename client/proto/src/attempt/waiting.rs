@@ -1,0 +1,171 @@
+//! When a waiter asks again, because notifications may be lost.
+//!
+//! An attempt that finds the lock held joins the wait queue on each endpoint that it asked. When the lock is released, the
+//! endpoint grants it to the first waiter and notifies it. Notifications from a majority make a lease
+//! ([`Attempt`](super::Attempt)). A waiter that missed one asks again, and learns that it has the lock.
+
+use crate::hash::spread;
+use crate::quorum::{EndpointId, EndpointSet, Quorum};
+use crate::time::{Moment, NS_PER_MS};
+use crate::validity::provisional_ttl_ms;
+use crate::wire::operation::Reply;
+
+/// How long an endpoint keeps a queue after the last request.
+pub const QUEUE_MS: u32 = 15_000;
+/// The most waiters in one queue on an endpoint.
+pub const QUEUE_LEN_MAX: u32 = 1_024;
+/// How far a ticket may differ from the endpoint's clock, after subtracting the time waited.
+pub const TICKET_SLACK_US: u64 = 500_000;
+/// The longest wait that a ticket can express.
+pub const TICKET_AGE_US_MAX: u64 = 3_600_000_000;
+
+/// Without a notification, the first waiter asks again after this time, and each one behind it this much
+/// later.
+const POLL_NS: u64 = 500 * NS_PER_MS;
+const POLL_NS_STEP: u64 = 25 * NS_PER_MS;
+/// The longest interval. An endpoint keeps the queue for more than three of them.
+const POLL_NS_MAX: u64 = 4_000 * NS_PER_MS;
+/// Once the lock must have expired, the first waiter asks after this time, and each one behind it this much
+/// later.
+const EXPIRY_NS: u64 = NS_PER_MS;
+const EXPIRY_NS_STEP: u64 = 50 * NS_PER_MS;
+/// The delays after failed attempts: the first one, and the longest.
+const RETRY_NS_FIRST: u64 = 2 * NS_PER_MS;
+const RETRY_NS_MAX: u64 = 64 * NS_PER_MS;
+/// How long a waiter waits for more notifications if it has fewer than a majority.
+const LONE_WAKE_NS_MIN: u64 = 50 * NS_PER_MS;
+const LONE_WAKE_NS_MAX: u64 = 100 * NS_PER_MS;
+
+/// The state machine of one waiter, from its first attempt until its grant.
+///
+/// Inputs: [`handle_start`](Self::handle_start), [`handle_queued`](Self::handle_queued),
+/// [`handle_failure`](Self::handle_failure), [`handle_wake`](Self::handle_wake). Output:
+/// [`poll_timeout`](Self::poll_timeout), the moment to ask again. A spurious wake-up at worst makes the
+/// waiter ask earlier.
+#[derive(Clone, Debug)]
+pub struct Waiting {
+    quorum: Quorum,
+    jitter_seed: u64,
+    /// Offsets the moments at which this client's waiters ask together from those of other clients.
+    phase_ns: u64,
+    /// How many times the waiter has asked.
+    asked: u32,
+    /// The number of failed attempts. Being queued does not reset it. Otherwise a waiter that repeatedly wins
+    /// and loses one endpoint would ask every few milliseconds while the other endpoints hold a lock that
+    /// nobody releases.
+    failures: u32,
+    /// The endpoints that have sent a notification since the last attempt began.
+    woken: EndpointSet,
+    try_at: Moment,
+}
+
+impl Waiting {
+    /// A waiter that may ask at once. `phase_ns` is the same for all waiters of a client, and differs between
+    /// clients.
+    #[must_use]
+    pub const fn new(quorum: Quorum, jitter_seed: u64, phase_ns: u64) -> Self {
+        let woken = EndpointSet::EMPTY;
+        let try_at = Moment::from_nanos(0);
+        Self { quorum, jitter_seed, phase_ns, asked: 0, failures: 0, woken, try_at }
+    }
+
+    /// When the next attempt should begin.
+    #[must_use]
+    pub const fn poll_timeout(&self) -> Moment {
+        self.try_at
+    }
+
+    /// Begins an attempt. Earlier notifications no longer count.
+    pub fn handle_start(&mut self) {
+        self.woken = EndpointSet::EMPTY;
+        self.asked = self.asked.saturating_add(1);
+    }
+
+    /// The waiter is queued for a lock with this TTL. `replies` has each endpoint's reply, in order.
+    pub fn handle_queued(&mut self, now: Moment, replies: &[Option<Reply>], ttl_ms: u32) {
+        self.try_at = self.at_position(now, self.position(replies), ttl_ms);
+        self.hurry(now);
+    }
+
+    /// An attempt failed without a place in the queue. The waiter polls with growing delays.
+    pub fn handle_failure(&mut self, now: Moment) {
+        self.failures = self.failures.saturating_add(1);
+        self.try_at = now.plus_ns(retry_delay_ns(self.failures, self.jitter_seed));
+        self.hurry(now);
+    }
+
+    /// An endpoint has granted the lock to this waiter, or may have done so without a notification.
+    pub fn handle_wake(&mut self, now: Moment, endpoint: EndpointId) {
+        self.woken.insert(endpoint);
+        self.hurry(now);
+    }
+
+    /// Another caller of this client has used the waiter's place in the queues. It asks again at once.
+    pub fn handle_lost_place(&mut self, now: Moment) {
+        self.try_at = self.try_at.min(now);
+    }
+
+    /// Brings the next attempt forward after a notification. Never delays it.
+    fn hurry(&mut self, now: Moment) {
+        let at = match self.woken.len() {
+            0 => return,
+            count if count >= self.quorum.majority() => now,
+            _ => now.plus_ns(self.draw(LONE_WAKE_NS_MIN, LONE_WAKE_NS_MAX)),
+        };
+        self.try_at = self.try_at.min(at);
+    }
+
+    /// The place in the queue, and how long a majority of endpoints keeps the lock from this waiter.
+    fn position(&self, replies: &[Option<Reply>]) -> Position {
+        let places = replies.iter().flatten().filter_map(|reply| match reply {
+            Reply::Waiting { left_ms, ahead } => Some((*left_ms, *ahead)),
+            // This endpoint has granted the lock to the waiter.
+            Reply::Granted { .. } => Some((u64::MAX, 0)),
+            _ => None,
+        });
+        let (mut left_ms, mut ahead): (Vec<u64>, Vec<u32>) = places.unzip();
+        ahead.sort_unstable();
+        left_ms.sort_unstable();
+        let deciding = usize::try_from(self.quorum.majority()).unwrap_or(usize::MAX).saturating_sub(1);
+        let ahead = ahead.get(deciding).copied();
+        let left_ms = left_ms.get(deciding).copied();
+        Position { ahead: ahead.unwrap_or_default(), left_ms: left_ms.unwrap_or(u64::MAX) }
+    }
+
+    fn at_position(&self, now: Moment, position: Position, ttl_ms: u32) -> Moment {
+        let ahead = u64::from(position.ahead);
+        // An endpoint forgets a request after half of the granted time. Ask twice within it.
+        let refresh_ns = u64::from(provisional_ttl_ms(ttl_ms)) * NS_PER_MS / 4;
+        let poll_ns =
+            ahead.saturating_mul(POLL_NS_STEP).saturating_add(POLL_NS).min(POLL_NS_MAX).min(refresh_ns);
+        let polled = self.in_step(now.plus_ns(self.draw(poll_ns - poll_ns / 8, poll_ns)), poll_ns / 8);
+        let expired_ns = ahead.saturating_mul(EXPIRY_NS_STEP).saturating_add(EXPIRY_NS);
+        let expired = now.plus_ms(position.left_ms).plus_ns(self.draw(expired_ns, expired_ns + EXPIRY_NS));
+        polled.min(expired)
+    }
+
+    /// Rounds `at` down to a moment at which this client's waiters ask together, so that one call carries
+    /// many requests. Steps are powers of two, so that longer steps coincide with shorter ones.
+    fn in_step(&self, at: Moment, step_ns_max: u64) -> Moment {
+        let step_ns = 1 << step_ns_max.max(1).ilog2();
+        at.minus_ns(at.as_nanos().wrapping_add(self.phase_ns) % step_ns)
+    }
+
+    fn draw(&self, low: u64, high: u64) -> u64 {
+        spread(low, high, self.jitter_seed, self.asked)
+    }
+}
+
+/// The delay after the `failures`-th failed attempt (from 1). It doubles from 2 ms to 64 ms. Half of it is
+/// jitter, so that waiters woken at the same time do not all return at the same time.
+fn retry_delay_ns(failures: u32, seed: u64) -> u64 {
+    let doublings = failures.saturating_sub(1).min(5);
+    let delay_ns = (RETRY_NS_FIRST << doublings).min(RETRY_NS_MAX);
+    spread(delay_ns / 2, delay_ns, seed, failures)
+}
+
+/// A waiter's place in the queue.
+struct Position {
+    ahead: u32,
+    left_ms: u64,
+}

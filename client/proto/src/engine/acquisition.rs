@@ -1,0 +1,240 @@
+//! Acquisitions: callers that want a lease, from their request to its outcome.
+
+use std::collections::BTreeSet;
+
+use super::Engine;
+use super::attempts::ActiveAttempt;
+use super::messages::{Event, LeaseId, LeaseTerms, Refusal};
+use super::timers::Timer;
+use crate::attempt::AttemptFailure;
+use crate::attempt::waiting::Waiting;
+use crate::time::{Moment, NS_PER_MS};
+
+/// The least time that a caller gives endpoints to reply, in nanoseconds. With less, a pause of this process would
+/// look like an endpoint that does not answer.
+pub(super) const ANSWER_NS_MIN: u64 = 100 * NS_PER_MS;
+
+/// A caller that wants a lease.
+#[derive(Debug)]
+pub(super) struct Acquisition {
+    pub(super) terms: Box<LeaseTerms>,
+    /// The wall clock when the caller was admitted. It determines the place in the queues, here and on
+    /// endpoints.
+    pub(super) ticket: u64,
+    pub(super) began: Moment,
+    /// How long to wait for replies, even if the caller's own wait is over.
+    pub(super) answers_until: Moment,
+    /// When the caller asks again, if it is waiting. It is in the queue for its name unless that was full.
+    pub(super) waiting: Option<Waiting>,
+    /// The current attempt, which may be queued on endpoints.
+    pub(super) attempt: Option<u64>,
+    /// Why the last attempt failed.
+    pub(super) failed: Option<Box<Refusal>>,
+    pub(super) timer: Option<Moment>,
+}
+
+impl Acquisition {
+    pub(super) fn give_up(&self) -> Moment {
+        self.began.plus_ns(self.terms.wait_ns)
+    }
+}
+
+impl Engine {
+    pub(super) fn acquire(&mut self, now: Moment, id: LeaseId, terms: Box<LeaseTerms>) {
+        if self.is_closed {
+            self.events.push_back(Event::NotGranted { lease: id, refusal: Refusal::Shutdown });
+            return;
+        }
+        // Joining a queue costs no attempt, and held-back callers would lose their order.
+        let joins_queue = terms.wait_ns > 0 && self.queues.contains_key(&terms.name);
+        let acquisition = Acquisition {
+            terms,
+            ticket: 0,
+            began: now,
+            answers_until: now.plus_ns(self.answer_time_ns()),
+            waiting: None,
+            attempt: None,
+            failed: None,
+            timer: None,
+        };
+        self.acquisitions.insert(id, acquisition);
+        if joins_queue || self.congestion.may_begin() {
+            self.begin_or_queue(now, id);
+        } else {
+            self.hold_back(id);
+        }
+        self.plan_acquisition(id);
+    }
+
+    /// Lets the caller ask the endpoints, or wait behind this client's other callers for the same name.
+    pub(super) fn begin_or_queue(&mut self, now: Moment, id: LeaseId) {
+        let proposal = self.next_proposal(now);
+        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        if acquisition.waiting.is_none() {
+            acquisition.ticket = proposal.saturating_sub(acquisition.terms.waited_ns / 1_000);
+            if acquisition.terms.wait_ns > 0 && self.is_listening {
+                self.enqueue(id);
+            }
+        }
+        if self.may_ask(id) {
+            self.begin_attempt(now, id, proposal);
+        }
+    }
+
+    /// Handles a caller that left. Returns whether it had a pending acquisition.
+    pub(super) fn cancel_acquisition(&mut self, now: Moment, id: LeaseId) -> bool {
+        let Some(attempt) = self.acquisitions.get(&id).map(|acquisition| acquisition.attempt) else {
+            return false;
+        };
+        if let Some(number) = attempt {
+            self.report_attempt(now, number, Some(AttemptFailure::Cancelled));
+            self.drive_attempt(now, number, |machine, _| machine.handle_cancel());
+        }
+        self.end_acquisition(now, id);
+        true
+    }
+
+    /// Shuts down: no lease is granted from here on.
+    pub(super) fn close(&mut self, now: Moment) {
+        self.is_closed = true;
+        let waiting: Vec<LeaseId> = self.acquisitions.keys().copied().collect();
+        for id in waiting {
+            self.cancel_acquisition(now, id);
+            self.events.push_back(Event::NotGranted { lease: id, refusal: Refusal::Shutdown });
+        }
+    }
+
+    pub(super) fn refuse(&mut self, now: Moment, id: LeaseId, refusal: Refusal) {
+        self.end_acquisition(now, id);
+        self.events.push_back(Event::NotGranted { lease: id, refusal });
+    }
+
+    /// Refuses a caller whose last request was not sent, because this client has too many.
+    pub(super) fn refuse_overload(&mut self, now: Moment, id: LeaseId) {
+        let known = self.known_refusal(now, id);
+        self.refuse(now, id, known.unwrap_or(Refusal::Overloaded));
+    }
+
+    /// Handles the timeout of an acquisition.
+    pub(super) fn handle_acquisition_timeout(&mut self, now: Moment, id: LeaseId) {
+        let answer_time_ns = self.answer_time_ns();
+        let attempt = self.acquisitions.get(&id).and_then(|acquisition| acquisition.attempt);
+        let are_answering = attempt.is_some_and(|number| self.has_majority_answered(number));
+        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        acquisition.timer = None;
+        acquisition.answers_until = acquisition.answers_until.max(self.resumed_at.plus_ns(answer_time_ns));
+        let is_over = acquisition.give_up() <= now;
+        // If a majority has replied since the request, to this caller or another one, the endpoints are busy,
+        // not down. Wait longer.
+        if now >= acquisition.answers_until && are_answering {
+            acquisition.answers_until = now.plus_ns(answer_time_ns);
+        }
+        let awaits_answers = now < acquisition.answers_until;
+        let is_given_up = is_over && !awaits_answers;
+        let is_queued = |number: &u64| self.attempts.get(number).map(|attempt| attempt.machine.is_queued());
+        match attempt.and_then(|number| Some((number, is_queued(&number)?))) {
+            Some((number, false)) => self.time_out_attempt(now, number, is_given_up),
+            Some((number, true)) if is_over => {
+                self.drive_attempt(now, number, |machine, _| machine.handle_end_of_wait());
+                self.settle_attempt(now, number);
+            }
+            None if self.held_back.contains(&id) && !is_given_up => {}
+            None if self.held_back.contains(&id) => self.refuse_overload(now, id),
+            None if is_over => match self.known_refusal(now, id) {
+                Some(refusal) => self.refuse(now, id, refusal),
+                // Nobody can tell this caller why it has no lease, so it asks once, as if it did not wait.
+                None => {
+                    let proposal = self.next_proposal(now);
+                    self.begin_attempt(now, id, proposal);
+                }
+            },
+            _ if self.is_due(now, id) => self.ask(now, id),
+            _ => {}
+        }
+        self.plan_acquisition(id);
+    }
+
+    /// Why a caller that is not asking has no lease, as far as this client knows: its last attempt failed, or somebody
+    /// else has the lease. The first in its queue may have learnt that.
+    pub(super) fn known_refusal(&mut self, now: Moment, id: LeaseId) -> Option<Refusal> {
+        let failed = self.acquisitions.get_mut(&id)?.failed.take();
+        if let Some(failed) = failed.filter(|failed| **failed != Refusal::Overloaded) {
+            return Some(*failed);
+        }
+        let name = &self.acquisitions.get(&id)?.terms.name;
+        let first = self.queues.get(name).and_then(BTreeSet::first);
+        let first = first.and_then(|(_, first)| self.acquisitions.get(first));
+        let attempt = first.and_then(|first| self.attempts.get(&first.attempt?));
+        if let Some(ActiveAttempt { machine, claim, .. }) = attempt.map(AsRef::as_ref)
+            && let failure @ AttemptFailure::Held { .. } = machine.classify()
+        {
+            let replies = machine.replies().to_vec();
+            return Some(Refusal::Attempt { failure, replies, ttl_ms: claim.ttl_ms });
+        }
+        self.held_here(now, name).or_else(|| first?.failed.as_deref().cloned())
+    }
+
+    /// Sets the timer of an acquisition for its next step.
+    pub(super) fn plan_acquisition(&mut self, id: LeaseId) {
+        let Some(acquisition) = self.acquisitions.get(&id) else { return };
+        let give_up = acquisition.give_up();
+        let attempt = acquisition.attempt.and_then(|number| self.attempts.get(&number));
+        let at = match attempt {
+            Some(attempt) if !attempt.machine.is_queued() => {
+                // Wait at least until replies can have arrived. After a majority has voted, the attempt's own
+                // timeout is enough.
+                let give_up = give_up.max(acquisition.answers_until);
+                let cut = attempt.machine.is_voting().then_some(give_up);
+                [attempt.machine.poll_timeout(), cut].into_iter().flatten().min()
+            }
+            _ if self.held_back.contains(&id) => Some(give_up.max(acquisition.answers_until)),
+            _ => {
+                let waiting = acquisition.waiting.as_ref().filter(|_| self.may_ask(id));
+                Some(waiting.map_or(give_up, |waiting| waiting.poll_timeout().min(give_up)))
+            }
+        };
+        if let Some(acquisition) = self.acquisitions.get_mut(&id) {
+            self.timers.set(Timer::Acquisition(id), &mut acquisition.timer, at);
+        }
+    }
+
+    /// How long a caller that does not wait gives endpoints to reply: at least a fifth of the request timeout,
+    /// with which users allow for the stalls that no measurement shows.
+    pub(super) fn answer_time_ns(&self) -> u64 {
+        self.late_ns().max(u64::from(self.params.request_timeout_ms) * NS_PER_MS / 5)
+    }
+
+    /// After how long a majority's reply is late: much longer than it usually takes.
+    pub(super) fn late_ns(&self) -> u64 {
+        let usual_ns = self.rounds.p99_ns().unwrap_or_else(|| self.round_trip_ns());
+        let limit_ns = u64::from(self.params.request_timeout_ms) * NS_PER_MS;
+        usual_ns.saturating_mul(4).max(ANSWER_NS_MIN).min(limit_ns)
+    }
+
+    /// Removes an acquisition everywhere. The next one in its queue may become the first.
+    pub(super) fn end_acquisition(&mut self, now: Moment, id: LeaseId) -> Option<Acquisition> {
+        let mut acquisition = self.acquisitions.remove(&id)?;
+        self.held_back.remove(&id);
+        self.timers.set(Timer::Acquisition(id), &mut acquisition.timer, None);
+        let name = &acquisition.terms.name;
+        if let Some(queue) = self.queues.get_mut(name)
+            && queue.remove(&(acquisition.ticket, id))
+        {
+            let next = queue.first().map(|&(_, next)| next);
+            if queue.is_empty() {
+                self.queues.remove(name);
+            }
+            if let Some(next) = next {
+                // A client has one place in each endpoint's queue. If this caller was overtaken here, it has lost it.
+                if let Some(Acquisition { attempt: Some(_), waiting: Some(waiting), .. }) =
+                    self.acquisitions.get_mut(&next)
+                {
+                    waiting.handle_lost_place(now);
+                }
+                self.plan_acquisition(next);
+            }
+        }
+        debug_assert!(now >= acquisition.began, "time does not run back");
+        Some(acquisition)
+    }
+}

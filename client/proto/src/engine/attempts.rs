@@ -1,0 +1,421 @@
+//! Attempts: the requests for one caller, and their outcome.
+
+use super::acquisition::ANSWER_NS_MIN;
+use super::link::ReplyTo;
+use super::messages::{AttemptSummary, Event, LeaseId, Refusal};
+use super::{Claim, Engine};
+use crate::attempt::{Attempt, AttemptFailure, AttemptParams};
+use crate::fence::OwnerId;
+use crate::quorum::{ENDPOINTS_MAX, EndpointId};
+use crate::time::{Moment, NS_PER_MS};
+use crate::validity::request_timeout_ms;
+use crate::wire::operation::{Reply, Round};
+
+/// An attempt. Its number is the lower half of its owner id. It is kept until none of its requests is pending, even
+/// if its acquisition has ended.
+#[derive(Debug)]
+pub(super) struct ActiveAttempt {
+    pub(super) lease: LeaseId,
+    pub(super) machine: Attempt,
+    pub(super) claim: Claim,
+    /// Requests without a reply.
+    pub(super) pending: u32,
+    /// Whether it counts towards the limit on concurrent attempts.
+    pub(super) is_under_way: bool,
+    /// When the endpoints were last asked.
+    pub(super) asked: Moment,
+    pub(super) first_reply: Option<Moment>,
+    pub(super) last_reply: Moment,
+    /// The engine's `invalidations` when the attempt began.
+    pub(super) invalidations: u64,
+}
+
+impl Engine {
+    pub(super) fn begin_attempt(&mut self, now: Moment, id: LeaseId, proposal: u64) {
+        let longest_ms = self.ttl_ms_longest();
+        let number = self.next_random();
+        let heard = self.heard;
+        let quorum = self.quorum();
+        if !self.congestion.may_begin() {
+            self.hold_back(id);
+            return;
+        }
+        let Some(acquisition) = self.acquisitions.get(&id) else { return };
+        let (first, patience_ns) = self.choose(now, &acquisition.terms.name);
+        // An attempt that replaces a queued one takes over its places on all endpoints.
+        let first = if acquisition.attempt.is_some() { quorum.all() } else { first };
+        let answers_until = now.plus_ns(self.answer_time_ns());
+        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        self.congestion.handle_begin();
+        let ttl_ms = acquisition.terms.ttl.ms(&self.rounds, longest_ms);
+        let timeout_ms = request_timeout_ms(self.params.request_timeout_ms, ttl_ms);
+        acquisition.answers_until = acquisition.answers_until.max(answers_until);
+        let left_ns = acquisition.give_up().max(acquisition.answers_until).ns_since(now);
+        let params = AttemptParams {
+            quorum,
+            first,
+            patience_ns,
+            patience_ns_max: (left_ns / 2).min(u64::from(timeout_ms) * NS_PER_MS),
+            ttl_ms,
+            proposal,
+            t0: now,
+            // A request may wait this long before it is sent, and again for its reply.
+            reply_timeout_ms: timeout_ms.saturating_mul(2),
+        };
+        // A caller that gives up unless it wins now must not join the queues on endpoints.
+        let machine = if acquisition.give_up() > now {
+            Attempt::waiting(params, acquisition.ticket, heard)
+        } else {
+            Attempt::new(params)
+        };
+        if let Some(waiting) = &mut acquisition.waiting {
+            waiting.handle_start();
+        }
+        acquisition.attempt = Some(number);
+        let claim = Claim {
+            name: acquisition.terms.name.clone(),
+            owner: OwnerId::of(self.params.client, number),
+            ttl_ms,
+            timeout_ms,
+        };
+        let attempt = ActiveAttempt {
+            lease: id,
+            machine,
+            claim,
+            pending: 0,
+            is_under_way: true,
+            asked: now,
+            first_reply: None,
+            last_reply: now,
+            invalidations: self.invalidations,
+        };
+        self.attempts.insert(number, Box::new(attempt));
+        self.drive_attempt(now, number, |_, _| {});
+    }
+
+    /// Lets a caller wait in the client, which costs endpoints nothing.
+    pub(super) fn hold_back(&mut self, id: LeaseId) {
+        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        self.held_back.insert(id);
+        // The endpoints are busy, not down, so give them the full timeout.
+        acquisition.answers_until = acquisition.began.plus_ms(self.params.request_timeout_ms.into());
+    }
+
+    /// Starts attempts for waiting callers, up to the limit. Refuses callers that would give up before
+    /// endpoints can reply.
+    pub(super) fn admit_attempts(&mut self, now: Moment) {
+        let timeout_ns = u64::from(self.params.request_timeout_ms) * NS_PER_MS;
+        let answered_at = now.plus_ns(ANSWER_NS_MIN.min(timeout_ns / 2));
+        while self.congestion.may_begin()
+            && let Some(id) = self.congestion.next(&mut self.held_back)
+        {
+            let Some(acquisition) = self.acquisitions.get(&id) else { continue };
+            if acquisition.give_up().max(acquisition.answers_until) < answered_at {
+                self.refuse_overload(now, id);
+            } else {
+                self.begin_or_queue(now, id);
+                self.plan_acquisition(id);
+            }
+        }
+    }
+
+    /// Asks the endpoints on behalf of a waiter.
+    pub(super) fn ask(&mut self, now: Moment, id: LeaseId) {
+        let proposal = self.next_proposal(now);
+        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        let Some(number) = acquisition.attempt else {
+            self.begin_attempt(now, id, proposal);
+            return;
+        };
+        if let Some(waiting) = &mut acquisition.waiting {
+            waiting.handle_start();
+        }
+        // For metrics, each request of an attempt in the queue counts as an attempt.
+        self.report_attempt(now, number, Some(AttemptFailure::Held { left_ms: 0 }));
+        if let Some(attempt) = self.attempts.get_mut(&number) {
+            attempt.asked = now;
+            attempt.first_reply = None;
+            attempt.last_reply = now;
+        }
+        self.drive_attempt(now, number, |machine, now| machine.handle_refresh(now, proposal));
+    }
+
+    pub(super) fn reply_to_attempt(
+        &mut self,
+        now: Moment,
+        number: u64,
+        endpoint: EndpointId,
+        round: Round,
+        reply: Reply,
+    ) {
+        let Some(attempt) = self.attempts.get_mut(&number) else { return };
+        attempt.note_reply(now, reply.is_answer());
+        self.drive_attempt(now, number, |machine, now| machine.handle_reply(now, endpoint, round, reply));
+        self.settle_attempt(now, number);
+    }
+
+    /// Records that a request of an attempt has ended, with or without a reply.
+    pub(super) fn end_attempt_request(&mut self, number: u64) {
+        if let Some(attempt) = self.attempts.get_mut(&number) {
+            attempt.pending = attempt.pending.saturating_sub(1);
+        }
+        self.forget_attempt(number);
+    }
+
+    /// Forgets an attempt that is over and has no pending requests.
+    fn forget_attempt(&mut self, number: u64) {
+        if self.attempts.get(&number).is_some_and(|attempt| attempt.is_over()) {
+            self.attempts.remove(&number);
+        }
+    }
+
+    pub(super) fn drive_attempt(
+        &mut self,
+        now: Moment,
+        number: u64,
+        input: impl FnOnce(&mut Attempt, Moment),
+    ) {
+        let Some(attempt) = self.attempts.get_mut(&number) else { return };
+        input(&mut attempt.machine, now);
+        let is_settled = attempt.machine.outcome().is_some() || attempt.machine.is_queued();
+        if is_settled && std::mem::take(&mut attempt.is_under_way) {
+            self.congestion.handle_end();
+        }
+        if let Some(request) = attempt.machine.poll_request() {
+            attempt.pending += request.endpoints.len();
+            let claim = attempt.claim.clone();
+            self.send(now, ReplyTo::Attempt(number), &claim, request);
+        }
+    }
+
+    /// Handles the timeout of an attempt that awaits replies. `is_last`: the caller has stopped waiting.
+    pub(super) fn time_out_attempt(&mut self, now: Moment, number: u64, is_last: bool) {
+        // A late hand-over says nothing about how long replies take.
+        let was_overdue = |this: &Self| {
+            let machine = this.attempts.get(&number).map(|attempt| &attempt.machine);
+            machine.is_some_and(|machine| machine.has_asked_others() && !machine.was_handed_over())
+        };
+        let was_overdue_before = was_overdue(self);
+        self.drive_attempt(now, number, |machine, now| {
+            machine.handle_timeout(now);
+            if is_last {
+                machine.handle_end_of_wait();
+            }
+        });
+        if !was_overdue_before && was_overdue(self) {
+            self.patience.handle_overdue();
+        }
+        self.settle_attempt(now, number);
+    }
+
+    /// Acts on the outcome of an attempt, if its caller is still waiting.
+    pub(super) fn settle_attempt(&mut self, now: Moment, number: u64) {
+        let Some(attempt) = self.attempts.get(&number) else { return };
+        let id = attempt.lease;
+        if self.acquisitions.get(&id).is_none_or(|acquisition| acquisition.attempt != Some(number)) {
+            return;
+        }
+        match attempt.machine.outcome() {
+            None if attempt.machine.is_in_the_way() => self.make_way(now, id, number),
+            None if attempt.machine.is_queued() => {
+                let replies = attempt.machine.replies().to_vec();
+                let ttl_ms = attempt.claim.ttl_ms;
+                self.listen();
+                self.enqueue(id);
+                if let Some(waiting) = self.waiting(id) {
+                    waiting.handle_queued(now, &replies, ttl_ms);
+                }
+            }
+            None => {}
+            // Since the attempt began, the client's clock was found to be wrong, or the endpoints were moved to another
+            // set.
+            Some(Ok(_)) if attempt.invalidations != self.invalidations => {
+                self.drive_attempt(now, number, |machine, _| machine.handle_cancel());
+                self.fail_attempt(now, id, number, AttemptFailure::ValidityExhausted);
+            }
+            // The set turned out to have more members than this client lists, and thus a larger majority.
+            Some(Ok(grant)) if grant.voters.len() < self.quorum().majority() => {
+                self.drive_attempt(now, number, |machine, _| machine.handle_cancel());
+                self.fail_attempt(now, id, number, AttemptFailure::NoQuorum);
+            }
+            Some(Ok(grant)) => {
+                let claim = attempt.claim.clone();
+                let handed_over = attempt.machine.was_handed_over();
+                self.report_attempt(now, number, None);
+                if let Some(acquisition) = self.end_acquisition(now, id) {
+                    self.hold(now, id, &acquisition.terms, claim, grant, handed_over);
+                }
+                self.forget_attempt(number);
+                return;
+            }
+            Some(Err(failure)) => self.fail_attempt(now, id, number, failure),
+        }
+        self.plan_acquisition(id);
+    }
+
+    /// Gives back the lock that a waiter has won on a minority, without losing its places in the queues. A client has
+    /// one place in each queue, so a new attempt takes it over before the old one leaves.
+    fn make_way(&mut self, now: Moment, id: LeaseId, number: u64) {
+        let Some(attempt) = self.attempts.get(&number) else { return };
+        let failure = attempt.machine.classify();
+        let waits = self.acquisitions.get(&id).is_some_and(|acquisition| acquisition.give_up() > now);
+        // In an overload, callers that are held back have the next turn.
+        let is_replaced = waits && self.congestion.may_begin() && self.held_back.is_empty();
+        if is_replaced {
+            self.report_attempt(now, number, Some(failure));
+            let proposal = self.next_proposal(now);
+            self.begin_attempt(now, id, proposal);
+        }
+        self.drive_attempt(now, number, |machine, _| machine.handle_cancel());
+        if !is_replaced {
+            self.fail_attempt(now, id, number, failure);
+        }
+    }
+
+    fn fail_attempt(&mut self, now: Moment, id: LeaseId, number: u64, failure: AttemptFailure) {
+        self.report_attempt(now, number, Some(failure));
+        let Some(attempt) = self.attempts.get(&number) else { return };
+        let mut replies = attempt.machine.replies().to_vec();
+        let ttl_ms = attempt.claim.ttl_ms;
+        let asked = attempt.asked;
+        if !matches!(failure, AttemptFailure::Held { .. }) {
+            let is_timed_out = attempt.machine.is_timed_out();
+            replies = self.explained(ReplyTo::Attempt(number), replies, asked, is_timed_out);
+        }
+        let refusal = if failure == AttemptFailure::NoQuorum && self.was_too_busy(&replies) {
+            Refusal::Overloaded
+        } else {
+            Refusal::Attempt { failure, replies, ttl_ms }
+        };
+        let waits = self.acquisitions.get(&id).is_some_and(|acquisition| acquisition.terms.wait_ns > 0);
+        if waits && matches!(failure, AttemptFailure::Held { .. }) {
+            self.listen();
+        }
+        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        acquisition.attempt = None;
+        if failure == AttemptFailure::NoQuorum && asked < self.resumed_at {
+            // Replies may be late only because this process was paused.
+            let proposal = self.next_proposal(now);
+            self.begin_attempt(now, id, proposal);
+            self.forget_attempt(number);
+            return;
+        }
+        if acquisition.give_up() <= now || !is_worth_waiting(failure) {
+            match refusal {
+                Refusal::Overloaded => self.refuse_overload(now, id),
+                refusal => self.refuse(now, id, refusal),
+            }
+            return;
+        }
+        acquisition.failed = Some(Box::new(refusal));
+        self.enqueue(id);
+        if let Some(waiting) = self.waiting(id) {
+            waiting.handle_failure(now);
+        }
+        self.forget_attempt(number);
+    }
+
+    /// Whether there is no majority only because this client has not sent its requests. If an endpoint did not answer, or
+    /// too many cannot vote, the endpoints are the reason.
+    fn was_too_busy(&self, replies: &[Option<Reply>]) -> bool {
+        let count =
+            |is_wanted: fn(&Reply) -> bool| replies.iter().flatten().filter(|reply| is_wanted(reply)).count();
+        let unable =
+            count(|reply| matches!(reply, Reply::NotSent(_) | Reply::Quarantined { .. } | Reply::Refused(_)));
+        count(|reply| matches!(reply, Reply::Dropped(_))) > 0
+            && count(|reply| matches!(reply, Reply::Unknown(_) | Reply::Contradicted)) == 0
+            && unable <= self.quorum().spare() as usize
+    }
+
+    pub(super) fn report_attempt(&mut self, now: Moment, number: u64, failure: Option<AttemptFailure>) {
+        let Some(attempt) = self.attempts.get(&number) else { return };
+        let ActiveAttempt { asked, first_reply, last_reply, .. } = **attempt;
+        let took_ns = now.ns_since(asked);
+        // Measure only attempts that show how fast a majority replies: not those that found the lock held,
+        // were cancelled, or had to wait.
+        let is_measure =
+            matches!(failure, None | Some(AttemptFailure::NoQuorum | AttemptFailure::ValidityExhausted));
+        let handed_over = attempt.machine.was_handed_over();
+        if is_measure && !handed_over {
+            self.rounds.record(now, if failure.is_none() { last_reply.ns_since(asked) } else { took_ns });
+        }
+        if attempt.is_first_round() {
+            let round_trip_ns = self.round_trip_ns();
+            match failure {
+                None | Some(AttemptFailure::Held { .. }) if first_reply.is_some() => {
+                    if !attempt.machine.has_asked_others() {
+                        self.patience.handle_decision(last_reply.ns_since(asked));
+                    }
+                    self.congestion.handle_answer(now, asked, last_reply.ns_since(asked), round_trip_ns);
+                }
+                // This may be an overload: busy endpoints reply too late.
+                Some(AttemptFailure::NoQuorum) => {
+                    self.congestion.handle_failure(now, asked, took_ns, round_trip_ns);
+                }
+                _ => {}
+            }
+        }
+        let first_to_deciding_ns = first_reply.map(|first| last_reply.ns_since(first));
+        let lease = attempt.lease;
+        let name = attempt.claim.name.clone();
+        self.events.push_back(Event::Attempted(AttemptSummary {
+            lease,
+            name,
+            failure,
+            handed_over,
+            took_ns,
+            first_to_deciding_ns,
+        }));
+    }
+
+    /// Whether a majority has answered this attempt, or any other request since it was sent.
+    pub(super) fn has_majority_answered(&self, number: u64) -> bool {
+        let Some(attempt) = self.attempts.get(&number) else { return false };
+        let has_answered = |reply: &Option<Reply>| reply.as_ref().is_some_and(Reply::is_answer);
+        let replies = attempt.machine.replies().iter().zip(&self.links);
+        let answering =
+            replies.filter(|(reply, link)| has_answered(reply) || link.answered_at() > attempt.asked);
+        answering.count() >= self.quorum().majority() as usize
+    }
+
+    /// How long the fastest majority takes to reply when idle.
+    pub(super) fn round_trip_ns(&self) -> u64 {
+        let mut round_trips = [u64::MAX; ENDPOINTS_MAX];
+        round_trips.iter_mut().zip(&self.links).for_each(|(slot, link)| *slot = link.round_trip_ns());
+        round_trips.sort_unstable();
+        let majority = self.quorum().majority() as usize;
+        round_trips.get(majority.saturating_sub(1)).copied().unwrap_or_default()
+    }
+}
+
+impl ActiveAttempt {
+    fn is_over(&self) -> bool {
+        self.pending == 0 && self.machine.outcome().is_some()
+    }
+
+    /// Whether the first replies decided the attempt, without waiting for another holder.
+    fn is_first_round(&self) -> bool {
+        !self.machine.was_handed_over() && !self.machine.is_queued()
+    }
+
+    fn note_reply(&mut self, now: Moment, is_answer: bool) {
+        if is_answer && self.machine.outcome().is_none() {
+            self.first_reply.get_or_insert(now);
+            self.last_reply = now;
+        }
+    }
+
+    pub(super) const fn note_hand_over(&mut self, now: Moment) {
+        if self.machine.outcome().is_none() {
+            self.last_reply = now;
+        }
+    }
+}
+
+/// Whether another attempt may succeed.
+const fn is_worth_waiting(failure: AttemptFailure) -> bool {
+    matches!(
+        failure,
+        AttemptFailure::Held { .. } | AttemptFailure::NoQuorum | AttemptFailure::ValidityExhausted
+    )
+}

@@ -1,0 +1,122 @@
+//! Which endpoints an attempt asks first.
+//!
+//! A majority is enough for a lease. The other endpoints are asked only if a reply takes longer than usual, or is
+//! no grant. With three endpoints, this saves a third of the requests for a lease that is soon released.
+
+use super::Engine;
+use super::link::Link;
+use crate::hash::hash;
+use crate::name::LeaseName;
+use crate::quorum::{EndpointId, EndpointSet};
+use crate::time::{Moment, NS_PER_MS};
+
+/// An endpoint is asked last if its round trip exceeds twice the majority's by more than this.
+const FAR_NS: u64 = NS_PER_MS;
+/// An endpoint that this client has not asked for this long may have failed since. The client then waits for only
+/// two round trips before it asks the others. It sends few requests, so the additional ones hardly matter.
+const RECENT_NS: u64 = 250 * NS_PER_MS;
+/// An endpoint is not asked first while a reply is overdue: by this many times the usual wait...
+const HANGS_FACTOR: u64 = 4;
+/// ...and for at least this long.
+const HANGS_NS_MIN: u64 = 20 * NS_PER_MS;
+/// The most doublings of the time to wait.
+const DOUBLINGS_MAX: u32 = 10;
+
+/// How long to wait for the first endpoints, computed like TCP's retransmission timeout (RFC 6298).
+#[derive(Debug, Default)]
+pub struct Patience {
+    /// How long their replies take, smoothed, and how much that varies. Zero before any reply.
+    usual_ns: u64,
+    deviation_ns: u64,
+    /// How many times in a row a reply was late. Each one doubles the time: under load all replies are late, and
+    /// asking more endpoints would add to it.
+    late: u32,
+}
+
+impl Patience {
+    /// The time to wait, in nanoseconds. Before any reply it derives from the round trip.
+    pub fn wait_ns(&self, round_trip_ns: u64) -> u64 {
+        let ns = match self.usual_ns {
+            0 => round_trip_ns.saturating_mul(3),
+            usual_ns => usual_ns.saturating_add(self.deviation_ns.saturating_mul(4)),
+        };
+        ns.saturating_mul(1 << self.late.min(DOUBLINGS_MAX))
+    }
+
+    /// Records how long the first endpoints took to decide an attempt.
+    pub const fn handle_decision(&mut self, took_ns: u64) {
+        self.late = 0;
+        if self.usual_ns == 0 {
+            self.usual_ns = took_ns;
+            self.deviation_ns = took_ns / 2;
+        } else {
+            self.deviation_ns = (3 * self.deviation_ns + self.usual_ns.abs_diff(took_ns)) / 4;
+            self.usual_ns = (7 * self.usual_ns + took_ns) / 8;
+        }
+    }
+
+    /// Records that the others had to be asked, because a reply was late or missing.
+    pub const fn handle_overdue(&mut self) {
+        self.late = self.late.saturating_add(1);
+    }
+}
+
+impl Engine {
+    /// The endpoints to ask first, and how long to wait for them, in nanoseconds. These are all endpoints if fewer
+    /// than a majority reply as usual, or if the client always asks all.
+    ///
+    /// The name determines the order (rendezvous hashing), so that clients meet where its lock is, and can wait for
+    /// it there. They leave out only endpoints that hang, are far away, or do not vote yet, which is the same for most
+    /// clients.
+    pub(super) fn choose(&self, now: Moment, name: &LeaseName) -> (EndpointSet, u64) {
+        let quorum = self.quorum();
+        let majority = quorum.majority() as usize;
+        // The others must have time to reply, even to a caller that does not wait.
+        let patience_ns = self.patience.wait_ns(self.round_trip_ns()).min(self.late_ns() / 2);
+        let hangs_ns = patience_ns.saturating_mul(HANGS_FACTOR).max(HANGS_NS_MIN);
+        let near_ns = near_ns(self.round_trip_ns());
+        let stripe = u64::from(name.stripe());
+        let mut ranks: Vec<_> = self
+            .links
+            .iter()
+            .filter(|link| link.is_responsive() && link.waited_ns(now) < hangs_ns)
+            .filter(|link| link.round_trip_ns() <= near_ns)
+            .filter(|link| self.membership.quarantined_until(link.id) <= now)
+            .filter_map(|link| {
+                let server = self.membership.reply(link.id)?;
+                Some((hash(server.id.bits(), stripe), link.id))
+            })
+            .collect();
+        ranks.sort_unstable();
+        let first: EndpointSet = ranks.into_iter().take(majority).map(|(_, endpoint)| endpoint).collect();
+        if self.params.asks_all || (first.len() as usize) < majority {
+            return (quorum.all(), patience_ns);
+        }
+        let is_recent = |endpoint: EndpointId| self.links[endpoint.index()].unasked_ns(now) < RECENT_NS;
+        let limit_ns =
+            if first.iter().all(is_recent) { u64::MAX } else { self.round_trip_ns().saturating_mul(2) };
+        (first, patience_ns.min(limit_ns))
+    }
+
+    /// Whether all endpoints vote, and are about equally far away. Other clients then probably leave none out, and all
+    /// choose the same ones for a name.
+    pub(super) fn is_even(&self, now: Moment) -> bool {
+        let nearest_ns = self.links.iter().map(Link::round_trip_ns).min().unwrap_or_default();
+        self.links.iter().all(|link| {
+            link.is_responsive()
+                && link.round_trip_ns() <= near_ns(nearest_ns)
+                && self.membership.quarantined_until(link.id) <= now
+        })
+    }
+
+    /// Whether to measure an endpoint again that attempts leave out as far away. One stall may have made it seem so.
+    pub(super) fn doubts_distance(&self, now: Moment, link: &Link) -> bool {
+        let is_stale = link.flights.is_empty() && link.unasked_ns(now) >= RECENT_NS;
+        is_stale && !self.attempts.is_empty() && link.round_trip_ns() > near_ns(self.round_trip_ns())
+    }
+}
+
+/// The longest round trip that is not far beside this one.
+const fn near_ns(round_trip_ns: u64) -> u64 {
+    round_trip_ns.saturating_mul(2).saturating_add(FAR_NS)
+}

@@ -1,0 +1,385 @@
+//! Held leases: rate-limited renewals, loss, release and validation.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::link::ReplyTo;
+use super::messages::{Event, LeaseId, LeaseStatus, LeaseTerms, Refusal, ValidationId};
+use super::silence::{self, Unconfirmed};
+use super::timers::Timer;
+use super::{Claim, Engine};
+use crate::attempt::{AttemptFailure, Grant};
+use crate::fence::OwnerId;
+use crate::lease::{HeldLease, LeaseEvent, LeaseParams};
+use crate::limiter::Turn;
+use crate::name::LeaseName;
+use crate::quorum::EndpointId;
+use crate::round_times::Ttl;
+use crate::time::{Moment, NS_PER_MS};
+use crate::validation::{Question, Validation};
+use crate::wire::operation::{Reply, Round};
+
+/// The engine asks whether the caller has taken its lease after two periods. Each is an eighth of the TTL, but at
+/// most this long. With a single period, a process that was paused would release the lease before its caller
+/// could run.
+const TAKE_MS_MAX: u32 = 500;
+/// The number of leases to check when looking for a name.
+const LOOKS_MAX: usize = 1_024;
+
+/// A lease that is held or being released.
+#[derive(Debug)]
+pub(super) struct ActiveLease {
+    machine: HeldLease,
+    pub(super) claim: Claim,
+    ttl: Ttl,
+    /// The renewal's turn while it waits for the rate limit.
+    turn: Option<Turn>,
+    /// The lease's place among the unconfirmed ones, from when a renewal is due until one succeeds.
+    patience_ends: Option<Moment>,
+    /// The TTL that the limiter uses to expect renewals. `None` if it expects none.
+    pace_ms: Option<u32>,
+    /// When to ask whether the caller has taken the lease. `None` after that.
+    take_by: Option<Moment>,
+    /// Whether `take_by` is the end of the second period.
+    is_second_period: bool,
+    /// The end of the minimum hold time. A release waits until then.
+    keep_until: Moment,
+    /// When to release a lease whose holder has already released it.
+    release_at: Option<Moment>,
+    timer: Option<Moment>,
+}
+
+/// A pending question to the endpoints about a lease.
+#[derive(Debug)]
+pub(super) struct PendingValidation {
+    machine: Validation,
+    timer: Option<Moment>,
+}
+
+impl ActiveLease {
+    pub(super) const fn machine(&self) -> &HeldLease {
+        &self.machine
+    }
+
+    /// Notes that the lease needs a renewal, unless it already waits for one.
+    fn await_renewal(&mut self, now: Moment, id: LeaseId, round_trip_ns: u64, unconfirmed: &mut Unconfirmed) {
+        let at = silence::patience_ends(now, self.machine.deadline(), round_trip_ns);
+        unconfirmed.insert((*self.patience_ends.get_or_insert(at), id));
+    }
+
+    /// Notes that the lease was renewed, or is over.
+    fn end_waiting(&mut self, id: LeaseId, unconfirmed: &mut Unconfirmed) {
+        if let Some(at) = self.patience_ends.take() {
+            unconfirmed.remove(&(at, id));
+        }
+    }
+
+    fn status(&self) -> LeaseStatus {
+        LeaseStatus {
+            deadline: self.machine.deadline(),
+            notice_at: self.machine.notice_at(),
+            warn_at: self.machine.warn_at(),
+            ttl_ms: self.machine.ttl_ms(),
+            expiry: self.machine.expiry(),
+            degraded: self.machine.is_degraded(),
+            voters: self.machine.voters(),
+            short_of: self.machine.short_of(),
+        }
+    }
+}
+
+impl Engine {
+    /// Starts to hold a granted lease.
+    pub(super) fn hold(
+        &mut self,
+        now: Moment,
+        id: LeaseId,
+        terms: &LeaseTerms,
+        claim: Claim,
+        grant: Grant,
+        handed_over: bool,
+    ) {
+        let ttl_ms = claim.ttl_ms;
+        let machine = HeldLease::new(LeaseParams {
+            quorum: self.quorum(),
+            grant,
+            granted: now,
+            ttl_ms,
+            ttl_ms_max: self.ttl_ms_longest(),
+            reply_timeout_ms: claim.timeout_ms,
+            round_ns: self.rounds.p99_ns().unwrap_or_default(),
+            others_ask_elsewhere: !self.is_even(now),
+            renewal: terms.renewal,
+            renew_until: terms.hold_ns_max.map(|ns| grant.t0.plus_ns(ns)),
+            outlives_revocation: terms.outlives_revocation,
+            jitter_seed: self.next_random(),
+        });
+        self.limiter.handle_join(now, ttl_ms);
+        let held = ActiveLease {
+            machine,
+            claim,
+            ttl: terms.ttl,
+            turn: None,
+            patience_ends: None,
+            pace_ms: Some(ttl_ms),
+            take_by: Some(take_by(now, ttl_ms)),
+            is_second_period: false,
+            keep_until: grant.t0.plus_ns(terms.hold_ns_min),
+            release_at: None,
+            timer: None,
+        };
+        self.events.push_back(Event::Granted {
+            lease: id,
+            fence: grant.fence,
+            status: held.status(),
+            handed_over,
+        });
+        self.leases.insert(id, Box::new(held));
+        self.drive_lease(now, id, |_, _| {});
+    }
+
+    /// Passes an input to a lease's state machine, then carries out its outputs.
+    pub(super) fn drive_lease(
+        &mut self,
+        now: Moment,
+        id: LeaseId,
+        input: impl FnOnce(&mut HeldLease, Moment),
+    ) {
+        let Some(held) = self.leases.get_mut(&id) else { return };
+        let old_status = held.status();
+        input(&mut held.machine, now);
+        let status = held.status();
+        if status != old_status && held.machine.loss().is_none() {
+            self.events.push_back(Event::Changed { lease: id, status });
+        }
+        self.settle_lease(now, id);
+    }
+
+    /// Carries out what a lease's state machine asks for.
+    fn settle_lease(&mut self, now: Moment, id: LeaseId) {
+        let round_trip_ns = self.round_trip_ns();
+        let Some(held) = self.leases.get_mut(&id) else { return };
+        let mut is_over = false;
+        while let Some(event) = held.machine.poll_event() {
+            match event {
+                LeaseEvent::RenewalDue { deadline, urgent_at } => {
+                    held.turn = Some(self.limiter.handle_due(deadline, urgent_at, id));
+                    held.await_renewal(now, id, round_trip_ns, &mut self.unconfirmed);
+                }
+                LeaseEvent::Renewed { t0, .. } => {
+                    self.rounds.record(now, now.ns_since(t0));
+                    held.end_waiting(id, &mut self.unconfirmed);
+                }
+                LeaseEvent::RenewalFailed { t0 } => self.rounds.record(now, now.ns_since(t0)),
+                LeaseEvent::ExpiringSoon => {}
+                LeaseEvent::Lost { .. } | LeaseEvent::Released { .. } => is_over = true,
+            }
+            self.events.push_back(Event::Lease(id, event));
+        }
+        if held.machine.loss().is_some() {
+            held.take_by = None;
+            held.release_at = None;
+            held.end_waiting(id, &mut self.unconfirmed);
+            if let Some(turn) = held.turn.take() {
+                self.limiter.handle_cancel(turn);
+            }
+            if let Some(ttl_ms) = held.pace_ms.take() {
+                self.limiter.handle_leave(now, ttl_ms);
+            }
+        }
+        let at = [held.machine.poll_timeout(), held.take_by, held.release_at].into_iter().flatten().min();
+        self.timers.set(Timer::Lease(id), &mut held.timer, at);
+        if let Some(request) = held.machine.poll_request() {
+            let claim = held.claim.clone();
+            self.send(now, ReplyTo::Lease(id), &claim, request);
+        }
+        if is_over {
+            // Its pending releases are still sent.
+            self.leases.remove(&id);
+        }
+    }
+
+    /// Releases the lease, or keeps it until its minimum hold time is over.
+    pub(super) fn release(&mut self, now: Moment, id: LeaseId) {
+        match self.leases.get_mut(&id) {
+            Some(held) if now < held.keep_until && held.machine.loss().is_none() => {
+                held.release_at = Some(held.keep_until);
+                self.drive_lease(now, id, |machine, _| machine.handle_keep());
+            }
+            _ => self.drive_lease(now, id, HeldLease::handle_release),
+        }
+    }
+
+    /// The refusal for a lease that this client holds itself. Looks at the latest leases only, because there may be very
+    /// many.
+    pub(super) fn held_here(&self, now: Moment, name: &LeaseName) -> Option<Refusal> {
+        let mut latest = self.leases.values().rev().take(LOOKS_MAX);
+        let held = latest.find(|held| held.claim.name == *name && held.machine.is_valid(now))?;
+        let left_ms = held.machine.deadline().ns_since(now) / NS_PER_MS;
+        let voters = held.machine.voters();
+        let reply = |endpoint| voters.contains(endpoint).then_some(Reply::Held { left_ms });
+        let replies = self.quorum().ids().map(reply).collect();
+        let failure = AttemptFailure::Held { left_ms };
+        Some(Refusal::Attempt { failure, replies, ttl_ms: held.claim.ttl_ms })
+    }
+
+    pub(super) fn handle_lease_timeout(&mut self, now: Moment, id: LeaseId) {
+        let Some(held) = self.leases.get_mut(&id) else { return };
+        held.timer = None;
+        if held.take_by.is_some_and(|at| at <= now) {
+            if std::mem::replace(&mut held.is_second_period, true) {
+                held.take_by = None;
+                self.events.push_back(Event::ShouldBeTaken(id));
+            } else {
+                held.take_by = Some(take_by(now, held.claim.ttl_ms));
+            }
+        }
+        let is_kept_enough = held.release_at.is_some_and(|at| at <= now);
+        let input = if is_kept_enough { HeldLease::handle_release } else { HeldLease::handle_timeout };
+        self.drive_lease(now, id, input);
+    }
+
+    /// Starts a renewal.
+    pub(super) fn renew(&mut self, now: Moment, id: LeaseId) {
+        let longest_ms = self.ttl_ms_longest();
+        let round_ns = self.rounds.p99_ns().unwrap_or_default();
+        let round_trip_ns = self.round_trip_ns();
+        let Some(held) = self.leases.get_mut(&id).filter(|held| held.machine.loss().is_none()) else {
+            return;
+        };
+        if let Some(turn) = held.turn.take() {
+            self.limiter.handle_cancel(turn);
+        }
+        held.await_renewal(now, id, round_trip_ns, &mut self.unconfirmed);
+        let ttl_ms = held.ttl.ms(&self.rounds, longest_ms);
+        if let Some(old_ms) = held.pace_ms.replace(ttl_ms).filter(|&old_ms| old_ms != ttl_ms) {
+            self.limiter.handle_join(now, ttl_ms);
+            self.limiter.handle_leave(now, old_ms);
+        }
+        self.drive_lease(now, id, |machine, now| machine.start_renewal(now, ttl_ms, round_ns));
+    }
+
+    /// Starts waiting renewals as fast as the rate limit allows. While no majority answers they keep waiting:
+    /// they would achieve nothing, and use up tokens needed after the outage.
+    pub(super) fn start_renewals(&mut self, now: Moment) {
+        while self.majority_is_responsive()
+            && let Some(id) = self.limiter.poll_ready(now)
+        {
+            let Some(held) = self.leases.get_mut(&id) else { continue };
+            held.turn = None;
+            if held.machine.handle_turn(now) {
+                self.renew(now, id);
+            }
+        }
+    }
+
+    /// Renews leases whose renewals failed during an outage.
+    pub(super) fn resume_renewals(&mut self, now: Moment) {
+        let late = self.leases.iter().filter(|(_, held)| held.machine.is_unconfirmed());
+        let late: Vec<LeaseId> = late.map(|(&id, _)| id).collect();
+        for id in late {
+            self.drive_lease(now, id, HeldLease::handle_contact);
+        }
+    }
+
+    /// Releases every lease except those with work that cannot be stopped.
+    pub(super) fn release_all(&mut self, now: Moment, at_work: &BTreeSet<LeaseId>) {
+        at_work.iter().for_each(|&id| self.drive_lease(now, id, |machine, _| machine.handle_abandon()));
+        let held: Vec<LeaseId> = self.leases.keys().copied().filter(|id| !at_work.contains(id)).collect();
+        held.into_iter().for_each(|id| self.drive_lease(now, id, HeldLease::handle_release));
+    }
+
+    pub(super) fn ask_about_lease(
+        &mut self,
+        now: Moment,
+        lease: LeaseId,
+        id: ValidationId,
+        question: Question,
+    ) {
+        let Some(held) = self.leases.get(&lease) else {
+            self.events.push_back(Event::Validated { validation: id, outcome: Err(Vec::new()) });
+            return;
+        };
+        let claim = held.claim.clone();
+        self.validate(now, &claim, id, question);
+    }
+
+    /// Asks as an owner that holds nothing.
+    pub(super) fn ask_about_name(
+        &mut self,
+        now: Moment,
+        name: LeaseName,
+        id: ValidationId,
+        question: Question,
+    ) {
+        let owner = OwnerId::of(self.params.client, self.next_random());
+        let timeout_ms = self.params.request_timeout_ms;
+        self.validate(now, &Claim { name, owner, ttl_ms: timeout_ms, timeout_ms }, id, question);
+    }
+
+    /// Asks every endpoint one question.
+    fn validate(&mut self, now: Moment, claim: &Claim, id: ValidationId, question: Question) {
+        let timeout_ms = claim.timeout_ms.saturating_mul(2);
+        let mut machine = Validation::new(self.quorum(), now, timeout_ms, question);
+        if let Some(request) = machine.poll_request() {
+            self.send(now, ReplyTo::Validation(id), claim, request);
+        }
+        self.validations.insert(id, PendingValidation { machine, timer: None });
+        self.settle_validation(id);
+    }
+
+    pub(super) fn handle_validation_timeout(&mut self, now: Moment, id: ValidationId) {
+        if let Some(pending) = self.validations.get_mut(&id) {
+            pending.timer = None;
+            pending.machine.handle_timeout(now);
+            self.settle_validation(id);
+        }
+    }
+
+    pub(super) fn reply_to_validation(&mut self, id: ValidationId, endpoint: EndpointId, reply: Reply) {
+        if let Some(pending) = self.validations.get_mut(&id) {
+            pending.machine.handle_reply(endpoint, reply);
+            self.settle_validation(id);
+        }
+    }
+
+    pub(super) fn reply_to_lease(
+        &mut self,
+        now: Moment,
+        id: LeaseId,
+        endpoint: EndpointId,
+        round: Round,
+        reply: &Reply,
+    ) {
+        if let Reply::Revoked(reason) = reply
+            && self
+                .leases
+                .get(&id)
+                .is_some_and(|held| held.machine.loss().is_none() && !held.machine.is_revoked())
+        {
+            self.events.push_back(Event::Revoked { lease: id, reason: Arc::clone(reason) });
+        }
+        self.drive_lease(now, id, |machine, now| machine.handle_reply(now, endpoint, round, reply));
+    }
+
+    fn settle_validation(&mut self, id: ValidationId) {
+        let Some(pending) = self.validations.get_mut(&id) else { return };
+        let at = pending.machine.poll_timeout();
+        self.timers.set(Timer::Validation(id), &mut pending.timer, at);
+        if let Some(confirmed) = pending.machine.outcome() {
+            let outcome = if confirmed {
+                Ok(())
+            } else {
+                let replies = pending.machine.replies().to_vec();
+                let is_timed_out = pending.machine.is_timed_out();
+                Err(self.explained(ReplyTo::Validation(id), replies, Moment::default(), is_timed_out))
+            };
+            self.events.push_back(Event::Validated { validation: id, outcome });
+            self.validations.remove(&id);
+        }
+    }
+}
+
+fn take_by(now: Moment, ttl_ms: u32) -> Moment {
+    now.plus_ms((ttl_ms / 8).min(TAKE_MS_MAX).into())
+}

@@ -1,0 +1,440 @@
+//! Passes requests from the state machines to the endpoints, and replies back.
+
+use std::sync::Arc;
+
+use super::link::{Delivery, Flight, QueuedRequest, ReplyTo};
+use super::messages::{Answer, Ask, Call, CallId, Event, SessionState};
+use super::session::{Readiness, Verdict};
+use super::{Claim, Engine};
+use crate::lease::HeldLease;
+use crate::membership::join::JoinReply;
+use crate::quorum::{EndpointId, EndpointSet};
+use crate::time::Moment;
+use crate::trouble::Trouble;
+use crate::wire::BatchReply;
+use crate::wire::call::{CallError, Connection};
+use crate::wire::operation::{Action, Operation, Reply, Request};
+
+/// How many times to send a request to an endpoint whose voter text keeps changing.
+const REFUSALS_MAX: u8 = 2;
+
+impl Engine {
+    /// Queues a request for its endpoints.
+    pub(super) fn send(&mut self, now: Moment, reply_to: ReplyTo, claim: &Claim, request: Request) {
+        let Request { endpoints, round, action } = request;
+        // A release also deletes the grace lock, which outlasts the lock.
+        let lasts_ms = if action == Action::Release { self.ttl_ms_longest() } else { claim.ttl_ms };
+        for endpoint in endpoints.iter() {
+            let queued = QueuedRequest {
+                reply_to,
+                round,
+                operation: Operation { name: claim.name.clone(), owner: claim.owner, action },
+                timeout_ms: claim.timeout_ms,
+                expires: now.plus_ms(lasts_ms.into()),
+                refusals: 0,
+                number: 0,
+            };
+            if let Err(unsent) = self.links[endpoint.index()].push(queued) {
+                let full = Reply::Dropped("its queue is full".into());
+                self.deliveries.push_back(unsent.answer(endpoint, full));
+            }
+        }
+    }
+
+    /// Passes replies to their state machines, and handles what changes as a result.
+    pub(super) fn settle(&mut self, now: Moment) {
+        loop {
+            while let Some(Delivery { endpoint, reply_to, round, reply, is_last }) =
+                self.deliveries.pop_front()
+            {
+                match reply_to {
+                    ReplyTo::Attempt(number) => {
+                        self.reply_to_attempt(now, number, endpoint, round, reply);
+                        if is_last {
+                            self.end_attempt_request(number);
+                        }
+                    }
+                    ReplyTo::Lease(id) => self.reply_to_lease(now, id, endpoint, round, &reply),
+                    ReplyTo::Validation(id) => self.reply_to_validation(id, endpoint, reply),
+                }
+            }
+            self.compare_clocks(now);
+            let responsive = self.responsive();
+            let earlier = std::mem::replace(&mut self.were_responsive, responsive);
+            // Each endpoint that returns may complete a lease's majority.
+            if !responsive.difference(earlier).is_empty() && self.majority_is_responsive() {
+                self.resume_renewals(now);
+                self.limiter.handle_recovery(now);
+            }
+            self.start_renewals(now);
+            self.admit_attempts(now);
+            if self.deliveries.is_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Fills in why endpoints did not reply to requests made at `asked`: none was sent, or the reply took too long.
+    /// Leaves `None` if the other replies had already decided.
+    pub(super) fn explained(
+        &self,
+        reply_to: ReplyTo,
+        mut replies: Vec<Option<Reply>>,
+        asked: Moment,
+        is_timed_out: bool,
+    ) -> Vec<Option<Reply>> {
+        for (reply, link) in replies.iter_mut().zip(&self.links).filter(|(reply, _)| reply.is_none()) {
+            let mut sent = link.flights.iter().flat_map(|flight| &flight.requests);
+            if !sent.any(|request| request.reply_to == reply_to) {
+                let is_open = link.session.is_open();
+                if is_open && !is_timed_out {
+                    continue;
+                }
+                let is_hung = !link.flights.is_empty() && link.answered_at() < asked;
+                *reply = Some(if is_open && !is_hung {
+                    Reply::Dropped("this machine, or the endpoint, was too busy".into())
+                } else if is_open || link.session.is_silent() || is_timed_out && link.session.is_joining() {
+                    Reply::NotSent(link.session.silence())
+                } else if link.answered_at() < self.membership.quarantined_until(link.id) {
+                    Reply::NotSent("it is in quarantine".into())
+                } else {
+                    Reply::NotSent("it does not vote yet".into())
+                });
+            } else if is_timed_out {
+                *reply = Some(Reply::Unknown(link.session.silence()));
+            }
+        }
+        replies
+    }
+
+    /// Whether an unsent request is still useful.
+    fn wants(&self, endpoint: EndpointId, request: &QueuedRequest) -> bool {
+        let QueuedRequest { round, operation: Operation { action, .. }, .. } = *request;
+        let is_release = action == Action::Release;
+        match request.reply_to {
+            ReplyTo::Attempt(number) => self
+                .attempts
+                .get(&number)
+                .map_or(is_release, |attempt| attempt.machine.wants(endpoint, round, action)),
+            ReplyTo::Lease(id) => {
+                self.leases.get(&id).map_or(is_release, |held| held.machine().wants(round, action))
+            }
+            ReplyTo::Validation(id) => self.validations.contains_key(&id),
+        }
+    }
+
+    /// The next call to any endpoint.
+    pub(super) fn next_call(&mut self, now: Moment) -> Option<Call> {
+        (0..self.links.len()).find_map(|place| self.next_call_to(now, place))
+    }
+
+    fn next_call_to(&mut self, now: Moment, place: usize) -> Option<Call> {
+        let link = &mut self.links[place];
+        let endpoint = link.id;
+        match link.session.next(now, &self.membership) {
+            Readiness::Wait => None,
+            Readiness::Refuse(reply) => {
+                self.refuse_waiting(now, place, &reply);
+                None
+            }
+            Readiness::Join(request) => {
+                let id = self.next_call_id();
+                let link = &mut self.links[place];
+                link.join = Some((id, now));
+                link.session.handle_joining(request.clone());
+                let timeout_ms = self.params.request_timeout_ms;
+                Some(Call { id, endpoint, timeout_ms, ask: Ask::Join(request) })
+            }
+            Readiness::Run(voter) => self.next_batch(now, place, voter),
+        }
+    }
+
+    fn next_batch(&mut self, now: Moment, place: usize, voter: Arc<str>) -> Option<Call> {
+        let alarm = self.clock_alarm.number();
+        let link = &self.links[place];
+        let endpoint = link.id;
+        // Silent and far endpoints are asked from time to time, and so are endpoints whose clock must be checked.
+        let wants_look = link.alarm != alarm || link.is_silent() || self.doubts_distance(now, link);
+        if link.queue.is_empty() && link.late.is_empty() && !wants_look {
+            return None;
+        }
+        if !link.may_send(now) {
+            if link.is_silent() {
+                let reply = Reply::NotSent(link.session.silence());
+                self.refuse_waiting(now, place, &reply);
+            }
+            return None;
+        }
+        let len_max = link.batch_len_max(now);
+        let mut requests = Vec::with_capacity(link.queue.len().min(len_max));
+        while requests.len() < len_max
+            && let Some(request) = self.links[place].pop(now)
+        {
+            if !request.is_outlived(now) && self.wants(endpoint, &request) {
+                requests.push(request);
+            } else {
+                let needless = Reply::Dropped("nobody waits for it any more".into());
+                self.deliveries.push_back(request.answer(endpoint, needless));
+            }
+        }
+        if requests.is_empty() && !wants_look {
+            return None;
+        }
+        let id = self.next_call_id();
+        let operations = requests.iter().map(|request| request.operation.clone()).collect();
+        let link = &mut self.links[place];
+        link.alarm = alarm;
+        link.handle_sent(now, Flight::new(id, now, link.session.epoch(), requests));
+        let timeout_ms = self.params.request_timeout_ms;
+        Some(Call { id, endpoint, timeout_ms, ask: Ask::Run { voter, operations } })
+    }
+
+    /// Refuses all queued requests.
+    fn refuse_waiting(&mut self, now: Moment, place: usize, reply: &Reply) {
+        let endpoint = self.links[place].id;
+        while let Some(request) = self.links[place].queue.pop_front() {
+            self.give_up(now, endpoint, request, reply.clone());
+        }
+    }
+
+    /// Keeps this endpoint's votes from counting together with those of processes that it contradicts. An attempt
+    /// continues without their grants. Rounds of a lease do without this endpoint, and are repeated anyway.
+    fn separate_votes(&mut self, now: Moment, endpoint: EndpointId, members: EndpointSet) {
+        for attempt in self.attempts.values_mut() {
+            attempt.machine.handle_contradiction(endpoint, members);
+        }
+        for id in self.leases.keys().copied().collect::<Vec<_>>() {
+            self.drive_lease(now, id, |lease, _| lease.handle_contradiction());
+        }
+        for request in std::mem::take(&mut self.links[endpoint.index()].queue) {
+            if matches!(request.reply_to, ReplyTo::Attempt(_)) {
+                self.links[endpoint.index()].queue.push_back(request);
+            } else {
+                self.give_up(now, endpoint, request, Reply::Contradicted);
+            }
+        }
+    }
+
+    /// Gives up on a request that was not sent or got no reply. A release is also kept until the
+    /// endpoint is back: otherwise the lock would remain for its TTL. Running a release twice is harmless.
+    fn give_up(&mut self, now: Moment, endpoint: EndpointId, request: QueuedRequest, reply: Reply) {
+        let is_kept = request.operation.action == Action::Release && self.wants(endpoint, &request);
+        self.deliveries.push_back(request.answer(endpoint, reply));
+        if is_kept {
+            self.links[endpoint.index()].keep(now, request);
+        }
+    }
+
+    const fn next_call_id(&mut self) -> CallId {
+        self.calls += 1;
+        CallId(self.calls)
+    }
+
+    pub(super) fn connect(&mut self, now: Moment, endpoint: EndpointId, connection: Connection) {
+        let link = &mut self.links[endpoint.index()];
+        if link.session.handle_connection(now, connection, &mut self.membership) {
+            link.handle_new_connection();
+            self.follow_membership(now);
+        }
+        self.publish(endpoint);
+    }
+
+    /// Handles a reply that may change who votes.
+    fn follow_membership(&mut self, now: Moment) {
+        for link in &mut self.links {
+            link.session.follow(now, &self.membership);
+        }
+        if self.generation != self.membership.generation() {
+            self.generation = self.membership.generation();
+            self.events.push_back(Event::SetReplaced);
+            self.invalidate(now, HeldLease::handle_set_replaced);
+        }
+        for place in 0..self.links.len() {
+            self.publish(self.links[place].id);
+        }
+    }
+
+    /// Handles the result of any call.
+    pub(super) fn take_answer(&mut self, now: Moment, endpoint: EndpointId, call: CallId, answer: Answer) {
+        // Replacing a silent connection ends its calls. The reason is still the silence.
+        let is_cut_short = answer.is_unknown() && self.links[endpoint.index()].has_given_up();
+        let silence = || CallError::Unknown(Trouble::unanswered());
+        match answer {
+            Answer::Join(_) if is_cut_short => self.take_join(now, endpoint, call, Err(silence())),
+            Answer::Run(_) if is_cut_short => self.take_batch(now, endpoint, call, Err(silence())),
+            Answer::Join(answer) => self.take_join(now, endpoint, call, answer),
+            Answer::Run(answer) => self.take_batch(now, endpoint, call, answer),
+        }
+        self.publish(endpoint);
+    }
+
+    fn take_join(
+        &mut self,
+        now: Moment,
+        endpoint: EndpointId,
+        call: CallId,
+        answer: Result<JoinReply, CallError>,
+    ) {
+        let link = &mut self.links[endpoint.index()];
+        // The result of a call over an earlier connection says nothing about this one.
+        let Some((_, sent)) = link.join.take_if(|(current, _)| *current == call) else { return };
+        match &answer {
+            Err(CallError::Unknown(_)) => self.note_silence(now, endpoint, sent),
+            _ => link.measure(now, sent),
+        }
+        self.links[endpoint.index()].session.handle_join(sent, now, answer, &mut self.membership);
+        let contradicted = self.membership.contradicted_by(now, endpoint);
+        if !contradicted.is_empty() {
+            self.separate_votes(now, endpoint, contradicted);
+        }
+        self.follow_membership(now);
+    }
+
+    fn take_batch(
+        &mut self,
+        now: Moment,
+        endpoint: EndpointId,
+        call: CallId,
+        answer: Result<BatchReply, CallError>,
+    ) {
+        let link = &mut self.links[endpoint.index()];
+        let Some(place) = link.flights.iter().position(|flight| flight.call == call) else { return };
+        let Some(flight) = link.flights.remove(place) else { return };
+        let is_current = flight.epoch == link.session.epoch();
+        if is_current && !matches!(answer, Err(CallError::Unknown(_))) {
+            link.handle_flight(now, &flight);
+        }
+        match answer {
+            Ok(BatchReply::Done { server_time_us, replies }) => {
+                let reply_timeout_ms = self.params.request_timeout_ms;
+                let counts = !is_current || {
+                    // Another client may have noticed first that the endpoint lost its data.
+                    let left_ms = replies.iter().filter_map(quarantine_left_ms).max();
+                    self.membership.handle_batch(flight.sent, now, endpoint, left_ms);
+                    let alarm = &mut self.clock_alarm;
+                    link.session.handle_time(flight.sent, now, server_time_us, reply_timeout_ms, alarm)
+                };
+                for (request, reply) in flight.requests.iter().zip(replies) {
+                    let reply = if counts { reply } else { uncounted(reply) };
+                    self.deliveries.push_back(request.answer(endpoint, reply));
+                }
+            }
+            Ok(BatchReply::NotAdmitted(reason)) => {
+                self.run_again(now, endpoint, flight, is_current, &Reply::Refused(reason));
+            }
+            Err(CallError::NoLibrary) => {
+                self.run_again(
+                    now,
+                    endpoint,
+                    flight,
+                    is_current,
+                    &Reply::NotSent("it has no function library".into()),
+                );
+            }
+            Err(error) => {
+                let reply = if is_current {
+                    link.session.handle_failure(now, &error, &mut self.membership)
+                } else {
+                    error.reply()
+                };
+                let is_unknown = matches!(error, CallError::Unknown(_));
+                if is_current && is_unknown {
+                    self.note_silence(now, endpoint, flight.sent);
+                }
+                for request in flight.requests {
+                    if is_unknown {
+                        self.give_up(now, endpoint, request, reply.clone());
+                    } else {
+                        self.deliveries.push_back(request.answer(endpoint, reply.clone()));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Handles a batch that did not run, because the endpoint's voter text had changed, or it had no function
+    /// library. Its requests are sent once more after the endpoint has been admitted again.
+    fn run_again(
+        &mut self,
+        now: Moment,
+        endpoint: EndpointId,
+        flight: Flight,
+        is_current: bool,
+        why: &Reply,
+    ) {
+        if is_current {
+            self.links[endpoint.index()].session.handle_change(now, &mut self.membership);
+        }
+        for mut request in flight.requests {
+            request.refusals += 1;
+            if request.refusals >= REFUSALS_MAX {
+                self.give_up(now, endpoint, request, why.clone());
+            } else {
+                self.links[endpoint.index()].put_back(request);
+            }
+        }
+    }
+
+    fn note_silence(&mut self, now: Moment, endpoint: EndpointId, sent: Moment) {
+        let silence_ms_max = self.params.silence_ms_max;
+        if self.links[endpoint.index()].handle_silence(now, sent, silence_ms_max) {
+            self.events.push_back(Event::Reconnect(endpoint));
+        }
+    }
+
+    /// Times out requests, which then count as unknown. Each request has its own timeout, so one with a short
+    /// TTL does not affect the rest of its batch.
+    pub(super) fn time_out_requests(&mut self, now: Moment) {
+        for link in &mut self.links {
+            for flight in &mut link.flights {
+                while let Some(request) = flight.poll_timed_out(now) {
+                    let reply = Reply::Unknown(link.session.silence());
+                    self.deliveries.push_back(Delivery { is_last: false, ..request.answer(link.id, reply) });
+                }
+            }
+        }
+    }
+
+    /// Decides whose clock is off: an endpoint's, or this machine's own.
+    fn compare_clocks(&mut self, now: Moment) {
+        let own_is_off = self.clock_alarm.own_is_off(self.quorum());
+        for place in 0..self.links.len() {
+            match self.links[place].session.poll_verdict(now, own_is_off) {
+                Some(Verdict::Own) => {
+                    self.events.push_back(Event::OwnClockFault);
+                    self.invalidate(now, HeldLease::handle_clock_fault);
+                }
+                Some(Verdict::Endpoint) => self.events.push_back(Event::ClockFault(self.links[place].id)),
+                None => {}
+            }
+        }
+    }
+
+    /// Reports an endpoint's state if it has changed. While the client reconnects, the last state remains: a
+    /// server that closed an idle connection is still healthy.
+    fn publish(&mut self, endpoint: EndpointId) {
+        let link = &mut self.links[endpoint.index()];
+        let state = link.session.state(&self.membership);
+        if state != SessionState::Connecting && link.published.as_ref() != Some(&state) {
+            link.published = Some(state.clone());
+            self.events.push_back(Event::Session { endpoint, state });
+        }
+    }
+}
+
+/// How long an endpoint is in quarantine, if this reply says so. Zero says only that it may have forgotten the
+/// start of a scheduled job.
+const fn quarantine_left_ms(reply: &Reply) -> Option<u64> {
+    match reply {
+        Reply::Quarantined { left_ms } if *left_ms > 0 => Some(*left_ms),
+        _ => None,
+    }
+}
+
+/// Turns a yes that does not count into an unknown vote. The lock may still exist, so it must be released.
+fn uncounted(reply: Reply) -> Reply {
+    match reply {
+        Reply::Granted { .. } => Reply::Unknown("its clock, or this machine's, was found to be wrong".into()),
+        other => other,
+    }
+}

@@ -1,0 +1,107 @@
+//! Callers of one client that wait for the same name share a queue, and only the first one asks the
+//! endpoints. The endpoints notify the client when they grant the lock.
+
+use std::collections::BTreeSet;
+
+use super::Engine;
+use super::messages::{Event, LeaseId, Notification};
+use crate::attempt::waiting::Waiting;
+use crate::quorum::EndpointId;
+use crate::time::Moment;
+use crate::wire::operation::HandOver;
+
+/// The longest queue in one client. When it is full, new callers poll the endpoints themselves.
+const QUEUE_LEN_MAX: usize = 16_384;
+
+impl Engine {
+    /// Adds a caller to the queue for its name, unless it is already waiting.
+    pub(super) fn enqueue(&mut self, id: LeaseId) {
+        let jitter_seed = self.next_random();
+        let quorum = self.quorum();
+        let Some(acquisition) = self.acquisitions.get_mut(&id).filter(|one| one.waiting.is_none()) else {
+            return;
+        };
+        let queue = self.queues.entry(acquisition.terms.name.clone()).or_default();
+        if queue.len() < QUEUE_LEN_MAX {
+            queue.insert((acquisition.ticket, id));
+        }
+        acquisition.waiting = Some(Waiting::new(quorum, jitter_seed, self.params.client.bits()));
+    }
+
+    /// Whether this caller asks the endpoints itself, rather than waiting for another one to do so.
+    pub(super) fn may_ask(&self, id: LeaseId) -> bool {
+        let Some(acquisition) = self.acquisitions.get(&id) else { return false };
+        let Some(queue) = self.queues.get(&acquisition.terms.name) else { return true };
+        let place = (acquisition.ticket, id);
+        queue.first() == Some(&place) || !queue.contains(&place)
+    }
+
+    pub(super) fn is_due(&self, now: Moment, id: LeaseId) -> bool {
+        let waiting = self.acquisitions.get(&id).and_then(|acquisition| acquisition.waiting.as_ref());
+        waiting.is_some_and(|waiting| waiting.poll_timeout() <= now) && self.may_ask(id)
+    }
+
+    pub(super) fn waiting(&mut self, id: LeaseId) -> Option<&mut Waiting> {
+        self.acquisitions.get_mut(&id)?.waiting.as_mut()
+    }
+
+    /// Starts to listen for hand-overs, when the client first finds a lock held.
+    pub(super) fn listen(&mut self) {
+        if !std::mem::replace(&mut self.is_listening, true) {
+            self.events.push_back(Event::Listen);
+        }
+    }
+
+    pub(super) fn notify(&mut self, now: Moment, endpoint: EndpointId, notification: Notification) {
+        match notification {
+            Notification::HandOver(hand_over) => {
+                self.hand_over(now, endpoint, &hand_over);
+                return;
+            }
+            Notification::Connected => self.heard.insert(endpoint),
+            Notification::Disconnected => self.heard.remove(endpoint),
+        }
+        // Some hand-overs may have been missed.
+        let heard = self.heard;
+        let attempts: Vec<u64> = self.attempts.keys().copied().collect();
+        for number in attempts {
+            self.drive_attempt(now, number, |machine, now| machine.handle_heard(now, heard));
+            self.settle_attempt(now, number);
+        }
+        let firsts: Vec<LeaseId> = self.queues.values().filter_map(|queue| Some(queue.first()?.1)).collect();
+        for first in firsts {
+            self.wake(now, endpoint, first);
+        }
+    }
+
+    /// Handles a hand-over. It counts as a vote if it comes from the admitted server. Either way, the first waiter for
+    /// the name is woken. Hand-overs for finished attempts are ignored: those hold no locks, or soon won't.
+    fn hand_over(&mut self, now: Moment, endpoint: EndpointId, hand_over: &HandOver) {
+        let number = hand_over.owner.attempt();
+        if hand_over.owner.client() != self.params.client || !self.attempts.contains_key(&number) {
+            return;
+        }
+        if self.links[endpoint.index()].session.voter() == Some(&hand_over.member) {
+            if let Some(attempt) = self.attempts.get_mut(&number) {
+                attempt.note_hand_over(now);
+            }
+            let proposal = hand_over.proposal;
+            let fence = hand_over.fence;
+            self.drive_attempt(now, number, |machine, now| {
+                machine.handle_hand_over(now, endpoint, proposal, fence);
+            });
+            self.settle_attempt(now, number);
+        }
+        let first = self.queues.get(&hand_over.name).and_then(BTreeSet::first).map(|&(_, first)| first);
+        if let Some(first) = first {
+            self.wake(now, endpoint, first);
+        }
+    }
+
+    fn wake(&mut self, now: Moment, endpoint: EndpointId, first: LeaseId) {
+        if let Some(waiting) = self.waiting(first) {
+            waiting.handle_wake(now, endpoint);
+        }
+        self.plan_acquisition(first);
+    }
+}

@@ -1,0 +1,69 @@
+//! The protocol of `leasehold` as pure, deterministic state machines. Their inputs are the time, replies and random
+//! bits; their outputs are requests and events.
+//!
+//! This crate uses no socket, clock, thread or runtime. The same state machines run against real servers, endpoints
+//! in memory, and the simulator.
+//!
+//! **Programs should depend on `leasehold`.** This crate makes no promise of stability, except for the types that
+//! `leasehold` re-exports: [`FencingToken`], [`LeaseName`], [`LossReason`], [`NameError`], [`Quorum`],
+//! [`QuorumError`] and [`Renewal`].
+//!
+//! # Methods of a state machine
+//!
+//! [`Attempt`], [`HeldLease`] and [`Validation`] share a pattern. Getters take `&self`. `handle_*` methods are
+//! inputs, and take the current [`Moment`] if time matters. `poll_*` methods are outputs. After each input,
+//! drain `poll_request`, then `poll_event` or `outcome`, then call `poll_timeout`.
+//!
+//! # Layout
+//!
+//! * [`engine`]: the state machine of a whole client. It combines the others.
+//! * [`attempt`]: one attempt to acquire a lease, and when a waiter asks again. [`lease`]: renewal, grace locks,
+//!   loss and release. [`validation`]: asks all endpoints one question.
+//! * [`membership`]: which endpoints vote, how they join a set, and how they move to another one.
+//! * [`server`]: what an endpoint does with a request, in Lua and in Rust.
+//! * [`time`], [`validity`]: moments, clock drift and deadlines, in integers rounded against the holder.
+//!   [`round_times`]: measured round trips, and the TTL derived from them. [`clocks`]: finds wrong clocks.
+//! * [`quorum`], [`tally`]: the endpoints that vote, and counting their votes.
+//! * [`name`], [`fence`]: lease names and tokens. [`wire`]: operations, replies and keys, and their encoding.
+//!   [`trouble`]: a problem and its remedy.
+//! * [`limiter`]: the rate limit for renewals. [`reconnect_delay`]: when to connect again. `hash`: numbers for jitter and ids, from random bits.
+
+pub mod attempt;
+pub mod clocks;
+pub mod engine;
+pub mod fence;
+mod hash;
+pub mod lease;
+pub mod limiter;
+pub mod membership;
+pub mod name;
+pub mod quorum;
+pub mod reconnect_delay;
+pub mod round_times;
+#[cfg(feature = "serde")]
+mod serialization;
+pub mod server;
+pub mod tally;
+pub mod time;
+pub mod trouble;
+pub mod validation;
+pub mod validity;
+pub mod wire;
+
+pub use attempt::waiting::Waiting;
+pub use attempt::{Attempt, AttemptFailure, AttemptParams, Grant};
+pub use engine::Engine;
+pub use fence::{ClientId, FencingToken, OwnerId};
+pub use lease::{HeldLease, LeaseEvent, LeaseParams, LossReason, Renewal};
+pub use limiter::Limiter;
+pub use membership::join::{
+    Introduction, JoinReply, JoinRequest, Member, MemberId, Peer, ProcessId, Quarantine, SetId, SetRecord,
+};
+pub use name::{LeaseName, NameError};
+pub use quorum::{EndpointId, EndpointSet, Quorum, QuorumError};
+pub use tally::Tally;
+pub use time::Moment;
+pub use validation::Validation;
+pub use wire::lock_record::LockRecord;
+pub use wire::operation::{Action, HandOver, Operation, Reply, Request, Round, Vote};
+pub use wire::space::Space;

@@ -1,0 +1,283 @@
+//! Decides whose votes count in a set that is made for failovers, and brings new processes into its
+//! [roster](super::roster).
+//!
+//! Exclusion needs two things of a client. It counts votes together only if their processes agree on each other's
+//! entries. And it confirms a roster only after it has seen every member accept it. What it proposes, and when, decides
+//! only how soon a new process votes.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use super::join::{JoinReply, JoinRequest, ProcessId, SetRecord};
+use super::roster::{AcceptedRoster, Entry, Roster};
+use super::{Membership, MembershipError, Next, address, is_in, over};
+use crate::quorum::{EndpointId, EndpointSet};
+use crate::time::{Moment, NS_PER_MS};
+use crate::trouble::Trouble;
+
+/// How long a roster stays before a process that it left out is proposed again. While clients reach two primaries of
+/// one member, each change makes all clients look at every endpoint.
+const PAUSE_MS: u64 = 5_000;
+
+/// What a client has concluded from the rosters in the latest replies.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Rosters {
+    /// The largest group of endpoints that agree with each other.
+    pub(super) agreeing: EndpointSet,
+    /// The endpoints whose votes count. One is added only at its own reply, when the engine separates its votes from
+    /// those that it contradicts.
+    voting: EndpointSet,
+    /// The processes whose votes count, or did until this moment and may still be in a round.
+    voters: Vec<(Confirmed, Option<Moment>)>,
+    /// The endpoints that the latest reply newly contradicts.
+    pub(super) contradicted: EndpointSet,
+    progress: Progress,
+}
+
+/// A process whose entry is confirmed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Confirmed {
+    endpoint: EndpointId,
+    /// The index of its member in the set.
+    member: usize,
+    roster: Roster,
+}
+
+impl Confirmed {
+    fn entry(&self) -> Entry {
+        self.roster.entries[self.member]
+    }
+
+    fn agrees_with(&self, other: &Self) -> bool {
+        let knows = |one: &Self, other: &Self| one.roster.entries.get(other.member) == Some(&other.entry());
+        self.member != other.member && knows(self, other) && knows(other, self)
+    }
+}
+
+/// How far the set is from one roster with all of its processes. Members are given by their index.
+#[derive(Clone, Debug, Default)]
+enum Progress {
+    /// Every member agrees with every other, or the roster has changed too recently to change again.
+    #[default]
+    Rest,
+    /// This member has not answered.
+    Missing(usize),
+    /// A new roster is needed. It should name no process that is gone, so each must answer again after this moment.
+    Checking { since: Moment, missing: usize },
+    /// Every member must accept this roster. `missing` is the first that has not.
+    Proposing { roster: Roster, missing: Option<usize> },
+}
+
+/// The process that answers as a member.
+struct Present<'a> {
+    endpoint: EndpointId,
+    process: ProcessId,
+    accepted: Option<&'a AcceptedRoster>,
+    is_named: bool,
+}
+
+impl Present<'_> {
+    fn roster(&self) -> Option<&Roster> {
+        self.accepted.map(|accepted| &accepted.roster)
+    }
+}
+
+impl Membership {
+    /// Lets this client create a set that is made for failovers, if it creates one.
+    #[must_use]
+    pub const fn for_failovers(mut self) -> Self {
+        self.creates_for_failovers = true;
+        self
+    }
+
+    /// What keeps an endpoint from voting until somebody changes it.
+    pub(super) fn obstacle(&self, endpoint: EndpointId, reply: &JoinReply) -> Option<Trouble> {
+        let record = reply.record.as_ref().or_else(|| self.set_of_others(endpoint));
+        let failovers = record.map_or(self.creates_for_failovers, |record| record.failovers);
+        if !failovers && address::is_found(&self.addresses[endpoint.index()]) {
+            let problem =
+                "its set is not made for failovers, which a cluster or a Sentinel may begin at any time";
+            return Some(Trouble::new(
+                problem,
+                "run `leasehold members failovers on`, or on new servers `leasehold members new --failovers`",
+            ));
+        }
+        reply.obstacle(failovers)
+    }
+
+    /// What to ask a member of a set for failovers, or its voter text.
+    pub(super) fn next_by_roster(
+        &self,
+        now: Moment,
+        endpoint: EndpointId,
+        reply: &JoinReply,
+        voter: &Arc<str>,
+    ) -> Result<Next, MembershipError> {
+        let request = match (&self.rosters.progress, reply.process, &reply.roster) {
+            (Progress::Checking { since, .. }, ..) if self.known(endpoint).asked_at < *since => {
+                return Ok(Next::Confirm);
+            }
+            (Progress::Proposing { roster, missing: None }, Some(process), Some(own))
+                if !own.is_confirmed =>
+            {
+                (own.roster == *roster).then_some(JoinRequest::Confirm { process, epoch: roster.epoch })
+            }
+            (Progress::Proposing { roster, .. }, _, own)
+                if own.as_ref().is_none_or(|own| own.roster != *roster) =>
+            {
+                Some(JoinRequest::Propose(roster.clone()))
+            }
+            _ => None,
+        };
+        if let Some(request) = request.filter(|request| self.asked_until(now, endpoint, request).is_none()) {
+            return Ok(Next::Join(request));
+        }
+        match self.roster_error(endpoint) {
+            Some(error) => Err(error),
+            None if self.rosters.voting.contains(endpoint) => Ok(Next::Votes(Arc::clone(voter))),
+            None => Ok(Next::Confirm),
+        }
+    }
+
+    /// The error if the other members of a set for failovers do not count this endpoint's process.
+    #[must_use]
+    pub fn roster_error(&self, endpoint: EndpointId) -> Option<MembershipError> {
+        let record =
+            self.set.as_ref().filter(|set| set.failovers && !self.rosters.agreeing.contains(endpoint))?;
+        let missing = match self.rosters.progress {
+            Progress::Missing(missing) | Progress::Checking { missing, .. } => Some(missing),
+            Progress::Proposing { missing, .. } => missing,
+            Progress::Rest => None,
+        };
+        Some(MembershipError::Unconfirmed {
+            missing: missing.map(|member| Arc::clone(&record.members[member].address)),
+        })
+    }
+
+    /// Draws conclusions after an endpoint's reply has arrived, or was forgotten.
+    pub(super) fn follow_rosters(&mut self, now: Moment, endpoint: EndpointId) {
+        let Some(record) = self.set.as_ref().filter(|set| set.failovers) else {
+            self.rosters = Rosters::default();
+            return;
+        };
+        let group = self.largest_group(record);
+        let progress = self.progress(now, record, &group);
+        let rosters = &mut self.rosters;
+        rosters.progress = progress;
+        rosters.agreeing = group.iter().map(|process| process.endpoint).collect();
+        let counts =
+            |process: &&Confirmed| process.endpoint == endpoint || rosters.voting.contains(process.endpoint);
+        let voting: Vec<&Confirmed> = group.iter().filter(counts).collect();
+        rosters.voting = voting.iter().map(|process| process.endpoint).collect();
+
+        for (voter, departure) in &mut rosters.voters {
+            if !voting.contains(&&*voter) {
+                departure.get_or_insert(now);
+            }
+        }
+        rosters.voters.retain(|(_, departure)| departure.is_none_or(|at| now < over(at)));
+        rosters.contradicted = EndpointSet::EMPTY;
+        let is_known = |own: &Confirmed| {
+            rosters.voters.iter().any(|(voter, departure)| voter == own && departure.is_none())
+        };
+        if let Some(own) = group.iter().find(|own| own.endpoint == endpoint && !is_known(own)) {
+            // Its earlier votes are those of the same entry, with the same locks.
+            rosters.voters.retain(|(voter, _)| (voter.endpoint, voter.entry()) != (endpoint, own.entry()));
+            let others =
+                rosters.voters.iter().map(|(voter, _)| voter).filter(|voter| voter.endpoint != endpoint);
+            rosters.contradicted =
+                others.filter(|voter| !voter.agrees_with(own)).map(|voter| voter.endpoint).collect();
+            rosters.voters.push((own.clone(), None));
+        }
+    }
+
+    /// The processes that answer as each member.
+    fn present<'a>(&'a self, record: &'a SetRecord) -> impl Iterator<Item = (usize, Present<'a>)> {
+        self.quorum().ids().filter_map(move |endpoint| {
+            let is_member = |reply: &&JoinReply| is_in(reply, record.set) && reply.voter.is_some();
+            let reply =
+                self.reply(endpoint).filter(is_member).filter(|reply| reply.obstacle(true).is_none())?;
+            let member = record.members.iter().position(|member| member.id == reply.id)?;
+            let (process, accepted) = (reply.process?, reply.roster.as_deref());
+            Some((member, Present { endpoint, process, accepted, is_named: reply.is_named }))
+        })
+    }
+
+    /// The largest group of confirmed processes that agree with each other. Later rosters are preferred.
+    fn largest_group(&self, record: &SetRecord) -> Vec<Confirmed> {
+        let confirmed = |(member, present): (usize, Present<'_>)| {
+            let roster = &present.accepted.filter(|accepted| accepted.is_confirmed)?.roster;
+            let is_own = roster.entries.get(member)?.process == present.process;
+            is_own.then(|| Confirmed { endpoint: present.endpoint, member, roster: roster.clone() })
+        };
+        let mut all: Vec<Confirmed> = self.present(record).filter_map(confirmed).collect();
+        all.sort_by_key(|process| Reverse(process.roster.epoch));
+        let group_of = |first| {
+            let mut group: Vec<&Confirmed> = vec![first];
+            for process in &all {
+                if group.iter().all(|other| other.agrees_with(process)) {
+                    group.push(process);
+                }
+            }
+            group
+        };
+        let largest = all.iter().map(group_of).min_by_key(|group| Reverse(group.len()));
+        largest.into_iter().flatten().cloned().collect()
+    }
+
+    fn progress(&self, now: Moment, record: &SetRecord, group: &[Confirmed]) -> Progress {
+        if group.len() == record.members.len() {
+            return Progress::Rest;
+        }
+        let mut all = Vec::with_capacity(record.members.len());
+        let may_be_listed =
+            |one: &Present<'_>| one.is_named || group.iter().any(|kept| kept.endpoint == one.endpoint);
+        for wanted in 0..record.members.len() {
+            match self.present(record).find(|(member, one)| *member == wanted && may_be_listed(one)) {
+                Some((_, present)) => all.push(present),
+                None => return Progress::Missing(wanted),
+            }
+        }
+        let propose = |roster: Roster| Progress::Proposing {
+            missing: all.iter().position(|one| one.roster() != Some(&roster)),
+            roster,
+        };
+        // Finish what any client has begun, if it still can be finished.
+        let begun = match &self.rosters.progress {
+            Progress::Proposing { roster, .. } => Some(roster),
+            _ => None,
+        };
+        let latest = all.iter().filter_map(Present::roster).max_by_key(|roster| roster.epoch);
+        let is_possible = |roster: &&Roster| {
+            let accepts = |(one, entry): (&Present<'_>, &Entry)| {
+                one.process == entry.process
+                    && (one.roster() == Some(roster) || roster.may_follow(one.process, one.roster()))
+            };
+            roster.entries.len() == all.len() && all.iter().zip(&roster.entries).all(accepts)
+        };
+        if let Some(roster) = latest.into_iter().chain(begun).find(is_possible) {
+            return propose(roster.clone());
+        }
+        let age_ms = |one: &Present<'_>| {
+            let since_ms = now.ns_since(self.known(one.endpoint).answered_at) / NS_PER_MS;
+            one.accepted.map(|accepted| accepted.age_ms.saturating_add(since_ms))
+        };
+        // A process without a roster sorts first, and need not wait.
+        if all.iter().map(age_ms).min().flatten().is_some_and(|age_ms| age_ms < PAUSE_MS) {
+            return Progress::Rest;
+        }
+        let since = match self.rosters.progress {
+            Progress::Checking { since, .. } => since,
+            _ => now,
+        };
+        if let Some(missing) = all.iter().position(|one| self.known(one.endpoint).asked_at < since) {
+            return Progress::Checking { since, missing };
+        }
+        let epoch = latest.map_or(0, |roster| roster.epoch).saturating_add(1);
+        let entry = |one: &Present<'_>| {
+            let kept = group.iter().find(|kept| kept.endpoint == one.endpoint);
+            kept.map_or(Entry { process: one.process, since: epoch }, Confirmed::entry)
+        };
+        propose(Roster { epoch, entries: all.iter().map(entry).collect() })
+    }
+}

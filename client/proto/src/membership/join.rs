@@ -1,0 +1,402 @@
+//! How an endpoint joins a set: the client's requests, and the endpoint's replies.
+//!
+//! A set never changes. Its record lists every member, and each member stores it. Members are identified by
+//! ids stored on the endpoints, never by address.
+
+use std::fmt::{self, Write as _};
+use std::sync::Arc;
+
+use super::roster::{AcceptedRoster, Roster};
+use crate::trouble::Trouble;
+
+/// The members of a set for failovers begin with this in a record. Released clients cannot parse it, and so stay out.
+const FAILOVERS: &str = "failovers;";
+/// The first version of the function library that has rosters.
+const ROSTERS_SINCE: u32 = 7;
+
+/// Defines an id of 64 random bits, written as 16 hexadecimal digits.
+macro_rules! random_id {
+    ($(#[$attribute:meta])* $name:ident) => {
+        $(#[$attribute])*
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub struct $name(u64);
+
+        impl $name {
+            /// An id from 64 random bits.
+            #[must_use]
+            pub const fn new(random: u64) -> Self {
+                Self(random)
+            }
+
+            /// The random bits.
+            #[must_use]
+            pub const fn bits(self) -> u64 {
+                self.0
+            }
+
+            /// Parses 16 lower-case hexadecimal digits.
+            #[must_use]
+            pub fn from_hex(hex: &str) -> Option<Self> {
+                let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+                let is_id = hex.len() == 16 && hex.bytes().all(is_digit);
+                u64::from_str_radix(hex, 16).ok().filter(|_| is_id).map(Self)
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                write!(f, "{:016x}", self.0)
+            }
+        }
+
+        impl fmt::Debug for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Display::fmt(self, f)
+            }
+        }
+    };
+}
+
+random_id! {
+    /// Identifies a set of endpoints that vote together.
+    SetId
+}
+
+random_id! {
+    /// Identifies a member of a set. The endpoint stores its id in its data; if the data is lost, a client
+    /// restores the id.
+    MemberId
+}
+
+random_id! {
+    /// Identifies one run of a server. Two servers with a copy of the same member's data are two processes.
+    ProcessId
+}
+
+/// A member of a set, as listed in the set's record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// The member's id.
+    pub id: MemberId,
+    /// How the client that created the set reached the member: host and port, or the path of a socket. Shown
+    /// to people, and used to recognise an endpoint that lost its data.
+    pub address: Arc<str>,
+}
+
+/// The record of a set. It is the same on each member, and never changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetRecord {
+    /// The set's id.
+    pub set: SetId,
+    /// The longest TTL that members grant. A quarantine lasts slightly longer.
+    pub ttl_ms: u32,
+    /// All members. More than half of them are a majority.
+    pub members: Vec<Member>,
+    /// The sets that this set replaces, by an operator's command. Empty for a first set. Only that command
+    /// may start a set that replaces others, after their members have left.
+    pub from: Vec<SetId>,
+    /// Whether the set is made for failovers. Its members may then have replicas, and vote by their rosters.
+    pub failovers: bool,
+}
+
+/// A client's request to an endpoint about its membership. Each is atomic, and safe to repeat.
+///
+/// An endpoint that refuses changes nothing. Compare the [`JoinReply`] with the request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum JoinRequest {
+    /// Only report the endpoint's state.
+    Look,
+    /// Join a new set, and stop voting in the old one. The record lists the endpoint under its current id.
+    ///
+    /// Only accepted by an endpoint without a set, or a member of a set in [`SetRecord::from`]. The endpoint
+    /// does not vote before [`Start`](Self::Start).
+    Accept {
+        /// The endpoint's id. An endpoint that has lost its data since then has a new id, and refuses.
+        id: MemberId,
+        /// The new set.
+        record: SetRecord,
+    },
+    /// Become a member again after a loss of data. Only accepted by an endpoint without a set. It votes after
+    /// a quarantine.
+    Return {
+        /// The endpoint's current id. An endpoint that has lost its data since then has a new id, and
+        /// refuses.
+        now: MemberId,
+        /// The id of the member that it was.
+        id: MemberId,
+        /// The record of its set, as reported by a majority of members.
+        record: SetRecord,
+    },
+    /// Start voting, because every member has accepted the set. Only accepted by a member of this set.
+    Start {
+        /// The set's id.
+        set: SetId,
+        /// How long to stay in quarantine first. For a first set: the longest quarantine that any member
+        /// reports. Otherwise: the longest TTL of this set and the sets it replaces.
+        quarantine_ms: u32,
+    },
+    /// Leave a first set that has not started. Another member lost its data, so the set can never be accepted
+    /// by all.
+    Abandon {
+        /// The set's id.
+        set: SetId,
+    },
+    /// Go into quarantine, because the endpoint's clock is off. Only accepted by a member of this set.
+    Distrust {
+        /// The set's id.
+        set: SetId,
+    },
+    /// Record these processes as other members of this set. A client that reaches two members introduces them
+    /// to each other.
+    Introduce {
+        /// The set's id.
+        set: SetId,
+        /// The processes that the client reaches.
+        processes: Vec<Introduction>,
+    },
+    /// Do not vote for a while, because other members may still count this member's previous process. Only
+    /// accepted by this process.
+    Hold {
+        /// The process id.
+        process: ProcessId,
+        /// The length of the quarantine.
+        quarantine_ms: u32,
+    },
+    /// Leave the set, because its record was copied from another member with the data. Only accepted by this
+    /// process.
+    Leave {
+        /// The process id.
+        process: ProcessId,
+    },
+    /// Accept a roster, if it [may follow](Roster::may_follow) the current one.
+    Propose(Roster),
+    /// Vote after a quarantine, because every member has accepted the roster with which this process entered.
+    Confirm {
+        /// The process id.
+        process: ProcessId,
+        /// The roster's epoch.
+        epoch: u32,
+    },
+    /// From an operator: this endpoint has never voted, so it need not wait. Only counts if no record on the
+    /// endpoint contradicts it.
+    DeclareNew,
+    /// From an operator: forget every set. The endpoint then has no set, and is in quarantine.
+    Forget,
+}
+
+/// A process that a client has reached as a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Introduction {
+    /// The member's id.
+    pub id: MemberId,
+    /// The process id.
+    pub process: ProcessId,
+    /// How the client reaches it. `None` if the address may belong to another server.
+    pub address: Option<Arc<str>>,
+}
+
+/// A member, as another member knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    /// The member's id.
+    pub id: MemberId,
+    /// The process that currently counts as this member.
+    pub process: ProcessId,
+    /// The process that will replace it, and in how many milliseconds, unless a client that still reaches the
+    /// current process objects.
+    pub next: Option<(ProcessId, u64)>,
+    /// Addresses by which clients reach it, in addition to the one in the set's record.
+    pub addresses: Vec<Arc<str>>,
+}
+
+/// An endpoint's state after a [`JoinRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinReply {
+    /// The endpoint's clock, in microseconds since 1970.
+    pub server_time_us: u64,
+    /// The version of the endpoint's function library.
+    pub library_version: u32,
+    /// The text that batches must contain for the endpoint to vote. `None` until it belongs to a set that has
+    /// started.
+    pub voter: Option<Arc<str>>,
+    /// The endpoint's id. An endpoint without a set has one too, which shows whether two addresses lead to
+    /// one server.
+    pub id: MemberId,
+    /// The record of its set, if it belongs to one.
+    pub record: Option<SetRecord>,
+    /// The quarantine, if the endpoint is in one.
+    pub quarantine: Option<Quarantine>,
+    /// The problem that keeps the endpoint from voting in an ordinary set until somebody fixes it, with the remedy.
+    pub trouble: Option<Trouble>,
+    /// The process id. `None` if the function library is older than version 5.
+    pub process: Option<ProcessId>,
+    /// The other members of its set that clients have introduced to it.
+    pub peers: Vec<Peer>,
+    /// In a set for failovers, the last roster that the process has accepted.
+    pub roster: Option<Box<AcceptedRoster>>,
+    /// `false` if the client reached the server without the word of its Sentinels, which may have replaced it. The
+    /// connection adds this to the reply. Such a server keeps a place that it has, and gets none.
+    pub is_named: bool,
+}
+
+impl JoinReply {
+    /// The reply of an endpoint that has only an id: no set, no quarantine, and a clock at zero.
+    #[must_use]
+    pub const fn blank(id: MemberId) -> Self {
+        Self {
+            server_time_us: 0,
+            library_version: 0,
+            voter: None,
+            id,
+            record: None,
+            quarantine: None,
+            trouble: None,
+            process: None,
+            peers: Vec::new(),
+            roster: None,
+            is_named: true,
+        }
+    }
+
+    /// What keeps the endpoint from voting in a set that is made for failovers, or is not.
+    #[must_use]
+    pub fn obstacle(&self, failovers: bool) -> Option<Trouble> {
+        if !failovers {
+            return self.trouble.clone();
+        }
+        (self.library_version < ROSTERS_SINCE).then(|| {
+            Trouble::new(
+                "its function library is too old for failovers",
+                "run `leasehold doctor` as a user that may load functions",
+            )
+        })
+    }
+}
+
+/// A quarantine: the endpoint may have forgotten votes, and does not vote.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Quarantine {
+    /// How long the quarantine still lasts.
+    pub left_ms: u64,
+    /// Why the endpoint is in quarantine.
+    pub reason: Arc<str>,
+    /// Whether the only reason is that a server was empty, as a new one is.
+    pub is_precaution: bool,
+}
+
+impl fmt::Display for Member {
+    /// The format in a record: id, `@`, address.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.id, Encoded(&self.address))
+    }
+}
+
+impl Member {
+    /// Parses a member in the format of a record.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (id, address) = text.split_once('@')?;
+        Some(Self { id: MemberId::from_hex(id)?, address: decode_address(address)? })
+    }
+}
+
+/// An address in the format of a record: characters that could be separators are percent-encoded.
+pub(crate) struct Encoded<'a>(pub(crate) &'a str);
+
+impl fmt::Display for Encoded<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for byte in self.0.bytes() {
+            match byte {
+                b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b':' | b'-' | b'_' | b'/' | b'[' | b']' => {
+                    f.write_char(byte.into())?;
+                }
+                _ => write!(f, "%{byte:02X}")?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Parses an address in the format of a record.
+pub(crate) fn decode_address(text: &str) -> Option<Arc<str>> {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend_from_slice(rest.as_bytes());
+    }
+    Some(String::from_utf8(bytes).ok()?.into())
+}
+
+impl Peer {
+    /// Parses the peers in a reply. `-` means none.
+    #[must_use]
+    pub fn parse_all(text: &str) -> Option<Vec<Self>> {
+        if text == "-" { Some(Vec::new()) } else { text.split(',').map(Self::parse).collect() }
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.splitn(5, ':');
+        let id = MemberId::from_hex(parts.next()?)?;
+        let process = ProcessId::from_hex(parts.next()?)?;
+        let next = parts.next()?;
+        let left_ms = parts.next()?.parse().ok()?;
+        let next = if next.is_empty() { None } else { Some((ProcessId::from_hex(next)?, left_ms)) };
+        let addresses = parts.next()?.split('|').filter(|address| !address.is_empty());
+        Some(Self { id, process, next, addresses: addresses.map(decode_address).collect::<Option<_>>()? })
+    }
+}
+
+impl SetRecord {
+    /// The record of a first set that is not made for failovers.
+    #[must_use]
+    pub const fn first(set: SetId, ttl_ms: u32, members: Vec<Member>) -> Self {
+        Self { set, ttl_ms, members, from: Vec::new(), failovers: false }
+    }
+
+    /// The members in the format of a record, separated by commas.
+    #[must_use]
+    pub fn members_text(&self) -> String {
+        let members: Vec<String> = self.members.iter().map(ToString::to_string).collect();
+        [if self.failovers { FAILOVERS } else { "" }, &members.join(",")].concat()
+    }
+
+    /// The replaced sets in the format of a record: separated by commas, or `-` if there are none.
+    #[must_use]
+    pub fn from_text(&self) -> String {
+        let from: Vec<String> = self.from.iter().map(ToString::to_string).collect();
+        if from.is_empty() { "-".to_owned() } else { from.join(",") }
+    }
+
+    /// Parses the fields of a record.
+    #[must_use]
+    pub fn parse(set: &str, ttl_ms: u32, members: &str, from: &str) -> Option<Self> {
+        let marked = members.strip_prefix(FAILOVERS);
+        Some(Self {
+            set: SetId::from_hex(set)?,
+            ttl_ms,
+            members: marked.unwrap_or(members).split(',').map(Member::parse).collect::<Option<_>>()?,
+            from: if from == "-" {
+                Vec::new()
+            } else {
+                from.split(',').map(SetId::from_hex).collect::<Option<_>>()?
+            },
+            failovers: marked.is_some(),
+        })
+    }
+}
+
+impl SetId {
+    /// The id of a first set. The same members always give the same id, in any order.
+    #[must_use]
+    pub fn of(members: &[Member]) -> Self {
+        let mut ids: Vec<MemberId> = members.iter().map(|member| member.id).collect();
+        ids.sort_unstable();
+        // FNV-1a over the ids as text.
+        let text = ids.iter().map(ToString::to_string).collect::<String>();
+        Self::new(text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+            (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
+        }))
+    }
+}

@@ -1,0 +1,494 @@
+//! Decides which endpoints vote for a client: what to ask each endpoint before sending it a batch, and whose
+//! votes count.
+//!
+//! A set of endpoints never changes. Each member stores its record, and a majority is more than half of the
+//! recorded members, whatever the client's list says. A first set needs every endpoint of the list once. An
+//! endpoint that lost its data gets its record back while a majority of members still has theirs.
+//!
+//! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`set_move`]: moves endpoints to
+//! another set. `processes`: keeps two servers with the same member's data from both voting. `failovers` and
+//! [`roster`] do that in a set that is made for failovers. `address`: compares addresses.
+
+pub mod address;
+mod error;
+mod failovers;
+pub mod join;
+mod places;
+mod processes;
+pub mod roster;
+pub mod set_move;
+
+use std::mem::discriminant;
+use std::sync::Arc;
+
+pub use self::error::MembershipError;
+use self::failovers::Rosters;
+use self::join::{JoinReply, JoinRequest, Member, MemberId, ProcessId, SetId, SetRecord};
+use crate::clocks::ClockOffset;
+use crate::quorum::{EndpointId, Quorum};
+use crate::time::Moment;
+use crate::validity::VOTE_MS_MAX;
+
+/// The pause between calls that change nothing. It doubles after every eight such calls, at most four times.
+const RETRY_MS: u64 = 250;
+/// How much earlier the end of a quarantine must be to count as news.
+const QUARANTINE_NEWS_NS: u64 = 1_000_000_000;
+/// The largest difference in age at which two readings of clocks are trusted to show a wrong one.
+const CLOCK_AGE_MS_MAX: u64 = 5_000;
+
+/// How to end the quarantine of servers that nobody has declared new.
+const IF_NEW: &str = "if the servers really are new, run `leasehold members new --force`";
+
+/// What to do before an endpoint votes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NextStep {
+    /// Make this call, then pass the reply to [`Membership::handle_join`].
+    Join(JoinRequest),
+    /// The endpoint votes. Send batches with this voter text.
+    Votes(Arc<str>),
+    /// Nothing can be done until this moment, or until another endpoint answers.
+    Blocked(Moment, MembershipError),
+}
+
+/// What a client knows about its endpoints.
+#[derive(Clone, Debug)]
+pub struct Membership {
+    /// The addresses in the client's list. They identify a member that lost its data.
+    addresses: Vec<Arc<str>>,
+    /// The longest TTL of a set that this client creates.
+    ttl_ms_max: u32,
+    /// Whether such a set is made for failovers.
+    creates_for_failovers: bool,
+    rosters: Rosters,
+    endpoints: Vec<KnownEndpoint>,
+    /// Servers that vote as an endpoint, or did until recently.
+    voters: Vec<Voter>,
+    /// This machine's wall clock.
+    clock: ClockOffset,
+    /// The set whose votes count.
+    set: Option<SetRecord>,
+    generation: u64,
+    /// Whether any endpoint has voted for this client. Empty servers have then lost their data, and are not new.
+    has_seen_votes: bool,
+}
+
+/// What is known of an endpoint since its last reply.
+#[derive(Clone, Debug, Default)]
+struct KnownEndpoint {
+    reply: Option<JoinReply>,
+    /// The end of its quarantine. Small corrections towards an earlier end are ignored.
+    quarantined_until: Moment,
+    /// The end of its quarantine, exactly as last reported.
+    held_until: Moment,
+    /// When it answered last.
+    answered_at: Moment,
+    /// The endpoint's clock, when it answered last.
+    clock: ClockOffset,
+    /// The endpoint's last known voter text, over any connection, and when it changed.
+    voter: Option<Arc<str>>,
+    changed_at: Moment,
+    /// When the endpoint was first seen without a set.
+    blank_since: Option<Moment>,
+    /// When the last request that it answered was sent. Its state is known since then.
+    asked_at: Moment,
+    /// Requests that would tell nothing new before these moments, at most one of each kind.
+    asked: Vec<(JoinRequest, Moment)>,
+    /// How many replies in a row changed nothing.
+    unchanged: u32,
+}
+
+impl KnownEndpoint {
+    /// Records a quarantine. Repeated reports of the same one differ by their round trips, and are ignored.
+    fn see_quarantine(&mut self, sent: Moment, received: Moment, left_ms: u64) {
+        let until = received.plus_ms(left_ms);
+        // The endpoint rounds up to whole milliseconds.
+        let is_later = left_ms > 0 && sent.plus_ms(left_ms - 1) > self.quarantined_until;
+        if is_later || self.quarantined_until.ns_since(until) > QUARANTINE_NEWS_NS {
+            self.quarantined_until = until;
+        }
+    }
+}
+
+/// A server, and the single endpoint that it votes as.
+#[derive(Clone, Copy, Debug)]
+struct Voter {
+    id: MemberId,
+    /// `None` if the server's library is older than version 5.
+    process: Option<ProcessId>,
+    endpoint: EndpointId,
+    /// The end of the quarantine in which the server was first seen. It did not vote before.
+    votes_from: Moment,
+    /// When the endpoint's address began to lead elsewhere, or nowhere.
+    departure: Option<Moment>,
+}
+
+impl Membership {
+    /// Starts without knowledge of these endpoints. A set created by this client grants TTLs up to
+    /// `ttl_ms_max`, and is made for failovers if one of several addresses [is found](address::is_found).
+    #[must_use]
+    pub fn new(addresses: Vec<Arc<str>>, ttl_ms_max: u32) -> Self {
+        let endpoints = addresses.iter().map(|_| KnownEndpoint::default()).collect();
+        Self {
+            // With a single primary, a failover is a risk that only an operator may accept.
+            creates_for_failovers: addresses.len() > 1
+                && addresses.iter().any(|address| address::is_found(address)),
+            rosters: Rosters::default(),
+            addresses,
+            ttl_ms_max,
+            endpoints,
+            voters: Vec::new(),
+            clock: ClockOffset::default(),
+            set: None,
+            generation: 0,
+            has_seen_votes: false,
+        }
+    }
+
+    /// The endpoints in the list, and the majority of the recorded members.
+    #[must_use]
+    pub fn quorum(&self) -> Quorum {
+        let listed = self.addresses.len();
+        Quorum::of(listed, self.set.as_ref().map_or(listed, |set| set.members.len()))
+    }
+
+    /// Increases when the client starts to count the votes of another set. Earlier requests and leases are
+    /// then over.
+    #[must_use]
+    pub const fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// The set whose votes count. `None` until one is known.
+    #[must_use]
+    pub const fn set(&self) -> Option<&SetRecord> {
+        self.set.as_ref()
+    }
+
+    /// The endpoint's last reply over the current connection.
+    #[must_use]
+    pub fn reply(&self, endpoint: EndpointId) -> Option<&JoinReply> {
+        self.known(endpoint).reply.as_ref()
+    }
+
+    /// When the endpoint's quarantine ends. In the past if it votes.
+    #[must_use]
+    pub fn quarantined_until(&self, endpoint: EndpointId) -> Moment {
+        self.known(endpoint).quarantined_until
+    }
+
+    /// What to ask the endpoint next, or how to send it batches.
+    #[must_use]
+    pub fn next_step(&self, now: Moment, endpoint: EndpointId) -> NextStep {
+        let (next, error) = match self.next(now, endpoint) {
+            Ok(Next::Votes(voter)) => return NextStep::Votes(voter),
+            Ok(Next::Confirm) => return NextStep::Join(JoinRequest::Look),
+            Ok(Next::Join(request)) => (request, MembershipError::Unknown),
+            Err(error) => (JoinRequest::Look, error),
+        };
+        match self.asked_until(now, endpoint, &next) {
+            Some(until) => NextStep::Blocked(until, error),
+            None => NextStep::Join(next),
+        }
+    }
+
+    /// Until when this request would tell nothing new. `None` if it may.
+    fn asked_until(&self, now: Moment, endpoint: EndpointId, next: &JoinRequest) -> Option<Moment> {
+        let is_hold = |request: &JoinRequest| matches!(request, JoinRequest::Hold { .. });
+        let is_same = |asked: &JoinRequest| asked == next || is_hold(asked) && is_hold(next);
+        let (_, until) = self.known(endpoint).asked.iter().find(|(asked, _)| is_same(asked))?;
+        Some(*until).filter(|until| now < *until)
+    }
+
+    /// Handles the reply to a [`JoinRequest`] that was sent and answered at these moments.
+    pub fn handle_join(
+        &mut self,
+        sent: Moment,
+        received: Moment,
+        endpoint: EndpointId,
+        request: JoinRequest,
+        mut reply: JoinReply,
+    ) {
+        self.has_seen_votes |= reply.voter.is_some() && reply.quarantine.is_none();
+        if let Some(quarantine) = &mut reply.quarantine
+            && quarantine.is_precaution
+            && !self.has_seen_votes
+        {
+            quarantine.reason = format!("{} ({IF_NEW})", quarantine.reason).into();
+        }
+        let known = &mut self.endpoints[endpoint.index()];
+        let moved_on = known.reply.as_ref().is_some_and(|before| {
+            (before.id, &before.record, &before.voter) != (reply.id, &reply.record, &reply.voter)
+        });
+        let tells_nothing = if moved_on { JoinRequest::Look } else { request };
+        // Keep the others: two requests that change nothing must not take turns without a pause.
+        known.asked.retain(|(asked, _)| !moved_on && discriminant(asked) != discriminant(&tells_nothing));
+        known.unchanged = if moved_on { 0 } else { known.unchanged.saturating_add(1) };
+        let pause_ms = RETRY_MS << (known.unchanged / 8).min(4);
+        known.asked.push((tells_nothing, received.plus_ms(pause_ms)));
+        let left_ms = reply.quarantine.as_ref().map_or(0, |quarantine| quarantine.left_ms);
+        known.see_quarantine(sent, received, left_ms);
+        known.answered_at = received;
+        known.held_until = received.plus_ms(left_ms);
+        known.clock = ClockOffset::new(received, reply.server_time_us, received.ns_since(sent) / 1_000);
+        known.blank_since = known.blank_since.or(Some(received)).filter(|_| reply.record.is_none());
+        known.asked_at = sent;
+        if known.voter.is_some() && known.voter != reply.voter {
+            known.changed_at = received;
+        }
+        known.voter.clone_from(&reply.voter);
+        let id = reply.id;
+        let process = reply.process;
+        known.reply = Some(reply);
+        self.follow_majority();
+        self.follow_rosters(received, endpoint);
+        self.recount_voters(received, endpoint, id, process);
+    }
+
+    /// Records the server behind an endpoint as a voter if it votes, and ends the votes of servers that it
+    /// replaced.
+    fn recount_voters(
+        &mut self,
+        received: Moment,
+        endpoint: EndpointId,
+        id: MemberId,
+        process: Option<ProcessId>,
+    ) {
+        if matches!(
+            self.next(received, endpoint),
+            Ok(Next::Votes(_) | Next::Join(JoinRequest::Introduce { .. }))
+        ) {
+            let is_other =
+                |voter: &Voter| voter.endpoint == endpoint && (voter.id, voter.process) != (id, process);
+            self.depart(received, is_other);
+            let is_known = |voter: &Voter| (voter.id, voter.process) == (id, process);
+            let earlier = self.voters.iter().find(|voter| is_known(voter)).map(|voter| voter.votes_from);
+            let votes_from = earlier.unwrap_or_else(|| self.known(endpoint).held_until);
+            self.voters.retain(|voter| !is_known(voter));
+            self.voters.push(Voter { id, process, endpoint, votes_from, departure: None });
+        }
+        let replaced: Vec<EndpointId> =
+            self.quorum().ids().filter(|&endpoint| self.is_copy(received, endpoint)).collect();
+        self.depart(received, |voter| replaced.contains(&voter.endpoint));
+    }
+
+    /// Forgets an endpoint's replies. Its address may now lead to another server, or to other data.
+    pub fn forget(&mut self, now: Moment, endpoint: EndpointId) {
+        let known = &mut self.endpoints[endpoint.index()];
+        known.reply = None;
+        known.asked.clear();
+        known.blank_since = None;
+        known.unchanged = 0;
+        self.depart(now, |voter| voter.endpoint == endpoint);
+        self.follow_rosters(now, endpoint);
+    }
+
+    /// Handles a batch that was sent and answered at these moments. It ran, so the endpoint's voter text is
+    /// still valid. `quarantine_ms` is how long the endpoint does not vote, if it says so.
+    pub fn handle_batch(
+        &mut self,
+        sent: Moment,
+        received: Moment,
+        endpoint: EndpointId,
+        quarantine_ms: Option<u64>,
+    ) {
+        let known = &mut self.endpoints[endpoint.index()];
+        known.asked_at = sent;
+        if let Some(left_ms) = quarantine_ms {
+            known.see_quarantine(sent, received, left_ms);
+        } else if known.quarantined_until <= received
+            && let Some(reply) = &mut known.reply
+        {
+            // The quarantine is over. The first reply after it reports this.
+            known.quarantined_until = Moment::default();
+            reply.quarantine = None;
+            self.has_seen_votes = true;
+        }
+    }
+
+    /// Records this machine's wall clock, which counts as one more clock when endpoints' clocks disagree.
+    pub const fn handle_wall_clock(&mut self, now: Moment, wall_us: u64) {
+        self.clock = ClockOffset::new(now, wall_us, 0);
+    }
+
+    /// Reports a clock that is far from all others. Such an endpoint does not vote.
+    fn clock_error(&self, endpoint: EndpointId) -> Option<MembershipError> {
+        let others = self.replies().filter(|(place, _)| *place != endpoint.index());
+        let others = others.map(|(place, _)| self.endpoints[place].clock).chain([self.clock]);
+        let ahead_s = self.known(endpoint).clock.ahead_of_all_s(others)?;
+        Some(MembershipError::Clock { ahead_s })
+    }
+
+    /// Whether another endpoint's clock seems wrong beside an old reading of this one's. This machine's clock has
+    /// drifted since that reading, so only a new one can tell.
+    fn is_clock_wanted(&self, endpoint: EndpointId) -> bool {
+        let stale_at = self.known(endpoint).answered_at.plus_ms(CLOCK_AGE_MS_MAX);
+        self.quorum().ids().any(|other| {
+            let known = self.known(other);
+            known.reply.is_some() && known.answered_at > stale_at && self.clock_error(other).is_some()
+        })
+    }
+
+    fn known(&self, endpoint: EndpointId) -> &KnownEndpoint {
+        &self.endpoints[endpoint.index()]
+    }
+
+    /// The endpoints that have answered over their current connections, with their indexes.
+    fn replies(&self) -> impl Iterator<Item = (usize, &JoinReply)> {
+        self.endpoints.iter().enumerate().filter_map(|(place, known)| Some((place, known.reply.as_ref()?)))
+    }
+
+    /// How many members vote in this set, as far as the client knows.
+    fn started(&self, set: &SetRecord) -> usize {
+        self.started_since(Moment::default(), set)
+    }
+
+    /// Like [`started`](Self::started), but counts only replies to requests sent at or after `since`.
+    fn started_since(&self, since: Moment, set: &SetRecord) -> usize {
+        let votes = |member: &&Member| {
+            let as_member = |(place, reply): (usize, &JoinReply)| {
+                let is_voter = reply.id == member.id && reply.voter.is_some() && is_in(reply, set.set);
+                is_voter && self.endpoints[place].asked_at >= since
+            };
+            self.replies().any(as_member)
+        };
+        set.members.iter().filter(votes).count()
+    }
+
+    /// Switches to the set in which a majority of members votes. Until one is known, follows the first set
+    /// seen, which cannot grant anything without a majority.
+    fn follow_majority(&mut self) {
+        let is_newer = |record: &&SetRecord| match &self.set {
+            None => true,
+            Some(set) => set.set != record.set && self.started(record) > record.members.len() / 2,
+        };
+        let voting = self.replies().filter(|(_, reply)| reply.voter.is_some());
+        let newer = voting.filter_map(|(_, reply)| reply.record.as_ref()).find(is_newer).cloned();
+        if let Some(newer) = newer {
+            self.generation += u64::from(self.set.is_some());
+            self.set = Some(newer);
+        }
+    }
+
+    fn next(&self, now: Moment, endpoint: EndpointId) -> Result<Next, MembershipError> {
+        let Some(reply) = self.reply(endpoint) else {
+            return Ok(Next::Join(JoinRequest::Look));
+        };
+        if let Some(trouble) = self.obstacle(endpoint, reply) {
+            return Err(MembershipError::Trouble(trouble));
+        }
+        if !reply.is_named && !self.rosters.agreeing.contains(endpoint) {
+            return Err(MembershipError::Unnamed);
+        }
+        if let Some(record) = &reply.record
+            && let Some(leave) = self.misplaced(now, endpoint, reply, record)
+        {
+            return Ok(Next::Join(leave));
+        }
+        if let Some(error) = self.duplicate_of(now, endpoint, reply.id).or_else(|| self.clock_error(endpoint))
+        {
+            return Err(error);
+        }
+        if let Some(record) = &reply.record
+            && record.members.iter().all(|member| member.id != reply.id)
+        {
+            // The set was moved, and this endpoint was left out.
+            return Err(MembershipError::NotAMember { members: addresses(&record.members) });
+        }
+        match (&reply.record, &reply.voter, &self.set) {
+            (Some(record), Some(_), Some(set)) if set.set != record.set => {
+                Err(MembershipError::OtherSet { members: addresses(&set.members) })
+            }
+            (Some(record), Some(_), _) if self.addresses.len() <= record.members.len() / 2 => {
+                let listed = self.addresses.len();
+                let members = addresses(&record.members);
+                Err(MembershipError::ShortList { listed, members })
+            }
+            // Whether an endpoint that lost its data may return depends on the latest replies of the others.
+            (Some(_), Some(_), _) if self.known(endpoint).asked_at < self.word_wanted_since(endpoint) => {
+                Ok(Next::Confirm)
+            }
+            (Some(_), Some(_), _) if self.is_clock_wanted(endpoint) => Ok(Next::Confirm),
+            (Some(record), Some(voter), _) if record.failovers => {
+                self.next_by_roster(now, endpoint, reply, voter)
+            }
+            (Some(record), Some(voter), _) => {
+                // Introduce the others even to an endpoint that does not vote itself, because all servers may
+                // have restarted.
+                let request = self.introductions(now, endpoint, reply, record);
+                let is_due = |request: &JoinRequest| self.asked_until(now, endpoint, request).is_none();
+                if let Some(request) = request.filter(is_due) {
+                    return Ok(Next::Join(request));
+                }
+                Ok(match self.check_process(now, endpoint, reply, record)? {
+                    None => Next::Votes(Arc::clone(voter)),
+                    Some(JoinRequest::Look) => Next::Confirm,
+                    Some(request) => Next::Join(request),
+                })
+            }
+            (Some(record), None, _) => self.start(now, record).map(Next::Join),
+            (None, ..) => match self.set_of_others(endpoint) {
+                Some(record) => self.place_in(endpoint, reply.id, record),
+                None => self.first_set(endpoint, reply.id),
+            }
+            .map(Next::Join),
+        }
+    }
+
+    /// When another member last lost its data or changed its voter text. This endpoint must confirm its own
+    /// state after that.
+    fn word_wanted_since(&self, endpoint: EndpointId) -> Moment {
+        let record = self.reply(endpoint).and_then(|reply| reply.record.as_ref());
+        let others = || self.endpoints.iter().enumerate().filter(|(place, _)| *place != endpoint.index());
+        let is_lost = |(place, known): (usize, &KnownEndpoint)| {
+            let address = &self.addresses[place];
+            let is_member = record?.members.iter().any(|member| self.is_address_of(address, member));
+            known.blank_since.filter(|_| is_member)
+        };
+        let changed_at = others().map(|(_, known)| known.changed_at);
+        others().filter_map(is_lost).chain(changed_at).max().unwrap_or_default()
+    }
+
+    /// Whether this server already votes as another endpoint. After an address has changed, its earlier votes
+    /// may still count in a round.
+    fn duplicate_of(&self, now: Moment, endpoint: EndpointId, id: MemberId) -> Option<MembershipError> {
+        let counts = |voter: &&Voter| {
+            voter.id == id && voter.endpoint != endpoint && voter.departure.is_none_or(|at| now < over(at))
+        };
+        let twin = self.voters.iter().find(counts)?;
+        let has_left = twin.departure.is_some();
+        Some(MembershipError::DuplicateServer { place: twin.endpoint.index() + 1, has_left })
+    }
+
+    /// Records that voters have left; the first departure counts. Forgets servers that never voted, or left
+    /// so long ago that no round counts their votes.
+    fn depart(&mut self, now: Moment, departs: impl Fn(&Voter) -> bool) {
+        for voter in self.voters.iter_mut().filter(|voter| departs(voter)) {
+            voter.departure.get_or_insert(now);
+        }
+        self.voters.retain(|voter| voter.departure.is_none_or(|at| now < over(at) && voter.votes_from <= at));
+    }
+}
+
+/// The next request to an endpoint, or its voter text.
+enum Next {
+    Join(JoinRequest),
+    /// Ask whether the endpoint still votes.
+    Confirm,
+    Votes(Arc<str>),
+}
+
+fn is_in(reply: &JoinReply, set: SetId) -> bool {
+    reply.record.as_ref().is_some_and(|record| record.set == set)
+}
+
+/// When no round counts the votes of a server that left at this moment any more.
+const fn over(departure: Moment) -> Moment {
+    departure.plus_ms(VOTE_MS_MAX as u64)
+}
+
+/// The members' addresses as text.
+fn addresses(members: &[Member]) -> Arc<str> {
+    let mut addresses: Vec<&str> = members.iter().map(|member| &*member.address).collect();
+    addresses.sort_unstable();
+    addresses.join(", ").into()
+}

@@ -1,0 +1,387 @@
+//! Moves a set to other endpoints, as an operator's command during maintenance.
+//!
+//! The endpoints stop voting in the old set before the new one starts, and the new set starts in quarantine.
+//! So held leases end, and none is granted for the longest TTL. An interrupted command is run again, with the
+//! same endpoints or others.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::address::{is_found, is_same};
+use super::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
+use crate::validity::TTL_MS_MAX;
+
+/// The next step of the command. Endpoints are given by their index in [`SetMove::new`]. Ask them all at
+/// once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Make these calls, then pass the replies to [`SetMove::handle_replies`].
+    Ask(Vec<(usize, JoinRequest)>),
+    /// Make these endpoints write their data to disk, so that a restart does not restore the old set. Then
+    /// call [`SetMove::handle_saved`]. This step occurs twice: the first one checks whether they can, before
+    /// anything is changed.
+    Save(Vec<usize>),
+    /// The new set has started.
+    Done(SetRecord),
+}
+
+/// Why the endpoints were not moved. Run the command again to continue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MoveError {
+    /// The new set has an even number of endpoints.
+    Even {
+        /// The number of endpoints given.
+        endpoints: usize,
+    },
+    /// An endpoint of the new set does not answer, or refuses.
+    Missing {
+        /// The endpoint's address.
+        endpoint: Arc<str>,
+        /// The endpoint's reason, if it gave one.
+        reason: Option<Arc<str>>,
+    },
+    /// Two addresses lead to the same server.
+    Duplicate {
+        /// The first address.
+        endpoint: Arc<str>,
+        /// The second address.
+        other: Arc<str>,
+    },
+    /// A member of an old set does not answer, so it may still vote in that set.
+    Silent {
+        /// The member's address.
+        endpoint: Arc<str>,
+    },
+    /// An endpoint's state has changed: somebody else is moving it, or it restarted.
+    Changed {
+        /// The endpoint's address.
+        endpoint: Arc<str>,
+    },
+}
+
+impl fmt::Display for MoveError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Even { endpoints } => write!(f, "a set needs an odd number of endpoints, not {endpoints}"),
+            Self::Missing { endpoint, reason: None } => {
+                write!(f, "endpoint {endpoint} does not answer; every endpoint of the new set must")
+            }
+            Self::Missing { endpoint, reason: Some(reason) } => {
+                write!(f, "endpoint {endpoint} cannot vote: {reason}")
+            }
+            Self::Duplicate { endpoint, other } => {
+                write!(f, "{endpoint} and {other} are the same server; each vote needs a server of its own")
+            }
+            Self::Silent { endpoint } => write!(
+                f,
+                "endpoint {endpoint} belongs to the old set and does not answer. Start it; or, if it is gone for good, name it with \
+                 --gone {endpoint}, and delete its data before it is switched on again"
+            ),
+            Self::Changed { endpoint } => {
+                write!(
+                    f,
+                    "endpoint {endpoint} changed meanwhile; make sure that nobody else moves it, and run the command again"
+                )
+            }
+        }
+    }
+}
+
+impl std::error::Error for MoveError {}
+
+/// The state machine of the command. Call [`poll_step`](Self::poll_step), carry out the step, and pass on the
+/// result.
+#[derive(Clone, Debug)]
+pub struct SetMove {
+    endpoints: Vec<Listed>,
+    /// Addresses of old members that the operator says are gone for good.
+    gone: Vec<Arc<str>>,
+    set: SetId,
+    ttl_ms: u32,
+    /// Whether the new set is made for failovers. `None` until the old endpoints have told whether theirs is.
+    failovers: Option<bool>,
+    /// The replaced sets that any endpoint still has a record of.
+    old: Vec<SetRecord>,
+    /// Those of them that voted when the command looked.
+    started: Vec<SetId>,
+    record: Option<SetRecord>,
+    phase: MovePhase,
+}
+
+#[derive(Clone, Debug)]
+struct Listed {
+    address: Arc<str>,
+    is_member: bool,
+    reply: Option<JoinReply>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MovePhase {
+    Look,
+    TrySave,
+    LookAgain,
+    Accept,
+    Save,
+    Check,
+    Start,
+    Done,
+}
+
+impl SetMove {
+    /// Prepares a move to the new set `set`, a random id that no command has used. Its members grant TTLs up
+    /// to `ttl_ms`. `endpoints` lists the addresses of all old and new endpoints, and whether each belongs to
+    /// the new set. `gone` lists members of the old set that will never return with their data.
+    ///
+    /// # Errors
+    /// [`MoveError::Even`].
+    pub fn new(
+        set: SetId,
+        ttl_ms: u32,
+        endpoints: Vec<(Arc<str>, bool)>,
+        gone: Vec<Arc<str>>,
+    ) -> Result<Self, MoveError> {
+        let members = endpoints.iter().filter(|(_, is_member)| *is_member).count();
+        if members.is_multiple_of(2) {
+            return Err(MoveError::Even { endpoints: members });
+        }
+        let failovers =
+            endpoints.iter().any(|(address, is_member)| *is_member && is_found(address)).then_some(true);
+        let listed = |(address, is_member)| Listed { address, is_member, reply: None };
+        let endpoints = endpoints.into_iter().map(listed).collect();
+        Ok(Self {
+            endpoints,
+            gone,
+            set,
+            ttl_ms,
+            failovers,
+            old: Vec::new(),
+            started: Vec::new(),
+            record: None,
+            phase: MovePhase::Look,
+        })
+    }
+
+    /// Decides whether the new set is made for failovers. By default it is if an old one is. It always is if it has
+    /// members in a cluster or under Sentinels.
+    #[must_use]
+    pub fn with_failovers(mut self, failovers: bool) -> Self {
+        self.failovers.get_or_insert(failovers);
+        self
+    }
+
+    /// The next step.
+    #[must_use]
+    pub fn poll_step(&self) -> Step {
+        let ask = |request: &dyn Fn(&Listed) -> Option<JoinRequest>| {
+            let calls = self.endpoints.iter().enumerate();
+            Step::Ask(calls.filter_map(|(place, endpoint)| Some((place, request(endpoint)?))).collect())
+        };
+        match (self.phase, &self.record) {
+            (MovePhase::Accept, Some(record)) => ask(&|endpoint| {
+                let reply = endpoint.reply.as_ref()?;
+                Some(JoinRequest::Accept { id: reply.id, record: record.clone() })
+            }),
+            (MovePhase::TrySave | MovePhase::Save, _) => {
+                Step::Save(self.answering().map(|(place, _)| place).collect())
+            }
+            (MovePhase::Start, Some(record)) => ask(&|endpoint| {
+                endpoint
+                    .is_member
+                    .then(|| JoinRequest::Start { set: record.set, quarantine_ms: self.quarantine_ms() })
+            }),
+            (MovePhase::Done, Some(record)) => Step::Done(record.clone()),
+            _ => ask(&|_| Some(JoinRequest::Look)),
+        }
+    }
+
+    /// Handles the replies to [`Step::Ask`], in the order of the endpoints. `None` means no reply.
+    ///
+    /// # Errors
+    /// [`MoveError`]. Endpoints that accepted the new set do not vote until the command has been run again
+    /// and succeeds.
+    pub fn handle_replies(&mut self, mut replies: Vec<Option<JoinReply>>) -> Result<(), MoveError> {
+        replies.resize(self.endpoints.len(), None);
+        for (endpoint, reply) in self.endpoints.iter_mut().zip(replies) {
+            endpoint.reply = reply;
+        }
+        let was =
+            self.answering().any(|(_, reply)| reply.record.as_ref().is_some_and(|record| record.failovers));
+        self.failovers.get_or_insert(was);
+        self.check_members()?;
+        self.phase = match self.phase {
+            MovePhase::Look | MovePhase::LookAgain => {
+                self.plan();
+                self.check_old()?;
+                if self.phase == MovePhase::Look { MovePhase::TrySave } else { MovePhase::Accept }
+            }
+            MovePhase::Accept => {
+                self.check_moved()?;
+                MovePhase::Save
+            }
+            MovePhase::Check => {
+                self.check_moved()?;
+                MovePhase::Start
+            }
+            MovePhase::Start => {
+                self.check_moved()?;
+                MovePhase::Done
+            }
+            phase @ (MovePhase::TrySave | MovePhase::Save | MovePhase::Done) => phase,
+        };
+        Ok(())
+    }
+
+    /// Handles a completed [`Step::Save`].
+    pub fn handle_saved(&mut self) {
+        self.phase = match self.phase {
+            MovePhase::TrySave => MovePhase::LookAgain,
+            MovePhase::Save => MovePhase::Check,
+            phase => phase,
+        };
+    }
+
+    /// How long the new set does not vote: the longest TTL of any old set, or the longest quarantine of any
+    /// member if that is longer. An interrupted command may have left no record of a set that it replaced.
+    #[must_use]
+    pub fn quarantine_ms(&self) -> u32 {
+        let left_ms = |reply: &JoinReply| reply.quarantine.as_ref().map_or(0, |found| found.left_ms);
+        let reported = self.answering().map(|(_, reply)| u32::try_from(left_ms(reply)).unwrap_or(u32::MAX));
+        let forgotten = self.replaced().any(|set| !self.knows(set)).then_some(TTL_MS_MAX);
+        self.old.iter().map(|set| set.ttl_ms).chain(reported).chain(forgotten).fold(self.ttl_ms, u32::max)
+    }
+
+    /// The sets that the new one replaces.
+    fn replaced(&self) -> impl Iterator<Item = SetId> {
+        self.record.iter().flat_map(|record| record.from.iter().copied())
+    }
+
+    /// Whether any endpoint still has a record of this replaced set.
+    fn knows(&self, set: SetId) -> bool {
+        self.old.iter().any(|known| known.set == set)
+    }
+
+    fn answering(&self) -> impl Iterator<Item = (usize, &JoinReply)> {
+        self.endpoints
+            .iter()
+            .enumerate()
+            .filter_map(|(place, endpoint)| Some((place, endpoint.reply.as_ref()?)))
+    }
+
+    /// Checks that every endpoint of the new set answers and may vote, and that no two are the same server.
+    fn check_members(&self) -> Result<(), MoveError> {
+        for (place, endpoint) in self.endpoints.iter().enumerate() {
+            let Some(reply) = &endpoint.reply else {
+                if endpoint.is_member {
+                    return Err(MoveError::Missing { endpoint: Arc::clone(&endpoint.address), reason: None });
+                }
+                continue;
+            };
+            if let Some(trouble) = reply.obstacle(self.failovers == Some(true)).filter(|_| endpoint.is_member)
+            {
+                let reason = Some(trouble.to_string().into());
+                return Err(MoveError::Missing { endpoint: Arc::clone(&endpoint.address), reason });
+            }
+            if let Some((other, _)) = self
+                .answering()
+                .take_while(|(other, _)| *other < place)
+                .find(|(_, other)| other.id == reply.id)
+            {
+                let other = Arc::clone(&self.endpoints[other].address);
+                return Err(MoveError::Duplicate { endpoint: Arc::clone(&endpoint.address), other });
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates the record of the new set: its members, and every set that it replaces.
+    fn plan(&mut self) {
+        let mut old: Vec<SetRecord> = Vec::new();
+        for record in self.answering().filter_map(|(_, reply)| reply.record.as_ref()) {
+            if old.iter().all(|known| known.set != record.set) {
+                old.push(record.clone());
+            }
+        }
+        let member = |endpoint: &Listed| {
+            let id = endpoint.reply.as_ref().filter(|_| endpoint.is_member)?.id;
+            Some(Member { id, address: Arc::clone(&endpoint.address) })
+        };
+        let members = self.endpoints.iter().filter_map(member).collect();
+        // A set that has started has already replaced the sets in its own record.
+        let mut from: Vec<SetId> = old.iter().map(|set| set.set).collect();
+        let (started, others): (Vec<&SetRecord>, Vec<&SetRecord>) =
+            old.iter().partition(|set| self.is_voting(set));
+        self.started.extend(started.iter().map(|set| set.set));
+        from.extend(others.iter().flat_map(|set| &set.from));
+        from.sort_unstable();
+        from.dedup();
+        self.record = Some(SetRecord {
+            set: self.set,
+            ttl_ms: self.ttl_ms,
+            members,
+            from,
+            failovers: self.failovers == Some(true),
+        });
+        self.old = old;
+    }
+
+    /// Whether any endpoint votes in this set.
+    fn is_voting(&self, set: &SetRecord) -> bool {
+        let is_in = |reply: &JoinReply| reply.record.as_ref().is_some_and(|record| record.set == set.set);
+        self.answering().any(|(_, reply)| reply.voter.is_some() && is_in(reply))
+    }
+
+    /// Checks that no old set can still vote.
+    fn check_old(&self) -> Result<(), MoveError> {
+        let is_gone = |address: &Arc<str>| self.gone.iter().any(|gone| is_same(gone, address));
+        for set in &self.old {
+            // A server that lost its data has left the set too, and answers with a new id.
+            let is_elsewhere =
+                |reply: &JoinReply| reply.record.as_ref().is_none_or(|record| record.set == self.set);
+            let has_left = |member: &Member| {
+                self.answering().any(|(place, reply)| {
+                    reply.id == member.id
+                        || is_elsewhere(reply) && is_same(&self.endpoints[place].address, &member.address)
+                })
+            };
+            let is_silent = |member: &&Member| !is_gone(&member.address) && !has_left(member);
+            let silent = set.members.iter().filter(is_silent).count();
+            // A set that never started has no votes, and it can never start once a majority of its members
+            // has left.
+            let spare = if self.started.contains(&set.set) { 0 } else { set.members.len() / 2 };
+            if let Some(member) = set.members.iter().find(is_silent).filter(|_| silent > spare) {
+                return Err(MoveError::Silent { endpoint: Arc::clone(&member.address) });
+            }
+        }
+        // If a replaced set is on no endpoint any more, an interrupted command moved it. Endpoints that do
+        // not answer may still belong to it.
+        let silent = |endpoint: &&Listed| endpoint.reply.is_none() && !is_gone(&endpoint.address);
+        match self.endpoints.iter().find(silent) {
+            Some(silent) if !self.replaced().all(|set| self.knows(set)) => {
+                Err(MoveError::Silent { endpoint: Arc::clone(&silent.address) })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that every member has accepted the new set, and that the old sets cannot vote any more.
+    fn check_moved(&self) -> Result<(), MoveError> {
+        let in_new = |reply: &JoinReply| reply.record.as_ref().is_some_and(|record| record.set == self.set);
+        let changed = |endpoint: &&Listed| {
+            let is_wanted = endpoint.is_member || endpoint.reply.is_some();
+            is_wanted && self.phase != MovePhase::Start && !endpoint.reply.as_ref().is_some_and(in_new)
+        };
+        if let Some(endpoint) = self.endpoints.iter().find(changed) {
+            return Err(MoveError::Changed { endpoint: Arc::clone(&endpoint.address) });
+        }
+        if self.phase == MovePhase::Start {
+            let waits = |endpoint: &&Listed| {
+                endpoint.is_member && endpoint.reply.as_ref().is_none_or(|reply| reply.voter.is_none())
+            };
+            return match self.endpoints.iter().find(waits) {
+                Some(endpoint) => Err(MoveError::Changed { endpoint: Arc::clone(&endpoint.address) }),
+                None => Ok(()),
+            };
+        }
+        self.check_old()
+    }
+}

@@ -1,0 +1,240 @@
+//! The subset of Redis data types and commands that the function library uses.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use crate::ClientId;
+
+/// The value of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Value {
+    /// A string.
+    Text(String),
+    /// The clients waiting for a lock, sorted by ticket.
+    Queue(BTreeSet<(u64, ClientId)>),
+    /// Any other type, such as a list or a hash.
+    OtherType,
+}
+
+/// The remaining TTL of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Left {
+    /// The key does not exist.
+    Nothing,
+    /// The key does not expire.
+    Forever,
+    /// The remaining milliseconds. At 0, the key still exists.
+    Ms(u64),
+}
+
+/// The keys of one database. Times are arguments, in milliseconds of the server's clock.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Keyspace {
+    entries: BTreeMap<String, Entry>,
+    /// The number of entries at which expired ones are removed.
+    sweep_len: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    value: Value,
+    /// `None` if the key does not expire.
+    expires_ms: Option<u64>,
+}
+
+/// The key holds another type than a string.
+pub(super) struct WrongType;
+
+/// Expired entries are not removed below this number of entries.
+const SWEEP_LEN_MIN: usize = 64;
+
+impl Entry {
+    /// Whether the entry still exists. As on a server, it exists until its expiry has passed.
+    fn exists(&self, now_ms: u64) -> bool {
+        self.expires_ms.is_none_or(|expires_ms| now_ms <= expires_ms)
+    }
+
+    fn left(&self, now_ms: u64) -> Left {
+        self.expires_ms.map_or(Left::Forever, |expires_ms| Left::Ms(expires_ms.saturating_sub(now_ms)))
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(text) => f.write_str(text),
+            Self::Queue(queue) => write!(f, "(a queue of {})", queue.len()),
+            Self::OtherType => f.write_str("(another type)"),
+        }
+    }
+}
+
+impl Keyspace {
+    /// The value of a key, and its remaining TTL.
+    pub(super) fn get(&self, key: &str, now_ms: u64) -> Option<(&Value, Left)> {
+        self.entry(key, now_ms).map(|entry| (&entry.value, entry.left(now_ms)))
+    }
+
+    /// `GET`.
+    pub(super) fn text(&self, key: &str, now_ms: u64) -> Result<Option<&str>, WrongType> {
+        match self.entry(key, now_ms).map(|entry| &entry.value) {
+            None => Ok(None),
+            Some(Value::Text(text)) => Ok(Some(text)),
+            Some(Value::Queue(_) | Value::OtherType) => Err(WrongType),
+        }
+    }
+
+    /// `PTTL`.
+    pub(super) fn left(&self, key: &str, now_ms: u64) -> Left {
+        self.entry(key, now_ms).map_or(Left::Nothing, |entry| entry.left(now_ms))
+    }
+
+    /// `EXISTS`.
+    pub(super) fn exists(&self, key: &str, now_ms: u64) -> bool {
+        self.entry(key, now_ms).is_some()
+    }
+
+    /// `SET`, with `PX` if a TTL is given. Replaces any value.
+    pub(super) fn set(&mut self, key: &str, value: Value, ttl_ms: Option<u64>, now_ms: u64) {
+        self.sweep(now_ms);
+        let expires_ms = ttl_ms.map(|ttl_ms| now_ms.saturating_add(ttl_ms));
+        self.entries.insert(key.to_owned(), Entry { value, expires_ms });
+    }
+
+    /// `SET NX PX`. Returns whether the key was set.
+    pub(super) fn set_if_free(&mut self, key: &str, text: String, ttl_ms: u64, now_ms: u64) -> bool {
+        let free = !self.exists(key, now_ms);
+        if free {
+            self.set(key, Value::Text(text), Some(ttl_ms), now_ms);
+        }
+        free
+    }
+
+    /// `SET KEEPTTL` for an existing key.
+    pub(super) fn replace(&mut self, key: &str, text: String) {
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.value = Value::Text(text);
+        }
+    }
+
+    /// `PEXPIRE GT`: never shortens the TTL. A key without expiry keeps none.
+    pub(super) fn prolong(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
+        if let Some(expires_ms) = self.entries.get_mut(key).and_then(|entry| entry.expires_ms.as_mut()) {
+            *expires_ms = now_ms.saturating_add(ttl_ms).max(*expires_ms);
+        }
+    }
+
+    /// `DEL`. Returns the deleted value.
+    pub(super) fn remove(&mut self, key: &str, now_ms: u64) -> Option<Value> {
+        self.entries.remove(key).filter(|entry| entry.exists(now_ms)).map(|entry| entry.value)
+    }
+
+    /// `GET`, then `DEL`.
+    pub(super) fn take_text(&mut self, key: &str, now_ms: u64) -> Option<String> {
+        match self.remove(key, now_ms) {
+            Some(Value::Text(text)) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// `PEXPIRE`.
+    pub(super) fn expire(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.expires_ms = Some(now_ms.saturating_add(ttl_ms));
+        }
+    }
+
+    /// `ZADD`. Returns whether the client is new in the queue.
+    pub(super) fn queue_add(
+        &mut self,
+        key: &str,
+        ticket: u64,
+        client: ClientId,
+        now_ms: u64,
+    ) -> Result<bool, WrongType> {
+        if !self.exists(key, now_ms) {
+            self.set(key, Value::Queue(BTreeSet::new()), None, now_ms);
+        }
+        let Some(queue) = self.queue(key, now_ms) else {
+            return Err(WrongType);
+        };
+        let len = queue.len();
+        queue.retain(|(_, other)| *other != client);
+        let added = queue.len() == len;
+        queue.insert((ticket, client));
+        Ok(added)
+    }
+
+    /// `ZREM`. Returns whether the client was in the queue.
+    pub(super) fn queue_remove(&mut self, key: &str, client: ClientId, now_ms: u64) -> bool {
+        let Some(queue) = self.queue(key, now_ms) else {
+            return false;
+        };
+        let len = queue.len();
+        queue.retain(|(_, other)| *other != client);
+        let removed = queue.len() < len;
+        self.remove_if_empty(key);
+        removed
+    }
+
+    /// `ZRANGE 0 0 WITHSCORES`.
+    pub(super) fn queue_first(&mut self, key: &str, now_ms: u64) -> Option<(u64, ClientId)> {
+        self.queue(key, now_ms)?.first().copied()
+    }
+
+    /// `ZREMRANGEBYRANK -1 -1`.
+    pub(super) fn queue_pop_last(&mut self, key: &str, now_ms: u64) -> Option<(u64, ClientId)> {
+        let last = self.queue(key, now_ms)?.pop_last();
+        self.remove_if_empty(key);
+        last
+    }
+
+    /// `ZCARD`.
+    pub(super) fn queue_len(&mut self, key: &str, now_ms: u64) -> usize {
+        self.queue(key, now_ms).map_or(0, |queue| queue.len())
+    }
+
+    /// `ZRANK`.
+    pub(super) fn queue_rank(&mut self, key: &str, client: ClientId, now_ms: u64) -> Option<usize> {
+        self.queue(key, now_ms)?.iter().position(|(_, other)| *other == client)
+    }
+
+    fn queue(&mut self, key: &str, now_ms: u64) -> Option<&mut BTreeSet<(u64, ClientId)>> {
+        match self.entries.get_mut(key).filter(|entry| entry.exists(now_ms)).map(|entry| &mut entry.value) {
+            Some(Value::Queue(queue)) => Some(queue),
+            _ => None,
+        }
+    }
+
+    fn remove_if_empty(&mut self, key: &str) {
+        if self
+            .entries
+            .get(key)
+            .is_some_and(|entry| matches!(&entry.value, Value::Queue(queue) if queue.is_empty()))
+        {
+            self.entries.remove(key);
+        }
+    }
+
+    /// All existing entries, sorted by key.
+    pub(super) fn iter(&self, now_ms: u64) -> impl Iterator<Item = (&str, &Value, Left)> {
+        let existing = self.entries.iter().filter(move |(_, entry)| entry.exists(now_ms));
+        existing.map(move |(key, entry)| (key.as_str(), &entry.value, entry.left(now_ms)))
+    }
+
+    pub(super) fn remove_expired(&mut self, now_ms: u64) {
+        self.entries.retain(|_, entry| entry.exists(now_ms));
+    }
+
+    fn entry(&self, key: &str, now_ms: u64) -> Option<&Entry> {
+        self.entries.get(key).filter(|entry| entry.exists(now_ms))
+    }
+
+    /// Removes expired entries whenever the number of entries has doubled.
+    fn sweep(&mut self, now_ms: u64) {
+        if self.entries.len() >= self.sweep_len {
+            self.remove_expired(now_ms);
+            self.sweep_len = (self.entries.len() * 2).max(SWEEP_LEN_MIN);
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! The admission record of one space, and the state that belongs to it: `{record,roster}.lua` in Rust.
+
+use std::collections::BTreeMap;
+
+use super::keyspace::{Keyspace, Value};
+use super::peers::Peers;
+use crate::membership::join::{MemberId, ProcessId, SetId, SetRecord};
+use crate::membership::roster::{AcceptedRoster, Roster};
+use crate::validity::TTL_MS_MAX;
+use crate::{FencingToken, LeaseName, OwnerId, Space};
+
+/// If a server forgot its last token, tokens still grow after this time, as long as clocks differ by less
+/// than 2 s.
+const QUARANTINE_MS_MIN: u64 = 5_000;
+pub(super) const QUARANTINE_MS_MAX: u64 = TTL_MS_MAX as u64 + TTL_MS_MAX as u64 / 100 + 1_000;
+
+/// The number of names for which the library remembers that they have a wait queue.
+const QUEUES_MAX: usize = 4_096;
+
+/// The lock that a holder gets at its next release, because its renewal found another owner's.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Claim {
+    pub(super) owner: OwnerId,
+    pub(super) fence: FencingToken,
+    /// When the claim ends, and with it the lock that it gives.
+    pub(super) until_us: u64,
+}
+
+/// The admission record of one space, and the state that exists only in memory.
+#[derive(Clone, Debug)]
+pub(super) struct AdmissionRecord {
+    /// The record as it must be in the data.
+    pub(super) record: String,
+    pub(super) witness: MemberId,
+    pub(super) id: MemberId,
+    pub(super) set: Option<SetRecord>,
+    /// The text that each batch names, once the set has started.
+    pub(super) voter: Option<String>,
+    pub(super) quarantine_until_us: u64,
+    pub(super) quarantine_reason: &'static str,
+    /// Whether the quarantine is only a precaution, because there is no record of earlier votes. An operator
+    /// may declare the server new.
+    pub(super) is_unknown: bool,
+    /// Whether that is also its reason.
+    pub(super) is_precaution: bool,
+    /// No grace lock exists after this time.
+    pub(super) grace_until_us: u64,
+    /// No wait queue exists after this time.
+    pub(super) queue_until_us: u64,
+    /// The names that have a wait queue, each with the claim on its lock.
+    pub(super) queued: BTreeMap<LeaseName, Option<Claim>>,
+    /// Until this time, names that are not in `queued` may have a wait queue too.
+    any_queued_until_us: u64,
+    /// After this time there is no quarantine, no grace lock, and no wait queue except those in `queued`.
+    pub(super) plain_from_us: u64,
+    /// The id of this server process. A copy of its data runs in a process with another id.
+    pub(super) process: ProcessId,
+    /// When the last batch ran, or when this process started.
+    pub(super) voted_us: u64,
+    pub(super) peers: Peers,
+    /// In a set for failovers: the last roster that this process accepted, and when.
+    pub(super) roster: Option<(AcceptedRoster, u64)>,
+    /// Whether this process accepted the set itself.
+    is_founder: bool,
+}
+
+impl AdmissionRecord {
+    /// Handles a clock that was set back, which must not make a wait longer.
+    pub(super) fn set_back(&mut self, step_us: u64) {
+        self.quarantine_until_us = self.quarantine_until_us.saturating_sub(step_us);
+        self.voted_us = self.voted_us.saturating_sub(step_us);
+        self.peers.set_back(step_us);
+    }
+
+    /// Whether this is the endpoint's first set, and it has not started.
+    pub(super) fn may_abandon(&self, set: SetId) -> bool {
+        let is_first = |record: &SetRecord| record.set == set && record.from.is_empty();
+        self.voter.is_none() && self.set.as_ref().is_some_and(is_first)
+    }
+
+    /// An endpoint without a set.
+    pub(super) fn blank(id: MemberId) -> Self {
+        Self {
+            record: String::new(),
+            witness: id,
+            id,
+            set: None,
+            voter: None,
+            quarantine_until_us: 0,
+            quarantine_reason: "",
+            is_unknown: false,
+            is_precaution: false,
+            grace_until_us: 0,
+            queue_until_us: 0,
+            queued: BTreeMap::new(),
+            any_queued_until_us: 0,
+            plain_from_us: 0,
+            process: ProcessId::new(0),
+            voted_us: 0,
+            peers: Peers::default(),
+            roster: None,
+            is_founder: false,
+        }
+    }
+
+    /// Parses a record. Returns `None` if it has another version or is invalid.
+    pub(super) fn parse(text: &str, now_us: u64) -> Option<Self> {
+        let mut fields = text.split(' ');
+        let mut next = |name: &str| fields.next()?.strip_prefix(name)?.strip_prefix('=');
+        let version = next("v")?;
+        let witness = MemberId::from_hex(next("witness")?)?;
+        let id = MemberId::from_hex(next("id")?)?;
+        let set = next("set")?;
+        let started = next("started")?;
+        let ttl = next("ttl")?;
+        let members = next("members")?;
+        let from = next("from")?;
+        let until_us: u64 = next("until")?.parse().ok()?;
+        let peers = Peers::parse(next("view"), next("peers"));
+        if version != "4" {
+            return None;
+        }
+        let mut admission = Self {
+            witness,
+            // The clock may have been set since, and no quarantine is longer than this.
+            quarantine_until_us: until_us.min(now_us + QUARANTINE_MS_MAX * 1_000),
+            quarantine_reason: "it restarted in quarantine",
+            peers,
+            ..Self::blank(id)
+        };
+        if set != "-" {
+            let record = SetRecord::parse(set, ttl.parse().ok()?, members, from)?;
+            admission.voter = (started == "1").then(String::new);
+            admission.set = Some(record);
+        }
+        Some(admission)
+    }
+
+    pub(super) const fn quarantined_until_us(&self) -> u64 {
+        self.quarantine_until_us
+    }
+
+    pub(super) const fn set_quarantined_until_us(&mut self, until_us: u64) {
+        self.quarantine_until_us = until_us;
+    }
+
+    pub(super) fn membership(&self) -> Option<(&SetRecord, Option<&str>)> {
+        Some((self.set.as_ref()?, self.voter()))
+    }
+
+    /// The text that each batch must name.
+    pub(super) fn voter(&self) -> Option<&str> {
+        self.voter.as_deref()
+    }
+
+    /// The longest TTL that the set allows. Zero without a set.
+    pub(super) fn ttl_ms(&self) -> u32 {
+        self.set.as_ref().map_or(0, |record| record.ttl_ms)
+    }
+
+    /// Whether data may have been lost within the last `period_ms`.
+    pub(super) const fn may_have_forgotten(&self, now_us: u64, period_ms: u32) -> bool {
+        now_us < self.quarantine_until_us.saturating_add(period_ms as u64 * 1_000)
+    }
+
+    pub(super) const fn quarantine_left_ms(&self, now_us: u64) -> u64 {
+        self.quarantine_until_us.saturating_sub(now_us).div_ceil(1_000)
+    }
+
+    /// Starts a quarantine that outlasts every lease granted for up to `ttl_ms`. It adds 1 % for the drift of
+    /// the holder's clock, and a second. Returns what [`hold_votes`](Self::hold_votes) returns.
+    pub(super) fn start_quarantine(&mut self, now_us: u64, ttl_ms: u32, reason: &'static str) -> bool {
+        let lasts_ms = u64::from(ttl_ms) + u64::from(ttl_ms) / 100 + 1_000;
+        self.hold_votes(now_us, lasts_ms.max(QUARANTINE_MS_MIN), reason)
+    }
+
+    /// Extends the quarantine, and never shortens it. Returns whether it ends later, and so has this reason.
+    pub(super) fn hold_votes(&mut self, now_us: u64, quarantine_ms: u64, reason: &'static str) -> bool {
+        let until_us = now_us + quarantine_ms * 1_000;
+        let is_later = until_us > self.quarantine_until_us;
+        if is_later {
+            self.quarantine_until_us = until_us;
+            self.quarantine_reason = reason;
+            self.is_precaution = false;
+        }
+        self.is_unknown = false;
+        self.update_plain();
+        is_later
+    }
+
+    pub(super) fn update_plain(&mut self) {
+        self.plain_from_us = self.quarantine_until_us.max(self.grace_until_us).max(self.any_queued_until_us);
+    }
+
+    /// Remembers that a name has a wait queue. When there are too many names, any name may have one for a
+    /// while.
+    pub(super) fn remember_queue(&mut self, name: &LeaseName, until_us: u64) {
+        self.queue_until_us = until_us;
+        if self.queued.len() == QUEUES_MAX && !self.queued.contains_key(name) {
+            self.queued.clear();
+            self.any_queued_until_us = until_us;
+            self.update_plain();
+        }
+        self.queued.entry(name.clone()).or_default();
+    }
+
+    /// The claim on a lock, unless it has expired.
+    pub(super) fn claim_on(&self, name: &LeaseName, now_us: u64) -> Option<Claim> {
+        self.queued.get(name)?.filter(|claim| now_us < claim.until_us)
+    }
+
+    pub(super) fn forget_queue(&mut self, name: &LeaseName) {
+        self.queued.remove(name);
+    }
+
+    pub(super) fn has_queue(&self, name: &LeaseName, now_us: u64) -> bool {
+        now_us < self.queue_until_us && (now_us < self.any_queued_until_us || self.queued.contains_key(name))
+    }
+
+    pub(super) fn start(&mut self, keys: &mut Keyspace, space: &Space, now_us: u64) {
+        self.voter = Some(String::new());
+        self.write(keys, space, now_us);
+    }
+
+    /// Removes the endpoint from its set and gives it a new identity.
+    pub(super) fn leave(&mut self, keys: &mut Keyspace, space: &Space, now_us: u64, blank: MemberId) {
+        self.id = blank;
+        self.set = None;
+        self.voter = None;
+        self.peers.forget();
+        self.roster = None;
+        self.write(keys, space, now_us);
+    }
+
+    /// Makes the endpoint a member of a set. In a set for failovers, it gets a new process id.
+    pub(super) fn enter(&mut self, record: &SetRecord, successor: Option<ProcessId>, is_founder: bool) {
+        self.set = Some(record.clone());
+        self.peers.forget();
+        self.roster = None;
+        self.is_founder = is_founder;
+        self.process = successor.unwrap_or(self.process);
+    }
+
+    pub(super) fn is_for_failovers(&self) -> bool {
+        self.set.as_ref().is_some_and(|record| record.failovers)
+    }
+
+    pub(super) fn accepts(&self, roster: &Roster) -> bool {
+        let current = self.roster.as_ref().map(|(accepted, _)| &accepted.roster);
+        self.is_for_failovers() && self.voter.is_some() && roster.may_follow(self.process, current)
+    }
+
+    pub(super) fn take_roster(&mut self, roster: &Roster, now_us: u64) {
+        let was_confirmed = self.roster.as_ref().is_some_and(|(accepted, _)| accepted.is_confirmed);
+        let is_confirmed = was_confirmed && !roster.is_entered_by(self.process);
+        self.roster = Some((AcceptedRoster { roster: roster.clone(), is_confirmed, age_ms: 0 }, now_us));
+        self.peers.change_view();
+    }
+
+    pub(super) fn confirm(&mut self, epoch: u32, now_us: u64) {
+        let Some((accepted, _)) = self.roster.as_mut().filter(|(accepted, _)| accepted.roster.epoch == epoch)
+        else {
+            return;
+        };
+        let was_confirmed = std::mem::replace(&mut accepted.is_confirmed, true);
+        if !(was_confirmed || self.is_founder && epoch == 1) {
+            self.start_quarantine(
+                now_us,
+                self.ttl_ms(),
+                "it is a new primary, and the old one may have granted leases",
+            );
+        }
+    }
+
+    pub(super) fn has_member(&self, id: MemberId) -> bool {
+        self.set.as_ref().is_some_and(|record| record.members.iter().any(|member| member.id == id))
+    }
+
+    /// Writes the record to the data and to memory.
+    pub(super) fn write(&mut self, keys: &mut Keyspace, space: &Space, now_us: u64) {
+        let started = u8::from(self.voter.is_some());
+        let process = if self.is_for_failovers() { format!(":{}", self.process) } else { String::new() };
+        self.voter = self
+            .set
+            .as_ref()
+            .filter(|_| started == 1)
+            .map(|record| format!("{}:{}{}{process}", record.set, self.id, self.peers.voter_suffix()));
+        let Self { witness, id, .. } = self;
+        let rest = match &self.set {
+            None => "set=- started=0 ttl=0 members=- from=-".to_owned(),
+            Some(record) => {
+                let SetRecord { set, ttl_ms, .. } = record;
+                let members = record.members_text();
+                let from = record.from_text();
+                format!("set={set} started={started} ttl={ttl_ms} members={members} from={from}")
+            }
+        };
+        let until_us = self.quarantine_until_us;
+        let peers = self.peers.text();
+        self.record = format!("v=4 witness={witness} id={id} {rest} until={until_us}{peers}");
+        keys.set(&space.member_key(), Value::Text(self.record.clone()), None, now_us / 1_000);
+    }
+}

@@ -1,0 +1,306 @@
+//! The data and replies of one endpoint: the function library in Rust, and the part of a
+//! server that it uses. A differential test compares the two.
+//!
+//! This module is pure and deterministic: it has no clock, lock or runtime. Each call gets the time of the
+//! server's clock, which also decides what has expired. A simulation can therefore control time and order
+//! completely.
+
+use std::sync::Arc;
+
+pub use super::admission::Role;
+use super::admission::{AdmissionRecord, LibraryMemory, Server};
+use super::batch::{Batch, Notifications, OperationError};
+use super::keyspace::Keyspace;
+pub use super::keyspace::{Left, Value};
+use crate::membership::join::{JoinReply, JoinRequest, SetRecord};
+use crate::wire::BatchReply;
+use crate::wire::lock_record::{Lock, LockRecord};
+use crate::wire::operation::{Action, HandOver, Operation, Reply};
+use crate::{ClientId, FencingToken, LeaseName, OwnerId, Space};
+
+/// The data of a server, detached from it.
+#[derive(Clone, Debug, Default)]
+pub struct Data(Keyspace);
+
+impl Data {
+    /// Copies a server's data.
+    #[must_use]
+    pub fn of(store: &Store) -> Self {
+        Self(store.keys.clone())
+    }
+}
+
+/// One server: its data, and the memory of its function library.
+#[derive(Clone, Debug)]
+pub struct Store {
+    keys: Keyspace,
+    library: LibraryMemory,
+    server: Server,
+    notifications: Notifications,
+}
+
+impl Store {
+    /// A server that has just started, without data. No server of the same set may ever have had the same
+    /// `incarnation`.
+    #[must_use]
+    pub fn new(incarnation: u64) -> Self {
+        Self {
+            keys: Keyspace::default(),
+            library: LibraryMemory::new(incarnation),
+            server: Server::default(),
+            notifications: Notifications::default(),
+        }
+    }
+
+    /// Runs a batch in order. `voter` is the member that the caller expects, and `server_time_us` is the time
+    /// of the server's clock.
+    ///
+    /// # Errors
+    /// Returns the server's error if it refuses the whole call. No operation has run then.
+    pub fn run(
+        &mut self,
+        space: &Space,
+        voter: &str,
+        operations: &[Operation],
+        server_time_us: u64,
+    ) -> Result<BatchReply, Arc<str>> {
+        self.check_role()?;
+        let server_time_us = whole_ms(server_time_us);
+        if let [operation] = operations
+            && let Some(reply) = self.release_at_once(space, voter, operation, server_time_us)
+        {
+            return Ok(BatchReply::Done { server_time_us: None, replies: vec![reply] });
+        }
+        if !self.library.is_settled(&self.keys, self.server, space, server_time_us)
+            && let Some(reason) = self.library.settle(&mut self.keys, self.server, space, server_time_us)
+        {
+            return Ok(BatchReply::NotAdmitted(reason.into()));
+        }
+        let trouble = self.library.trouble(space);
+        let admission = self.library.admission(space);
+        if admission.voter().is_none_or(|own| own != voter) {
+            return Ok(BatchReply::NotAdmitted("it does not vote as this member of this set".into()));
+        }
+        admission.voted_us = server_time_us;
+        let keys = &mut self.keys;
+        let notifications = &mut self.notifications;
+        let mut batch = Batch::new(keys, notifications, space, admission, trouble, server_time_us);
+        // An operation that fails does not undo the others.
+        let run = |operation: &Operation| match trouble {
+            Some(trouble) if operation.action != Action::Release => Reply::Refused(trouble.into()),
+            _ => batch.run(operation).unwrap_or_else(|OperationError(reason)| Reply::Refused(reason)),
+        };
+        let replies = operations.iter().map(run).collect();
+        Ok(BatchReply::Done { server_time_us: Some(server_time_us), replies })
+    }
+
+    /// Releases the caller's own lock without checking the record, unless there may be waiters. This is what
+    /// `server/single.lua` does.
+    fn release_at_once(
+        &mut self,
+        space: &Space,
+        voter: &str,
+        operation: &Operation,
+        server_time_us: u64,
+    ) -> Option<Reply> {
+        let Operation { name, owner, action: Action::Release } = operation else { return None };
+        let key = space.lock_key(name);
+        let now_ms = server_time_us / 1_000;
+        let text = self.keys.text(&key, now_ms).ok().flatten()?;
+        let is_own = text.strip_prefix(&owner.to_string()).is_some_and(|rest| rest.starts_with(':'));
+        let releases = is_own && self.library.releases_at_once(space, voter, name);
+        releases.then(|| {
+            self.keys.remove(&key, now_ms);
+            Reply::Released
+        })
+    }
+
+    /// Checks the server's state and handles a membership request. `server_time_us` is the time of the
+    /// server's clock.
+    ///
+    /// # Errors
+    /// Returns the server's error if it refuses the whole call.
+    pub fn join(
+        &mut self,
+        space: &Space,
+        request: &JoinRequest,
+        server_time_us: u64,
+    ) -> Result<JoinReply, Arc<str>> {
+        self.check_role()?;
+        let now_us = whole_ms(server_time_us);
+        self.library.settle(&mut self.keys, self.server, space, now_us);
+        let reply = self.library.join(&mut self.keys, space, request, now_us);
+        // Clients compare the clocks of endpoints by this time, so it is not rounded.
+        Ok(JoinReply { server_time_us, ..reply })
+    }
+
+    /// The locks with these names, for people to read.
+    #[must_use]
+    pub fn show(&self, space: &Space, names: &[LeaseName], server_time_us: u64) -> Vec<LockRecord> {
+        let now_ms = server_time_us / 1_000;
+        let text = |key: &str| self.keys.text(key, now_ms).ok().flatten();
+        let pttl_ms = |key: &str| match self.keys.left(key, now_ms) {
+            Left::Nothing => -2,
+            Left::Forever => -1,
+            Left::Ms(left_ms) => i64::try_from(left_ms).unwrap_or(i64::MAX),
+        };
+        let record = |name: &LeaseName| {
+            let lock = space.lock_key(name);
+            let grace = space.grace_key(name);
+            let waiters = match self.keys.get(&space.queue_key(name), now_ms) {
+                Some((Value::Queue(queue), _)) => u32::try_from(queue.len()).unwrap_or(u32::MAX),
+                _ => 0,
+            };
+            let mut record = LockRecord {
+                lock: Lock::parse(text(&lock).unwrap_or_default(), pttl_ms(&lock)),
+                grace: text(&grace).and_then(OwnerId::from_hex).zip(u64::try_from(pttl_ms(&grace)).ok()),
+                waiters,
+                ..LockRecord::default()
+            };
+            if let Some(owner) = record.owner() {
+                record.revocation = text(&space.revoked_key(owner)).map(Into::into);
+                record.client = text(&space.client_key(owner.client())).map(Into::into);
+            }
+            record
+        };
+        names.iter().map(record).collect()
+    }
+
+    /// A replica refuses all functions that write.
+    fn check_role(&self) -> Result<(), Arc<str>> {
+        match self.server.role {
+            Role::Replica => Err("READONLY it is a replica".into()),
+            Role::Master | Role::MasterWithReplicas => Ok(()),
+        }
+    }
+
+    /// When the quarantine ends or ended, by the server's clock in microseconds.
+    #[must_use]
+    pub fn quarantined_until_us(&self, space: &Space) -> u64 {
+        self.library.peek(space).map_or(0, AdmissionRecord::quarantined_until_us)
+    }
+
+    /// The claim on a lock: its owner, its token, and how long it still lasts, in milliseconds.
+    #[must_use]
+    pub fn claim(
+        &self,
+        space: &Space,
+        name: &LeaseName,
+        server_time_us: u64,
+    ) -> Option<(OwnerId, FencingToken, u64)> {
+        let claim = self.library.peek(space)?.claim_on(name, server_time_us)?;
+        Some((claim.owner, claim.fence, (claim.until_us - server_time_us) / 1_000))
+    }
+
+    /// Moves the end of the quarantine. Real servers do not allow this; simulations use it to break the rule
+    /// on purpose.
+    pub fn set_quarantined_until_us(&mut self, space: &Space, until_us: u64) {
+        if let Some(admission) = self.library.peek_mut(space) {
+            admission.set_quarantined_until_us(until_us);
+        }
+    }
+
+    /// The endpoint's set in a space, and the text that batches must name. Both are as of the last settled
+    /// call.
+    #[must_use]
+    pub fn membership(&self, space: &Space) -> Option<(&SetRecord, Option<&str>)> {
+        self.library.peek(space).and_then(AdmissionRecord::membership)
+    }
+
+    /// Registers a client for hand-overs. A restart breaks this connection.
+    pub fn listen(&mut self, client: ClientId) {
+        self.notifications.listeners.insert(client);
+    }
+
+    /// Removes a client that listened for hand-overs.
+    pub fn stop_listening(&mut self, client: ClientId) {
+        self.notifications.listeners.remove(&client);
+    }
+
+    /// The next notification that a waiter was granted a lock. Call this after each batch.
+    pub fn poll_hand_over(&mut self) -> Option<HandOver> {
+        self.notifications.hand_overs.pop_front()
+    }
+
+    /// Restarts the server with all its data.
+    pub fn restart(&mut self, incarnation: u64) {
+        let Self { server: Server { role, may_evict, .. }, .. } = *self;
+        let keys = std::mem::take(&mut self.keys);
+        let server = Server { role, may_evict, ..Server::default() };
+        *self = Self { keys, server, ..Self::new(incarnation) };
+    }
+
+    /// Restarts the server without its data.
+    pub fn restart_empty(&mut self, incarnation: u64) {
+        self.keys = Keyspace::default();
+        self.restart(incarnation);
+    }
+
+    /// Restarts the server with earlier data. Later writes are lost.
+    pub fn restart_from(&mut self, earlier: &Self, incarnation: u64) {
+        self.keys = earlier.keys.clone();
+        self.restart(incarnation);
+    }
+
+    /// `FLUSHALL`.
+    pub fn flush(&mut self) {
+        self.keys = Keyspace::default();
+    }
+
+    /// Exchanges the running server's data, like `SWAPDB`.
+    pub fn swap_data(&mut self, data: &mut Data) {
+        std::mem::swap(&mut self.keys, &mut data.0);
+    }
+
+    /// Removes expired keys, as a real server soon does by itself. Call this before setting the clock back,
+    /// because expired keys would otherwise exist again.
+    pub fn expire(&mut self, server_time_us: u64) {
+        self.keys.remove_expired(server_time_us / 1_000);
+    }
+
+    /// Changes the server's role.
+    pub const fn set_role(&mut self, role: Role) {
+        if matches!(self.server.role, Role::Replica) && !matches!(role, Role::Replica) {
+            self.server.promotions += 1;
+        }
+        self.server.role = role;
+    }
+
+    /// Sets whether the server may evict keys when its memory is full. By default, it may not.
+    pub const fn set_may_evict(&mut self, may_evict: bool) {
+        self.server.may_evict = may_evict;
+    }
+
+    /// Evicts a key, as a server with full memory does. Returns the deleted value.
+    pub fn evict(&mut self, key: &str, server_time_us: u64) -> Option<Value> {
+        let evicted = self.del(key, server_time_us);
+        self.server.evicted_keys += u64::from(evicted.is_some());
+        evicted
+    }
+
+    /// The value of a key, and its remaining TTL.
+    #[must_use]
+    pub fn get(&self, key: &str, server_time_us: u64) -> Option<(&Value, Left)> {
+        self.keys.get(key, server_time_us / 1_000)
+    }
+
+    /// Writes a key by hand, optionally with a TTL.
+    pub fn set(&mut self, key: &str, value: Value, ttl_ms: Option<u64>, server_time_us: u64) {
+        self.keys.set(key, value, ttl_ms, server_time_us / 1_000);
+    }
+
+    /// Deletes a key by hand. Returns the deleted value.
+    pub fn del(&mut self, key: &str, server_time_us: u64) -> Option<Value> {
+        self.keys.remove(key, server_time_us / 1_000)
+    }
+
+    /// All existing entries, sorted by key.
+    pub fn iter(&self, server_time_us: u64) -> impl Iterator<Item = (&str, &Value, Left)> {
+        self.keys.iter(server_time_us / 1_000)
+    }
+}
+
+/// The library reads the clock in milliseconds.
+const fn whole_ms(time_us: u64) -> u64 {
+    time_us - time_us % 1_000
+}

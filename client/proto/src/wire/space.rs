@@ -1,0 +1,118 @@
+//! The names of a set's keys on an endpoint.
+
+use std::fmt;
+
+use crate::fence::{ClientId, OwnerId};
+use crate::name::LeaseName;
+
+/// A namespace in one database. Sets may share a server if they use different spaces.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Space {
+    /// The prefix of every key, without the colon.
+    pub namespace: String,
+    /// The number of the database.
+    pub database: u8,
+}
+
+impl fmt::Display for Space {
+    /// The format in the first argument of each function: `lh@0`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.namespace, self.database)
+    }
+}
+
+impl Space {
+    /// The key of a lock.
+    #[must_use]
+    pub fn lock_key(&self, name: &LeaseName) -> String {
+        self.key("lock", name.key())
+    }
+
+    /// The prefix of all locks.
+    #[must_use]
+    pub fn lock_prefix(&self) -> String {
+        self.key("lock", "")
+    }
+
+    /// The prefix of all grace locks.
+    #[must_use]
+    pub fn grace_prefix(&self) -> String {
+        self.key("grace", "")
+    }
+
+    /// The key of a token counter: the largest token drawn for any name that shares it.
+    #[must_use]
+    pub fn fence_key(&self, stripe: u32) -> String {
+        self.key("fence", &stripe.to_string())
+    }
+
+    /// The prefix of all token counters.
+    #[must_use]
+    pub fn fence_prefix(&self) -> String {
+        self.key("fence", "")
+    }
+
+    /// The prefix of all records of jobs' starts.
+    #[must_use]
+    pub fn started_prefix(&self) -> String {
+        self.key("started", "")
+    }
+
+    /// The key of a grace lock.
+    #[must_use]
+    pub fn grace_key(&self, name: &LeaseName) -> String {
+        self.key("grace", name.key())
+    }
+
+    /// The key of the last start of a scheduled job.
+    #[must_use]
+    pub fn started_key(&self, name: &LeaseName) -> String {
+        self.key("started", name.key())
+    }
+
+    /// The key that records who last ran a scheduled job.
+    #[must_use]
+    pub fn run_key(&self, name: &LeaseName) -> String {
+        self.key("run", name.key())
+    }
+
+    /// The key of a lock's wait queue: client ids, sorted by ticket.
+    #[must_use]
+    pub fn queue_key(&self, name: &LeaseName) -> String {
+        self.key("queue", name.key())
+    }
+
+    /// The key of a waiter's request.
+    #[must_use]
+    pub fn waiter_key(&self, client: ClientId, name: &LeaseName) -> String {
+        self.key("waiter", &format!("{client}:{}", name.key()))
+    }
+
+    /// The key that forbids an owner to renew its lease.
+    #[must_use]
+    pub fn revoked_key(&self, owner: OwnerId) -> String {
+        self.key("revoked", &owner.to_string())
+    }
+
+    /// The key in which a client describes itself.
+    #[must_use]
+    pub fn client_key(&self, client: ClientId) -> String {
+        self.key("client", &client.to_string())
+    }
+
+    /// The key of the admission record.
+    #[must_use]
+    pub fn member_key(&self) -> String {
+        [&self.namespace, ":member"].concat()
+    }
+
+    /// The channel that notifies a client when a lock is granted to it.
+    #[must_use]
+    pub fn wake_channel(&self, client: ClientId) -> String {
+        self.key("wake", &client.to_string())
+    }
+
+    fn key(&self, kind: &str, of: &str) -> String {
+        [&self.namespace, ":", kind, ":", of].concat()
+    }
+}

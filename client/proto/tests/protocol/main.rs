@@ -1,0 +1,27 @@
+//! Tests the protocol without a clock, a socket or a server. There is one file per topic.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
+
+mod attempt;
+mod attempt_orders;
+mod clock_watch;
+mod degraded;
+mod engine;
+mod hand_over;
+mod lease;
+mod lease_histories;
+mod limiter;
+mod membership;
+mod names;
+mod processes;
+mod quorum;
+mod reconnect_delay;
+mod rules;
+mod set_move;
+mod support;
+mod tally;
+mod troubles;
+mod unnamed_primaries;
+mod validation;
+mod validity;
+mod waiting;
+mod wire;

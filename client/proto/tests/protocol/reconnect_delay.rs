@@ -1,0 +1,24 @@
+//! Tests when a client connects to a server again.
+
+use leasehold_proto::reconnect_delay::delay_ns;
+
+const NS_PER_MS: u64 = 1_000_000;
+
+#[test]
+fn a_server_that_may_be_restarting_is_tried_often_and_one_that_is_away_once_a_second() {
+    let minute_ns = 60_000 * NS_PER_MS;
+    for (failures, away_ns, delay_ms) in [
+        (1, 0, 1),
+        (2, NS_PER_MS, 3),
+        (3, 4 * NS_PER_MS, 9),
+        (6, 200 * NS_PER_MS, 100),
+        (600, minute_ns - 1, 100),
+        (601, minute_ns, 1_000),
+        (u32::MAX, u64::MAX, 1_000),
+    ] {
+        let least_ns = delay_ms * NS_PER_MS;
+        assert_eq!(delay_ns(failures, away_ns, 0), least_ns);
+        assert_eq!(delay_ns(failures, away_ns, least_ns / 8), least_ns * 9 / 8);
+        assert!(delay_ns(failures, away_ns, u64::MAX) <= least_ns * 9 / 8);
+    }
+}

@@ -1,0 +1,211 @@
+//! Tests the operator's command that moves a set to other endpoints, including interruptions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use leasehold_proto::membership::join::{
+    JoinReply, JoinRequest, Member, MemberId, Quarantine, SetId, SetRecord,
+};
+use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
+
+type Servers = BTreeMap<&'static str, JoinReply>;
+
+fn record(set: u64, members: &[(&str, u64)], from: &[u64]) -> SetRecord {
+    let member = |&(address, id): &(&str, u64)| Member { id: MemberId::new(id), address: address.into() };
+    SetRecord {
+        set: SetId::new(set),
+        ttl_ms: 20_000,
+        members: members.iter().map(member).collect(),
+        from: from.iter().copied().map(SetId::new).collect(),
+        failovers: false,
+    }
+}
+
+/// a, b and c belong to set 1. d and e are new.
+fn servers() -> Servers {
+    let old = record(1, &[("a", 1), ("b", 2), ("c", 3)], &[]);
+    let server = |(address, id): (&'static str, u64)| {
+        let record = (id <= 3).then(|| old.clone());
+        let voter = record.as_ref().map(|_| "voter".into());
+        let id = MemberId::new(id);
+        let reply = JoinReply {
+            server_time_us: 0,
+            library_version: 1,
+            voter,
+            id,
+            record,
+            quarantine: None,
+            trouble: None,
+            process: None,
+            peers: Vec::new(),
+            roster: None,
+            is_named: true,
+        };
+        (address, reply)
+    };
+    [("a", 1), ("b", 2), ("c", 3), ("d", 4), ("e", 5)].into_iter().map(server).collect()
+}
+
+fn answer(server: &mut JoinReply, request: &JoinRequest) -> JoinReply {
+    match request {
+        JoinRequest::Accept { id, record } => {
+            let may_leave = server.record.as_ref().is_none_or(|old| record.from.contains(&old.set));
+            if server.id == *id && may_leave {
+                server.record = Some(record.clone());
+                server.voter = None;
+            }
+        }
+        JoinRequest::Start { set, .. } if server.record.as_ref().is_some_and(|record| record.set == *set) => {
+            server.voter = Some("voter".into());
+        }
+        _ => {}
+    }
+    server.clone()
+}
+
+fn command(set: u64, endpoints: &[(&str, bool)]) -> SetMove {
+    command_without(set, endpoints, &[])
+}
+
+fn command_without(set: u64, endpoints: &[(&str, bool)], gone: &[&str]) -> SetMove {
+    let endpoints = endpoints.iter().map(|&(address, is_member)| (Arc::from(address), is_member)).collect();
+    let gone = gone.iter().map(|&address| Arc::from(address)).collect();
+    SetMove::new(SetId::new(set), 10_000, endpoints, gone).unwrap()
+}
+
+/// Runs up to this many steps of the command. Servers in `down` do not answer.
+fn play(
+    command: &mut SetMove,
+    endpoints: &[(&str, bool)],
+    servers: &mut Servers,
+    down: &[&str],
+    steps: usize,
+) -> Result<Option<SetRecord>, MoveError> {
+    for _ in 0..steps {
+        match command.poll_step() {
+            Step::Ask(calls) => {
+                let mut replies = vec![None; endpoints.len()];
+                for (place, request) in calls {
+                    let address = endpoints[place].0;
+                    let server = servers.get_mut(address).filter(|_| !down.contains(&address));
+                    replies[place] = server.map(|server| answer(server, &request));
+                }
+                command.handle_replies(replies)?;
+            }
+            Step::Save(_) => command.handle_saved(),
+            Step::Done(record) => return Ok(Some(record)),
+        }
+    }
+    Ok(None)
+}
+
+const REPLACE_C: [(&str, bool); 4] = [("a", true), ("b", true), ("c", false), ("d", true)];
+
+#[test]
+fn an_endpoint_is_replaced() {
+    for down in [&[][..], &["c"]] {
+        let mut servers = servers();
+        let mut command = command_without(9, &REPLACE_C, down);
+        let record = play(&mut command, &REPLACE_C, &mut servers, down, 10).unwrap().unwrap();
+        assert_eq!(record.members.iter().map(|member| &*member.address).collect::<Vec<_>>(), ["a", "b", "d"]);
+        assert_eq!(command.quarantine_ms(), 20_000, "the old set's leases may last so long");
+        assert!(["a", "b", "d"].iter().all(|address| servers[address].record == Some(record.clone())));
+        assert_eq!(servers["c"].voter.is_some(), !down.is_empty(), "who answers does not vote any more");
+    }
+}
+
+#[test]
+fn a_command_that_died_is_run_again_whatever_its_new_target() {
+    let others = [("a", true), ("b", false), ("c", false), ("d", true), ("e", true)];
+    for steps in 1..8 {
+        for next in [&REPLACE_C[..], &others] {
+            let mut servers = servers();
+            play(&mut command(9, &REPLACE_C), &REPLACE_C, &mut servers, &[], steps).unwrap();
+            let mut command = command(10, next);
+            let record = play(&mut command, next, &mut servers, &[], 10).unwrap().unwrap();
+            assert_eq!(record.set, SetId::new(10));
+            // Once the set in between has started, its members report how long they do not vote.
+            let may_be_held = steps < 7;
+            assert!(!may_be_held || command.quarantine_ms() >= 20_000, "the first set's leases last so long");
+            let voting = |address: &&str| servers[*address].voter.is_some();
+            let members = next.iter().filter(|(_, is_member)| *is_member).map(|(address, _)| *address);
+            assert!(members.clone().all(|address| voting(&address)), "after {steps} steps");
+        }
+    }
+}
+
+#[test]
+fn nothing_moves_while_the_others_may_still_grant() {
+    let mut before = servers();
+    let outcome = play(&mut command(9, &REPLACE_C), &REPLACE_C, &mut before, &["b", "c"], 10);
+    assert_eq!(outcome, Err(MoveError::Missing { endpoint: "b".into(), reason: None }));
+    let to_new = [("a", true), ("b", false), ("c", false), ("d", true), ("e", true)];
+    let outcome = play(&mut command(9, &to_new), &to_new, &mut before, &["b", "c"], 10);
+    assert_eq!(outcome, Err(MoveError::Silent { endpoint: "b".into() }));
+    assert_eq!(before, servers(), "nothing was written");
+}
+
+#[test]
+fn a_member_that_falls_silent_before_it_has_left_the_old_set_stops_the_command() {
+    let mut servers = servers();
+    let mut command = command(9, &REPLACE_C);
+    // The command has looked twice.
+    play(&mut command, &REPLACE_C, &mut servers, &[], 3).unwrap();
+    let outcome = play(&mut command, &REPLACE_C, &mut servers, &["c"], 10);
+    assert_eq!(outcome, Err(MoveError::Silent { endpoint: "c".into() }));
+}
+
+#[test]
+fn a_member_that_returned_to_the_old_set_meanwhile_stops_the_command() {
+    let mut servers = servers();
+    let mut command = command(9, &REPLACE_C);
+    // After five steps (look, try to save, look again, accept, save), a loses its data, and a client restores
+    // its place in the old set.
+    play(&mut command, &REPLACE_C, &mut servers, &[], 5).unwrap();
+    servers.get_mut("a").unwrap().record = Some(record(1, &[("a", 1), ("b", 2), ("c", 3)], &[]));
+    let outcome = play(&mut command, &REPLACE_C, &mut servers, &[], 10);
+    assert_eq!(outcome, Err(MoveError::Changed { endpoint: "a".into() }));
+}
+
+#[test]
+fn one_server_under_two_addresses_and_even_sets_are_refused() {
+    let endpoints = [("a", true), ("b", true), ("a2", true)];
+    let mut servers = servers();
+    let twin = servers["a"].clone();
+    servers.insert("a2", twin);
+    let outcome = play(&mut command(9, &endpoints), &endpoints, &mut servers, &[], 10);
+    assert_eq!(outcome, Err(MoveError::Duplicate { endpoint: "a2".into(), other: "a".into() }));
+    let even = SetMove::new(SetId::new(9), 10_000, vec![("a".into(), true), ("b".into(), true)], Vec::new());
+    assert_eq!(even.unwrap_err(), MoveError::Even { endpoints: 2 });
+}
+
+#[test]
+fn a_dead_endpoint_can_be_replaced_again_and_again() {
+    let mut servers = servers();
+    play(&mut command_without(9, &REPLACE_C, &["c"]), &REPLACE_C, &mut servers, &["c"], 10).unwrap().unwrap();
+    let replace_d = [("a", true), ("b", true), ("d", false), ("e", true)];
+    let mut command = command_without(10, &replace_d, &["d"]);
+    let record = play(&mut command, &replace_d, &mut servers, &["d"], 10).unwrap().unwrap();
+    assert_eq!(record.from, [SetId::new(9)], "what the second set took the place of is over");
+}
+
+#[test]
+fn a_quarantine_that_a_member_reports_counts() {
+    let mut servers = servers();
+    let reason = Arc::from("an operator made it forget its set");
+    servers.get_mut("d").unwrap().quarantine =
+        Some(Quarantine { left_ms: 29_000, reason, is_precaution: false });
+    let mut command = command(9, &REPLACE_C);
+    play(&mut command, &REPLACE_C, &mut servers, &[], 6).unwrap();
+    assert_eq!(command.quarantine_ms(), 29_000);
+}
+
+#[test]
+fn an_old_member_that_lost_its_data_has_left() {
+    let mut servers = servers();
+    let c = servers.get_mut("c").unwrap();
+    c.id = MemberId::new(30);
+    c.record = None;
+    c.voter = None;
+    play(&mut command(9, &REPLACE_C), &REPLACE_C, &mut servers, &[], 10).unwrap().unwrap();
+}

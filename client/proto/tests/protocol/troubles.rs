@@ -1,0 +1,55 @@
+//! Tests how errors of servers become problems with remedies.
+
+use leasehold_proto::trouble::{Remedy, Trouble};
+use leasehold_proto::wire::call::CallError;
+
+#[test]
+fn text_of_the_function_library_is_taken_apart_at_its_last_colon() {
+    let advice = Trouble::from_library("it has a replica: port 7: detach it");
+    assert_eq!(advice, Trouble::new("it has a replica: port 7", "detach it"));
+    let command = Trouble::from_library("it may evict locks: CONFIG SET maxmemory-policy noeviction");
+    let expected = Remedy::Command("CONFIG SET maxmemory-policy noeviction".into());
+    assert_eq!((&*command.problem, command.remedy), ("it may evict locks", Some(expected)));
+    for alone in ["", "a problem", "a problem: ", ": a remedy"] {
+        assert_eq!(Trouble::from_library(alone), alone.into());
+    }
+}
+
+#[test]
+fn an_error_proves_that_nothing_ran_or_nothing_at_all() {
+    let kind = |text| match CallError::of_server(text) {
+        None => "unknown",
+        Some(CallError::NoLibrary) => "no library",
+        Some(CallError::Forbidden(_)) => "forbidden",
+        Some(CallError::Unfit(_)) => "unfit",
+        Some(CallError::OutOfMemory(_)) => "out of memory",
+        Some(CallError::Refused(_)) => "refused",
+        Some(CallError::Unknown(_)) => panic!("{text}"),
+    };
+    for (text, expected) in [
+        ("ERR Function not found", "no library"),
+        ("NOPERM User service has no permissions to run the 'fcall' command", "forbidden"),
+        ("ERR ACL failure in script: User service has no permissions to run the 'get' command", "forbidden"),
+        ("READONLY You can't write against a read only replica.", "unfit"),
+        ("ERR unknown command 'FCALL', with args beginning with: 'lh_run' ", "unfit"),
+        ("NOTREADY cluster mode is on: set cluster-enabled no", "unfit"),
+        ("OOM command not allowed when used memory > 'maxmemory'.", "out of memory"),
+        ("LOADING Redis is loading the dataset in memory", "refused"),
+        ("ERR max number of clients reached", "refused"),
+        ("ERR value is not an integer or out of range", "unknown"),
+        ("WRONGTYPE Operation against a key holding the wrong kind of value", "unknown"),
+        ("", "unknown"),
+    ] {
+        assert_eq!(kind(text), expected, "{text}");
+    }
+}
+
+#[test]
+fn every_refusal_has_a_remedy() {
+    for code in
+        ["READONLY", "NOPERM", "OOM", "WRONGPASS", "NOAUTH", "LOADING", "MISCONF", "BUSY", "NOREPLICAS"]
+    {
+        let error = CallError::of_server(&format!("{code} in the server's words")).unwrap();
+        assert!(error.trouble().remedy.is_some(), "{error}");
+    }
+}
