@@ -16,9 +16,9 @@ use crate::redis::Connector;
 use crate::request::LeaseRequest;
 use crate::runtime::inbox::Input;
 use crate::runtime::inner::{ClientInner, Runtimes};
-use crate::runtime::log_thread;
 use crate::runtime::metrics::Metrics;
 use crate::status::{EndpointState, EndpointStatus};
+use crate::system::log_thread;
 
 /// A client of one set of endpoints. Clones are cheap. They share connections and tasks, which end when the
 /// last clone and everything made from it are dropped.

@@ -14,10 +14,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use crate::error::{ReleaseError, RenewError, ValidateError};
-use crate::runtime::clock::Clock;
 use crate::runtime::inner::ClientInner;
 use crate::runtime::shared_lease::{SharedLease, View, Work};
-use crate::runtime::threads;
+use crate::system::clock::Clock;
+use crate::system::threads;
 
 /// A held lease. The client renews it, and releases it when this value is dropped. If the process then exits, it waits
 /// up to 250 ms for that release.

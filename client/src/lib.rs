@@ -55,46 +55,44 @@
 pub mod admin;
 mod client;
 mod config;
-mod election;
 mod endpoint;
 mod error;
 #[doc(hidden)]
 pub mod fuzzing;
-mod holders;
 mod lease;
-mod lookup;
+mod lease_holder;
 pub mod memory;
 mod observer;
+mod recipes;
 mod redis;
 mod request;
 mod runtime;
-mod schedule;
-mod several_names;
 mod status;
+mod system;
 mod work;
 
 pub use client::Client;
 pub use config::{ClientBuilder, Credentials, Tls};
-pub use election::Election;
 pub use error::{
     AcquireError, ConfigError, ConnectError, EndpointReason, EndpointReasons, HolderError,
     ReauthenticateError, ReleaseError, RenewError, ValidateError,
 };
 pub use lease::{Lease, LeaseHandle, LeaseState};
+pub use recipes::election::Election;
 // Paths that released versions had. They promise no stability.
+pub use lease_holder::LeaseHolder;
 #[doc(hidden)]
 pub use leasehold_proto::{self as protocol, server::library as functions};
 pub use leasehold_proto::{FencingToken, LeaseName, LossReason, NameError, Quorum, QuorumError, Renewal};
-pub use lookup::LeaseHolder;
 pub use observer::{
     AcquisitionOutcome, AcquisitionReport, AttemptOutcome, AttemptReport, LossReport, Observer, RenewalReport,
 };
+pub use recipes::schedule::OnUnknown;
 pub use request::LeaseRequest;
-#[doc(hidden)]
-pub use runtime::fork::PerProcess;
 pub use runtime::metrics::Metrics;
-pub use schedule::OnUnknown;
 pub use status::{EndpointState, EndpointStatus};
+#[doc(hidden)]
+pub use system::fork::PerProcess;
 pub use work::RunOutcome;
 
 #[cfg(doctest)]

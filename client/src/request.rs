@@ -15,11 +15,11 @@ use tokio::time::sleep;
 use crate::config;
 use crate::error::{AcquireError, EndpointReasons, HELD_HERE};
 use crate::lease::{Lease, LeaseHandle, Untaken};
+use crate::recipes::schedule::{OnUnknown, StartGate, StartRequest};
+use crate::recipes::{holders, several_names};
 use crate::runtime::acquisition::Acquisition;
 use crate::runtime::inner::ClientInner;
-use crate::schedule::{OnUnknown, StartGate, StartRequest};
 use crate::work::{RunOutcome, WorkKind, run_under};
-use crate::{holders, several_names};
 
 /// With a schedule: how long one attempt waits for the lease. The job may have started elsewhere in the
 /// meantime.

@@ -15,7 +15,7 @@ use super::AdminError;
 use super::servers::Servers;
 use crate::config::{ClientBuilder, NAMESPACE};
 use crate::endpoint::{CallError, Endpoint, ServerFacts};
-use crate::runtime::clock;
+use crate::system::clock;
 
 /// The highest acceptable memory usage, in percent.
 const MEMORY_PERCENT_MAX: u64 = 90;

@@ -14,7 +14,7 @@ use leasehold_proto::{Action, ClientId, LeaseName, Operation, OwnerId, Reply};
 use super::diagnosis::{Finding, Look, redis_cli};
 use super::servers::Servers;
 use crate::endpoint::{CallError, NAMES_LEN_MAX};
-use crate::schedule::{PERIOD_MS_MAX, TICK};
+use crate::recipes::schedule::{PERIOD_MS_MAX, TICK};
 
 /// How many keys of each kind are checked.
 const KEYS_LEN_MAX: usize = 4_096;

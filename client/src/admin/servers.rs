@@ -14,7 +14,7 @@ use super::AdminError;
 use crate::client::endpoints;
 use crate::config::{Address, ClientBuilder};
 use crate::endpoint::{CallError, Connection, Endpoint};
-use crate::runtime::clock::{self, Clock};
+use crate::system::clock::{self, Clock};
 
 /// How long to keep trying an endpoint that refuses connections.
 const REFUSED_MS_MAX: u32 = 1_000;

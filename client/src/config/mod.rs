@@ -25,9 +25,9 @@ pub use self::tls::Tls;
 use crate::error::ConfigError;
 use crate::memory::MemoryEndpoints;
 use crate::observer::Observer;
-use crate::runtime::clock::Clock;
-use crate::runtime::identity::Identity;
-use crate::runtime::random::RandomSource;
+use crate::system::clock::Clock;
+use crate::system::identity::Identity;
+use crate::system::random::RandomSource;
 
 /// The default namespace.
 pub(crate) const NAMESPACE: &str = "lh";

@@ -18,7 +18,7 @@ use tokio::time;
 
 use super::server::{MemoryServer, Passage, ServerProcess};
 use crate::endpoint::{CallError, Connection, Endpoint, ServerFacts};
-use crate::runtime::sync::lock;
+use crate::system::sync::lock;
 
 pub(super) struct MemoryEndpoint {
     server: MemoryServer,

@@ -48,8 +48,8 @@ use leasehold_proto::{Quorum, QuorumError, Space};
 use self::endpoint::MemoryEndpoint;
 pub use self::server::{MemoryServer, Snapshot};
 use crate::endpoint::Endpoint;
-use crate::runtime::clock::{self, Clock};
-use crate::runtime::random::RandomSource;
+use crate::system::clock::{self, Clock};
+use crate::system::random::RandomSource;
 
 /// The wall clock at the start of a seeded run: 2024-01-01.
 const SEEDED_WALL_US: u64 = 1_704_067_200_000_000;

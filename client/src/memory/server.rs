@@ -15,9 +15,9 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc, watch};
 
 use crate::endpoint::{CallError, Connection};
-use crate::runtime::clock::Clock;
-use crate::runtime::random::RandomSource;
-use crate::runtime::sync::lock;
+use crate::system::clock::Clock;
+use crate::system::random::RandomSource;
+use crate::system::sync::lock;
 
 /// An endpoint in memory, with methods for tests to act as an operator, another program, or a fault. Clones
 /// refer to the same server.

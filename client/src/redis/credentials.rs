@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::reply::trouble;
 use crate::config::{CredentialSource, Credentials};
-use crate::runtime::threads;
+use crate::system::threads;
 
 /// The source of one endpoint's credentials.
 #[derive(Clone)]

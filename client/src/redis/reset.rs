@@ -13,7 +13,7 @@ use std::time::Duration;
 use leasehold_proto::Operation;
 use rustix::net::{getpeername, sockopt};
 
-use crate::runtime::sync::lock;
+use crate::system::sync::lock;
 
 /// The keepalive intervals that tell sockets apart, in seconds. Linux allows up to 32,767.
 const MARK_S_MIN: u32 = 5;

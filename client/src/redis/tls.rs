@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::config::Tls;
 use crate::error::ConfigError;
-use crate::runtime::sync::lock;
+use crate::system::sync::lock;
 
 /// How long a new connection waits for files to be read. The file system may hang.
 const FILES_TIMEOUT: Duration = Duration::from_millis(500);

@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, Weak};
 use std::time::Duration;
 
-use crate::runtime::fork::{PerProcess, between_forks};
 use crate::runtime::inbox::{Inbox, Input};
-use crate::runtime::sync::lock;
+use crate::system::fork::{PerProcess, between_forks};
+use crate::system::sync::lock;
 
 /// The longest wait, for all clients together.
 const WAIT_MAX: Duration = Duration::from_millis(250);

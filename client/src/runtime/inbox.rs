@@ -9,7 +9,7 @@ use leasehold_proto::wire::call::Connection;
 use leasehold_proto::wire::operation::Reply;
 use tokio::sync::oneshot;
 
-use crate::runtime::sync::lock;
+use crate::system::sync::lock;
 
 /// `Err` contains each endpoint's reply.
 pub(crate) type Validated = Result<(), Vec<Option<Reply>>>;

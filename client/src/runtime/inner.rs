@@ -20,10 +20,8 @@ use crate::config::{Config, Endpoints, Limits};
 use crate::endpoint::Endpoint;
 use crate::error::{self, ConnectError, EndpointReason, EndpointReasons};
 use crate::observer::Observer;
-use crate::runtime::clock::{self, Clock};
 use crate::runtime::driver::Driver;
-use crate::runtime::fork::Process;
-use crate::runtime::identity::Identity;
+use crate::runtime::exit;
 use crate::runtime::inbox::{Inbox, Input, Validated};
 use crate::runtime::metrics::{Figures, Metrics};
 use crate::runtime::observer_queue::ObserverQueue;
@@ -31,8 +29,11 @@ use crate::runtime::registry::Registry;
 use crate::runtime::reports::Reports;
 use crate::runtime::shared_lease::SharedLease;
 use crate::runtime::watchdog::Watchdog;
-use crate::runtime::{exit, threads};
 use crate::status::{EndpointState, EndpointStatus};
+use crate::system::clock::{self, Clock};
+use crate::system::fork::Process;
+use crate::system::identity::Identity;
+use crate::system::threads;
 
 /// How long endpoints remember who ran a scheduled job. Longer than the longest period.
 const RUN_TTL_MS: u64 = 40 * 24 * 3_600_000;

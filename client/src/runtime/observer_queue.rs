@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use crate::observer::{AcquisitionReport, AttemptReport, LossReport, Observer, RenewalReport};
-use crate::runtime::fork::between_forks;
+use crate::system::fork::between_forks;
 
 /// The most reports that wait for a slow observer. Further ones are dropped.
 const REPORTS_LEN_MAX: usize = 65_536;

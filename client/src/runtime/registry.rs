@@ -8,7 +8,7 @@ use leasehold_proto::LeaseName;
 use leasehold_proto::engine::LeaseId;
 
 use crate::runtime::shared_lease::SharedLease;
-use crate::runtime::sync::lock;
+use crate::system::sync::lock;
 
 /// The number of leases to check when looking for a name.
 const LOOKS_MAX: usize = 1_024;

@@ -10,10 +10,10 @@ use leasehold_proto::limiter::Delays;
 use leasehold_proto::{AttemptFailure, EndpointId, LossReason, Moment, validity};
 
 use crate::observer::{AttemptOutcome, AttemptReport, LossReport, RenewalReport};
-use crate::runtime::identity;
 use crate::runtime::metrics::{Figures, Outcome, RenewalOutcome};
 use crate::runtime::observer_queue::{ObserverQueue, Report};
 use crate::runtime::shared_lease::{SharedLease, View};
+use crate::system::identity;
 
 /// If a loss is noticed this long after the deadline, the process was paused: a timer announces it earlier.
 const PAUSED: Duration = Duration::from_millis(500);

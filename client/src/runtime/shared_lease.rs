@@ -9,7 +9,7 @@ use leasehold_proto::{EndpointSet, FencingToken, LeaseName, LossReason, Moment};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::runtime::sync::lock;
+use crate::system::sync::lock;
 
 /// How long after the client's thread the watchdog notifies a holder. This is less than the head start of the
 /// notification.

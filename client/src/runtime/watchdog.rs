@@ -13,13 +13,13 @@ use std::time::Duration;
 use leasehold_proto::Moment;
 use leasehold_proto::engine::Command;
 
-use crate::runtime::clock::Clock;
-use crate::runtime::fork::PerProcess;
 use crate::runtime::inbox::{Inbox, Input};
 use crate::runtime::registry::Registry;
 use crate::runtime::shared_lease::SharedLease;
-use crate::runtime::sync::lock;
-use crate::runtime::threads;
+use crate::system::clock::Clock;
+use crate::system::fork::PerProcess;
+use crate::system::sync::lock;
+use crate::system::threads;
 
 /// The number of leases to check at once. The client's thread can use them between these steps.
 const STEP_LEN: usize = 64;

@@ -12,9 +12,9 @@ use std::sync::{Mutex, mpsc};
 
 use tokio::runtime::{Builder, Handle};
 
-use crate::runtime::fork::{PerProcess, between_forks};
-use crate::runtime::log_thread;
-use crate::runtime::sync::lock;
+use crate::system::fork::{PerProcess, between_forks};
+use crate::system::log_thread;
+use crate::system::sync::lock;
 
 /// A runtime on its own thread. It is started when first needed, and lasts as long as the process.
 struct Lazy(PerProcess<Mutex<Option<Handle>>>);

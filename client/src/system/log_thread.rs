@@ -17,8 +17,8 @@ use tracing::metadata::Kind;
 use tracing::subscriber::{Interest, NoSubscriber};
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
-use crate::runtime::fork::{PerProcess, between_forks};
-use crate::runtime::threads;
+use crate::system::fork::{PerProcess, between_forks};
+use crate::system::threads;
 
 /// The most lines that wait for a slow subscriber. Further ones are dropped.
 const LINES_LEN_MAX: usize = 16_384;

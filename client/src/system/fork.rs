@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU32, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::runtime::sync::lock;
+use crate::system::sync::lock;
 
 /// The longest time for which a fork waits for [`between_forks`]. The user's code may never return.
 const WAIT_MAX: Duration = Duration::from_millis(250);

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use rand::rngs::{StdRng, SysRng};
 use rand::{RngExt as _, SeedableRng as _, TryRng as _};
 
-use crate::runtime::sync::lock;
+use crate::system::sync::lock;
 
 /// A source of random bits.
 #[derive(Clone)]

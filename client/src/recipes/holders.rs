@@ -11,8 +11,8 @@ use leasehold_proto::LeaseName;
 
 use crate::error::AcquireError;
 use crate::lease::Lease;
+use crate::recipes::schedule::StartGate;
 use crate::request::LeaseRequest;
-use crate::schedule::StartGate;
 
 /// The most slots to read side by side. More would delay this client's renewals.
 const LOOKS_MAX: usize = 256;
