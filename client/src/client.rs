@@ -12,6 +12,7 @@ use crate::endpoint::Endpoint;
 #[cfg(doc)]
 use crate::error::AcquireError;
 use crate::error::{ConfigError, ConnectError, ReauthenticateError};
+use crate::recipes::election::Election;
 use crate::redis::Connector;
 use crate::request::LeaseRequest;
 use crate::runtime::inbox::Input;
@@ -96,6 +97,30 @@ impl Client {
     /// [`LeaseName::key`](crate::LeaseName::key) shows how a name stands in keys.
     pub fn lease(&self, name: impl AsRef<str>) -> LeaseRequest {
         LeaseRequest::new(&self.inner, name.as_ref())
+    }
+
+    /// Elects one instance at a time to do the work `name`. Names follow the rules of
+    /// [`lease`](Client::lease).
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let endpoints = leasehold::memory::MemoryEndpoints::new(3)?;
+    /// # let locks = leasehold::Client::builder().memory(&endpoints).connect().await?;
+    /// let delivered = locks
+    ///     .elect("relay")
+    ///     .run(|term| async move {
+    ///         // Only one instance is here. Pass the token to whatever checks it.
+    ///         println!("leading with token {}", term.fencing_token());
+    ///         3
+    ///     })
+    ///     .await?;
+    /// assert_eq!(delivered, 3);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn elect(&self, name: impl AsRef<str>) -> Election {
+        Election::new(&self.inner, name.as_ref())
     }
 
     /// The state of each endpoint as this client sees it, in the order of the configuration.

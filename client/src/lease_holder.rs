@@ -8,10 +8,10 @@ use leasehold_proto::wire::lock_record::{Lock, LockRecord, possible_holders};
 use leasehold_proto::{FencingToken, LeaseName};
 use tokio::time::sleep;
 
-use crate::admin::Holder;
 use crate::client::Client;
 use crate::error::{EndpointReason, EndpointReasons, HolderError};
 use crate::runtime::inner::ClientInner;
+use crate::system::identity::Holder;
 
 /// A client describes itself just after its first grant. How long to wait for that before each further look.
 const DESCRIPTION_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(50)];

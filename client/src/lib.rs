@@ -42,16 +42,21 @@
 //!
 //! # Layout
 //!
-//! * `client`, `request`, `lease`: the public API. [`Client`] makes a [`LeaseRequest`], which returns a
-//!   [`Lease`]. `election`, `schedule`, `several_names` and `holders` build on it. `lookup` asks who holds a lease.
+//! A module imports only from the lines below its own.
+//!
+//! * [`admin`]: operators' commands. `lease_holder`: asks who holds a lease.
+//! * `client`, `request`: [`Client`] makes a [`LeaseRequest`].
+//! * `recipes`: elections, N holders, schedules and several names.
+//! * `acquirer`: acquires one name. `work`: runs work under a lease.
+//! * `lease`: a [`Lease`] and its handles.
 //! * `runtime`: drives the rules, which are in the crate `leasehold-proto`. It carries messages between them, the
-//!   callers and the endpoints.
-//! * `endpoint`: what the client requires of an endpoint. `redis`: real servers, and the only module that
-//!   uses fred. [`memory`]: endpoints in this process, for tests.
-//! * [`admin`]: operators' commands.
-//! * `config`, `error`, `status`, `observer`: settings, errors, endpoint states, and reports to the user.
-//! * `fuzzing`: parsers of external text, for fuzzing and tests.
+//!   callers and the endpoints. `redis`: real servers, and the only module that uses fred.
+//! * `config`: settings.
+//! * [`memory`]: endpoints in this process, for tests. `observer`: reports to the user.
+//! * `endpoint`: what the client requires of an endpoint. `error`, `status`: errors, and the states of endpoints.
+//!   `system`: clocks, threads and forks.
 
+mod acquirer;
 pub mod admin;
 mod client;
 mod config;
@@ -72,6 +77,8 @@ mod system;
 mod work;
 
 pub use client::Client;
+#[doc(hidden)]
+pub use config::settings;
 pub use config::{ClientBuilder, Credentials, Tls};
 pub use error::{
     AcquireError, ConfigError, ConnectError, EndpointReason, EndpointReasons, HolderError,

@@ -37,11 +37,12 @@ use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
 pub use self::diagnosis::{Finding, diagnose};
 pub use self::leases::{LeaseReport, LeaseStanding, Status, status};
 pub use self::revocation::revoke;
-pub use self::runs::{Holder, JobRun};
+pub use self::runs::JobRun;
 use self::servers::{Servers, addresses, failed};
 use crate::config::ClientBuilder;
 use crate::endpoint::{CallError, Endpoint};
 use crate::error::{ConfigError, ConnectError, EndpointReasons};
+pub use crate::system::identity::Holder;
 
 /// Why an operator's command failed. If a variant says that nothing was written, that holds for every
 /// endpoint.

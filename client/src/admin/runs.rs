@@ -1,38 +1,12 @@
 //! The last run of a scheduled job.
 
-use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
 use leasehold_proto::LeaseName;
 
 use super::servers::Servers;
-
-/// The holder of a lease, as its client describes itself.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub struct Holder {
-    /// The machine's host name.
-    pub host: String,
-    /// The process id on that machine, or in its container.
-    pub process_id: u32,
-    /// See [`ClientBuilder::application`](crate::ClientBuilder::application).
-    pub application: String,
-}
-
-impl Holder {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let mut parts = text.splitn(3, ' ');
-        let (host, process_id) = (parts.next()?.to_owned(), parts.next()?.parse().ok()?);
-        Some(Self { host, process_id, application: parts.next()?.to_owned() })
-    }
-}
-
-impl fmt::Display for Holder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} on {}, process {}", self.application, self.host, self.process_id)
-    }
-}
+use crate::system::identity::Holder;
 
 /// The last run of a scheduled job ([`LeaseRequest::once_per`](crate::LeaseRequest::once_per)).
 #[derive(Clone, Debug, PartialEq, Eq)]

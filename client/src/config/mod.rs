@@ -4,7 +4,8 @@ mod address;
 mod credentials;
 mod environment;
 mod lookup;
-pub mod text;
+pub mod settings;
+mod text;
 mod tls;
 
 use std::fmt;

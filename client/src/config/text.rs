@@ -57,7 +57,7 @@ pub fn odd_line(text: &str) -> Option<usize> {
 
 /// Says which lines may be meant as one of the `known` settings, and are not read as that. Each is told by its number
 /// alone, because its text may hold a password.
-pub fn ignored_lines(text: &str, known: &[&str]) -> Vec<String> {
+pub(super) fn ignored_lines(text: &str, known: &[&str]) -> Vec<String> {
     let is_name =
         |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     let mut ignored = Vec::new();

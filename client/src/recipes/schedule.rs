@@ -26,14 +26,20 @@ use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use super::several_names::{self, Names};
+use crate::acquirer::Acquirer;
 use crate::config;
 use crate::error::{AcquireError, ConfigError, EndpointReasons};
-use crate::lease::Lease;
+use crate::lease::{Lease, Untaken};
 use crate::runtime::inner::ClientInner;
 
 /// The longest period: 31 days.
 pub(crate) const PERIOD_MS_MAX: u32 = 31 * 24 * 3_600_000;
 
+/// How long one attempt waits for the lease. The job may have started elsewhere in the meantime.
+const START_WAIT: Duration = Duration::from_secs(1);
+/// The pause between such attempts when endpoints refuse at once.
+const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// The pause between attempts to record a start.
 const WRITE_EVERY: Duration = Duration::from_millis(100);
 
@@ -59,6 +65,13 @@ pub enum OnUnknown {
     Skip,
 }
 
+/// How often a job may start.
+#[derive(Clone, Copy)]
+pub(crate) struct Schedule {
+    pub(crate) period: Duration,
+    pub(crate) on_unknown: OnUnknown,
+}
+
 /// What a majority of endpoints knows about a record.
 enum Record {
     /// The record does not exist.
@@ -74,10 +87,10 @@ enum Record {
 /// Lets one caller record one start, although it may get several slots at once. Contains the error of a start that may
 /// have been recorded.
 #[derive(Default)]
-pub(crate) struct StartGate(Mutex<Option<AcquireError>>);
+pub(super) struct StartGate(Mutex<Option<AcquireError>>);
 
 /// One request to start a job.
-pub(crate) struct StartRequest {
+struct StartRequest {
     client: Arc<ClientInner>,
     name: LeaseName,
     period_ms: u32,
@@ -85,24 +98,83 @@ pub(crate) struct StartRequest {
     begun: Moment,
 }
 
+/// Acquires the lease. With a schedule, it does so only if the job may start, and records the start. All slots of one
+/// caller share the `gate`.
+pub(super) async fn acquire(
+    acquirer: &Acquirer,
+    names: &Names,
+    schedule: Option<Schedule>,
+    wait: Duration,
+    gate: &StartGate,
+) -> Result<Lease, AcquireError> {
+    let Some(schedule) = schedule else { return several_names::acquire(acquirer, names, wait).await };
+    // This future is large, and few requests need it.
+    Box::pin(acquire_to_start(acquirer, names, schedule, wait, gate)).await
+}
+
+/// Whether the job has started in this period, as far as a read can tell.
+pub(super) async fn has_started(
+    client: &Arc<ClientInner>,
+    name: &LeaseName,
+    schedule: Option<Schedule>,
+) -> bool {
+    match schedule.map(|schedule| StartRequest::new(client, name, schedule)) {
+        Some(Ok(start)) => start.check().await.is_err(),
+        Some(Err(_)) | None => false,
+    }
+}
+
+async fn acquire_to_start(
+    acquirer: &Acquirer,
+    names: &Names,
+    schedule: Schedule,
+    wait: Duration,
+    gate: &StartGate,
+) -> Result<Lease, AcquireError> {
+    let start = StartRequest::new(&acquirer.client, &names.first, schedule)?;
+    loop {
+        // Check before waiting for the lease: the job may run for a long time on another machine.
+        start.check().await?;
+        let left = wait.saturating_sub(start.waited());
+        let lease = match several_names::acquire(acquirer, names, left.min(START_WAIT)).await {
+            Ok(lease) => Untaken::new(lease),
+            Err(error) if error.is_retryable() && left > START_WAIT => {
+                sleep(RETRY_EVERY).await;
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
+        let checked = start.check_for_sure().await;
+        let may_try_again = checked.as_ref().is_err_and(AcquireError::is_retryable) && left > START_WAIT;
+        let started = match checked {
+            Ok(()) => start.record_start(&lease, gate).await,
+            error => error,
+        };
+        let lease = lease.take();
+        let Err(error) = started else { return Ok(lease) };
+        // Nothing ran, so the minimum hold time does not matter. If the release fails, the lease expires.
+        lease.cancel();
+        let _ = lease.release().await;
+        if !may_try_again {
+            return Err(error);
+        }
+        sleep(RETRY_EVERY).await;
+    }
+}
+
 impl StartRequest {
-    pub(crate) fn new(
-        client: &Arc<ClientInner>,
-        name: LeaseName,
-        period: Duration,
-        on_unknown: OnUnknown,
-    ) -> Result<Self, ConfigError> {
+    fn new(client: &Arc<ClientInner>, name: &LeaseName, schedule: Schedule) -> Result<Self, ConfigError> {
         Ok(Self {
             client: Arc::clone(client),
-            name,
-            period_ms: config::millis("once_per", period, 1_000, PERIOD_MS_MAX)?,
-            on_unknown,
+            name: name.clone(),
+            period_ms: config::millis("once_per", schedule.period, 1_000, PERIOD_MS_MAX)?,
+            on_unknown: schedule.on_unknown,
             begun: client.clock.now(),
         })
     }
 
     /// The time since the job was requested.
-    pub(crate) fn waited(&self) -> Duration {
+    fn waited(&self) -> Duration {
         Duration::from_nanos(self.client.clock.now().ns_since(self.begun))
     }
 
@@ -126,7 +198,7 @@ impl StartRequest {
     }
 
     /// Fails if the job has started in this period.
-    pub(crate) async fn check(&self) -> Result<(), AcquireError> {
+    async fn check(&self) -> Result<(), AcquireError> {
         self.last_start().await.map(drop)
     }
 
@@ -173,7 +245,7 @@ impl StartRequest {
 
     /// Fails if the job has started in this period, or may have. Call this under the lease, where nobody else can start
     /// the job.
-    pub(crate) async fn check_for_sure(&self) -> Result<(), AcquireError> {
+    async fn check_for_sure(&self) -> Result<(), AcquireError> {
         let name = || self.name.to_string();
         match self.last_start().await? {
             Record::NoQuorum(endpoints) => return Err(AcquireError::NoQuorum { name: name(), endpoints }),
@@ -192,7 +264,7 @@ impl StartRequest {
     }
 
     /// Records that the job starts. After a success, drop the other requests that share the `gate` before they run again.
-    pub(crate) async fn record_start(&self, lease: &Lease, gate: &StartGate) -> Result<(), AcquireError> {
+    async fn record_start(&self, lease: &Lease, gate: &StartGate) -> Result<(), AcquireError> {
         let mut failure = gate.0.lock().await;
         if let Some(error) = &*failure {
             return Err(error.clone());

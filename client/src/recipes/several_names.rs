@@ -10,11 +10,12 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use leasehold_proto::LeaseName;
 use tokio::time::Instant;
 
+use crate::acquirer::Acquirer;
 use crate::error::AcquireError;
 use crate::lease::{Lease, Untaken};
-use crate::request::LeaseRequest;
 
 /// How long a caller that holds one name first waits for the rest, in round trips.
 const PATIENCE_ROUNDS: u32 = 4;
@@ -23,22 +24,55 @@ const PATIENCE_MIN: Duration = Duration::from_millis(2);
 /// The longest that a caller which holds one name waits for the rest.
 const PATIENCE_MAX: Duration = Duration::from_millis(500);
 
-/// Acquires all of these leases. The requests are in the order of their names, each of which occurs once.
-pub(crate) async fn acquire(requests: &[LeaseRequest], wait: Duration) -> Result<Vec<Lease>, AcquireError> {
+/// The names of one lease.
+pub(crate) struct Names {
+    /// The name that the lease goes by.
+    pub(crate) first: LeaseName,
+    pub(crate) others: Vec<LeaseName>,
+}
+
+impl Names {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &LeaseName> {
+        self.others.iter().chain([&self.first])
+    }
+}
+
+/// Acquires all names as one lease.
+pub(super) async fn acquire(
+    acquirer: &Acquirer,
+    names: &Names,
+    wait: Duration,
+) -> Result<Lease, AcquireError> {
+    if names.others.is_empty() {
+        return acquirer.acquire(&names.first, wait, Duration::ZERO).await;
+    }
+    let mut sorted: Vec<_> = names.iter().collect();
+    sorted.sort_unstable();
+    sorted.dedup();
+    // This future is large, and few requests need it.
+    Ok(Lease::joined(Box::pin(acquire_each(acquirer, &sorted, wait)).await?, &names.first))
+}
+
+/// Acquires a lease on each name. They are sorted, and each occurs once.
+async fn acquire_each(
+    acquirer: &Acquirer,
+    names: &[&LeaseName],
+    wait: Duration,
+) -> Result<Vec<Lease>, AcquireError> {
     let begun = Instant::now();
     let left = || wait.saturating_sub(begun.elapsed());
     // For the names before the one that this caller has waited for, and for those after it.
     let (mut earlier, mut later) = (Duration::ZERO, Duration::ZERO);
-    // The lease that this caller has waited for, and its place among the requests.
+    // The lease that this caller has waited for, and its place among the names.
     let mut first: Option<(usize, Untaken)> = None;
     loop {
         let (asked, longest) = (Instant::now(), left());
         let seniority = asked - begun;
         let has = first.as_ref().map(|&(place, _)| place);
-        let rest = requests.iter().enumerate().filter(|&(place, _)| Some(place) != has);
-        let rest = rest.map(|(place, request)| async move {
+        let rest = names.iter().enumerate().filter(|&(place, _)| Some(place) != has);
+        let rest = rest.map(|(place, &name)| async move {
             let patience = if Some(place) < has { earlier } else { later };
-            let lease = request.acquire_one(patience.min(longest), seniority).await;
+            let lease = acquirer.acquire(name, patience.min(longest), seniority).await;
             lease.map(|lease| (place, Untaken::new(lease))).map_err(|error| (place, error))
         });
         let (place, refusal) = match try_join_all(rest).await {
@@ -47,7 +81,7 @@ pub(crate) async fn acquire(requests: &[LeaseRequest], wait: Duration) -> Result
                 parts.sort_by_key(|&(place, _)| place);
                 // The first one may have been lost while the others were not granted yet.
                 match parts.iter().find(|(_, part)| !part.is_valid()).map(|&(place, _)| place) {
-                    Some(place) => (place, requests[place].too_late()),
+                    Some(place) => (place, acquirer.too_late(names[place])),
                     None => return Ok(parts.into_iter().map(|(_, part)| part.take()).collect()),
                 }
             }
@@ -61,6 +95,7 @@ pub(crate) async fn acquire(requests: &[LeaseRequest], wait: Duration) -> Result
         later = later.clamp(PATIENCE_MIN, PATIENCE_MAX);
         // If nobody holds the name, the endpoints are slow, and need more time for all names.
         earlier = if refusal.is_held() { Duration::ZERO } else { later };
-        first = Some((place, Untaken::new(requests[place].acquire_one(left(), begun.elapsed()).await?)));
+        let lease = acquirer.acquire(names[place], left(), begun.elapsed()).await?;
+        first = Some((place, Untaken::new(lease)));
     }
 }

@@ -20,6 +20,7 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 use crate::config::Config;
 use crate::endpoint::{CallError, Endpoint, READING_TIME};
+use crate::runtime::descriptions::{Description, Descriptions};
 use crate::runtime::inbox::{Inbox, Input, Validated};
 use crate::runtime::metrics::Outcome;
 use crate::runtime::registry::Registry;
@@ -27,7 +28,6 @@ use crate::runtime::reports::Reports;
 use crate::runtime::watchdog::Watchdog;
 use crate::status::EndpointState;
 use crate::system::clock::Clock;
-use crate::system::identity::{Description, Descriptions};
 use crate::system::random::RandomSource;
 
 /// How many passes one poll makes before it yields to other tasks.

@@ -5,9 +5,11 @@
 //!   leases of a client.
 //! * `watchdog`: notifies holders if a driver is blocked. `exit`: completes releases when the process exits.
 //! * `reports`: passes events on to `metrics`, to the log and to the [`Observer`](crate::Observer)
-//!   (`observer_queue`). `acquisition`: reports a caller's whole wait.
+//!   (`observer_queue`). `acquisition`: reports a caller's whole wait. `descriptions`: tells the endpoints who
+//!   this client is.
 
 pub(crate) mod acquisition;
+mod descriptions;
 mod driver;
 mod exit;
 pub(crate) mod inbox;

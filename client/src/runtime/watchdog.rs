@@ -17,9 +17,8 @@ use crate::runtime::inbox::{Inbox, Input};
 use crate::runtime::registry::Registry;
 use crate::runtime::shared_lease::SharedLease;
 use crate::system::clock::Clock;
-use crate::system::fork::PerProcess;
+use crate::system::fork::{self, PerProcess};
 use crate::system::sync::lock;
-use crate::system::threads;
 
 /// The number of leases to check at once. The client's thread can use them between these steps.
 const STEP_LEN: usize = 64;
@@ -55,7 +54,7 @@ impl Watchdog {
         let watch = WATCH.get();
         let mut clients = lock(&watch.clients);
         if clients.is_none() {
-            threads::spawn("leasehold-watch", || watch.run())?;
+            fork::spawn("leasehold-watch", || watch.run())?;
         }
         let clients = clients.get_or_insert_default();
         clients.retain(|client| client.strong_count() > 0);

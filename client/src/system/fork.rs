@@ -6,10 +6,11 @@
 //! * Other code's locks, such as that of the standard output, cannot be replaced. This crate's threads call such code
 //!   [`between_forks`].
 
+use std::io;
 use std::marker::PhantomData;
 use std::ptr;
 use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU32, Ordering};
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
 use crate::system::sync::lock;
@@ -137,4 +138,18 @@ extern "C" fn in_parent() {
 
 extern "C" fn in_child() {
     FORKS.fetch_add(1, Ordering::Relaxed);
+}
+
+/// Starts a thread, and waits until it runs. A starting thread holds a lock of `std`, which a fork must not inherit.
+pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let (sender, started) = mpsc::channel();
+    let thread = std::thread::Builder::new().name(name.to_owned());
+    between_forks(|| {
+        thread.spawn(move || {
+            // The starter waits for this.
+            let _ = sender.send(());
+            run();
+        })?;
+        started.recv().map_err(io::Error::other)
+    })
 }

@@ -17,8 +17,7 @@ use tracing::metadata::Kind;
 use tracing::subscriber::{Interest, NoSubscriber};
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
-use crate::system::fork::{PerProcess, between_forks};
-use crate::system::threads;
+use crate::system::fork::{PerProcess, between_forks, spawn};
 
 /// The most lines that wait for a slow subscriber. Further ones are dropped.
 const LINES_LEN_MAX: usize = 16_384;
@@ -70,7 +69,7 @@ pub(crate) fn diversion() -> impl Fn() + Send + Sync + 'static {
         is_done.store(true, Ordering::Relaxed);
         let writer = WRITER.get();
         let (sender, messages) = mpsc::channel(LINES_LEN_MAX);
-        if threads::spawn("leasehold-log", || write(messages, &writer.left_out)).is_ok() {
+        if spawn("leasehold-log", || write(messages, &writer.left_out)).is_ok() {
             writer.messages.get_or_init(|| sender);
             let diverted = between_forks(|| DIVERTED.get_or_init(|| Dispatch::new(Diverted { subscriber })));
             // Keep it for the thread's lifetime.

@@ -12,7 +12,7 @@ use std::sync::{Mutex, mpsc};
 
 use tokio::runtime::{Builder, Handle};
 
-use crate::system::fork::{PerProcess, between_forks};
+use crate::system::fork::{PerProcess, spawn};
 use crate::system::log_thread;
 use crate::system::sync::lock;
 
@@ -37,20 +37,6 @@ pub(crate) fn callbacks() -> io::Result<Handle> {
 pub(crate) fn credentials() -> io::Result<Handle> {
     static CREDENTIALS: Lazy = Lazy(PerProcess::new());
     CREDENTIALS.handle("leasehold-login", |_| {})
-}
-
-/// Starts a thread, and waits until it runs. A starting thread holds a lock of `std`, which a fork must not inherit.
-pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
-    let (sender, started) = mpsc::channel();
-    let thread = std::thread::Builder::new().name(name.to_owned());
-    between_forks(|| {
-        thread.spawn(move || {
-            // The starter waits for this.
-            let _ = sender.send(());
-            run();
-        })?;
-        started.recv().map_err(io::Error::other)
-    })
 }
 
 impl Lazy {

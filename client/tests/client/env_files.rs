@@ -1,6 +1,6 @@
 //! Tests that settings are read from a file as people and their tools write it.
 
-use leasehold::fuzzing::settings::{decode, odd_line, urls, value_of};
+use leasehold::settings::{decode, odd_line, urls, value_of};
 
 const NAME: &str = "LEASEHOLD_ENDPOINTS";
 

@@ -1,7 +1,7 @@
 //! Tests how the URLs of clusters and Sentinels are read. Nothing connects.
 
 use leasehold::Client;
-use leasehold::fuzzing::space;
+use leasehold::settings::space;
 
 #[test]
 fn members_are_named_by_their_slots_or_services() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use leasehold::fuzzing::endpoint;
+use leasehold::settings::endpoint;
 use redis::{ConnectionAddr, IntoConnectionInfo as _, RedisConnectionInfo};
 use rslock::{LockError, LockGuard, LockManager};
 use tokio::sync::Mutex;

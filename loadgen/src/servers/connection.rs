@@ -9,7 +9,7 @@ use fred::types::config::{
     Config, ConnectionConfig, Options, PerformanceConfig, ReconnectPolicy, ServerConfig, TcpConfig,
     UnresponsiveConfig,
 };
-use leasehold::fuzzing::endpoint;
+use leasehold::settings::endpoint;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

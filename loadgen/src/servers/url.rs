@@ -1,6 +1,6 @@
 //! Reads the URLs of endpoints, and shows them without passwords.
 
-use leasehold::fuzzing::{Named, endpoint, settings, space};
+use leasehold::settings::{self, Named, endpoint, space};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use url::Url;
 

@@ -12,7 +12,7 @@ const LAYERS: [&[&str]; 8] = [
     &["report"],
     &["run"],
     &["commands"],
-    &["main"],
+    &["lib", "main"],
 ];
 
 fn files(path: &Path) -> Vec<PathBuf> {
@@ -34,7 +34,7 @@ fn modules_import_only_those_of_lower_layers() {
         let module = first.as_os_str().to_str().unwrap().trim_end_matches(".rs").to_owned();
         let own = layer(&module).unwrap_or_else(|| panic!("{module} is missing in LAYERS"));
         for rest in fs::read_to_string(file).unwrap().split("crate::").skip(1) {
-            // An item of `main.rs` has no layer, and neither has `crate::{…}`, which could hide one.
+            // An item of `lib.rs` has no layer, and neither has `crate::{…}`, which could hide one.
             let imported = rest.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default();
             if imported != module && layer(imported).is_none_or(|of| of >= own) {
                 wrong.push(format!("{module} imports crate::{imported} ({})", file.display()));

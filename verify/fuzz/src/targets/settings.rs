@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::fuzzing::space;
+use leasehold::settings::space;
 use leasehold::{Client, Credentials, Tls};
 
 /// More lines than any configuration has.

@@ -1,6 +1,6 @@
 //! URLs of endpoints.
 
-use leasehold::fuzzing::endpoint;
+use leasehold::settings::endpoint;
 
 pub(super) fn run(text: &str) {
     let named = match endpoint(text) {

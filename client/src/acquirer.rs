@@ -1,0 +1,173 @@
+//! Acquires a lease on one name. The recipes build on this.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use leasehold_proto::engine::{Command, LeaseId, LeaseTerms, Refusal};
+use leasehold_proto::wire::operation::Reply;
+use leasehold_proto::{AttemptFailure, LeaseName, Renewal};
+use tracing::Instrument as _;
+
+use crate::config;
+use crate::error::{AcquireError, EndpointReasons, HELD_HERE};
+use crate::lease::Lease;
+use crate::runtime::acquisition::Acquisition;
+use crate::runtime::inner::ClientInner;
+
+/// A client, and the terms on which it acquires leases for one caller.
+#[derive(Clone)]
+pub(crate) struct Acquirer {
+    pub(crate) client: Arc<ClientInner>,
+    /// `None` for the client's default.
+    pub(crate) ttl: Option<Duration>,
+    pub(crate) renewal: Renewal,
+    pub(crate) hold_min: Duration,
+    pub(crate) hold_max: Option<Duration>,
+    pub(crate) outlives_revocation: bool,
+}
+
+/// Cancels an acquisition when it is dropped, and releases what was granted.
+struct CancelOnDrop<'a> {
+    client: &'a ClientInner,
+    lease: LeaseId,
+}
+
+impl Acquirer {
+    pub(crate) fn new(client: &Arc<ClientInner>) -> Self {
+        Self {
+            client: Arc::clone(client),
+            ttl: None,
+            renewal: Renewal::default(),
+            hold_min: Duration::ZERO,
+            hold_max: None,
+            outlives_revocation: false,
+        }
+    }
+
+    /// Runs a caller's whole acquisition in its span, and reports the outcome. It takes a closure, because a future
+    /// that is passed in would be stored twice.
+    pub(crate) async fn observed<F>(&self, name: &str, acquire: impl FnOnce() -> F) -> F::Output
+    where
+        F: Future<Output = Result<Lease, AcquireError>>,
+    {
+        if self.client.is_forked() {
+            return Err(AcquireError::Forked);
+        }
+        let acquisition = Acquisition::begin(&self.client, name);
+        let outcome = acquire().instrument(acquisition.span.clone()).await;
+        match &outcome {
+            Ok(lease) => acquisition.granted(lease.fencing_token()),
+            Err(error) => acquisition.refused(error),
+        }
+        outcome
+    }
+
+    /// Acquires `name`. The caller has already waited for `seniority`, which counts for its place in the queue.
+    pub(crate) async fn acquire(
+        &self,
+        name: &LeaseName,
+        wait: Duration,
+        seniority: Duration,
+    ) -> Result<Lease, AcquireError> {
+        let began = self.client.clock.now();
+        let mut waited = Duration::ZERO;
+        loop {
+            let terms = self.terms(name, wait.saturating_sub(waited), seniority + waited)?;
+            let lease = self.client.acquire(terms);
+            let cancel = CancelOnDrop { client: &self.client, lease: lease.id };
+            let outcome = poll_fn(|context| lease.poll_outcome(context)).await;
+            // Nothing is left to cancel: from here on, the lease releases itself when dropped.
+            std::mem::forget(cancel);
+            if let Err(refusal) = outcome {
+                return Err(self.error(name, refusal));
+            }
+            let lease = Lease::new(&self.client, lease);
+            if self.client.is_closed() {
+                return Err(AcquireError::Shutdown);
+            }
+            if lease.loss().is_none() {
+                return Ok(lease);
+            }
+            // The lease expired between the grant and this poll, or was released because nobody took it.
+            waited = Duration::from_nanos(self.client.clock.now().ns_since(began));
+            if waited >= wait {
+                return Err(self.too_late(name));
+            }
+        }
+    }
+
+    /// The error for a lease that was over before its caller had it.
+    pub(crate) fn too_late(&self, name: &LeaseName) -> AcquireError {
+        match self.terms(name, Duration::ZERO, Duration::ZERO) {
+            Err(error) => error,
+            Ok(LeaseTerms { ttl, .. }) => AcquireError::ValidityExhausted {
+                name: name.to_string(),
+                ttl: Duration::from_millis(ttl.ms_min().into()),
+                endpoints: self.client.reasons(&[]),
+            },
+        }
+    }
+
+    /// Checks everything that needs no endpoint.
+    fn terms(&self, name: &LeaseName, wait: Duration, waited: Duration) -> Result<LeaseTerms, AcquireError> {
+        if self.client.is_closed() {
+            return Err(AcquireError::Shutdown);
+        }
+        let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        Ok(LeaseTerms {
+            name: name.clone(),
+            ttl: config::lease_ttl(self.ttl, &self.client.limits)?,
+            wait_ns: nanos(wait),
+            waited_ns: nanos(waited),
+            renewal: self.renewal,
+            hold_ns_min: nanos(self.hold_min),
+            hold_ns_max: self.hold_max.map(nanos),
+            outlives_revocation: self.outlives_revocation,
+        })
+    }
+
+    fn error(&self, name: &LeaseName, refusal: Refusal) -> AcquireError {
+        let (failure, replies, ttl_ms) = match refusal {
+            Refusal::Attempt { failure, replies, ttl_ms } => (failure, replies, ttl_ms),
+            Refusal::Overloaded => return AcquireError::Overloaded { name: name.to_string() },
+            Refusal::Shutdown => return AcquireError::Shutdown,
+        };
+        let endpoints = self.client.reasons(&replies);
+        let key = self.client.space.lock_key(name);
+        let is_own = matches!(failure, AttemptFailure::Held { .. }) && self.client.holds(name);
+        let name = name.to_string();
+        match failure {
+            AttemptFailure::Held { left_ms } => {
+                // The other endpoints may be fine, so leave them out.
+                let is_held =
+                    |reply: &Option<Reply>| matches!(reply, Some(Reply::Held { .. } | Reply::Waiting { .. }));
+                let held = endpoints.0.into_iter().zip(&replies).filter(|(_, reply)| is_held(reply));
+                let mut endpoints = EndpointReasons(held.map(|(reason, _)| reason).collect());
+                if is_own {
+                    endpoints.0.iter_mut().for_each(|endpoint| HELD_HERE.clone_into(&mut endpoint.reason));
+                }
+                AcquireError::Held { name, left: Duration::from_millis(left_ms), endpoints }
+            }
+            AttemptFailure::NotALock => AcquireError::NotALock { name, key, endpoints },
+            AttemptFailure::TtlTooLong { max_ms } => {
+                let ttl = Duration::from_millis(ttl_ms.into());
+                AcquireError::TtlTooLong { name, ttl, max: Duration::from_millis(max_ms) }
+            }
+            AttemptFailure::ValidityExhausted => {
+                let ttl = Duration::from_millis(ttl_ms.into());
+                AcquireError::ValidityExhausted { name, ttl, endpoints }
+            }
+            // A cancelled attempt has no caller left to notify.
+            AttemptFailure::NoQuorum | AttemptFailure::Cancelled => {
+                AcquireError::NoQuorum { name, endpoints }
+            }
+        }
+    }
+}
+
+impl Drop for CancelOnDrop<'_> {
+    fn drop(&mut self) {
+        self.client.command(Command::Cancel(self.lease));
+    }
+}
