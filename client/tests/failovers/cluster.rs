@@ -41,8 +41,8 @@ async fn a_lease_continues_while_a_slot_moves_away_and_back() {
     let cluster = start_cluster(3, false, 1);
     let [holder, rival] = clients(&cluster).await;
     let contest = Contest::begin(&holder, &rival).await;
-    for nodes in [[0, 3], [3, 0]] {
-        cluster.move_slot(5_460, nodes, 1, Duration::from_millis(100)).unwrap();
+    for [from, to] in [[0, 3], [3, 0]] {
+        cluster.nodes()[from].move_slot(5_460, &cluster.nodes()[to], 1, Duration::from_millis(100)).unwrap();
         await_successor(&holder, 0).await;
         contest.assert_held();
     }

@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
-use crate::replicas::wait_until;
+use crate::replicas::{until_accepted, wait_until};
 use crate::{Reply, ReservedPort, Server, ServerError, ServerOptions, StartError};
 
 const SLOTS_LEN: usize = 16_384;
+/// A migrating slot takes no new keys, so this many batches move any slot of a test or a run.
+const BATCHES_MAX: u32 = 100_000;
 
 /// The nodes of a new cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterShape {
     /// How many primaries share the slots, as `redis-cli --cluster create` divides them.
     pub primaries: usize,
-    /// Whether each of them has a replica.
+    /// Whether each primary has a replica, the spares too.
     pub has_replicas: bool,
     /// How many further primaries have no slots.
     pub spares: usize,
@@ -20,20 +22,21 @@ pub struct ClusterShape {
     pub node_timeout: Duration,
 }
 
-/// A cluster that does not require full coverage. Its primaries come first, then their replicas, then the spares.
+/// A cluster that does not require full coverage. Its primaries come first, then the spares, then their replicas in
+/// the same order.
 #[derive(Debug)]
 pub struct RedisCluster {
     nodes: Vec<Server>,
-    ids: Vec<String>,
-    _buses: Vec<ReservedPort>,
+    buses: Vec<ReservedPort>,
 }
 
 impl RedisCluster {
     /// Starts the nodes on free ports, and returns when all agree on slots and roles.
     pub fn start(shape: ClusterShape, options: &ServerOptions) -> Result<Self, StartError> {
-        let replicas = if shape.has_replicas { shape.primaries } else { 0 };
+        let primaries = shape.primaries + shape.spares;
+        let replicas = if shape.has_replicas { primaries } else { 0 };
         let (mut nodes, mut ids, mut buses) = (Vec::<Server>::new(), Vec::new(), Vec::<ReservedPort>::new());
-        for index in 0..shape.primaries + replicas + shape.spares {
+        for index in 0..primaries + replicas {
             let bus = ReservedPort::reserve(None)?;
             let options = ServerOptions { port: None, ..options.clone() }
                 .setting("cluster-enabled", "yes")
@@ -60,7 +63,7 @@ impl RedisCluster {
                 && node.ask("CLUSTER NODES").is_ok_and(|known| ids.iter().all(|id| known.contains(id)))
         };
         wait_until("the cluster is formed", || nodes.iter().all(is_formed))?;
-        let followers = &nodes[shape.primaries..][..replicas];
+        let followers = &nodes[primaries..];
         for (replica, id) in followers.iter().zip(&ids) {
             replica.ask(&format!("CLUSTER REPLICATE {id}"))?;
         }
@@ -71,7 +74,7 @@ impl RedisCluster {
             node.ask("CLUSTER NODES").is_ok_and(|known| known.matches("slave").count() == replicas)
         };
         wait_until("all nodes know the replicas", || nodes.iter().all(knows_roles))?;
-        Ok(Self { nodes, ids, _buses: buses })
+        Ok(Self { nodes, buses })
     }
 
     /// `redis-cluster://127.0.0.1:PORT` of the first node.
@@ -91,35 +94,45 @@ impl RedisCluster {
         &mut self.nodes
     }
 
-    /// Moves a slot between two primaries, given by their indexes, as `redis-cli` does. It pauses after each `batch_len`
-    /// keys, so that clients meet the slot half moved.
+    /// All nodes, and the ports on which they talk to each other. Keep those while the nodes run.
+    #[must_use]
+    pub fn into_parts(self) -> (Vec<Server>, Vec<ReservedPort>) {
+        (self.nodes, self.buses)
+    }
+}
+
+impl Server {
+    /// Moves a slot from this primary to another, as `redis-cli` does. It pauses after each `batch_len` keys, so that
+    /// clients meet the slot half moved.
     pub fn move_slot(
         &self,
         slot: u16,
-        [from, to]: [usize; 2],
+        target: &Self,
         batch_len: u32,
         pause: Duration,
     ) -> Result<(), ServerError> {
-        let (source, target) = (&self.nodes[from], &self.nodes[to]);
-        target.ask(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", self.ids[from]))?;
-        source.ask(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", self.ids[to]))?;
-        let failed = |error: crate::CommandError| ServerError(error.to_string());
-        // This ends, because a slot that is migrating takes no new keys.
-        while let Reply::Array(keys) = source
-            .command(&["CLUSTER", "GETKEYSINSLOT", &slot.to_string(), &batch_len.to_string()])
-            .map_err(failed)?
-            && !keys.is_empty()
+        let (source_id, target_id) = (self.ask("CLUSTER MYID")?, target.ask("CLUSTER MYID")?);
+        // After a failover, each must first learn that the other is a primary.
+        for (node, state) in
+            [(target, format!("IMPORTING {source_id}")), (self, format!("MIGRATING {target_id}"))]
         {
-            let port = target.port().to_string();
+            until_accepted("the slot may move", || node.ask(&format!("CLUSTER SETSLOT {slot} {state}")))?;
+        }
+        let (number, count, port) = (slot.to_string(), batch_len.to_string(), target.port().to_string());
+        for _ in 0..BATCHES_MAX {
+            let keys = match self.command(&["CLUSTER", "GETKEYSINSLOT", &number, &count])? {
+                Reply::Array(keys) if !keys.is_empty() => keys,
+                _ => break,
+            };
             let migrate = ["MIGRATE", "127.0.0.1", &port, "", "0", "5000", "KEYS"]
                 .into_iter()
                 .chain(keys.iter().filter_map(Reply::text));
             // This fails with BUSYKEY if a client has written to the target.
-            source.command(&migrate.collect::<Vec<_>>()).map_err(failed)?;
+            self.command(&migrate.collect::<Vec<_>>())?;
             std::thread::sleep(pause);
         }
-        [target, source]
+        [target, self]
             .iter()
-            .try_for_each(|node| node.ask(&format!("CLUSTER SETSLOT {slot} NODE {}", self.ids[to])).map(drop))
+            .try_for_each(|node| node.ask(&format!("CLUSTER SETSLOT {slot} NODE {target_id}")).map(drop))
     }
 }

@@ -7,6 +7,18 @@ use std::{io, net::SocketAddr, path::Path, time::Duration};
 #[error("{0}")]
 pub struct ServerError(pub(crate) String);
 
+impl From<CommandError> for ServerError {
+    fn from(error: CommandError) -> Self {
+        Self(error.to_string())
+    }
+}
+
+impl From<ServerError> for io::Error {
+    fn from(error: ServerError) -> Self {
+        Self::other(error)
+    }
+}
+
 /// Why a server did not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -88,6 +88,7 @@ pub use postgres::{PostgresError, PostgresServer};
 pub use process::{NotReady, Process};
 pub use program::{ServerProgram, in_path};
 pub use proxy::{Delay, LinkDirection, LinkFault, LinkFaultId, Proxy};
+pub use replicas::wait_until;
 pub use resp::Reply;
 pub use rustix::process::Signal;
 pub use sentinel::Sentinel;

@@ -1,5 +1,6 @@
 //! Replication between servers.
 
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 use crate::{Server, ServerError};
@@ -32,8 +33,7 @@ impl Server {
 
     /// Sends a command whose arguments contain no spaces, and returns the reply as text.
     pub fn ask(&self, command: &str) -> Result<String, ServerError> {
-        let reply = self.command(&command.split(' ').collect::<Vec<_>>());
-        reply.map(|reply| reply.to_string()).map_err(|error| ServerError(error.to_string()))
+        Ok(self.command(&command.split(' ').collect::<Vec<_>>())?.to_string())
     }
 
     /// Whether the reply to a command contains a text.
@@ -43,7 +43,8 @@ impl Server {
     }
 }
 
-pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) -> Result<(), ServerError> {
+/// Waits for a state that servers announce by no event, for 30 s at most. The error names it as `what`.
+pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) -> Result<(), ServerError> {
     let begun = Instant::now();
     while !is_so() {
         if begun.elapsed() > PATIENCE {
@@ -52,4 +53,14 @@ pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) -> Result<
         std::thread::sleep(Duration::from_millis(20));
     }
     Ok(())
+}
+
+/// Repeats a command that servers refuse until they have learnt of a change. The error has the last refusal.
+pub(crate) fn until_accepted<T, E: Display>(
+    what: &str,
+    command: impl Fn() -> Result<T, E>,
+) -> Result<(), ServerError> {
+    let mut refusal = String::new();
+    let accepted = wait_until(what, || command().map_err(|error| refusal = error.to_string()).is_ok());
+    accepted.map_err(|error| ServerError(format!("{error}: {refusal}")))
 }

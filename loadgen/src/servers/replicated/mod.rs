@@ -1,31 +1,31 @@
 //! Primaries with replicas that end with the run: behind stable addresses, under a Sentinel, or in a cluster.
 //!
 //! Nothing fails over by itself, so this program always knows each endpoint's primary.
-//!
-//! - `pair`: a primary and its replica. `sentinel`, `slots`: what a Sentinel and a cluster add.
 
 mod pair;
-mod sentinel;
-mod slots;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Mutex;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use leasehold_test_servers::{Data, Proxy, ReservedPort, Server, ServerOptions};
+use leasehold_test_servers::{
+    ClusterShape, Data, Proxy, RedisCluster, ReservedPort, Sentinel, Server, ServerOptions,
+};
 
 use super::{Cluster, ENDPOINTS, Topology};
 use crate::system::{Error, locked};
 use pair::Pair;
-use sentinel::Sentinel;
 
-/// How long servers may take to agree on their roles, on a busy machine.
-const SETTLE_WITHIN: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Longer than any fault, so that servers and Sentinel begin no failover of their own.
-const NEVER_MS: u32 = 3_600_000;
+const NEVER: Duration = Duration::from_secs(3_600);
+/// The name under which the Sentinel monitors each endpoint.
+const SERVICES: [&str; ENDPOINTS as usize] = ["endpoint-0", "endpoint-1", "endpoint-2"];
+/// The slot of each member in a cluster: the last one of each of three primaries.
+const SLOTS: [u16; ENDPOINTS as usize] = [5_460, 10_922, 16_383];
+/// How many keys one command moves to another node.
+const BATCH_LEN: u32 = 100;
 
 /// How clients find the primaries.
 #[derive(Debug)]
@@ -55,14 +55,17 @@ impl Replicated {
         // By default, a server waits five seconds for more replicas.
         let options = ServerOptions::default().setting("repl-diskless-sync-delay", "0");
         let (directory, pairs) = if topology == Topology::Cluster {
-            let (pairs, buses) = slots::start(&options)?;
+            let (pairs, buses) = start_cluster(options)?;
             (Directory::Cluster { _buses: buses }, pairs)
         } else {
             let pair = |_| Ok(Pair::new(Server::start(options.clone())?, Server::start(options.clone())?));
             let pairs: Vec<Pair> = (0..ENDPOINTS).map(pair).collect::<Result<_, Error>>()?;
             pairs.iter().try_for_each(Pair::follow)?;
             let directory = if topology == Topology::Sentinel {
-                Directory::Sentinel(Sentinel::start(&pairs)?)
+                let primaries: Vec<_> = pairs.iter().map(Pair::primary).collect();
+                let services: Vec<_> =
+                    SERVICES.into_iter().zip(primaries.iter().map(|server| &**server)).collect();
+                Directory::Sentinel(Sentinel::start_open(&services, NEVER)?)
             } else {
                 let addresses = pairs.iter().map(|pair| Proxy::start(pair.primary_port()));
                 Directory::Addresses(addresses.collect::<io::Result<_>>()?)
@@ -89,8 +92,8 @@ impl Cluster for Replicated {
     fn urls(&self) -> Vec<String> {
         match &self.directory {
             Directory::Addresses(addresses) => addresses.iter().map(Proxy::url).collect(),
-            Directory::Sentinel(sentinel) => (0..ENDPOINTS).map(|endpoint| sentinel.url(endpoint)).collect(),
-            Directory::Cluster { .. } => vec![slots::url(&self.pairs); ENDPOINTS as usize],
+            Directory::Sentinel(sentinel) => SERVICES.map(|service| sentinel.url(service)).into(),
+            Directory::Cluster { .. } => vec![cluster_url(&self.pairs); ENDPOINTS as usize],
         }
     }
 
@@ -136,7 +139,8 @@ impl Cluster for Replicated {
     }
 
     fn flush(&self, endpoint: u32) -> io::Result<()> {
-        ask(&self.pair(endpoint).primary(), "FLUSHALL").map(drop)
+        self.pair(endpoint).primary().ask("FLUSHALL")?;
+        Ok(())
     }
 
     fn settings(&self) -> BTreeMap<String, String> {
@@ -164,12 +168,14 @@ impl Cluster for Replicated {
         }
         match &self.directory {
             Directory::Addresses(addresses) => {
-                ask(&pair.replica(), "REPLICAOF NO ONE")?;
+                pair.replica().ask("REPLICAOF NO ONE")?;
                 addresses[endpoint as usize].set_target(pair.ports()[1]);
                 addresses[endpoint as usize].close_connections();
             }
-            Directory::Sentinel(sentinel) => sentinel.fail_over(endpoint, pair.ports()[1])?,
-            Directory::Cluster { .. } => drop(ask(&pair.replica(), "CLUSTER FAILOVER TAKEOVER")?),
+            Directory::Sentinel(sentinel) => {
+                sentinel.fail_over(SERVICES[endpoint as usize], pair.ports()[1])?
+            }
+            Directory::Cluster { .. } => drop(pair.replica().ask("CLUSTER FAILOVER TAKEOVER")?),
         }
         pair.change_roles()
     }
@@ -189,30 +195,28 @@ impl Cluster for Replicated {
         let homes = *locked(&self.homes);
         let spare = (0..self.pairs.len()).find(|pair| !homes.contains(pair));
         let spare = spare.ok_or(io::ErrorKind::Unsupported)?;
-        slots::move_member(endpoint, self.pair(endpoint), &self.pairs[spare])?;
+        let (source, target) = (self.pair(endpoint).primary(), self.pairs[spare].primary());
+        source.move_slot(SLOTS[endpoint as usize], &target, BATCH_LEN, Duration::ZERO)?;
         locked(&self.homes)[endpoint as usize] = spare;
         Ok(())
     }
 }
 
-/// Sends a command whose words are separated by spaces.
-fn ask(server: &Server, command: &str) -> io::Result<String> {
-    let reply = server.command(&command.split(' ').collect::<Vec<_>>());
-    reply.map(|reply| reply.to_string()).map_err(|error| io::Error::other(format!("{command}: {error}")))
+/// Starts three pairs with slots, and one without. Also returns the ports of their buses.
+fn start_cluster(options: ServerOptions) -> Result<(Vec<Pair>, Vec<ReservedPort>), Error> {
+    let shape = ClusterShape { primaries: SLOTS.len(), has_replicas: true, spares: 1, node_timeout: NEVER };
+    // Outside the folder of the data, so that a node that loses its data keeps its place.
+    let options = options.setting("cluster-config-file", "../nodes.conf");
+    let (mut primaries, buses) = RedisCluster::start(shape, &options)?.into_parts();
+    let replicas = primaries.split_off(shape.primaries + shape.spares);
+    let pairs = primaries.into_iter().zip(replicas).map(|(primary, replica)| Pair::new(primary, replica));
+    Ok((pairs.collect(), buses))
 }
 
-/// Waits for a state that servers announce by no event.
-fn until(what: &str, is_reached: impl Fn() -> io::Result<bool>) -> io::Result<()> {
-    let deadline = Instant::now() + SETTLE_WITHIN;
-    loop {
-        let reached = is_reached();
-        if matches!(reached, Ok(true)) {
-            return Ok(());
-        }
-        if Instant::now() >= deadline {
-            let error = reached.err().map(|error| format!(": {error}")).unwrap_or_default();
-            return Err(io::Error::other(format!("waited {SETTLE_WITHIN:?} in vain until {what}{error}")));
-        }
-        sleep(LOOK_EVERY);
-    }
+/// A URL that names the first server of each pair.
+fn cluster_url(pairs: &[Pair]) -> String {
+    let mut nodes = pairs.iter().map(|pair| format!("127.0.0.1:{}", pair.first_port()));
+    let first = nodes.next().unwrap_or_default();
+    let others: Vec<_> = nodes.map(|node| format!("node={node}")).collect();
+    format!("redis-cluster://{first}?{}", others.join("&"))
 }

@@ -4,9 +4,8 @@ use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
-use leasehold_test_servers::Server;
+use leasehold_test_servers::{Server, wait_until};
 
-use super::{ask, until};
 use crate::system::locked;
 
 #[derive(Debug)]
@@ -50,28 +49,26 @@ impl Pair {
     pub(super) fn follow(&self) -> io::Result<()> {
         // A Sentinel makes servers save their settings, including the wrong password.
         forget_password(&self.replica())?;
-        ask(&self.replica(), &format!("REPLICAOF 127.0.0.1 {}", self.primary_port()))?;
+        self.replica().ask(&format!("REPLICAOF 127.0.0.1 {}", self.primary_port()))?;
         self.await_replica()
     }
 
+    /// Locks the replica only for each question, so that other faults and measurements do not wait.
     pub(super) fn await_replica(&self) -> io::Result<()> {
-        until("the replica follows", || {
-            Ok(ask(&self.replica(), "INFO replication")?.contains("link_status:up"))
-        })
+        Ok(wait_until("the replica follows", || self.replica().says("INFO replication", "link_status:up"))?)
     }
 
     /// Keeps further writes from the replica. It tries to reconnect, and fails because of a wrong password.
     pub(super) fn cut_off_replica(&self) -> io::Result<()> {
         let replica = self.replica();
-        ask(&replica, "CONFIG SET masterauth wrong")?;
-        ask(&replica, "CLIENT KILL TYPE master").map(drop)
+        replica.ask("CONFIG SET masterauth wrong")?;
+        replica.ask("CLIENT KILL TYPE master")?;
+        Ok(())
     }
 
     /// Waits until the replica is a primary, and treats it as that from then on.
     pub(super) fn change_roles(&self) -> io::Result<()> {
-        until("the replica is promoted", || {
-            Ok(ask(&self.replica(), "INFO replication")?.contains("role:master"))
-        })?;
+        wait_until("the replica is promoted", || self.replica().is_primary())?;
         self.primary.fetch_xor(1, Ordering::Relaxed);
         forget_password(&self.primary())
     }
