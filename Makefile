@@ -37,7 +37,7 @@ rollout: ## Replace running instances of a released version (RELEASE) by this on
 		$(WITH) redis postgresql -- cargo run --locked --quiet -p leasehold-released -- rollout "$$old" "$$new"
 
 semver: ## Find what the interface lost since RELEASE; needs `cargo install cargo-semver-checks`
-	@cargo semver-checks --baseline-rev "$(RELEASE)" -p leasehold -p leasehold-once --all-features
+	@exec scripts/semver "$(RELEASE)"
 
 prove: ## The model in full, every negative control, ten minutes of fresh seeds in virtual time (results/example-prove)
 	@cargo build --release --locked -p loadgen && exec scripts/prove "$(TARGET)/release/loadgen"

@@ -22,6 +22,18 @@ jobs:
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
 
+  dependencies:
+    name: licences, sources and advisories of dependencies
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install stable --profile minimal && rustup default stable
+      - run: cargo install --locked cargo-deny
+      - run: cargo deny check
+
   portable:
     name: the client and the command on ${{ matrix.os }}, Rust ${{ matrix.rust }}
     strategy:
