@@ -177,7 +177,8 @@ impl Engine {
     ) {
         let Some(attempt) = self.attempts.get_mut(&number) else { return };
         input(&mut attempt.machine, now);
-        let is_settled = attempt.machine.outcome().is_some() || attempt.machine.is_queued();
+        // Raising a token needs particular endpoints. One lost reply would hold others back for a whole timeout.
+        let is_settled = !attempt.machine.is_voting() || attempt.machine.is_queued();
         if is_settled && std::mem::take(&mut attempt.is_under_way) {
             self.congestion.handle_end();
         }

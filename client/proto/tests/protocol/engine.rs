@@ -91,10 +91,12 @@ impl World {
         }
     }
 
-    /// Answers all calls to endpoints that do not hang.
+    /// Answers all calls to endpoints that do not hang. Requests to raise a token are lost.
     fn serve(&mut self) {
         while let Some(Call { id: call, endpoint, ask, .. }) = self.engine.poll_call(self.now) {
-            if self.hung.contains(&endpoint) {
+            let raises = |operation: &Operation| matches!(operation.action, Action::AdvanceToken { .. });
+            let is_lost = matches!(&ask, Ask::Run { operations, .. } if operations.iter().any(raises));
+            if is_lost || self.hung.contains(&endpoint) {
                 continue;
             }
             self.now = self.now.plus_ns(100_000).plus_ms(self.delay_ms);
@@ -102,7 +104,8 @@ impl World {
                 Ask::Join(_) => Answer::Join(Ok(self.member(endpoint))),
                 Ask::Run { operations, .. } => {
                     let is_littered = self.littered == Some(endpoint);
-                    let replies = operations.iter().map(|operation| reply(operation, is_littered)).collect();
+                    let replies =
+                        operations.iter().map(|operation| reply(endpoint, operation, is_littered)).collect();
                     self.run.extend(operations.into_iter().map(|operation| (endpoint, operation)));
                     let server_time_us = Some(self.now.as_nanos() / 1_000);
                     Answer::Run(Ok(BatchReply::Done { server_time_us, replies }))
@@ -154,12 +157,15 @@ impl World {
     }
 }
 
-fn reply(operation: &Operation, is_littered: bool) -> Reply {
+fn reply(endpoint: EndpointId, operation: &Operation, is_littered: bool) -> Reply {
     match operation.action {
         Action::Release => Reply::Released,
         _ if is_littered || operation.name.as_str() == "held" => Reply::Held { left_ms: 1_000 },
         Action::AcquireOrWait { .. } if operation.name.as_str() == "queued" => {
             Reply::Waiting { left_ms: 1_000, ahead: 0 }
+        }
+        _ if operation.name.as_str() == "uneven" => {
+            Reply::Granted { fence: FencingToken::new(9 + endpoint.index() as u64) }
         }
         _ => Reply::Granted { fence: FencingToken::new(9) },
     }
@@ -235,6 +241,20 @@ fn a_caller_that_does_not_wait_hears_the_third_endpoint_if_one_has_another_lock_
         });
         assert_eq!(failure, Some(AttemptFailure::Held { left_ms: 1_000 }), "{:?}", world.events);
     }
+}
+
+#[test]
+fn an_attempt_that_waits_for_one_endpoint_to_raise_its_token_holds_nobody_back() {
+    let mut world = World::connected();
+    // One slow attempt leaves room for one at a time.
+    world.engine.handle_command(world.now, Command::Acquire(LeaseId(9), Box::new(terms("held", 0))));
+    world.now = world.now.plus_ms(90);
+    world.serve();
+    world.command(Command::Acquire(LeaseId(8), Box::new(terms("uneven", 0))));
+    world.command(acquire());
+    let is_granted = |event: &Event| matches!(event, Event::Granted { lease: LEASE, .. });
+    world.pass_ms(60, is_granted);
+    assert!(world.events.iter().any(is_granted), "{:?}", world.events);
 }
 
 #[test]
