@@ -354,19 +354,41 @@ impl Membership {
         set.members.iter().filter(votes).count()
     }
 
-    /// Switches to the set in which a majority of members votes. Until one is known, follows the first set
-    /// seen, which cannot grant anything without a majority.
+    fn has_majority(&self, set: &SetRecord) -> bool {
+        self.started(set) > set.members.len() / 2
+    }
+
+    /// The set of each endpoint that votes.
+    fn voting_sets(&self) -> impl Iterator<Item = &SetRecord> {
+        self.replies()
+            .filter(|(_, reply)| reply.voter.is_some())
+            .filter_map(|(_, reply)| reply.record.as_ref())
+    }
+
+    /// Switches to a set in which a majority of members votes, if it has replaced the current one, or that has no
+    /// majority. Until one is known, follows the first set seen, which cannot grant anything without a majority.
     fn follow_majority(&mut self) {
         let is_newer = |record: &&SetRecord| match &self.set {
             None => true,
-            Some(set) => set.set != record.set && self.started(record) > record.members.len() / 2,
+            Some(set) => {
+                let is_over = || record.from.contains(&set.set) || !self.has_majority(set);
+                set.set != record.set && self.has_majority(record) && is_over()
+            }
         };
-        let voting = self.replies().filter(|(_, reply)| reply.voter.is_some());
-        let newer = voting.filter_map(|(_, reply)| reply.record.as_ref()).find(is_newer).cloned();
+        let newer = self.voting_sets().find(is_newer).cloned();
         if let Some(newer) = newer {
             self.generation += u64::from(self.set.is_some());
             self.set = Some(newer);
         }
+    }
+
+    /// The set that keeps the votes of this one from counting: the client follows another, or another has a majority
+    /// too. Other clients may use either of those two.
+    fn rival_of(&self, own: &SetRecord) -> Option<&SetRecord> {
+        let is_rival = |other: &&SetRecord| {
+            other.set != own.set && !own.from.contains(&other.set) && self.has_majority(other)
+        };
+        self.set.as_ref().filter(|set| set.set != own.set).or_else(|| self.voting_sets().find(is_rival))
     }
 
     fn next(&self, now: Moment, endpoint: EndpointId) -> Result<Next, MembershipError> {
@@ -394,9 +416,10 @@ impl Membership {
             // The set was moved, and this endpoint was left out.
             return Err(MembershipError::NotAMember { members: addresses(&record.members) });
         }
-        match (&reply.record, &reply.voter, &self.set) {
-            (Some(record), Some(_), Some(set)) if set.set != record.set => {
-                Err(MembershipError::OtherSet { members: addresses(&set.members) })
+        let rival = reply.record.as_ref().and_then(|record| self.rival_of(record));
+        match (&reply.record, &reply.voter, rival) {
+            (Some(_), Some(_), Some(rival)) => {
+                Err(MembershipError::OtherSet { members: addresses(&rival.members) })
             }
             (Some(record), Some(_), _) if self.addresses.len() <= record.members.len() / 2 => {
                 let listed = self.addresses.len();

@@ -301,6 +301,20 @@ fn a_clock_that_is_far_from_all_others_gives_no_tokens() {
     assert_eq!(client.settle(&mut servers, 0), [ahead, Ok(())]);
 }
 
+/// Nobody can tell which of them the other clients use.
+#[test]
+fn a_list_with_majorities_of_two_sets_uses_neither_until_one_is_gone() {
+    let mut servers = Servers::start(&["a", "b", "c", "d"]);
+    Client::new(&["a", "b", "c"]).settle(&mut servers, 0);
+    Client::new(&["d"]).settle(&mut servers, 0);
+    let mut client = Client::new(&["a", "b", "d"]);
+    let other = |members: &str| Err(MembershipError::OtherSet { members: members.into() });
+    assert_eq!(client.settle(&mut servers, 0), [other("d"), other("d"), other("a, b, c")]);
+    assert_eq!(client.membership.generation(), 0, "each change of the set asks all endpoints again");
+    servers.lose_data("d");
+    assert_eq!(client.settle(&mut servers, 10_000)[..2], [Ok(()), Ok(())]);
+}
+
 /// This machine's clocks are wrong, and it has lost 2 s when one endpoint joins again.
 #[test]
 fn the_own_drift_is_not_taken_for_that_of_an_endpoint() {
