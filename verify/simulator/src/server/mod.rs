@@ -236,6 +236,11 @@ impl Server {
         self.store.swap_data(&mut self.other_data);
     }
 
+    /// Empties the other database.
+    pub(crate) fn flush_other_data(&mut self) {
+        self.other_data = OtherData::default();
+    }
+
     /// Replaces the data with an older copy, in a new process or in the running one, as when a server copies
     /// a replica's data. Either way, the function library starts again.
     pub(crate) fn go_back(&mut self, now: At, lag_ms: u64, within: bool) {

@@ -32,6 +32,8 @@ pub(super) struct Lease {
     pub(super) status: Option<LeaseStatus>,
     /// When each server last answered the holder with another owner's lock.
     pub(super) refused: BTreeMap<usize, At>,
+    /// When each server last did not run a request of the holder, because it had to be admitted again.
+    pub(super) turned_away: BTreeMap<usize, At>,
     /// The grant, after the caller has taken the lease.
     pub(super) grant: Option<GrantId>,
     pub(super) loss: Option<LossReason>,
@@ -54,6 +56,7 @@ impl Lease {
             owner: None,
             status: None,
             refused: BTreeMap::new(),
+            turned_away: BTreeMap::new(),
             grant: None,
             loss: None,
             is_given_up: false,

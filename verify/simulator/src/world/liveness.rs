@@ -393,6 +393,10 @@ impl World<'_> {
     /// data. A client with a short list cannot restore those.
     fn leads_to_majority(&self, host: usize) -> bool {
         let Some(set) = self.voting_set() else { return true };
+        // Clients that found only empty servers have founded a second set. A client that reaches both uses neither.
+        if self.voting_sets().any(|other| other.set != set.set) {
+            return false;
+        }
         let votes = |server: &&usize| {
             self.servers[**server].membership().is_some_and(|(record, votes)| votes && record.set == set.set)
         };

@@ -337,19 +337,23 @@ impl World<'_> {
         free.filter_map(ttl_ms).max()
     }
 
-    /// Records the holders that an endpoint has answered with another owner's lock.
+    /// Records the holders that an endpoint has answered with another owner's lock, or has not admitted.
     fn note_refusals(&mut self, message: &Message, answer: &Answer) {
-        let (Ask::Run { operations, .. }, Answer::Run(Ok(BatchReply::Done { replies, .. }))) =
-            (&*message.ask, answer)
-        else {
-            return;
-        };
-        for (operation, _) in
-            operations.iter().zip(replies).filter(|(_, reply)| matches!(reply, Reply::Held { .. }))
-        {
+        let (Ask::Run { operations, .. }, Answer::Run(Ok(batch))) = (&*message.ask, answer) else { return };
+        for (place, operation) in operations.iter().enumerate() {
+            let is_held = match batch {
+                BatchReply::NotAdmitted(_) => false,
+                BatchReply::Done { replies, .. }
+                    if matches!(replies.get(place), Some(Reply::Held { .. })) =>
+                {
+                    true
+                }
+                BatchReply::Done { .. } => continue,
+            };
             let mut leases = self.hosts[message.host].leases.values_mut();
             if let Some(lease) = leases.find(|lease| lease.owner == Some(operation.owner)) {
-                lease.refused.insert(message.endpoint, self.now);
+                let times = if is_held { &mut lease.refused } else { &mut lease.turned_away };
+                times.insert(message.endpoint, self.now);
             }
         }
     }

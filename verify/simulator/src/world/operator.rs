@@ -193,6 +193,11 @@ impl World<'_> {
 
     /// The set in which a majority of its members votes.
     pub(super) fn voting_set(&self) -> Option<&SetRecord> {
+        self.voting_sets().next()
+    }
+
+    /// The set of each server, if a majority of its members votes.
+    pub(super) fn voting_sets(&self) -> impl Iterator<Item = &SetRecord> {
         let voters = |set: SetId| {
             let votes = |server: &&crate::server::Server| {
                 server.membership().is_some_and(|(record, votes)| votes && record.set == set)
@@ -200,7 +205,7 @@ impl World<'_> {
             self.servers.iter().filter(votes).count()
         };
         let records = self.servers.iter().filter_map(|server| server.membership().map(|(record, _)| record));
-        records.into_iter().find(|record| voters(record.set) > record.members.len() / 2)
+        records.filter(move |record| voters(record.set) > record.members.len() / 2)
     }
 
     /// Checks for a set that lost its majority. Its members must then forget it, so that clients or an
@@ -228,6 +233,8 @@ impl World<'_> {
             if self.servers[endpoint].membership().is_some() {
                 self.ask_server(endpoint, JoinRequest::Forget);
             }
+            // The operator vouches that the set's data will not return.
+            self.servers[endpoint].flush_other_data();
         }
     }
 }

@@ -27,6 +27,10 @@ impl World<'_> {
             if granted >= since || !self.was_well(host, since) || self.was_taken_late(name, since) {
                 continue;
             }
+            // Another client has changed what the endpoint knows of its peers, so it did not run the last renewal.
+            if is_free && lease.turned_away.get(&endpoint).is_some_and(|&at| at >= since) {
+                continue;
+            }
             let votes = self.is_member(host, endpoint) && self.voted_since(endpoint, since);
             if !votes || !self.endpoint_was_well(endpoint, since) {
                 continue;
