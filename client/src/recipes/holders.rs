@@ -92,7 +92,7 @@ impl Caller<'_> {
         while let Some(slot) = next {
             match self.take(slot, Duration::ZERO).await {
                 Err(error @ (AcquireError::Held { .. } | AcquireError::AlreadyStarted { .. })) => {
-                    refusal = error
+                    refusal = error;
                 }
                 outcome => return outcome,
             }
@@ -117,7 +117,7 @@ impl Caller<'_> {
     /// Whether an acquisition would succeed at this moment, as far as a read can tell.
     async fn seems_free(&self, slot: &Names) -> bool {
         let client = &self.acquirer.client;
-        let reads = join_all(slot.iter().map(|name| client.validate(|id| Command::Look(name.clone(), id))));
+        let reads = join_all(slot.iter().map(|name| client.validate(|id| Command::IsFree(name.clone(), id))));
         let (has_started, reads) =
             tokio::join!(schedule::has_started(client, &slot.first, self.schedule), reads);
         !has_started && reads.iter().all(Result::is_ok)

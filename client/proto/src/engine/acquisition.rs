@@ -3,16 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::Engine;
-use super::attempts::ActiveAttempt;
+use super::attempts::{ANSWER_NS_MIN, ActiveAttempt};
 use super::messages::{Event, LeaseId, LeaseTerms, Refusal};
 use super::timers::Timer;
 use crate::attempt::AttemptFailure;
 use crate::attempt::waiting::Waiting;
 use crate::time::{Moment, NS_PER_MS};
-
-/// The least time that a caller gives endpoints to reply, in nanoseconds. With less, a pause of this process would
-/// look like an endpoint that does not answer.
-pub(super) const ANSWER_NS_MIN: u64 = 100 * NS_PER_MS;
 
 /// A caller that wants a lease.
 #[derive(Debug)]
@@ -165,11 +161,11 @@ impl Engine {
         let first = self.queues.get(name).and_then(BTreeSet::first);
         let first = first.and_then(|(_, first)| self.acquisitions.get(first));
         let attempt = first.and_then(|first| self.attempts.get(&first.attempt?));
-        if let Some(ActiveAttempt { machine, claim, .. }) = attempt.map(AsRef::as_ref)
+        if let Some(ActiveAttempt { machine, subject, .. }) = attempt.map(AsRef::as_ref)
             && let failure @ AttemptFailure::Held { .. } = machine.classify()
         {
             let replies = machine.replies().to_vec();
-            return Some(Refusal::Attempt { failure, replies, ttl_ms: claim.ttl_ms });
+            return Some(Refusal::Attempt { failure, replies, ttl_ms: subject.ttl_ms });
         }
         self.held_here(now, name).or_else(|| first?.failed.as_deref().cloned())
     }

@@ -1,9 +1,8 @@
 //! Attempts: the requests for one caller, and their outcome.
 
-use super::acquisition::ANSWER_NS_MIN;
 use super::link::ReplyTo;
 use super::messages::{AttemptSummary, Event, LeaseId, Refusal};
-use super::{Claim, Engine};
+use super::{Engine, Subject};
 use crate::attempt::{Attempt, AttemptFailure, AttemptParams};
 use crate::fence::OwnerId;
 use crate::quorum::{ENDPOINTS_MAX, EndpointId};
@@ -11,13 +10,17 @@ use crate::time::{Moment, NS_PER_MS};
 use crate::validity::request_timeout_ms;
 use crate::wire::operation::{Reply, Round};
 
+/// The least time that a caller gives endpoints to reply, in nanoseconds. With less, a pause of this process would
+/// look like an endpoint that does not answer.
+pub(super) const ANSWER_NS_MIN: u64 = 100 * NS_PER_MS;
+
 /// An attempt. Its number is the lower half of its owner id. It is kept until none of its requests is pending, even
 /// if its acquisition has ended.
 #[derive(Debug)]
 pub(super) struct ActiveAttempt {
     pub(super) lease: LeaseId,
     pub(super) machine: Attempt,
-    pub(super) claim: Claim,
+    pub(super) subject: Subject,
     /// Requests without a reply.
     pub(super) pending: u32,
     /// Whether it counts towards the limit on concurrent attempts.
@@ -72,7 +75,7 @@ impl Engine {
             waiting.handle_start();
         }
         acquisition.attempt = Some(number);
-        let claim = Claim {
+        let subject = Subject {
             name: acquisition.terms.name.clone(),
             owner: OwnerId::of(self.params.client, number),
             ttl_ms,
@@ -81,7 +84,7 @@ impl Engine {
         let attempt = ActiveAttempt {
             lease: id,
             machine,
-            claim,
+            subject,
             pending: 0,
             is_under_way: true,
             asked: now,
@@ -184,8 +187,8 @@ impl Engine {
         }
         if let Some(request) = attempt.machine.poll_request() {
             attempt.pending += request.endpoints.len();
-            let claim = attempt.claim.clone();
-            self.send(now, ReplyTo::Attempt(number), &claim, request);
+            let subject = attempt.subject.clone();
+            self.send(now, ReplyTo::Attempt(number), &subject, request);
         }
     }
 
@@ -220,7 +223,7 @@ impl Engine {
             None if attempt.machine.is_in_the_way() => self.make_way(now, id, number),
             None if attempt.machine.is_queued() => {
                 let replies = attempt.machine.replies().to_vec();
-                let ttl_ms = attempt.claim.ttl_ms;
+                let ttl_ms = attempt.subject.ttl_ms;
                 self.listen();
                 self.enqueue(id);
                 if let Some(waiting) = self.waiting(id) {
@@ -240,11 +243,11 @@ impl Engine {
                 self.fail_attempt(now, id, number, AttemptFailure::NoQuorum);
             }
             Some(Ok(grant)) => {
-                let claim = attempt.claim.clone();
+                let subject = attempt.subject.clone();
                 let handed_over = attempt.machine.was_handed_over();
                 self.report_attempt(now, number, None);
                 if let Some(acquisition) = self.end_acquisition(now, id) {
-                    self.hold(now, id, &acquisition.terms, claim, grant, handed_over);
+                    self.hold(now, id, &acquisition.terms, subject, grant, handed_over);
                 }
                 self.forget_attempt(number);
                 return;
@@ -277,7 +280,7 @@ impl Engine {
         self.report_attempt(now, number, Some(failure));
         let Some(attempt) = self.attempts.get(&number) else { return };
         let mut replies = attempt.machine.replies().to_vec();
-        let ttl_ms = attempt.claim.ttl_ms;
+        let ttl_ms = attempt.subject.ttl_ms;
         let asked = attempt.asked;
         if !matches!(failure, AttemptFailure::Held { .. }) {
             let is_timed_out = attempt.machine.is_timed_out();
@@ -358,7 +361,7 @@ impl Engine {
         }
         let first_to_deciding_ns = first_reply.map(|first| last_reply.ns_since(first));
         let lease = attempt.lease;
-        let name = attempt.claim.name.clone();
+        let name = attempt.subject.name.clone();
         self.events.push_back(Event::Attempted(AttemptSummary {
             lease,
             name,

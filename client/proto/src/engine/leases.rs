@@ -7,7 +7,7 @@ use super::link::ReplyTo;
 use super::messages::{Event, LeaseId, LeaseStatus, LeaseTerms, Refusal, ValidationId};
 use super::silence::{self, Unconfirmed};
 use super::timers::Timer;
-use super::{Claim, Engine};
+use super::{Engine, Subject};
 use crate::attempt::{AttemptFailure, Grant};
 use crate::fence::OwnerId;
 use crate::lease::{HeldLease, LeaseEvent, LeaseParams};
@@ -30,7 +30,7 @@ const LOOKS_MAX: usize = 1_024;
 #[derive(Debug)]
 pub(super) struct ActiveLease {
     machine: HeldLease,
-    pub(super) claim: Claim,
+    pub(super) subject: Subject,
     ttl: Ttl,
     /// The renewal's turn while it waits for the rate limit.
     turn: Option<Turn>,
@@ -95,18 +95,18 @@ impl Engine {
         now: Moment,
         id: LeaseId,
         terms: &LeaseTerms,
-        claim: Claim,
+        subject: Subject,
         grant: Grant,
         handed_over: bool,
     ) {
-        let ttl_ms = claim.ttl_ms;
+        let ttl_ms = subject.ttl_ms;
         let machine = HeldLease::new(LeaseParams {
             quorum: self.quorum(),
             grant,
             granted: now,
             ttl_ms,
             ttl_ms_max: self.ttl_ms_longest(),
-            reply_timeout_ms: claim.timeout_ms,
+            reply_timeout_ms: subject.timeout_ms,
             round_ns: self.rounds.p99_ns().unwrap_or_default(),
             others_ask_elsewhere: !self.is_even(now),
             renewal: terms.renewal,
@@ -117,7 +117,7 @@ impl Engine {
         self.limiter.handle_join(now, ttl_ms);
         let held = ActiveLease {
             machine,
-            claim,
+            subject,
             ttl: terms.ttl,
             turn: None,
             patience_ends: None,
@@ -190,8 +190,8 @@ impl Engine {
         let at = [held.machine.poll_timeout(), held.take_by, held.release_at].into_iter().flatten().min();
         self.timers.set(Timer::Lease(id), &mut held.timer, at);
         if let Some(request) = held.machine.poll_request() {
-            let claim = held.claim.clone();
-            self.send(now, ReplyTo::Lease(id), &claim, request);
+            let subject = held.subject.clone();
+            self.send(now, ReplyTo::Lease(id), &subject, request);
         }
         if is_over {
             // Its pending releases are still sent.
@@ -214,13 +214,13 @@ impl Engine {
     /// many.
     pub(super) fn held_here(&self, now: Moment, name: &LeaseName) -> Option<Refusal> {
         let mut latest = self.leases.values().rev().take(LOOKS_MAX);
-        let held = latest.find(|held| held.claim.name == *name && held.machine.is_valid(now))?;
+        let held = latest.find(|held| held.subject.name == *name && held.machine.is_valid(now))?;
         let left_ms = held.machine.deadline().ns_since(now) / NS_PER_MS;
         let voters = held.machine.voters();
         let reply = |endpoint| voters.contains(endpoint).then_some(Reply::Held { left_ms });
         let replies = self.quorum().ids().map(reply).collect();
         let failure = AttemptFailure::Held { left_ms };
-        Some(Refusal::Attempt { failure, replies, ttl_ms: held.claim.ttl_ms })
+        Some(Refusal::Attempt { failure, replies, ttl_ms: held.subject.ttl_ms })
     }
 
     pub(super) fn handle_lease_timeout(&mut self, now: Moment, id: LeaseId) {
@@ -231,7 +231,7 @@ impl Engine {
                 held.take_by = None;
                 self.events.push_back(Event::ShouldBeTaken(id));
             } else {
-                held.take_by = Some(take_by(now, held.claim.ttl_ms));
+                held.take_by = Some(take_by(now, held.subject.ttl_ms));
             }
         }
         let is_kept_enough = held.release_at.is_some_and(|at| at <= now);
@@ -300,8 +300,8 @@ impl Engine {
             self.events.push_back(Event::Validated { validation: id, outcome: Err(Vec::new()) });
             return;
         };
-        let claim = held.claim.clone();
-        self.validate(now, &claim, id, question);
+        let subject = held.subject.clone();
+        self.validate(now, &subject, id, question);
     }
 
     /// Asks as an owner that holds nothing.
@@ -314,15 +314,15 @@ impl Engine {
     ) {
         let owner = OwnerId::of(self.params.client, self.next_random());
         let timeout_ms = self.params.request_timeout_ms;
-        self.validate(now, &Claim { name, owner, ttl_ms: timeout_ms, timeout_ms }, id, question);
+        self.validate(now, &Subject { name, owner, ttl_ms: timeout_ms, timeout_ms }, id, question);
     }
 
     /// Asks every endpoint one question.
-    fn validate(&mut self, now: Moment, claim: &Claim, id: ValidationId, question: Question) {
-        let timeout_ms = claim.timeout_ms.saturating_mul(2);
+    fn validate(&mut self, now: Moment, subject: &Subject, id: ValidationId, question: Question) {
+        let timeout_ms = subject.timeout_ms.saturating_mul(2);
         let mut machine = Validation::new(self.quorum(), now, timeout_ms, question);
         if let Some(request) = machine.poll_request() {
-            self.send(now, ReplyTo::Validation(id), claim, request);
+            self.send(now, ReplyTo::Validation(id), subject, request);
         }
         self.validations.insert(id, PendingValidation { machine, timer: None });
         self.settle_validation(id);

@@ -94,7 +94,7 @@ pub enum Command {
     Validate(LeaseId, ValidationId),
     /// Ask the endpoints whether a name is free, without changing anything. [`Event::Validated`] follows; it is a success
     /// if a majority has no lock.
-    Look(LeaseName, ValidationId),
+    IsFree(LeaseName, ValidationId),
     /// Ask the endpoints whether a scheduled job has started within this many milliseconds.
     /// [`Event::Validated`] follows; it is a success if the job may start.
     LastStart(LeaseName, ValidationId, u32),

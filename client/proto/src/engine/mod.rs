@@ -48,8 +48,8 @@ mod wait_queue;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use self::acquisition::{ANSWER_NS_MIN, Acquisition};
-use self::attempts::ActiveAttempt;
+use self::acquisition::Acquisition;
+use self::attempts::{ANSWER_NS_MIN, ActiveAttempt};
 pub use self::choice::Patience;
 use self::congestion::Congestion;
 use self::leases::{ActiveLease, PendingValidation};
@@ -124,7 +124,7 @@ pub struct Engine {
 
 /// The lease that requests are for.
 #[derive(Clone, Debug)]
-struct Claim {
+struct Subject {
     name: LeaseName,
     owner: OwnerId,
     ttl_ms: u32,
@@ -201,7 +201,7 @@ impl Engine {
     /// The owner of a lease's locks, for checkers.
     #[must_use]
     pub fn owner(&self, id: LeaseId) -> Option<OwnerId> {
-        self.leases.get(&id).map(|held| held.claim.owner)
+        self.leases.get(&id).map(|held| held.subject.owner)
     }
 
     /// The number of leases that are held or being released.
@@ -298,7 +298,7 @@ impl Engine {
             Command::RecordStart(lease, id, period_ms) => {
                 self.ask_about_lease(now, lease, id, Question::RecordStart { period_ms });
             }
-            Command::Look(name, id) => self.ask_about_name(now, name, id, Question::IsFree),
+            Command::IsFree(name, id) => self.ask_about_name(now, name, id, Question::IsFree),
             Command::LastStart(name, id, period_ms) => {
                 self.ask_about_name(now, name, id, Question::MayStart { period_ms });
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::link::{Delivery, Flight, QueuedRequest, ReplyTo};
 use super::messages::{Answer, Ask, Call, CallId, Event, SessionState};
 use super::session::{Readiness, Verdict};
-use super::{Claim, Engine};
+use super::{Engine, Subject};
 use crate::lease::HeldLease;
 use crate::membership::join::JoinReply;
 use crate::quorum::{EndpointId, EndpointSet};
@@ -20,16 +20,16 @@ const REFUSALS_MAX: u8 = 2;
 
 impl Engine {
     /// Queues a request for its endpoints.
-    pub(super) fn send(&mut self, now: Moment, reply_to: ReplyTo, claim: &Claim, request: Request) {
+    pub(super) fn send(&mut self, now: Moment, reply_to: ReplyTo, subject: &Subject, request: Request) {
         let Request { endpoints, round, action } = request;
         // A release also deletes the grace lock, which outlasts the lock.
-        let lasts_ms = if action == Action::Release { self.ttl_ms_longest() } else { claim.ttl_ms };
+        let lasts_ms = if action == Action::Release { self.ttl_ms_longest() } else { subject.ttl_ms };
         for endpoint in endpoints.iter() {
             let queued = QueuedRequest {
                 reply_to,
                 round,
-                operation: Operation { name: claim.name.clone(), owner: claim.owner, action },
-                timeout_ms: claim.timeout_ms,
+                operation: Operation { name: subject.name.clone(), owner: subject.owner, action },
+                timeout_ms: subject.timeout_ms,
                 expires: now.plus_ms(lasts_ms.into()),
                 refusals: 0,
                 number: 0,

@@ -7,11 +7,12 @@
 //!
 //! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`set_move`]: moves endpoints to
 //! another set. `processes`: keeps two servers with the same member's data from both voting. `failovers` and
-//! [`roster`] do that in a set that is made for failovers. `address`: compares addresses.
+//! [`roster`] do that in a set that is made for failovers. [`address`]: compares addresses. `ids`: random ids.
 
 pub mod address;
 mod error;
 mod failovers;
+mod ids;
 pub mod join;
 mod places;
 mod processes;

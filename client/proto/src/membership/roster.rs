@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::join::ProcessId;
+use super::ids::ProcessId;
 
 /// A member's process in a roster. A process that was given up can return only with a new entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

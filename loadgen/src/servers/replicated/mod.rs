@@ -173,7 +173,7 @@ impl Cluster for Replicated {
                 addresses[endpoint as usize].close_connections();
             }
             Directory::Sentinel(sentinel) => {
-                sentinel.fail_over(SERVICES[endpoint as usize], pair.ports()[1])?
+                sentinel.fail_over(SERVICES[endpoint as usize], pair.ports()[1])?;
             }
             Directory::Cluster { .. } => drop(pair.replica().ask("CLUSTER FAILOVER TAKEOVER")?),
         }
