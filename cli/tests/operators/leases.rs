@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use leasehold::{Client, LossReason, admin};
-use leasehold_test_servers::{Data, RedisServers};
+use leasehold_test_servers::{Data, Delay, LinkDirection, LinkFault, Proxy, RedisServers};
 
 use crate::{leasehold, text};
 
@@ -86,6 +86,22 @@ fn the_doctor_finds_five_things_that_are_wrong_at_once() {
     }
     let faults = findings.iter().filter(|finding| finding["is_fault"] == true).count();
     assert_eq!(faults, expected.len(), "nothing else is wrong: {report:#}");
+}
+
+/// A second after it was opened, the client leaves a connection to a server that takes no writes. Over this link, the
+/// doctor's second call is in flight then.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_doctor_names_the_refusal_for_which_it_left_a_connection() {
+    let servers = RedisServers::start().unwrap();
+    let server = &servers.servers()[0];
+    let proxy = Proxy::start(server.port()).unwrap();
+    let builder = Client::builder().endpoints([proxy.url()]).connect_timeout(Duration::from_secs(10));
+    admin::declare_new(builder.clone()).await.unwrap();
+    server.command(&["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
+    proxy.begin(LinkDirection::Both, LinkFault::Latency(Delay::Constant(Duration::from_millis(300))));
+
+    let findings = admin::diagnose(&builder).await.unwrap();
+    assert!(findings[0].finding.starts_with("NOREPLICAS"), "{findings:#?}");
 }
 
 #[test]

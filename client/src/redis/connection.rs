@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use fred::prelude::Client;
 use leasehold_proto::trouble::Trouble;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SetOnce};
 
 use super::dial::{Dialer, Opened, ServerAddress};
 use super::reset::Unanswered;
@@ -19,8 +19,9 @@ pub(super) struct CommandConnection {
     pub(super) unanswered: Unanswered,
     /// Notify this to replace the connection at once, because the server is silent.
     pub(super) end: Notify,
-    /// Notify this if the server is not the primary: a new connection may lead to its successor.
-    pub(super) leave: Notify,
+    /// Why the server does not serve as the primary. Setting this replaces the connection soon: a new one may lead to
+    /// the server's successor.
+    pub(super) outage: SetOnce<Trouble>,
     is_named: AtomicBool,
 }
 
@@ -34,7 +35,7 @@ impl CommandConnection {
             client: opened.client.clone(),
             unanswered: Unanswered::new(opened.socket),
             end: Notify::new(),
-            leave: Notify::new(),
+            outage: SetOnce::new(),
             is_named: AtomicBool::new(true),
         };
         Ok((connection, opened))

@@ -50,7 +50,7 @@ use self::credentials::Login;
 use self::dial::Dialer;
 use self::finder::{Cluster, Finder};
 use self::reconnect::{keep_authenticated, keep_connected};
-use self::reply::{call_error, closed, has_outage, is_closed, is_not_primary};
+use self::reply::{call_error, closed, is_closed, outage_in_batch, outage_of};
 use self::tls::Encryption;
 use crate::config::{Address, Config, Location};
 use crate::endpoint::{CallError, Connection, Endpoint, READING_TIME, ServerFacts};
@@ -199,9 +199,19 @@ impl RedisEndpoint {
                 !now.as_ref().is_some_and(|now| Arc::ptr_eq(now, &open))
             };
             drop(timeout_at(end, current.wait_for(is_other)).await);
+            // The client itself has closed the connection, so report its reason.
+            if let Some(outage) = open.outage.get() {
+                return Err(CallError::Unknown(outage.clone()));
+            }
         }
-        if answer.as_ref().map_or_else(is_not_primary, |reply| !operations.is_empty() && has_outage(reply)) {
-            open.leave.notify_one();
+        let outage = match &answer {
+            Ok(_) if operations.is_empty() => None,
+            Ok(reply) => outage_in_batch(reply),
+            Err(error) => outage_of(error),
+        };
+        if let Some(outage) = outage {
+            // The first reason stays.
+            drop(open.outage.set(outage));
         }
         answer.map_err(|error| call_error(&error))
     }
@@ -219,7 +229,12 @@ impl RedisEndpoint {
             return Ok(open);
         }
         let mut state = self.state.clone();
-        let made = state.wait_for(|state| *state != Connection::Connecting);
+        let made = state.wait_for(|state| match state {
+            Connection::Connecting => false,
+            // A connection that has just ended is gone a moment before its state says so.
+            Connection::Up { .. } => self.command_connection.borrow().is_some(),
+            Connection::Down(_) => true,
+        });
         let trouble = match timeout_at(end, made).await {
             Ok(Ok(state)) => match &*state {
                 Connection::Down(trouble) => trouble.clone(),

@@ -93,7 +93,7 @@ async fn connect_once(
     command_connection.send_replace(Some(Arc::clone(&current)));
     state.send_replace(Connection::Up { epoch });
     let until_left = async {
-        current.leave.notified().await;
+        current.outage.wait().await;
         // Otherwise a client would keep connecting to a replica without a pause.
         sleep_until(opened + LASTING).await;
     };

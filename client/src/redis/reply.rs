@@ -89,21 +89,31 @@ pub(super) fn is_closed(error: &Error) -> bool {
     *error.kind() == ErrorKind::Canceled || CLOSED_ERRORS.contains(&error.details())
 }
 
-/// Whether a call failed because the server is not the member's primary.
-pub(super) fn is_not_primary(error: &Error) -> bool {
-    is_out_of_service(error.details()) || slot_trouble(error.details()).is_some()
+/// Why the server is not the member's primary, if a call failed for that reason.
+pub(super) fn outage_of(error: &Error) -> Option<Trouble> {
+    out_of_service(details(error)).or_else(|| slot_trouble(details(error)))
 }
 
-/// Whether an operation in a batch's reply was refused for that reason. A slot that is moving does not count here: the
-/// other operations still run.
-pub(super) fn has_outage(reply: &Value) -> bool {
-    matches!(reply, Value::Array(fields) if fields.iter().any(|field| matches!(field, Value::String(text) if is_out_of_service(text))))
+/// The same for the operations in a batch's reply. A slot that is moving does not count here: the other operations
+/// still run.
+pub(super) fn outage_in_batch(reply: &Value) -> Option<Trouble> {
+    let Value::Array(fields) = reply else { return None };
+    fields.iter().find_map(|field| match field {
+        Value::String(text) => out_of_service(text),
+        _ => None,
+    })
 }
 
-/// Whether a server's error says that it serves no writes at all, so that another one may have taken its place.
-fn is_out_of_service(text: &str) -> bool {
-    ["READONLY", "MASTERDOWN", "LOADING", "NOREPLICAS"].iter().any(|code| text.starts_with(code))
-        || is_cluster_down(text)
+/// Why a server serves no writes at all, if its error says that. Another one may have taken its place.
+fn out_of_service(text: &str) -> Option<Trouble> {
+    if ["READONLY", "MASTERDOWN", "LOADING", "NOREPLICAS"].iter().any(|code| text.starts_with(code)) {
+        return CallError::of_server(text).map(|refusal| refusal.trouble());
+    }
+    is_cluster_down(text).then(cluster_down)
+}
+
+fn cluster_down() -> Trouble {
+    Trouble::new("its cluster is down", "wait for the failover, or see `redis-cli --cluster check`")
 }
 
 /// Inside a function, the error has no code.
@@ -115,10 +125,7 @@ fn is_cluster_down(text: &str) -> bool {
 /// write on a node that is importing the slot would make the migration fail.
 fn slot_trouble(text: &str) -> Option<Trouble> {
     if is_cluster_down(text) {
-        return Some(Trouble::new(
-            "its cluster is down",
-            "wait for the failover, or see `redis-cli --cluster check`",
-        ));
+        return Some(cluster_down());
     }
     let is_moving = ["MOVED ", "ASK ", "TRYAGAIN "].iter().any(|code| text.starts_with(code))
         || text.contains("non local key");
