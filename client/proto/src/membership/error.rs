@@ -8,7 +8,7 @@ use crate::trouble::Trouble;
 /// Why an endpoint does not vote for this client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipError {
-    /// The endpoint has not answered yet.
+    /// The endpoint has not answered yet, or the other members do not count its process yet.
     Unknown,
     /// The endpoint reports a problem that keeps it from voting, with the remedy.
     Trouble(Trouble),
@@ -109,7 +109,7 @@ impl MembershipError {
     #[must_use]
     pub fn trouble(&self) -> Trouble {
         let (problem, remedy) = match self {
-            Self::Unknown => return "it has not answered yet".into(),
+            Self::Unknown => return "it does not vote yet".into(),
             Self::Trouble(trouble) => return trouble.clone(),
             Self::DuplicateServer { place, has_left: false } => (
                 format!("it is the same server as endpoint {place}, or has a copy of its data"),

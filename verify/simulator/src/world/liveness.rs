@@ -10,6 +10,7 @@ use super::host::{address, other_address};
 use super::task::AcquireOutcome;
 use super::{Event, World};
 use crate::checker::{GrantId, Rule};
+use crate::plan::Names;
 use crate::server::Server;
 use crate::time::{At, NS_PER_MS};
 
@@ -357,10 +358,13 @@ impl World<'_> {
         let Some(turn) = self.probing.take() else {
             return;
         };
-        let is_early = !self.majority_votes() || self.now < self.operator.changed_at.plus_ms(QUIET_MS);
+        let asked_at = self.now.minus_ms(PROBE_WAIT_MS);
+        let is_early = !self.majority_votes()
+            || self.now < self.operator.changed_at.plus_ms(QUIET_MS)
+            || self.servers.iter().any(|server| asked_at < server.successor_at);
         if *asked != AcquireOutcome::Granted && is_early && self.probes_put_off < self.hosts.len() {
-            // An operator needed long to repair the set, or this request has just revealed an old step of a
-            // clock. Wait for the resulting quarantine.
+            // An operator needed long to repair the set. Or this request has just revealed an old step of a clock, or
+            // that a late message named a process that is gone. Wait for the resulting quarantine.
             self.probes_put_off += 1;
             self.queue.plan(self.now.plus_ms(QUIET_MS), Event::Calm(CalmStage::Probe { turn }));
             return;
@@ -393,7 +397,7 @@ impl World<'_> {
     /// data. A client with a short list cannot restore those.
     fn leads_to_majority(&self, host: usize) -> bool {
         let Some(set) = self.voting_set() else { return true };
-        // Clients that found only empty servers have founded a second set. A client that reaches both uses neither.
+        // A client that reaches two sets uses neither.
         if self.voting_sets().any(|other| other.set != set.set) {
             return false;
         }
@@ -405,8 +409,10 @@ impl World<'_> {
             set.members.iter().any(|member| names.iter().any(|name| *member.address == **name))
         };
         let voting = self.hosts[host].list.iter().filter(votes);
-        // Only a client that reaches every member can bring a new process into a set for failovers.
-        let needed = if set.failovers { set.members.len() } else { set.members.len() / 2 + 1 };
+        // Only a client that reaches every member can bring a new process into a set for failovers, or one at an address
+        // that the set has not recorded.
+        let needs_all = set.failovers || self.hosts[host].plan.names == Names::Other;
+        let needed = if needs_all { set.members.len() } else { set.members.len() / 2 + 1 };
         voting.filter(|server| is_named(server)).count() >= needed
     }
 

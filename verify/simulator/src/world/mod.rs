@@ -159,6 +159,8 @@ struct World<'a> {
     noise: bool,
     /// When a server's clock was first wrong. Clients may notice much later.
     clocks_wrong_since: Option<At>,
+    /// When a client founded a second set. Nothing is promised from then on.
+    second_set_at: Option<At>,
     /// All quarantines: the endpoint, the start and the end.
     quarantines: Vec<(usize, At, At)>,
     /// The processor cores, if the plan has a machine.
@@ -226,6 +228,7 @@ impl<'a> World<'a> {
             serial: 0,
             noise: true,
             clocks_wrong_since: None,
+            second_set_at: None,
             quarantines: Vec::new(),
             cores: plan.machine.as_ref().map(|machine| machine::Cores::new(plan, machine)),
             requests: requests::Requests::new(plan),
@@ -324,6 +327,7 @@ impl<'a> World<'a> {
         if self.plan.assumptions == Assumptions::Broken {
             violations.retain(|violation| !violation.rule.needs_assumptions());
         }
+        violations.retain(|violation| self.second_set_at.is_none_or(|at| violation.at < at));
         Outcome { counts, violations, seconds: self.requests.seconds, trace: self.trace }
     }
 

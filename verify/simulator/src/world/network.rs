@@ -306,6 +306,7 @@ impl World<'_> {
             self.servers[endpoint].on_primary_of(host, |server| server.execute(self.now, &message.ask));
         self.note_quarantine(endpoint, &answer);
         self.note_refusals(&message, &answer);
+        self.note_second_set(&message.ask);
         self.tell_hand_overs(endpoint);
         let how = if ghost { " (a duplicate)" } else { "" };
         self.note(|_| {

@@ -208,6 +208,18 @@ impl World<'_> {
         records.filter(move |record| voters(record.set) > record.members.len() / 2)
     }
 
+    /// Records that a client's call has started a first set while another set votes. All servers of that client's list
+    /// were empty, so it shares no majority with the other set: one of the README's exceptions.
+    pub(super) fn note_second_set(&mut self, ask: &Ask) {
+        let Ask::Join(JoinRequest::Start { set, .. }) = ask else { return };
+        let is_founded = self.voting_sets().any(|record| record.set == *set && record.from.is_empty());
+        let has_rival = self.voting_sets().any(|record| record.set != *set);
+        if is_founded && has_rival && self.second_set_at.is_none() {
+            self.second_set_at = Some(self.now);
+            self.note(|_| format!("set {set} is a second set: nothing is judged from here on"));
+        }
+    }
+
     /// Checks for a set that lost its majority. Its members must then forget it, so that clients or an
     /// operator can create another.
     fn look_for_trouble(&mut self) {

@@ -27,8 +27,9 @@ impl World<'_> {
             if granted >= since || !self.was_well(host, since) || self.was_taken_late(name, since) {
                 continue;
             }
-            // Another client has changed what the endpoint knows of its peers, so it did not run the last renewal.
-            if is_free && lease.turned_away.get(&endpoint).is_some_and(|&at| at >= since) {
+            // Another client has changed what the endpoint knows of its peers, so it did not run the last renewal. The
+            // lock may have expired, and gone to a waiter.
+            if lease.turned_away.get(&endpoint).is_some_and(|&at| at >= since) {
                 continue;
             }
             let votes = self.is_member(host, endpoint) && self.voted_since(endpoint, since);
