@@ -7,7 +7,7 @@ pub const LIBRARY: &str = concat!(
     include_str!("head.lua"),
     include_str!("peers.lua"),
     include_str!("record.lua"),
-    include_str!("server.lua"),
+    include_str!("inspection.lua"),
     include_str!("settle.lua"),
     include_str!("migration.lua"),
     include_str!("locks.lua"),

@@ -1,12 +1,38 @@
 //! The wait queue and hand-overs: `queue.lua` in Rust. It decides who may take a free lock, and
 //! which waiter is granted it.
 
-use super::batch::{Batch, Target, WaiterRequest};
+use super::batch::{Batch, Target};
 use super::keyspace::Value;
 use super::record::Claim;
 use crate::attempt::waiting::{QUEUE_LEN_MAX, QUEUE_MS, TICKET_AGE_US_MAX, TICKET_SLACK_US};
 use crate::wire::operation::{HandOver, Reply};
-use crate::{ClientId, FencingToken, LeaseName};
+use crate::{ClientId, FencingToken, LeaseName, OwnerId};
+
+/// What an endpoint stores of a waiter.
+#[derive(Clone, Copy)]
+pub(super) struct WaiterRequest {
+    pub(super) owner: OwnerId,
+    pub(super) proposal: u64,
+    pub(super) stripe: u32,
+    /// The TTL of the lock when it is granted.
+    pub(super) provisional_ttl_ms: u32,
+}
+
+impl WaiterRequest {
+    pub(super) fn text(self) -> String {
+        let Self { owner, proposal, stripe, provisional_ttl_ms } = self;
+        format!("{owner} {proposal} {stripe} {provisional_ttl_ms}")
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.split(' ');
+        let owner = OwnerId::from_hex(parts.next()?)?;
+        let proposal = parts.next()?.parse().ok()?;
+        let stripe = parts.next()?.parse().ok()?;
+        let provisional_ttl_ms = parts.next()?.parse().ok()?;
+        parts.next().is_none().then_some(Self { owner, proposal, stripe, provisional_ttl_ms })
+    }
+}
 
 impl Batch<'_> {
     /// A client's position in the queue, from how long it has waited. If the client's clock is wrong, the

@@ -1,11 +1,11 @@
-//! The admission record of one space, and the state that belongs to it: `{record,roster}.lua` in Rust.
+//! The admission record of one space, and the state that belongs to it: `record.lua` in Rust.
 
 use std::collections::BTreeMap;
 
 use super::keyspace::{Keyspace, Value};
 use super::peers::Peers;
 use crate::membership::join::{MemberId, ProcessId, SetId, SetRecord};
-use crate::membership::roster::{AcceptedRoster, Roster};
+use crate::membership::roster::AcceptedRoster;
 use crate::validity::TTL_MS_MAX;
 use crate::{FencingToken, LeaseName, OwnerId, Space};
 
@@ -61,7 +61,7 @@ pub(super) struct AdmissionRecord {
     /// In a set for failovers: the last roster that this process accepted, and when.
     pub(super) roster: Option<(AcceptedRoster, u64)>,
     /// Whether this process accepted the set itself.
-    is_founder: bool,
+    pub(super) is_founder: bool,
 }
 
 impl AdmissionRecord {
@@ -243,33 +243,6 @@ impl AdmissionRecord {
 
     pub(super) fn is_for_failovers(&self) -> bool {
         self.set.as_ref().is_some_and(|record| record.failovers)
-    }
-
-    pub(super) fn accepts(&self, roster: &Roster) -> bool {
-        let current = self.roster.as_ref().map(|(accepted, _)| &accepted.roster);
-        self.is_for_failovers() && self.voter.is_some() && roster.may_follow(self.process, current)
-    }
-
-    pub(super) fn take_roster(&mut self, roster: &Roster, now_us: u64) {
-        let was_confirmed = self.roster.as_ref().is_some_and(|(accepted, _)| accepted.is_confirmed);
-        let is_confirmed = was_confirmed && !roster.is_entered_by(self.process);
-        self.roster = Some((AcceptedRoster { roster: roster.clone(), is_confirmed, age_ms: 0 }, now_us));
-        self.peers.change_view();
-    }
-
-    pub(super) fn confirm(&mut self, epoch: u32, now_us: u64) {
-        let Some((accepted, _)) = self.roster.as_mut().filter(|(accepted, _)| accepted.roster.epoch == epoch)
-        else {
-            return;
-        };
-        let was_confirmed = std::mem::replace(&mut accepted.is_confirmed, true);
-        if !(was_confirmed || self.is_founder && epoch == 1) {
-            self.start_quarantine(
-                now_us,
-                self.ttl_ms(),
-                "it is a new primary, and the old one may have granted leases",
-            );
-        }
     }
 
     pub(super) fn has_member(&self, id: MemberId) -> bool {

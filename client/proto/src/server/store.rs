@@ -7,14 +7,14 @@
 
 use std::sync::Arc;
 
-pub use super::admission::Role;
-use super::admission::{AdmissionRecord, LibraryMemory, Server};
 use super::batch::{Batch, Notifications, OperationError};
+pub use super::inspection::Role;
+use super::inspection::{LibraryMemory, Server};
 use super::keyspace::Keyspace;
 pub use super::keyspace::{Left, Value};
+use super::record::AdmissionRecord;
 use crate::membership::join::{JoinReply, JoinRequest, SetRecord};
 use crate::wire::BatchReply;
-use crate::wire::lock_record::{Lock, LockRecord};
 use crate::wire::operation::{Action, HandOver, Operation, Reply};
 use crate::{ClientId, FencingToken, LeaseName, OwnerId, Space};
 
@@ -33,7 +33,7 @@ impl Data {
 /// One server: its data, and the memory of its function library.
 #[derive(Clone, Debug)]
 pub struct Store {
-    keys: Keyspace,
+    pub(super) keys: Keyspace,
     library: LibraryMemory,
     server: Server,
     notifications: Notifications,
@@ -67,7 +67,8 @@ impl Store {
         self.check_role()?;
         let server_time_us = whole_ms(server_time_us);
         if let [operation] = operations
-            && let Some(reply) = self.release_at_once(space, voter, operation, server_time_us)
+            && let Some(reply) =
+                self.library.release_at_once(&mut self.keys, space, voter, operation, server_time_us)
         {
             return Ok(BatchReply::Done { server_time_us: None, replies: vec![reply] });
         }
@@ -94,27 +95,6 @@ impl Store {
         Ok(BatchReply::Done { server_time_us: Some(server_time_us), replies })
     }
 
-    /// Releases the caller's own lock without checking the record, unless there may be waiters. This is what
-    /// `server/single.lua` does.
-    fn release_at_once(
-        &mut self,
-        space: &Space,
-        voter: &str,
-        operation: &Operation,
-        server_time_us: u64,
-    ) -> Option<Reply> {
-        let Operation { name, owner, action: Action::Release } = operation else { return None };
-        let key = space.lock_key(name);
-        let now_ms = server_time_us / 1_000;
-        let text = self.keys.text(&key, now_ms).ok().flatten()?;
-        let is_own = text.strip_prefix(&owner.to_string()).is_some_and(|rest| rest.starts_with(':'));
-        let releases = is_own && self.library.releases_at_once(space, voter, name);
-        releases.then(|| {
-            self.keys.remove(&key, now_ms);
-            Reply::Released
-        })
-    }
-
     /// Checks the server's state and handles a membership request. `server_time_us` is the time of the
     /// server's clock.
     ///
@@ -132,38 +112,6 @@ impl Store {
         let reply = self.library.join(&mut self.keys, space, request, now_us);
         // Clients compare the clocks of endpoints by this time, so it is not rounded.
         Ok(JoinReply { server_time_us, ..reply })
-    }
-
-    /// The locks with these names, for people to read.
-    #[must_use]
-    pub fn show(&self, space: &Space, names: &[LeaseName], server_time_us: u64) -> Vec<LockRecord> {
-        let now_ms = server_time_us / 1_000;
-        let text = |key: &str| self.keys.text(key, now_ms).ok().flatten();
-        let pttl_ms = |key: &str| match self.keys.left(key, now_ms) {
-            Left::Nothing => -2,
-            Left::Forever => -1,
-            Left::Ms(left_ms) => i64::try_from(left_ms).unwrap_or(i64::MAX),
-        };
-        let record = |name: &LeaseName| {
-            let lock = space.lock_key(name);
-            let grace = space.grace_key(name);
-            let waiters = match self.keys.get(&space.queue_key(name), now_ms) {
-                Some((Value::Queue(queue), _)) => u32::try_from(queue.len()).unwrap_or(u32::MAX),
-                _ => 0,
-            };
-            let mut record = LockRecord {
-                lock: Lock::parse(text(&lock).unwrap_or_default(), pttl_ms(&lock)),
-                grace: text(&grace).and_then(OwnerId::from_hex).zip(u64::try_from(pttl_ms(&grace)).ok()),
-                waiters,
-                ..LockRecord::default()
-            };
-            if let Some(owner) = record.owner() {
-                record.revocation = text(&space.revoked_key(owner)).map(Into::into);
-                record.client = text(&space.client_key(owner.client())).map(Into::into);
-            }
-            record
-        };
-        names.iter().map(record).collect()
     }
 
     /// A replica refuses all functions that write.

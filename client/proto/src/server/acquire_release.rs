@@ -1,0 +1,81 @@
+//! Takes a lock, and gives it back: `acquire_release.lua` in Rust.
+
+use super::batch::{Batch, OperationError, Target};
+use super::keyspace::Value;
+use super::locks::LockState;
+use super::queue::WaiterRequest;
+use crate::validity;
+use crate::wire::operation::Reply;
+
+impl Batch<'_> {
+    /// Acquires a lock. With a ticket, the caller joins the wait queue if the lock is held.
+    pub(super) fn acquire(
+        &mut self,
+        target: &Target,
+        ttl_ms: u32,
+        proposal: u64,
+        ticket: Option<u64>,
+    ) -> Result<Reply, OperationError> {
+        if self.quarantine_ms > 0 {
+            return Ok(Reply::Quarantined { left_ms: self.quarantine_ms });
+        }
+        let place = self.place_of(proposal, ticket.unwrap_or(proposal));
+        let stripe = target.name.stripe();
+        let request = ticket.map(|_| WaiterRequest {
+            owner: target.owner,
+            proposal,
+            stripe,
+            provisional_ttl_ms: validity::provisional_ttl_ms(ttl_ms),
+        });
+        if let LockState::Foreign(reply) = self.grace_of(target)? {
+            return Ok(self.held(target, reply, place, request));
+        }
+        if self.admission.has_queue(&target.name, self.server_time_us)
+            && let Some(left_ms) = self.grant_waiter(target, place)
+        {
+            return Ok(self.held(target, Reply::Held { left_ms }, place, request));
+        }
+        Ok(match self.lock_of(target) {
+            LockState::Own(held) => {
+                // A waiter that repeats its request counts its deadline from this one, so the lock must last
+                // a full TTL.
+                if request.is_some() {
+                    self.keys.prolong(&target.lock, ttl_ms.into(), self.now_ms);
+                }
+                Reply::Granted { fence: held.token(target)? }
+            }
+            LockState::Foreign(reply) => self.held(target, reply, place, request),
+            LockState::Nothing => {
+                let fence = self.next_token(&target.fence, proposal)?;
+                let value = Value::Text(target.value(fence));
+                self.keys.set(&target.lock, value, Some(ttl_ms.into()), self.now_ms);
+                self.write_stripe(target, fence);
+                Reply::Granted { fence }
+            }
+        })
+    }
+
+    pub(super) fn release(&mut self, target: &Target) -> Result<Reply, OperationError> {
+        let own_grace = matches!(self.grace_of(target)?, LockState::Own(()));
+        if own_grace {
+            self.keys.remove(&target.grace, self.now_ms);
+        }
+        let lock = self.lock_of(target);
+        let own = matches!(lock, LockState::Own(_));
+        if own {
+            self.keys.remove(&target.lock, self.now_ms);
+        }
+        if self.admission.has_queue(&target.name, self.server_time_us) {
+            self.leave(target);
+            // An undo that freed nothing must not grant the lock to a waiter.
+            if own || own_grace && matches!(lock, LockState::Nothing) {
+                self.hand_over(target, None);
+            }
+        }
+        Ok(match lock {
+            _ if own || own_grace => Reply::Released,
+            LockState::Foreign(reply) => reply,
+            _ => Reply::Missing,
+        })
+    }
+}

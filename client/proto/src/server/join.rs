@@ -1,0 +1,134 @@
+//! Requests about membership: `join.lua` in Rust.
+
+use super::inspection::LibraryMemory;
+use super::keyspace::Keyspace;
+use super::library::LIBRARY_VERSION;
+use super::record::QUARANTINE_MS_MAX;
+use crate::Space;
+use crate::membership::join::{JoinReply, JoinRequest, MemberId, ProcessId, Quarantine};
+use crate::membership::roster::AcceptedRoster;
+use crate::trouble::Trouble;
+
+impl LibraryMemory {
+    /// Handles a membership request. A request that does not apply to this endpoint changes nothing.
+    pub(super) fn join(
+        &mut self,
+        keys: &mut Keyspace,
+        space: &Space,
+        request: &JoinRequest,
+        now_us: u64,
+    ) -> JoinReply {
+        let blank = match request {
+            JoinRequest::Forget | JoinRequest::Abandon { .. } | JoinRequest::Leave { .. } => self.random_id(),
+            _ => MemberId::new(0),
+        };
+        let successor = match request {
+            JoinRequest::Accept { record, .. } | JoinRequest::Return { record, .. } if record.failovers => {
+                Some(ProcessId::new(self.random_bits()))
+            }
+            _ => None,
+        };
+        let trouble = self.trouble;
+        let admission = self.admission(space);
+        let set = admission.set.as_ref().map(|record| record.set);
+        match request {
+            JoinRequest::Accept { id, record } => {
+                let may_leave = set.is_none_or(|set| record.from.contains(&set));
+                if admission.id == *id && set != Some(record.set) && may_leave {
+                    admission.enter(record, successor, true);
+                    admission.voter = None;
+                    admission.write(keys, space, now_us);
+                }
+            }
+            JoinRequest::Return { now, id, record } if admission.id == *now && set.is_none() => {
+                admission.id = *id;
+                admission.enter(record, successor, false);
+                if admission.is_unknown && record.from.is_empty() {
+                    admission.quarantine_until_us = 0;
+                }
+                admission.start_quarantine(now_us, record.ttl_ms, "it lost its data");
+                admission.start(keys, space, now_us);
+            }
+            JoinRequest::Start { set: started, quarantine_ms }
+                if set == Some(*started) && admission.voter.is_none() =>
+            {
+                let is_first = admission.set.as_ref().is_some_and(|record| record.from.is_empty());
+                if *quarantine_ms > 0 && is_first {
+                    let reason = "a member of its set has no record of earlier votes";
+                    admission.is_precaution |= admission.hold_votes(now_us, (*quarantine_ms).into(), reason);
+                    admission.is_unknown = true;
+                } else if *quarantine_ms > 0 {
+                    admission.start_quarantine(now_us, *quarantine_ms, "its set took the place of another");
+                }
+                admission.start(keys, space, now_us);
+            }
+            JoinRequest::Abandon { set: left } if admission.may_abandon(*left) => {
+                admission.leave(keys, space, now_us, blank);
+            }
+            JoinRequest::Introduce { set: introduced, processes } if set == Some(*introduced) => {
+                let voted_us = admission.voted_us;
+                let ttl_ms = admission.ttl_ms();
+                for introduction in processes {
+                    if admission.id != introduction.id && admission.has_member(introduction.id) {
+                        admission.peers.introduce(introduction, voted_us, ttl_ms, now_us);
+                    }
+                }
+                admission.write(keys, space, now_us);
+            }
+            JoinRequest::Hold { process, quarantine_ms }
+                if admission.process == *process && set.is_some() =>
+            {
+                let reason = "another server had its place, and may still vote";
+                admission.hold_votes(now_us, u64::from(*quarantine_ms).min(QUARANTINE_MS_MAX), reason);
+                admission.write(keys, space, now_us);
+            }
+            JoinRequest::Leave { process } if admission.process == *process && set.is_some() => {
+                let reason = "it had the data of another member";
+                admission.start_quarantine(now_us, admission.ttl_ms(), reason);
+                admission.leave(keys, space, now_us, blank);
+            }
+            JoinRequest::Distrust { set: distrusted } if set == Some(*distrusted) => {
+                let reason = "its clock ran or was set beyond the drift bound";
+                admission.start_quarantine(now_us, admission.ttl_ms(), reason);
+            }
+            JoinRequest::Propose(roster) if admission.accepts(roster) => {
+                admission.take_roster(roster, now_us);
+                admission.write(keys, space, now_us);
+            }
+            JoinRequest::Confirm { process, epoch } if admission.process == *process => {
+                admission.confirm(*epoch, now_us);
+            }
+            JoinRequest::DeclareNew if admission.is_unknown => {
+                admission.quarantine_until_us = 0;
+                admission.is_unknown = false;
+                if admission.voter.is_some() {
+                    admission.peers.change_view();
+                    admission.write(keys, space, now_us);
+                }
+            }
+            JoinRequest::Forget if set.is_some() => {
+                let reason = "an operator made it forget its set";
+                admission.start_quarantine(now_us, admission.ttl_ms(), reason);
+                admission.leave(keys, space, now_us, blank);
+            }
+            _ => {}
+        }
+        let left_ms = admission.quarantine_left_ms(now_us);
+        let (reason, is_precaution) = (admission.quarantine_reason.into(), admission.is_precaution);
+        JoinReply {
+            server_time_us: now_us,
+            library_version: LIBRARY_VERSION,
+            voter: admission.voter.as_deref().map(Into::into),
+            id: admission.id,
+            record: admission.set.clone(),
+            quarantine: (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution }),
+            trouble: trouble.map(Trouble::from_library),
+            process: Some(admission.process),
+            peers: admission.peers.list(now_us),
+            roster: admission.roster.clone().map(|(accepted, at_us)| {
+                Box::new(AcceptedRoster { age_ms: now_us.saturating_sub(at_us) / 1_000, ..accepted })
+            }),
+            is_named: true,
+        }
+    }
+}

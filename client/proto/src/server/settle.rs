@@ -1,0 +1,81 @@
+//! Detects lost data, by comparing the record in memory with the one in the data: `settle.lua` in Rust.
+
+use super::inspection::{LOOK_US, LibraryMemory, Server};
+use super::keyspace::Keyspace;
+use super::record::AdmissionRecord;
+use crate::Space;
+use crate::membership::join::{MemberId, ProcessId};
+use crate::validity::TTL_MS_MAX;
+
+impl LibraryMemory {
+    /// Whether the record in memory equals the one in the data, the server was checked recently, and it has evicted nothing since.
+    pub(super) fn is_settled(&self, keys: &Keyspace, server: Server, space: &Space, now_us: u64) -> bool {
+        if self.seen.may_evict && server.evicted_keys != self.seen.evicted_keys {
+            return false;
+        }
+        let is_recent = self.looked_at_us.is_some_and(|at_us| at_us <= now_us && now_us - at_us < LOOK_US);
+        let found = record_in(keys, space, now_us);
+        is_recent && self.spaces.get(space).is_some_and(|admission| found == Some(&admission.record))
+    }
+
+    /// Compares the record in memory with the one in the data. If they differ, starts a quarantine and
+    /// returns its reason.
+    pub(super) fn settle(
+        &mut self,
+        keys: &mut Keyspace,
+        server: Server,
+        space: &Space,
+        now_us: u64,
+    ) -> Option<&'static str> {
+        self.look(server, now_us);
+        let found = record_in(keys, space, now_us).map(str::to_owned);
+        let known = self.spaces.get(space);
+        let mut reason = None;
+        if found.is_none() || found.as_ref() != known.map(|admission| &admission.record) {
+            // In a set for failovers, another process may have written the record, and knows better.
+            let yields = |known: &AdmissionRecord| {
+                found
+                    .as_ref()
+                    .is_some_and(|found| known.is_for_failovers() || found.contains("members=failovers;"))
+            };
+            let known = known.filter(|known| !yields(known));
+            let why = match (known, &found) {
+                (Some(_), Some(_)) => "older data returned",
+                (Some(_), None) => "its data was deleted",
+                (None, Some(_)) => "it restarted, or its data was replaced",
+                (None, None) => "it has no record of earlier votes",
+            };
+            let is_precaution = known.is_none() && found.is_none();
+            let mut admission = match known {
+                Some(admission) => admission.clone(),
+                None => {
+                    let read = found.as_deref().and_then(|text| AdmissionRecord::parse(text, now_us));
+                    let mut read = read.unwrap_or_else(|| AdmissionRecord::blank(MemberId::new(0)));
+                    read.process = ProcessId::new(self.random_bits());
+                    read.voted_us = now_us;
+                    // Without a set, the server gets a new identity. Requests meant for the endpoint that its
+                    // data came from must not reach it.
+                    if read.set.is_none() {
+                        read.id = self.random_id();
+                    }
+                    read
+                }
+            };
+            let ttl_ms = admission.ttl_ms();
+            if admission.start_quarantine(now_us, if ttl_ms > 0 { ttl_ms } else { TTL_MS_MAX }, why) {
+                admission.is_precaution = is_precaution;
+            }
+            admission.is_unknown = admission.set.is_none();
+            admission.witness = self.random_id();
+            admission.write(keys, space, now_us);
+            self.spaces.insert(space.clone(), admission);
+            reason = Some(why);
+        }
+        reason
+    }
+}
+
+/// The record in the data, if the key holds a string.
+fn record_in<'a>(keys: &'a Keyspace, space: &Space, now_us: u64) -> Option<&'a str> {
+    keys.text(&space.member_key(), now_us / 1_000).ok().flatten()
+}

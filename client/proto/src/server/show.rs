@@ -1,0 +1,40 @@
+//! The state of locks, for operators: `show.lua` in Rust.
+
+use super::keyspace::{Left, Value};
+use super::store::Store;
+use crate::wire::lock_record::{Lock, LockRecord};
+use crate::{LeaseName, OwnerId, Space};
+
+impl Store {
+    /// The locks with these names, for people to read.
+    #[must_use]
+    pub fn show(&self, space: &Space, names: &[LeaseName], server_time_us: u64) -> Vec<LockRecord> {
+        let now_ms = server_time_us / 1_000;
+        let text = |key: &str| self.keys.text(key, now_ms).ok().flatten();
+        let pttl_ms = |key: &str| match self.keys.left(key, now_ms) {
+            Left::Nothing => -2,
+            Left::Forever => -1,
+            Left::Ms(left_ms) => i64::try_from(left_ms).unwrap_or(i64::MAX),
+        };
+        let record = |name: &LeaseName| {
+            let lock = space.lock_key(name);
+            let grace = space.grace_key(name);
+            let waiters = match self.keys.get(&space.queue_key(name), now_ms) {
+                Some((Value::Queue(queue), _)) => u32::try_from(queue.len()).unwrap_or(u32::MAX),
+                _ => 0,
+            };
+            let mut record = LockRecord {
+                lock: Lock::parse(text(&lock).unwrap_or_default(), pttl_ms(&lock)),
+                grace: text(&grace).and_then(OwnerId::from_hex).zip(u64::try_from(pttl_ms(&grace)).ok()),
+                waiters,
+                ..LockRecord::default()
+            };
+            if let Some(owner) = record.owner() {
+                record.revocation = text(&space.revoked_key(owner)).map(Into::into);
+                record.client = text(&space.client_key(owner.client())).map(Into::into);
+            }
+            record
+        };
+        names.iter().map(record).collect()
+    }
+}
