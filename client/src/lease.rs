@@ -346,7 +346,7 @@ impl LeaseHandle {
     }
 
     fn ends_at(&self) -> Moment {
-        self.each().iter().map(|lease| lease.look(View::ends_at)).min().unwrap_or_default()
+        self.each().iter().map(|lease| lease.read(View::ends_at)).min().unwrap_or_default()
     }
 
     /// Whether the lease is held, as far as this process knows. No request is sent. Once false, it stays
@@ -361,7 +361,7 @@ impl LeaseHandle {
     pub fn state(&self) -> LeaseState {
         match self.loss() {
             Some(reason) => LeaseState::Over(reason),
-            None if self.each().iter().any(|lease| lease.look(|view| view.status.degraded)) => {
+            None if self.each().iter().any(|lease| lease.read(|view| view.status.degraded)) => {
                 LeaseState::Degraded
             }
             None => LeaseState::Held,
@@ -371,7 +371,7 @@ impl LeaseHandle {
     /// How many endpoints hold the lease, as far as the client knows.
     #[must_use]
     pub fn votes(&self) -> u32 {
-        let votes = self.each().iter().map(|lease| lease.look(|view| view.status.voters.len()));
+        let votes = self.each().iter().map(|lease| lease.read(|view| view.status.voters.len()));
         votes.min().unwrap_or_default()
     }
 
@@ -475,7 +475,7 @@ impl LeaseHandle {
     #[must_use]
     pub fn revocation(&self) -> Option<String> {
         let revocation =
-            |lease: &Arc<SharedLease>| lease.look(|view| view.revocation.as_deref().map(str::to_owned));
+            |lease: &Arc<SharedLease>| lease.read(|view| view.revocation.as_deref().map(str::to_owned));
         self.each().iter().find_map(revocation)
     }
 
@@ -505,7 +505,7 @@ impl LeaseHandle {
             Some((lease.id, loss?))
         })?;
         for other in
-            self.each().iter().filter(|lease| lease.id != lost && lease.look(|view| view.loss.is_none()))
+            self.each().iter().filter(|lease| lease.id != lost && lease.read(|view| view.loss.is_none()))
         {
             // The holder may need some time to stop, so this lock remains until its TTL is over.
             other.end(now, reason);
@@ -522,7 +522,7 @@ impl LeaseHandle {
             Clock::Runtime(_) => Handle::try_current().ok(),
         };
         let watch = async move {
-            let loss = |lease: &SharedLease| lease.look(|view| view.loss);
+            let loss = |lease: &SharedLease| lease.read(|view| view.loss);
             select_all(self.each().iter().map(|lease| Box::pin(lease.until(loss)))).await;
             self.loss();
         };

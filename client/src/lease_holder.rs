@@ -13,7 +13,7 @@ use crate::error::{EndpointReason, EndpointReasons, HolderError};
 use crate::runtime::inner::ClientInner;
 use crate::system::identity::Holder;
 
-/// A client describes itself just after its first grant. How long to wait for that before each further look.
+/// A client describes itself just after its first grant. How long to wait for that before each further read.
 const DESCRIPTION_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(50)];
 
 /// Who held a lease when [`Client::holder`] asked.
@@ -55,7 +55,7 @@ impl Client {
         let name = LeaseName::from_text(name.as_ref())?;
         let mut pauses = DESCRIPTION_PAUSES.into_iter();
         loop {
-            match (look(&self.inner, &name).await?, pauses.next()) {
+            match (read_holder(&self.inner, &name).await?, pauses.next()) {
                 (Some(LeaseHolder { client: None, .. }), Some(pause)) => sleep(pause).await,
                 (holder, _) => return Ok(holder),
             }
@@ -64,7 +64,7 @@ impl Client {
 }
 
 /// Asks all endpoints, and returns as soon as the others cannot change the answer.
-async fn look(client: &ClientInner, name: &LeaseName) -> Result<Option<LeaseHolder>, HolderError> {
+async fn read_holder(client: &ClientInner, name: &LeaseName) -> Result<Option<LeaseHolder>, HolderError> {
     let (endpoints, majority) = (client.status(), client.majority());
     let mut records = vec![None; endpoints.len()];
     let mut reasons = Vec::new();

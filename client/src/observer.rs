@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::LossReason;
 use crate::error::AcquireError;
+use leasehold_proto::LossReason;
 
 /// Receives reports about acquisitions, attempts, renewals and losses. By default, all methods do nothing.
 ///

@@ -92,7 +92,7 @@ pub struct ClockAlarm {
     /// The number of alarms so far.
     number: u64,
     raised_at: Moment,
-    looked_at: EndpointSet,
+    read: EndpointSet,
     off: EndpointSet,
 }
 
@@ -104,11 +104,11 @@ impl ClockAlarm {
     }
 
     /// Records the result of checking an endpoint's clock. The first clock that is off raises an alarm.
-    pub fn handle_look(&mut self, now: Moment, endpoint: EndpointId, is_off: bool) {
+    pub fn handle_reading(&mut self, now: Moment, endpoint: EndpointId, is_off: bool) {
         if is_off && (self.off.is_empty() || now > self.raised_at.plus_ms(ALARM_MS)) {
             *self = Self { number: self.number + 1, raised_at: now, ..Self::default() };
         }
-        self.looked_at.insert(endpoint);
+        self.read.insert(endpoint);
         if is_off {
             self.off.insert(endpoint);
         }
@@ -119,7 +119,7 @@ impl ClockAlarm {
     pub const fn own_is_off(&self, quorum: Quorum) -> Option<bool> {
         if self.off.len() > quorum.spare() {
             Some(true)
-        } else if quorum.endpoints() - self.looked_at.len() + self.off.len() <= quorum.spare() {
+        } else if quorum.endpoints() - self.read.len() + self.off.len() <= quorum.spare() {
             Some(false)
         } else {
             None

@@ -45,7 +45,7 @@ const CLOCK_AHEAD_US_MAX: u64 = 1_000_000;
 const TRIAL_MS: u32 = 1_000;
 
 /// One endpoint's reply.
-pub(super) struct Look {
+pub(super) struct Checkup {
     pub(super) endpoint: Arc<dyn Endpoint>,
     /// When the request was sent, and when the reply arrived.
     sent: Moment,
@@ -69,39 +69,39 @@ pub(super) struct Look {
 pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminError> {
     let servers = Servers::connect(builder)?;
     servers.restore_members().await;
-    let looks = join_all(servers.endpoints.iter().map(|endpoint| servers.look_at(endpoint))).await;
-    let mut findings = check_votes(&looks, servers.ttl_ms_max);
-    for look in &looks {
-        check_server(look, &mut findings);
+    let checkups = join_all(servers.endpoints.iter().map(|endpoint| servers.check_up(endpoint))).await;
+    let mut findings = check_votes(&checkups, servers.ttl_ms_max);
+    for checkup in &checkups {
+        check_server(checkup, &mut findings);
     }
-    servers.check_twins(&looks, &mut findings);
-    servers.check_keys(&looks, &mut findings).await;
+    servers.check_twins(&checkups, &mut findings);
+    servers.check_keys(&checkups, &mut findings).await;
     findings.sort_by_key(|finding| !finding.is_fault);
     Ok(findings)
 }
 
 impl Finding {
-    pub(super) fn fault(look: &Look, finding: impl Into<String>, remedy: impl Into<String>) -> Self {
-        let endpoint = Some(look.endpoint.label().to_owned());
+    pub(super) fn fault(checkup: &Checkup, finding: impl Into<String>, remedy: impl Into<String>) -> Self {
+        let endpoint = Some(checkup.endpoint.label().to_owned());
         Self { endpoint, is_fault: true, finding: finding.into(), remedy: remedy.into() }
     }
 
-    pub(super) fn advice(look: &Look, finding: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { is_fault: false, ..Self::fault(look, finding, remedy) }
+    pub(super) fn advice(checkup: &Checkup, finding: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { is_fault: false, ..Self::fault(checkup, finding, remedy) }
     }
 
-    fn of(look: &Look, Trouble { problem, remedy }: &Trouble) -> Self {
+    fn of(checkup: &Checkup, Trouble { problem, remedy }: &Trouble) -> Self {
         let remedy = match remedy {
             Some(Remedy::Advice(advice)) => advice.to_string(),
-            Some(Remedy::Command(command)) => configure(look, command),
+            Some(Remedy::Command(command)) => configure(checkup, command),
             None => "look at its log".to_owned(),
         };
-        Self::fault(look, &**problem, remedy)
+        Self::fault(checkup, &**problem, remedy)
     }
 }
 
 impl Servers {
-    async fn look_at(&self, endpoint: &Arc<dyn Endpoint>) -> Look {
+    async fn check_up(&self, endpoint: &Arc<dyn Endpoint>) -> Checkup {
         let connected = self.wait_for(endpoint).await;
         let sent = self.clock.now();
         let reply = match connected {
@@ -124,7 +124,7 @@ impl Servers {
             Some((_, voter)) => self.try_lease(endpoint, voter).await,
             None => None,
         };
-        Look { endpoint: Arc::clone(endpoint), sent, received, reply, facts, refusal }
+        Checkup { endpoint: Arc::clone(endpoint), sent, received, reply, facts, refusal }
     }
 
     /// Performs every lock operation that clients use, on an unused name. Returns the refusal if this user
@@ -162,35 +162,36 @@ impl Servers {
 
     /// Finds endpoints that would vote as one: two addresses of one server, or a server with a copy of another's
     /// data.
-    fn check_twins(&self, looks: &[Look], findings: &mut Vec<Finding>) {
-        let run_id = |look: &Look| field(&look.facts.as_ref()?.info, "run_id").map(str::to_owned);
-        for (place, look) in looks.iter().enumerate() {
-            let Ok(reply) = &look.reply else { continue };
-            let same_server = |other: &&Look| run_id(other).is_some() && run_id(other) == run_id(look);
-            let same_data = |other: &&Look| other.reply.as_ref().is_ok_and(|other| other.id == reply.id);
-            let twin = looks[..place].iter().find(same_server);
-            if let (Some(twin), Some(slot)) = (twin, look.endpoint.label().strip_prefix(SLOT)) {
+    fn check_twins(&self, checkups: &[Checkup], findings: &mut Vec<Finding>) {
+        let run_id = |checkup: &Checkup| field(&checkup.facts.as_ref()?.info, "run_id").map(str::to_owned);
+        for (place, checkup) in checkups.iter().enumerate() {
+            let Ok(reply) = &checkup.reply else { continue };
+            let same_server = |other: &&Checkup| run_id(other).is_some() && run_id(other) == run_id(checkup);
+            let same_data = |other: &&Checkup| other.reply.as_ref().is_ok_and(|other| other.id == reply.id);
+            let twin = checkups[..place].iter().find(same_server);
+            if let (Some(twin), Some(slot)) = (twin, checkup.endpoint.label().strip_prefix(SLOT)) {
                 findings.push(Finding::advice(
-                    look,
+                    checkup,
                     format!(
                         "it shares {} with {}, so one failover pauses all grants, and a split of the network may give a lease to two holders",
-                        server(look),
+                        server(checkup),
                         twin.endpoint.label()
                     ),
                     format!("move slot {slot} to a primary without a member, or choose other slots with `leasehold members move`"),
                 ));
             } else if let Some(twin) = twin {
                 findings.push(Finding::fault(
-                    look,
+                    checkup,
                     format!("it is the same server as {}", twin.endpoint.label()),
                     "each vote needs a server of its own: correct its address",
                 ));
-            } else if let Some(twin) = looks[..place].iter().find(same_data) {
+            } else if let Some(twin) = checkups[..place].iter().find(same_data) {
                 // The set's record contains the original's address.
                 let mut members = reply.record.iter().flat_map(|record| &record.members);
-                let is_original = members
-                    .any(|member| member.id == reply.id && is_same(&member.address, look.endpoint.label()));
-                let (copy, original) = if is_original { (twin, look) } else { (look, twin) };
+                let is_original = members.any(|member| {
+                    member.id == reply.id && is_same(&member.address, checkup.endpoint.label())
+                });
+                let (copy, original) = if is_original { (twin, checkup) } else { (checkup, twin) };
                 findings.push(Finding::fault(
                     copy,
                     format!(
@@ -204,10 +205,10 @@ impl Servers {
     }
 
     /// The arguments that make a command of `leasehold` act on this endpoint alone.
-    fn arguments(&self, look: &Look) -> String {
-        let is_this = |endpoint: &Arc<dyn Endpoint>| Arc::ptr_eq(endpoint, &look.endpoint);
+    fn arguments(&self, checkup: &Checkup) -> String {
+        let is_this = |endpoint: &Arc<dyn Endpoint>| Arc::ptr_eq(endpoint, &checkup.endpoint);
         let url = self.endpoints.iter().position(is_this).and_then(|place| self.urls.get(place));
-        let url = url.map_or_else(|| look.endpoint.label(), String::as_str);
+        let url = url.map_or_else(|| checkup.endpoint.label(), String::as_str);
         let namespace = match self.space.namespace.as_str() {
             NAMESPACE => String::new(),
             other => format!(" --namespace {other}"),
@@ -218,33 +219,33 @@ impl Servers {
 }
 
 /// Checks whether each endpoint votes, by the same rules as a client.
-fn check_votes(looks: &[Look], ttl_ms_max: u32) -> Vec<Finding> {
-    let addresses = looks.iter().map(|look| look.endpoint.label().into()).collect();
+fn check_votes(checkups: &[Checkup], ttl_ms_max: u32) -> Vec<Finding> {
+    let addresses = checkups.iter().map(|checkup| checkup.endpoint.label().into()).collect();
     let mut membership = Membership::new(addresses, ttl_ms_max);
     let ids: Vec<_> = membership.quorum().ids().collect();
-    for (&id, look) in ids.iter().zip(looks) {
-        if let Ok(reply) = &look.reply {
-            membership.handle_wall_clock(look.received, clock::wall_us());
-            membership.handle_join(look.sent, look.received, id, JoinRequest::Look, reply.clone());
+    for (&id, checkup) in ids.iter().zip(checkups) {
+        if let Ok(reply) = &checkup.reply {
+            membership.handle_wall_clock(checkup.received, clock::wall_us());
+            membership.handle_join(checkup.sent, checkup.received, id, JoinRequest::Look, reply.clone());
         }
     }
-    let mut findings: Vec<Finding> = find_unlisted(looks, &membership).into_iter().collect();
-    for (&id, look) in ids.iter().zip(looks) {
-        let reply = match &look.reply {
+    let mut findings: Vec<Finding> = find_unlisted(checkups, &membership).into_iter().collect();
+    for (&id, checkup) in ids.iter().zip(checkups) {
+        let reply = match &checkup.reply {
             Ok(reply) => reply,
             Err(error) => {
-                findings.push(Finding::of(look, &error.trouble()));
+                findings.push(Finding::of(checkup, &error.trouble()));
                 continue;
             }
         };
-        match membership.next_step(look.received, id) {
+        match membership.next_step(checkup.received, id) {
             // Report only this: the remedy also ends the quarantine.
             NextStep::Join(JoinRequest::Accept { .. })
             | NextStep::Blocked(_, MembershipError::FirstSet { .. })
                 if reply.record.is_none() =>
             {
                 findings.push(Finding::fault(
-                    look,
+                    checkup,
                     "it belongs to no set yet",
                     "check LEASEHOLD_NAMESPACE. If the servers are new, start all and run `leasehold members new` once; else the first client makes the set",
                 ));
@@ -252,28 +253,29 @@ fn check_votes(looks: &[Look], ttl_ms_max: u32) -> Vec<Finding> {
             }
             // `check_twins` reports this, because it can tell a copy from one server with two addresses.
             NextStep::Blocked(_, MembershipError::DuplicateServer { has_left: false, .. }) => {}
-            NextStep::Blocked(_, error) => findings.push(Finding::of(look, &error.trouble())),
+            NextStep::Blocked(_, error) => findings.push(Finding::of(checkup, &error.trouble())),
             // A client would put it into quarantine.
             NextStep::Join(JoinRequest::Hold { .. }) => {
-                let error = membership.copy_error(look.received, id);
-                findings.extend(error.map(|error| Finding::of(look, &error.trouble())));
+                let error = membership.copy_error(checkup.received, id);
+                findings.extend(error.map(|error| Finding::of(checkup, &error.trouble())));
             }
             NextStep::Join(_) if reply.voter.is_none() => {
                 findings.push(Finding::fault(
-                    look,
+                    checkup,
                     "it has no place in its set, as after a loss of its data",
                     "wait: the next client gives it one, and so does `leasehold doctor`",
                 ));
                 continue;
             }
             NextStep::Join(_) | NextStep::Votes(_) => {
-                findings.extend(membership.roster_error(id).map(|error| Finding::of(look, &error.trouble())));
+                findings
+                    .extend(membership.roster_error(id).map(|error| Finding::of(checkup, &error.trouble())));
             }
         }
         if let Some(quarantine) = &reply.quarantine {
             let left_s = quarantine.left_ms.div_ceil(1_000);
             findings.push(Finding::fault(
-                look,
+                checkup,
                 format!("it does not vote for {left_s} s: {}", quarantine.reason),
                 "wait: `leasehold doctor --wait` returns when all endpoints vote",
             ));
@@ -283,32 +285,32 @@ fn check_votes(looks: &[Look], ttl_ms_max: u32) -> Vec<Finding> {
 }
 
 /// Finds members of the set that are missing from the list of endpoints.
-fn find_unlisted(looks: &[Look], membership: &Membership) -> Option<Finding> {
+fn find_unlisted(checkups: &[Checkup], membership: &Membership) -> Option<Finding> {
     let members = &membership.set()?.members;
     // An endpoint that does not answer may be a member at another address.
-    if members.len() <= looks.len() {
+    if members.len() <= checkups.len() {
         return None;
     }
     let is_listed = |member: &&Member| {
-        let is_it = |look: &Look| {
-            look.reply.as_ref().is_ok_and(|reply| reply.id == member.id)
-                || is_same(&member.address, look.endpoint.label())
+        let is_it = |checkup: &Checkup| {
+            checkup.reply.as_ref().is_ok_and(|reply| reply.id == member.id)
+                || is_same(&member.address, checkup.endpoint.label())
         };
-        looks.iter().any(is_it)
+        checkups.iter().any(is_it)
     };
     let missing: Vec<&str> =
         members.iter().filter(|member| !is_listed(member)).map(|member| &*member.address).collect();
     Some(Finding {
         endpoint: None,
         is_fault: false,
-        finding: format!("{} of the set's {} members are listed", looks.len(), members.len()),
+        finding: format!("{} of the set's {} members are listed", checkups.len(), members.len()),
         remedy: format!("add to the list, so that leases outlive the loss of others: {}", missing.join(", ")),
     })
 }
 
 /// Checks what the server reports about itself.
-fn check_server(look: &Look, findings: &mut Vec<Finding>) {
-    let Ok(reply) = &look.reply else { return };
+fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
+    let Ok(reply) = &checkup.reply else { return };
     let failovers = reply.record.as_ref().is_some_and(|record| record.failovers);
     if reply.library_version < LIBRARY_VERSION {
         let risk = match failovers && reply.library_version < VOTES_KEPT_SINCE {
@@ -316,41 +318,41 @@ fn check_server(look: &Look, findings: &mut Vec<Finding>) {
             false => "",
         };
         findings.push(Finding::advice(
-            look,
+            checkup,
             format!("its function library has version {}, this command has {LIBRARY_VERSION}{risk}", reply.library_version),
             "allow this user +function|load, and run this command again; a library that is loaded by hand costs a quarantine",
         ));
     }
-    if let Some(trouble) = look.refusal.as_ref().filter(|_| reply.obstacle(failovers).is_none()) {
-        findings.push(Finding::of(look, trouble));
+    if let Some(trouble) = checkup.refusal.as_ref().filter(|_| reply.obstacle(failovers).is_none()) {
+        findings.push(Finding::of(checkup, trouble));
     }
-    let Some(ServerFacts { info, save, requires_full_coverage, sentinels }) = &look.facts else { return };
+    let Some(ServerFacts { info, save, requires_full_coverage, sentinels }) = &checkup.facts else { return };
     findings
-        .extend(sentinels.iter().map(|trouble| Finding { is_fault: false, ..Finding::of(look, trouble) }));
+        .extend(sentinels.iter().map(|trouble| Finding { is_fault: false, ..Finding::of(checkup, trouble) }));
     let number =
         |name: &str| field(info, name).and_then(|value| value.parse::<u64>().ok()).unwrap_or_default();
     let (used, most) = (number("used_memory"), number("maxmemory"));
     let policy = field(info, "maxmemory_policy").filter(|policy| most > 0 && *policy != "noeviction");
     if let Some(policy) = policy {
         findings.push(Finding::advice(
-            look,
+            checkup,
             format!(
                 "it may evict keys (maxmemory-policy {policy}; {} so far), so its votes take longer, and each eviction starts a quarantine",
                 number("evicted_keys")
             ),
-            format!("keep caches on other servers, and run {}", configure(look, "CONFIG SET maxmemory-policy noeviction")),
+            format!("keep caches on other servers, and run {}", configure(checkup, "CONFIG SET maxmemory-policy noeviction")),
         ));
     }
     if most > 0 && used >= most / 100 * MEMORY_PERCENT_MAX {
         findings.push(Finding::fault(
-            look,
+            checkup,
             format!(
                 "its memory is {} % full; when it is full, it grants nothing",
                 used.saturating_mul(100) / most
             ),
             format!(
                 "find out what else is kept there, or raise it: {}",
-                configure(look, &format!("CONFIG SET maxmemory {}mb", (most >> 20).max(1) * 2))
+                configure(checkup, &format!("CONFIG SET maxmemory {}mb", (most >> 20).max(1) * 2))
             ),
         ));
     }
@@ -359,7 +361,7 @@ fn check_server(look: &Look, findings: &mut Vec<Finding>) {
     {
         if field(info, name) == Some("err") {
             findings.push(Finding::fault(
-                look,
+                checkup,
                 format!("it could not write its {what}, and may refuse every lock"),
                 "look at its log and its disk",
             ));
@@ -367,7 +369,7 @@ fn check_server(look: &Look, findings: &mut Vec<Finding>) {
     }
     if *requires_full_coverage && field(info, "cluster_enabled") == Some("1") {
         findings.push(Finding::advice(
-            look,
+            checkup,
             "it stops voting whenever any primary of its cluster has failed, until that one's failover is done",
             "set `cluster-require-full-coverage no` on every node",
         ));
@@ -377,7 +379,7 @@ fn check_server(look: &Look, findings: &mut Vec<Finding>) {
         && save.as_deref() == Some("")
     {
         findings.push(Finding::advice(
-            look,
+            checkup,
             "it keeps no data on disk",
             "set `appendonly yes` in its configuration file: without data, nothing is granted for 31 s after a restart of all servers",
         ));
@@ -390,16 +392,16 @@ fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// The server behind an endpoint.
-fn server(look: &Look) -> String {
-    look.endpoint.server().unwrap_or_else(|| look.endpoint.label().to_owned())
+fn server(checkup: &Checkup) -> String {
+    checkup.endpoint.server().unwrap_or_else(|| checkup.endpoint.label().to_owned())
 }
 
 /// A shell command that sends `command` to the endpoint.
-pub(super) fn redis_cli(look: &Look, command: &str) -> String {
-    let label = server(look);
+pub(super) fn redis_cli(checkup: &Checkup, command: &str) -> String {
+    let label = server(checkup);
     match label.rsplit_once(':').filter(|_| !label.starts_with('/')) {
         Some((host, port)) => {
-            let tls = if look.endpoint.is_encrypted() { " --tls --cacert CA_FILE" } else { "" };
+            let tls = if checkup.endpoint.is_encrypted() { " --tls --cacert CA_FILE" } else { "" };
             format!("`redis-cli{tls} -h {} -p {port} {command}`", host.trim_matches(['[', ']']))
         }
         None => format!("`redis-cli -s {label} {command}`"),
@@ -407,8 +409,8 @@ pub(super) fn redis_cli(look: &Look, command: &str) -> String {
 }
 
 /// Like [`redis_cli`], for a change that must survive a restart.
-fn configure(look: &Look, command: &str) -> String {
-    let now = redis_cli(look, command);
+fn configure(checkup: &Checkup, command: &str) -> String {
+    let now = redis_cli(checkup, command);
     format!(
         "{now}, and change its configuration file too; a managed service has it among its settings instead"
     )

@@ -11,7 +11,7 @@ use leasehold_proto::wire::lock_record::Lock;
 use leasehold_proto::wire::{BATCH_LEN_MAX, BatchReply};
 use leasehold_proto::{Action, ClientId, LeaseName, Operation, OwnerId, Reply};
 
-use super::diagnosis::{Finding, Look, redis_cli};
+use super::diagnosis::{Checkup, Finding, redis_cli};
 use super::servers::Servers;
 use crate::endpoint::{CallError, NAMES_LEN_MAX};
 use crate::recipes::schedule::{PERIOD_MS_MAX, TICK};
@@ -38,20 +38,21 @@ struct BlockingKeys {
 
 impl Servers {
     /// Finds keys that keep a name from being locked, or a job from starting.
-    pub(super) async fn check_keys(&self, looks: &[Look], findings: &mut Vec<Finding>) {
-        let found = join_all(looks.iter().map(|look| async {
+    pub(super) async fn check_keys(&self, checkups: &[Checkup], findings: &mut Vec<Finding>) {
+        let found = join_all(checkups.iter().map(|checkup| async {
             let mut found = BlockingKeys::default();
-            found.error = self.find_keys(look, &mut found).await.err();
+            found.error = self.find_keys(checkup, &mut found).await.err();
             found
         }));
-        for (look, BlockingKeys { foreign, late, token_ahead, error }) in looks.iter().zip(found.await) {
+        for (checkup, BlockingKeys { foreign, late, token_ahead, error }) in checkups.iter().zip(found.await)
+        {
             if let Some(error) = error {
                 let remedy = match error {
                     CallError::Forbidden(_) => "run this command as the operator of deploy/leasehold.acl",
                     _ => "run this command again",
                 };
                 let finding = format!("not all of its keys were checked: {}", error.trouble().problem);
-                findings.push(Finding::advice(look, finding, remedy));
+                findings.push(Finding::advice(checkup, finding, remedy));
             }
             if let Some((first, others)) = first_of(&foreign) {
                 let database = match self.space.database {
@@ -59,24 +60,24 @@ impl Servers {
                     number => format!("-n {number} "),
                 };
                 findings.push(Finding::fault(
-                    look,
+                    checkup,
                     format!("key {first} is not a lock and never expires, so its lease cannot be acquired here{others}"),
                     format!(
                         "find out who writes there, then move the data away: {}",
-                        redis_cli(look, &format!("{database}RENAMENX {first} moved:{first}"))
+                        redis_cli(checkup, &format!("{database}RENAMENX {first} moved:{first}"))
                     ),
                 ));
             }
             if let Some((first, others)) = first_of(&late) {
                 findings.push(Finding::fault(
-                    look,
+                    checkup,
                     format!("key {first} expires too late, because the server's clock was stepped, and blocks its name until then{others}"),
                     "restart this server without its data, and wait until it votes again before you restart the next one so",
                 ));
             }
             if let Some(ahead) = token_ahead {
                 findings.push(Finding::advice(
-                    look,
+                    checkup,
                     format!("its tokens are {} s ahead of its clock, which was stepped", ahead.as_secs()),
                     "let most servers keep their data for so long: tokens go on growing from there, and resources refuse smaller ones",
                 ));
@@ -84,8 +85,10 @@ impl Servers {
         }
     }
 
-    async fn find_keys(&self, look: &Look, found: &mut BlockingKeys) -> Result<(), CallError> {
-        let (Ok(reply), endpoint, space) = (&look.reply, &look.endpoint, &self.space) else { return Ok(()) };
+    async fn find_keys(&self, checkup: &Checkup, found: &mut BlockingKeys) -> Result<(), CallError> {
+        let (Ok(reply), endpoint, space) = (&checkup.reply, &checkup.endpoint, &self.space) else {
+            return Ok(());
+        };
         let names = async |prefixes: &[String]| {
             let (names, _) = self.names_on(endpoint, prefixes, KEYS_LEN_MAX).await?;
             Ok::<Vec<LeaseName>, CallError>(names.into_iter().collect())

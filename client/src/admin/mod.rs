@@ -14,7 +14,7 @@
 //! * [`set_failovers`], [`declare_new_for_failovers`]: replicas of these servers may be promoted.
 //! * [`forget`]: the other members of the set are gone for good.
 //!
-//! Never call them from a start-up script: it would repeat the claim after a loss of data, when it is no
+//! Never call them from a start-up script: it would repeat the declaration after a loss of data, when it is no
 //! longer true.
 
 mod diagnosis;

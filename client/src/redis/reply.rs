@@ -42,7 +42,7 @@ pub(super) fn trouble(error: &Error) -> Trouble {
         Some((_, advice)) => *advice,
         // Errors of the server's own authentication have been classified above.
         None if *error.kind() == ErrorKind::Auth => "fix this client's credentials callback",
-        None => LOOK,
+        None => READ_LOG,
     };
     Trouble::new(message.map_or(text, |(message, _)| message), advice)
 }
@@ -63,7 +63,7 @@ pub(super) fn closed() -> Trouble {
 }
 
 /// The advice for an error with several possible causes.
-const LOOK: &str = "check that the server is running, and read its log";
+const READ_LOG: &str = "check that the server is running, and read its log";
 
 /// Operating system errors by the names of their kinds, with advice.
 const OS_ERRORS: [(&str, &str); 5] = [

@@ -10,10 +10,10 @@ use super::RedisEndpoint;
 use crate::endpoint::CallError;
 
 /// How often to check whether a server has written its data, and the number of checks.
-const LOOK: Duration = Duration::from_millis(50);
-const LOOKS_MAX: u32 = 6_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLLS_MAX: u32 = 6_000;
 /// The number of checks whether replicas have caught up. They report that once a second.
-const REPLICA_LOOKS_MAX: u32 = 400;
+const REPLICA_POLLS_MAX: u32 = 400;
 /// How long until data written to an append-only file is on disk, if the file is synced every second.
 const SYNCED_AFTER: Duration = Duration::from_secs(2);
 
@@ -63,7 +63,7 @@ impl RedisEndpoint {
     /// Waits until the server's replicas have its current data.
     async fn replicated(&self, timeout_ms: u32) -> Result<(), CallError> {
         let mut wanted = None;
-        for _ in 0..REPLICA_LOOKS_MAX {
+        for _ in 0..REPLICA_POLLS_MAX {
             let info = self.call("INFO", vec![Value::from("replication")], timeout_ms).await?;
             let info = info.into_string().unwrap_or_default();
             let number = |text: &str, name: &str| {
@@ -76,7 +76,7 @@ impl RedisEndpoint {
             if replicas.all(|replica| number(replica, ",offset=") >= wanted) {
                 return Ok(());
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Err(CallError::Refused(Trouble::new(
             "a replica of it is more than 20 s behind",
@@ -95,12 +95,12 @@ impl RedisEndpoint {
         // Managed servers do not show this setting, and sync every second.
         if has_file && self.setting("appendfsync", timeout_ms).await.as_deref() != Some("no") {
             sleep(SYNCED_AFTER).await;
-            for _ in 0..LOOKS_MAX {
+            for _ in 0..POLLS_MAX {
                 let now = self.persistence(timeout_ms).await?;
                 if now.has("aof_last_write_status:ok") && now.has("aof_pending_bio_fsync:0") {
                     return Ok(());
                 }
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
         if !has_file && self.persistence(timeout_ms).await?.has_no_snapshot() {
@@ -117,12 +117,12 @@ impl RedisEndpoint {
 
     /// Waits until the server has no background write running.
     async fn written(&self, timeout_ms: u32) -> Result<Persistence, CallError> {
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..POLLS_MAX {
             let now = self.persistence(timeout_ms).await?;
             if !now.is_writing() {
                 return Ok(now);
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Err(CallError::Refused(Trouble::new("it takes too long to write its data", "look at its disk")))
     }

@@ -10,8 +10,8 @@ use leasehold_proto::engine::LeaseId;
 use crate::runtime::shared_lease::SharedLease;
 use crate::system::sync::lock;
 
-/// The number of leases to check when looking for a name.
-const LOOKS_MAX: usize = 1_024;
+/// The number of leases to check in a search for a name.
+const SEARCH_LEN_MAX: usize = 1_024;
 
 /// Leases by id, which is the order in which they were requested. Handles add them, and the driver removes
 /// them.
@@ -44,6 +44,6 @@ impl Registry {
     /// Whether one of the latest leases has this name and is held. Checking more would cost more than a
     /// better error message is worth.
     pub(crate) fn holds(&self, name: &LeaseName) -> bool {
-        lock(&self.0).values().rev().take(LOOKS_MAX).any(|lease| lease.name == *name && lease.is_held())
+        lock(&self.0).values().rev().take(SEARCH_LEN_MAX).any(|lease| lease.name == *name && lease.is_held())
     }
 }

@@ -140,7 +140,7 @@ impl Reports {
         confirmed: Option<(Moment, bool)>,
     ) {
         let took_ns = now.ns_since(t0);
-        let end = lease.look(View::ends_at);
+        let end = lease.read(View::ends_at);
         let old_end = confirmed.map_or(end, |(deadline, _)| validity::notice_at(deadline, lease.ttl_ms()));
         let slack_ns = old_end.ns_since(now);
         let outcome = match confirmed {
@@ -223,7 +223,7 @@ impl Reports {
     fn ended(&mut self, lease: &SharedLease, reason: LossReason) {
         self.degraded.remove(&lease.id);
         self.short.remove(&lease.id);
-        let end = lease.look(View::ends_at);
+        let end = lease.read(View::ends_at);
         self.figures.count_end(reason, end.ns_since(lease.since()));
     }
 

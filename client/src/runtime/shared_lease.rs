@@ -154,8 +154,8 @@ impl SharedLease {
     }
 
     /// Reads the state.
-    pub(crate) fn look<T>(&self, look: impl FnOnce(&View) -> T) -> T {
-        look(&lock(&self.view))
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&View) -> T) -> T {
+        read(&lock(&self.view))
     }
 
     /// The outcome of the acquisition. It can be taken only once.
@@ -264,7 +264,7 @@ impl SharedLease {
     /// The reason if the lease is over. If its deadline has just passed, this call ends the lease and also
     /// returns `true`.
     pub(crate) fn loss(&self, now: Moment) -> (Option<LossReason>, bool) {
-        let (loss, status) = self.look(|view| (view.loss, view.status));
+        let (loss, status) = self.read(|view| (view.loss, view.status));
         if loss.is_some() || now < status.notice_at {
             return (loss, false);
         }
@@ -273,13 +273,13 @@ impl SharedLease {
 
     /// Whether the lease was granted, and is not over as far as this client knows.
     pub(crate) fn is_held(&self) -> bool {
-        self.look(|view| view.status.notice_at != Moment::default() && view.loss.is_none())
+        self.read(|view| view.status.notice_at != Moment::default() && view.loss.is_none())
     }
 
     /// When the watchdog should check that the client's thread has notified the holder. `None` if there is
     /// nothing to notify it of.
     pub(crate) fn late_notice(&self) -> Option<Moment> {
-        self.look(|view| {
+        self.read(|view| {
             let LeaseStatus { warn_at, notice_at, .. } = view.status;
             if notice_at == Moment::default() || view.released.is_some() {
                 None
@@ -297,13 +297,13 @@ impl SharedLease {
         if !is_due() {
             return false;
         }
-        if self.look(|view| view.loss.is_none() && !view.is_warned) {
+        if self.read(|view| view.loss.is_none() && !view.is_warned) {
             self.warn();
             if !is_due() {
                 return false;
             }
         }
-        let (loss, work, expiry) = self.look(|view| (view.loss, view.work, view.status.expiry));
+        let (loss, work, expiry) = self.read(|view| (view.loss, view.work, view.status.expiry));
         if loss.is_none() {
             self.end(now, expiry);
         }
@@ -318,18 +318,18 @@ impl SharedLease {
 
     /// Whether this was the lease of an election that has been dropped.
     pub(crate) fn has_resigned(&self) -> bool {
-        self.look(|view| view.work == Work::Resigned)
+        self.read(|view| view.work == Work::Resigned)
     }
 
     /// Whether work started by the client is running under the lease.
     pub(crate) fn is_at_work(&self) -> bool {
-        self.look(|view| view.work == Work::Running)
+        self.read(|view| view.work == Work::Running)
     }
 
     /// The outcome of a renewal requested at `asked`. `None` while it is pending.
     pub(crate) fn renewal_outcome(&self, asked: Moment) -> Option<bool> {
         let is_later = |moment: Option<Moment>| moment.is_some_and(|moment| moment >= asked);
-        self.look(
+        self.read(
             |view| {
                 if is_later(view.renewed) { Some(true) } else { is_later(view.failed).then_some(false) }
             },
@@ -338,12 +338,12 @@ impl SharedLease {
 
     /// Whether the deadline is near and no renewal has succeeded.
     pub(crate) fn is_warned(&self) -> bool {
-        self.look(|view| view.is_warned)
+        self.read(|view| view.is_warned)
     }
 
     /// The outcome of the release. `None` while it is pending.
     pub(crate) fn release_outcome(&self) -> Option<Result<bool, LossReason>> {
-        self.look(|view| view.released)
+        self.read(|view| view.released)
     }
 
     /// Records progress by the holder. Returns whether this is the first report since the last renewal.
@@ -355,18 +355,18 @@ impl SharedLease {
     pub(crate) fn cancelled(&self) -> &CancellationToken {
         let token = self.cancelled.get_or_init(CancellationToken::new);
         // Ending a lease sets `loss` before it reads this token, so one of the two always sees the other.
-        if self.look(|view| view.loss).is_some() {
+        if self.read(|view| view.loss).is_some() {
             token.cancel();
         }
         token
     }
 
-    /// Waits until `look` returns a value. It is called at each change, and at each poll.
-    pub(crate) async fn until<T>(&self, mut look: impl FnMut(&Self) -> Option<T>) -> T {
+    /// Waits until `check` returns a value. It is called at each change, and at each poll.
+    pub(crate) async fn until<T>(&self, mut check: impl FnMut(&Self) -> Option<T>) -> T {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
             changed.as_mut().enable();
-            let seen = std::future::poll_fn(|context| match look(self) {
+            let seen = std::future::poll_fn(|context| match check(self) {
                 Some(seen) => Poll::Ready(Some(seen)),
                 None => changed.as_mut().poll(context).map(|()| None),
             });

@@ -69,7 +69,7 @@ impl Watchdog {
         if let Some(at) = lease.late_notice()
             && at.as_nanos() < watch.next_ns.load(Ordering::Relaxed)
         {
-            watch.look_at(at);
+            watch.wake_at(at);
         }
     }
 }
@@ -101,7 +101,7 @@ impl Default for Watch {
 }
 
 impl Watch {
-    fn look_at(&self, at: Moment) {
+    fn wake_at(&self, at: Moment) {
         // Hold the lock, so that the thread cannot begin a longer sleep at the same time.
         let _watch = lock(&self.clients);
         self.next_ns.fetch_min(at.as_nanos(), Ordering::Relaxed);
@@ -129,7 +129,7 @@ impl Watch {
             let next = clients.iter().filter_map(|client| client.notify_overdue(now)).min();
             drop(clients);
             if let Some(next) = next {
-                self.look_at(next);
+                self.wake_at(next);
             }
             watch = lock(&self.clients);
         }

@@ -536,14 +536,14 @@ impl Attempt {
 
     /// Whether the missing replies can no longer turn "no quorum" into "held".
     fn reason_is_clear(&self, voted: u32) -> bool {
-        let looked = self.looked();
+        let reported = self.reported();
         let quorum = self.params.quorum;
         let pending = quorum.endpoints().saturating_sub(voted);
-        looked >= quorum.majority() || looked + pending < quorum.majority()
+        reported >= quorum.majority() || reported + pending < quorum.majority()
     }
 
     /// How many endpoints reported the state of the lock.
-    fn looked(&self) -> u32 {
+    fn reported(&self) -> u32 {
         let held = |reply: &Reply| matches!(reply, Reply::Held { .. } | Reply::Waiting { .. });
         self.count(|reply| held(reply) || matches!(reply, Reply::Granted { .. } | Reply::NotALock))
     }
@@ -571,7 +571,7 @@ impl Attempt {
             _ if self.count(|reply| matches!(reply, Reply::TtlTooLong { .. })) > quorum.spare() => {
                 AttemptFailure::TtlTooLong { max_ms: too_long.min().unwrap_or_default() }
             }
-            Some(left_ms) if self.looked() >= quorum.majority() => AttemptFailure::Held { left_ms },
+            Some(left_ms) if self.reported() >= quorum.majority() => AttemptFailure::Held { left_ms },
             _ => AttemptFailure::NoQuorum,
         }
     }

@@ -23,8 +23,8 @@ use crate::wire::operation::{Reply, Round};
 /// most this long. With a single period, a process that was paused would release the lease before its caller
 /// could run.
 const TAKE_MS_MAX: u32 = 500;
-/// The number of leases to check when looking for a name.
-const LOOKS_MAX: usize = 1_024;
+/// The number of leases to check in a search for a name.
+const SEARCH_LEN_MAX: usize = 1_024;
 
 /// A lease that is held or being released.
 #[derive(Debug)]
@@ -210,10 +210,10 @@ impl Engine {
         }
     }
 
-    /// The refusal for a lease that this client holds itself. Looks at the latest leases only, because there may be very
+    /// The refusal for a lease that this client holds itself. Searches the latest leases only, because there may be very
     /// many.
     pub(super) fn held_here(&self, now: Moment, name: &LeaseName) -> Option<Refusal> {
-        let mut latest = self.leases.values().rev().take(LOOKS_MAX);
+        let mut latest = self.leases.values().rev().take(SEARCH_LEN_MAX);
         let held = latest.find(|held| held.subject.name == *name && held.machine.is_valid(now))?;
         let left_ms = held.machine.deadline().ns_since(now) / NS_PER_MS;
         let voters = held.machine.voters();

@@ -258,7 +258,7 @@ impl Session {
         self.unanswered = None;
         let Some(server_time_us) = server_time_us else { return self.doubt_until.is_none() };
         let is_off = self.watch.handle_sample(sent, now, server_time_us) != Pace::Steady;
-        alarm.handle_look(now, self.endpoint, is_off);
+        alarm.handle_reading(now, self.endpoint, is_off);
         if is_off && self.doubt_until.is_none() {
             self.doubt_until = Some(now.plus_ms(reply_timeout_ms.into()));
         }

@@ -154,8 +154,8 @@ impl Engine {
         let link = &self.links[place];
         let endpoint = link.id;
         // Silent and far endpoints are asked from time to time, and so are endpoints whose clock must be checked.
-        let wants_look = link.alarm != alarm || link.is_silent() || self.doubts_distance(now, link);
-        if link.queue.is_empty() && link.late.is_empty() && !wants_look {
+        let wants_probe = link.alarm != alarm || link.is_silent() || self.doubts_distance(now, link);
+        if link.queue.is_empty() && link.late.is_empty() && !wants_probe {
             return None;
         }
         if !link.may_send(now) {
@@ -177,7 +177,7 @@ impl Engine {
                 self.deliveries.push_back(request.answer(endpoint, needless));
             }
         }
-        if requests.is_empty() && !wants_look {
+        if requests.is_empty() && !wants_probe {
             return None;
         }
         let id = self.next_call_id();

@@ -3,7 +3,7 @@
 //!
 //! Each run of a server is a process with its own id. Clients introduce the processes that they reach to the
 //! other members. They count two members' votes together only if each knows the other's process. If two
-//! processes claim one place, the one that clients already reach keeps it: those clients object when they
+//! processes apply for one place, the one that clients already reach keeps it: those clients object when they
 //! learn of the other. The new process waits until all locks granted with the old one are over.
 
 use std::sync::Arc;
@@ -110,8 +110,8 @@ impl Membership {
         let Some(process) = reply.process else { return Ok(None) };
         let known = self.known(endpoint);
         let is_replaced = self.is_copy(now, endpoint);
-        let is_claimed = |witness| self.is_claimed(now, witness, reply.id, record);
-        if is_replaced && self.is_at_home(endpoint) && self.quorum().ids().any(is_claimed) {
+        let is_being_introduced = |witness| self.is_being_introduced(now, witness, reply.id, record);
+        if is_replaced && self.is_at_home(endpoint) && self.quorum().ids().any(is_being_introduced) {
             return Err(MembershipError::Unknown);
         }
         let mut wanted_until = Moment::default();
@@ -222,14 +222,14 @@ impl Membership {
             let is_new_address = address.is_some();
             let introduction = |address| Some(Introduction { id: other.id, process, address });
             // While a member is missing, a server at an unknown address may be a copy.
-            let may_claim = || {
+            let may_apply = || {
                 EndpointId::from_index(place).is_some_and(|other_endpoint| {
                     (all_answer || self.is_at_home(other_endpoint))
                         && self.misplaced(now, other_endpoint, other, record).is_none()
                 })
             };
             match peer.map(|peer| MemberProcess::of(known, now, peer)) {
-                None => introduction(address).filter(|_| may_claim()),
+                None => introduction(address).filter(|_| may_apply()),
                 Some(MemberProcess { process: counted, next }) if counted == process => {
                     let answers = self.endpoints[place].asked_at >= known.answered_at;
                     introduction(address).filter(|_| next.is_some() && answers || is_new_address)
@@ -237,7 +237,7 @@ impl Membership {
                 Some(MemberProcess { next: Some((next, _)), .. }) if next == process => None,
                 // The process may be gone. It would displace its successor for a whole TTL, so ask it first.
                 Some(_) if self.endpoints[place].asked_at < known.changed_at => None,
-                Some(_) => introduction(None).filter(|_| may_claim() && !self.has_twin(place, other)),
+                Some(_) => introduction(None).filter(|_| may_apply() && !self.has_twin(place, other)),
             }
         };
         let processes: Vec<Introduction> = self.replies().filter_map(introduce).collect();
@@ -262,7 +262,13 @@ impl Membership {
     }
 
     /// Whether this process is about to be introduced to `witness`, which may accept it.
-    fn is_claimed(&self, now: Moment, witness: EndpointId, id: MemberId, record: &SetRecord) -> bool {
+    fn is_being_introduced(
+        &self,
+        now: Moment,
+        witness: EndpointId,
+        id: MemberId,
+        record: &SetRecord,
+    ) -> bool {
         let Some(reply) = self.reply(witness) else { return false };
         if self.duplicate_of(now, witness, reply.id).or_else(|| self.clock_error(witness)).is_some() {
             return false;
@@ -283,18 +289,18 @@ impl Membership {
     ) -> Option<JoinRequest> {
         let process = reply.process?;
         let address = &self.addresses[endpoint.index()];
-        let (claimed, others): (Vec<&Member>, Vec<&Member>) =
+        let (copied, others): (Vec<&Member>, Vec<&Member>) =
             record.members.iter().partition(|member| member.id == reply.id);
-        let claimed = claimed.first()?;
+        let copied = copied.first()?;
         let home = others.into_iter().find(|member| self.is_address_of(address, member))?;
         let is_home_taken = self.replies().any(|(_, other)| other.id == home.id);
         // The original answers at its own address, even if it has lost its data.
         let is_original = |(place, other): (usize, &JoinReply)| {
-            let is_other = other.id == claimed.id && other.process != reply.process || other.record.is_none();
-            place != endpoint.index() && is_other && self.is_address_of(&self.addresses[place], claimed)
+            let is_other = other.id == copied.id && other.process != reply.process || other.record.is_none();
+            place != endpoint.index() && is_other && self.is_address_of(&self.addresses[place], copied)
         };
         let mut witnesses = self.witnesses(now, endpoint, reply.id, record);
-        let has_copy = !self.is_address_of(address, claimed)
+        let has_copy = !self.is_address_of(address, copied)
             && !is_home_taken
             && self.replies().any(is_original)
             && !witnesses.any(|(_, member)| member.process == process);

@@ -53,7 +53,7 @@ end
 local function begin(name, voter)
   space = spaces[name]
   if space then now_us = clock_by_record() end
-  if not space or is_look_due() then
+  if not space or is_inspection_due() then
     read_clock()
     local reason = settle(name)
     if reason then return reason end

@@ -4,14 +4,14 @@
 --
 -- A server that may evict keys also reads its count of evicted keys in every call that can vote. Nothing is evicted during a call.
 
-local looked_at_us = -1
+local inspected_us = -1
 local replication = false -- why this server may vote only in a set that is made for failovers, and what to change
 local trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
 local is_cluster = false
 local CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
 local may_evict, evicted_keys = false, '0'
-local LOOK_US = 100000
+local INSPECTION_US = 100000
 
 -- Returns the value of a field, or nil if it is missing. Finds it by plain search, because a pattern would take longer than INFO itself.
 local function info_field(info, name)
@@ -23,8 +23,8 @@ local function has_evicted()
   return info_field(call('INFO', 'stats'), 'evicted_keys') ~= evicted_keys
 end
 
-local function is_look_due()
-  return now_us - looked_at_us >= LOOK_US or now_us < looked_at_us or may_evict and has_evicted()
+local function is_inspection_due()
+  return now_us - inspected_us >= INSPECTION_US or now_us < inspected_us or may_evict and has_evicted()
 end
 
 local function find_replication(info)
@@ -79,7 +79,7 @@ local function read_info()
   error({err = 'NOTREADY ' .. problem .. ', so it cannot see whether it may vote: use another server, see "Managed services" in docs/operations.md'})
 end
 
-local function look()
+local function inspect()
   local info = read_info()
   is_cluster = info_field(info, 'cluster_enabled') == '1'
   if not find(info, 'role:master', 1, true) then
@@ -92,7 +92,7 @@ local function look()
   if previous_id ~= promotion and match(previous_id or '', '[^0]') then spaces, callers = {}, {} end
   promotion = previous_id
   for _, of in pairs(spaces) do
-    if now_us < looked_at_us then set_back(of, looked_at_us - now_us) end
+    if now_us < inspected_us then set_back(of, inspected_us - now_us) end
     if now_us < of.queue_until_us then
       of.eavesdroppers = count_eavesdroppers(of)
     elseif of.queued_len > 0 then
@@ -102,10 +102,10 @@ local function look()
   end
   -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
   local evicted = info_field(info, 'evicted_keys')
-  if evicted ~= evicted_keys and looked_at_us >= 0 and (evicted ~= '0' or may_evict) then
+  if evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or may_evict) then
     for _, of in pairs(spaces) do start_quarantine(of, max(of.ttl_ms, 1), 'keys were evicted, because its memory is full') end
   end
   evicted_keys = evicted
   may_evict = info_field(info, 'maxmemory') ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
-  replication, looked_at_us = find_replication(info), now_us
+  replication, inspected_us = find_replication(info), now_us
 end

@@ -6,8 +6,8 @@ use super::record::AdmissionRecord;
 use crate::Space;
 use crate::membership::join::MemberId;
 
-/// How long the last check of the server's state remains valid.
-pub(super) const LOOK_US: u64 = 100_000;
+/// How long the last inspection of the server's state remains valid.
+pub(super) const INSPECTION_US: u64 = 100_000;
 
 /// A server's role in replication.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,10 +37,10 @@ pub(super) struct Server {
 #[derive(Clone, Debug)]
 pub(super) struct LibraryMemory {
     pub(super) spaces: BTreeMap<Space, AdmissionRecord>,
-    pub(super) looked_at_us: Option<u64>,
+    pub(super) inspected_us: Option<u64>,
     /// Why the server may not vote until an operator changes it, and what to change.
     pub(super) trouble: Option<&'static str>,
-    /// The server as of the last check.
+    /// The server as of the last inspection.
     pub(super) seen: Server,
     incarnation: u64,
     /// The number of ids that were drawn.
@@ -50,10 +50,10 @@ pub(super) struct LibraryMemory {
 impl LibraryMemory {
     pub(super) fn new(incarnation: u64) -> Self {
         let spaces = BTreeMap::new();
-        Self { spaces, looked_at_us: None, trouble: None, seen: Server::default(), incarnation, drawn: 0 }
+        Self { spaces, inspected_us: None, trouble: None, seen: Server::default(), incarnation, drawn: 0 }
     }
 
-    /// Why the server may not vote in a space until an operator changes it, as of the last check.
+    /// Why the server may not vote in a space until an operator changes it, as of the last inspection.
     pub(super) fn trouble(&self, space: &Space) -> Option<&'static str> {
         self.trouble.filter(|_| !self.peek(space).is_some_and(AdmissionRecord::is_for_failovers))
     }
@@ -72,11 +72,11 @@ impl LibraryMemory {
         self.spaces.get_mut(space)
     }
 
-    pub(super) fn look(&mut self, server: Server, now_us: u64) {
+    pub(super) fn inspect(&mut self, server: Server, now_us: u64) {
         if server.promotions != self.seen.promotions {
             self.spaces.clear();
         }
-        if let Some(at_us) = self.looked_at_us
+        if let Some(at_us) = self.inspected_us
             && now_us < at_us
         {
             self.spaces.values_mut().for_each(|admission| admission.set_back(at_us - now_us));
@@ -101,7 +101,7 @@ impl LibraryMemory {
             }
             admission.update_plain();
         }
-        self.looked_at_us = Some(now_us);
+        self.inspected_us = Some(now_us);
     }
 
     /// An id that is unique among the servers of a set, including their earlier processes.

@@ -7,7 +7,7 @@
 -- a client that still reaches the old one objects, and the old one keeps its place. Each change alters
 -- this server's voter text, so every client looks at this server again before it votes for them.
 
-local OBJECTION_US = 5000000 -- how long new claims are ignored after an objection or a claim
+local OBJECTION_US = 5000000 -- how long other processes cannot apply after an objection or an application
 local ADDRESSES_MAX = 8 -- how many addresses to remember for each member
 
 local function read_peers(text)
@@ -64,8 +64,8 @@ local function introduce(id, process, address)
     if address ~= '-' then add_address(peer, address) end
   elseif process ~= peer.next and now_us - max(peer.objected_us or 0, peer.next and peer.claimed_us or 0) >= OBJECTION_US then
     -- Each change makes all clients introduce their processes again. OBJECTION_US limits how often,
-    -- if they reach two new ones. A new claim inherits the due time of the one it replaces, whose
-    -- process never counted. The last claim counts too, so a replaced process cannot return at once.
+    -- if they reach two new ones. A new applicant inherits the due time of the one it replaces, which
+    -- never counted. The last application counts too, so a replaced process cannot return at once.
     local over_us = max(space.voted_us, peer.claimed_us or 0) + space.ttl_ms * 1010
     peer.next_us = peer.next and peer.next_us or max(now_us, over_us)
     peer.next = process

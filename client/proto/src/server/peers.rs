@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use crate::membership::join::{Encoded, Introduction, MemberId, Peer, ProcessId, decode_address};
 
-/// How long an endpoint ignores claims by other processes after the known one has objected, or another one has
-/// claimed the place. If clients reach two new processes, each change would make all of them introduce theirs
+/// How long an endpoint ignores introductions of other processes after the known one has objected, or another one has
+/// applied for the place. If clients reach two new processes, each change would make all of them introduce theirs
 /// again.
 const OBJECTION_US: u64 = 5_000_000;
 /// The number of addresses remembered for each member.
@@ -27,6 +27,7 @@ struct KnownPeer {
     process: ProcessId,
     next: Option<(ProcessId, u64)>,
     objected_us: Option<u64>,
+    /// When `next` applied for the place. Libraries hand this field over by its name.
     claimed_us: u64,
     addresses: Vec<Arc<str>>,
 }
@@ -79,10 +80,10 @@ impl Peers {
             return;
         }
         let settled_us = peer.next.map(|_| peer.claimed_us).max(peer.objected_us);
-        let may_claim = settled_us.is_none_or(|at_us| now_us.saturating_sub(at_us) >= OBJECTION_US);
-        if may_claim && peer.next.is_none_or(|(next, _)| next != *process) {
-            // A new claim inherits the waiting time of the one it replaces, whose process never voted. The
-            // last claim counts too, so a process that was replaced cannot return at once.
+        let may_apply = settled_us.is_none_or(|at_us| now_us.saturating_sub(at_us) >= OBJECTION_US);
+        if may_apply && peer.next.is_none_or(|(next, _)| next != *process) {
+            // A new applicant inherits the waiting time of the one it replaces, which never voted. The
+            // last application counts too, so a process that was replaced cannot return at once.
             let over_us = voted_us.max(peer.claimed_us) + u64::from(ttl_ms) * 1_010;
             let at_us = peer.next.map_or_else(|| over_us.max(now_us), |(_, at_us)| at_us);
             peer.next = Some((*process, at_us));

@@ -87,7 +87,7 @@ local function write_record()
   -- After a failover, a connection may stay open and lead to another process.
   space.voter = space.started == '1' and space.set .. ':' .. space.id .. (space.view > 0 and ':' .. space.view or '')
     .. (space.failovers and ':' .. space.process or '')
-  space.record, space.expires_ms = nil, 0 -- if the write fails, memory must not claim that it succeeded
+  space.record, space.expires_ms = nil, 0 -- if the write fails, memory must not say that it succeeded
   local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s',
     space.witness, space.id, space.set, space.started, space.ttl_ms, space.members, space.from,
     space.quarantine_until_us, space.view, peers_text(false))

@@ -2,7 +2,7 @@
 -- Compares the record in memory with the one in the data. If they differ, votes may be lost, or old ones may be back: the record
 -- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
 local function settle(name)
-  look()
+  inspect()
   space = spaces[name] or new_space(name)
   -- Without a hash tag, the keys would be in different slots.
   if is_cluster and not find(name, '{', 1, true) then error({err = 'NOTREADY ' .. CLUSTER}) end
@@ -37,7 +37,7 @@ local function settle(name)
     space.witness = random_id()
     write_record()
     spaces[name] = space
-  elseif math.abs(clock_by_record() - now_us) >= LOOK_US then
+  elseif math.abs(clock_by_record() - now_us) >= INSPECTION_US then
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
   return reason

@@ -1,6 +1,6 @@
 //! Detects lost data, by comparing the record in memory with the one in the data: `settle.lua` in Rust.
 
-use super::inspection::{LOOK_US, LibraryMemory, Server};
+use super::inspection::{INSPECTION_US, LibraryMemory, Server};
 use super::keyspace::Keyspace;
 use super::record::AdmissionRecord;
 use crate::Space;
@@ -13,7 +13,8 @@ impl LibraryMemory {
         if self.seen.may_evict && server.evicted_keys != self.seen.evicted_keys {
             return false;
         }
-        let is_recent = self.looked_at_us.is_some_and(|at_us| at_us <= now_us && now_us - at_us < LOOK_US);
+        let is_recent =
+            self.inspected_us.is_some_and(|at_us| at_us <= now_us && now_us - at_us < INSPECTION_US);
         let found = record_in(keys, space, now_us);
         is_recent && self.spaces.get(space).is_some_and(|admission| found == Some(&admission.record))
     }
@@ -27,7 +28,7 @@ impl LibraryMemory {
         space: &Space,
         now_us: u64,
     ) -> Option<&'static str> {
-        self.look(server, now_us);
+        self.inspect(server, now_us);
         let found = record_in(keys, space, now_us).map(str::to_owned);
         let known = self.spaces.get(space);
         let mut reason = None;

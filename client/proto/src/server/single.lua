@@ -39,7 +39,7 @@ local function acquire_one(arguments)
     and (not replication or of.failovers) and not (may_evict and has_evicted()) then
     local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
     local ahead_us = proposal - time_us
-    if time_us >= looked_at_us and time_us < looked_at_us + LOOK_US and time_us >= of.plain_from_us
+    if time_us >= inspected_us and time_us < inspected_us + INSPECTION_US and time_us >= of.plain_from_us
       and ahead_us <= PROPOSAL_SLACK_US and ahead_us >= -PROPOSAL_SLACK_US and (ttl == of.fit_ttl or ttl - of.ttl_ms <= 0) then
       space, now_us, of.voted_us, of.fit_ttl = of, time_us, time_us, ttl
       local asked = time_us + ahead_us
@@ -54,7 +54,7 @@ end
 local function release_one(arguments)
   local caller, lock, owner = arguments[1], arguments[2], arguments[3]
   local of = callers[caller] or space_of(caller)
-  if of and looked_at_us >= of.plain_from_us and (of.queued_len == 0 or not of.queued[sub(lock, #of.lock + 1)]) then
+  if of and inspected_us >= of.plain_from_us and (of.queued_len == 0 or not of.queued[sub(lock, #of.lock + 1)]) then
     local held = pcall_redis('GET', lock)
     if held and not held.err and find(held, owner, 1, true) == 1 then
       call('DEL', lock)

@@ -32,7 +32,7 @@ impl LibraryMemory {
     fn releases_at_once(&self, space: &Space, voter: &str, name: &LeaseName) -> bool {
         let is_plain = |admission: &AdmissionRecord| {
             admission.voter() == Some(voter)
-                && self.looked_at_us.is_some_and(|at_us| at_us >= admission.plain_from_us)
+                && self.inspected_us.is_some_and(|at_us| at_us >= admission.plain_from_us)
                 && !admission.queued.contains_key(name)
         };
         self.spaces.get(space).is_some_and(is_plain)

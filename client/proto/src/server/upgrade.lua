@@ -12,7 +12,7 @@ local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'mem
 
 local function depart(arguments)
   read_clock()
-  look()
+  inspect()
   local leaving = {nonce = arguments[2], spaces = {}}
   -- This user may lack the right to read the keys of every space, so `settle` compares the records later.
   for name, of in pairs(spaces) do
@@ -30,7 +30,7 @@ end
 
 local function arrive(arguments)
   read_clock()
-  look()
+  inspect()
   local from = new_space(arguments[1])
   call('SELECT', from.database)
   local packed = read_text(from.handover)
