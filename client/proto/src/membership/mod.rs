@@ -6,28 +6,28 @@
 //! endpoint that lost its data gets its record back while a majority of members still has theirs.
 //!
 //! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`set_move`]: moves endpoints to
-//! another set. `processes`: keeps two servers with the same member's data from both voting. `failovers` and
-//! [`roster`] do that in a set that is made for failovers. [`address`]: compares addresses. `ids`: random ids.
+//! another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
+//! for failovers, it uses a [`roster`]. [`address`]: compares addresses. `ids`: random ids.
 
 pub mod address;
 mod error;
-mod failovers;
 mod ids;
 pub mod join;
 mod places;
-mod processes;
 pub mod roster;
 pub mod set_move;
+mod succession;
 
 use std::mem::discriminant;
 use std::sync::Arc;
 
 pub use self::error::MembershipError;
-use self::failovers::Rosters;
 use self::join::{JoinReply, JoinRequest, Member, MemberId, ProcessId, SetId, SetRecord};
+use self::succession::Succession;
 use crate::clocks::ClockOffset;
 use crate::quorum::{EndpointId, Quorum};
 use crate::time::Moment;
+use crate::trouble::Trouble;
 use crate::validity::VOTE_MS_MAX;
 
 /// The pause between calls that change nothing. It doubles after every eight such calls, at most four times.
@@ -60,7 +60,7 @@ pub struct Membership {
     ttl_ms_max: u32,
     /// Whether such a set is made for failovers.
     creates_for_failovers: bool,
-    rosters: Rosters,
+    succession: Succession,
     endpoints: Vec<KnownEndpoint>,
     /// Servers that vote as an endpoint, or did until recently.
     voters: Vec<Voter>,
@@ -133,7 +133,7 @@ impl Membership {
             // With a single primary, a failover is a risk that only an operator may accept.
             creates_for_failovers: addresses.len() > 1
                 && addresses.iter().any(|address| address::is_found(address)),
-            rosters: Rosters::default(),
+            succession: Succession::default(),
             addresses,
             ttl_ms_max,
             endpoints,
@@ -143,6 +143,13 @@ impl Membership {
             generation: 0,
             has_seen_votes: false,
         }
+    }
+
+    /// Lets this client create a set that is made for failovers, if it creates one.
+    #[must_use]
+    pub const fn for_failovers(mut self) -> Self {
+        self.creates_for_failovers = true;
+        self
     }
 
     /// The endpoints in the list, and the majority of the recorded members.
@@ -241,7 +248,7 @@ impl Membership {
         let process = reply.process;
         known.reply = Some(reply);
         self.follow_majority();
-        self.follow_rosters(received, endpoint);
+        self.follow_succession(received, endpoint);
         self.recount_voters(received, endpoint, id, process);
     }
 
@@ -280,7 +287,7 @@ impl Membership {
         known.blank_since = None;
         known.unchanged = 0;
         self.depart(now, |voter| voter.endpoint == endpoint);
-        self.follow_rosters(now, endpoint);
+        self.follow_succession(now, endpoint);
     }
 
     /// Handles a batch that was sent and answered at these moments. It ran, so the endpoint's voter text is
@@ -399,7 +406,7 @@ impl Membership {
         if let Some(trouble) = self.obstacle(endpoint, reply) {
             return Err(MembershipError::Trouble(trouble));
         }
-        if !reply.is_named && !self.rosters.agreeing.contains(endpoint) {
+        if !reply.is_named && !self.succession.vouches_for(endpoint) {
             return Err(MembershipError::Unnamed);
         }
         if let Some(record) = &reply.record
@@ -432,23 +439,7 @@ impl Membership {
                 Ok(Next::Confirm)
             }
             (Some(_), Some(_), _) if self.is_clock_wanted(endpoint) => Ok(Next::Confirm),
-            (Some(record), Some(voter), _) if record.failovers => {
-                self.next_by_roster(now, endpoint, reply, voter)
-            }
-            (Some(record), Some(voter), _) => {
-                // Introduce the others even to an endpoint that does not vote itself, because all servers may
-                // have restarted.
-                let request = self.introductions(now, endpoint, reply, record);
-                let is_due = |request: &JoinRequest| self.asked_until(now, endpoint, request).is_none();
-                if let Some(request) = request.filter(is_due) {
-                    return Ok(Next::Join(request));
-                }
-                Ok(match self.check_process(now, endpoint, reply, record)? {
-                    None => Next::Votes(Arc::clone(voter)),
-                    Some(JoinRequest::Look) => Next::Confirm,
-                    Some(request) => Next::Join(request),
-                })
-            }
+            (Some(record), Some(voter), _) => self.next_of_member(now, endpoint, reply, record, voter),
             (Some(record), None, _) => self.start(now, record).map(Next::Join),
             (None, ..) => match self.set_of_others(endpoint) {
                 Some(record) => self.place_in(endpoint, reply.id, record),
@@ -456,6 +447,21 @@ impl Membership {
             }
             .map(Next::Join),
         }
+    }
+
+    /// What keeps an endpoint from voting until somebody changes it.
+    fn obstacle(&self, endpoint: EndpointId, reply: &JoinReply) -> Option<Trouble> {
+        let record = reply.record.as_ref().or_else(|| self.set_of_others(endpoint));
+        let failovers = record.map_or(self.creates_for_failovers, |record| record.failovers);
+        if !failovers && address::is_found(&self.addresses[endpoint.index()]) {
+            let problem =
+                "its set is not made for failovers, which a cluster or a Sentinel may begin at any time";
+            return Some(Trouble::new(
+                problem,
+                "run `leasehold members failovers on`, or on new servers `leasehold members new --failovers`",
+            ));
+        }
+        reply.obstacle(failovers)
     }
 
     /// When another member last lost its data or changed its voter text. This endpoint must confirm its own

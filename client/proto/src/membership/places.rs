@@ -1,14 +1,56 @@
-//! Gives an endpoint its place: in a first set, or in its own set after a loss of data.
+//! Knows members by their addresses, and gives an endpoint its place: in a first set, or in its own set after a loss
+//! of data.
 
 use std::sync::Arc;
 
-use super::join::{JoinReply, JoinRequest, Member, MemberId, SetId, SetRecord};
+use super::address::is_same;
+use super::join::{JoinReply, JoinRequest, Member, MemberId, Peer, SetId, SetRecord};
 use super::{Membership, MembershipError, addresses, is_in};
 use crate::quorum::EndpointId;
 use crate::time::{Moment, NS_PER_MS};
 use crate::validity::VOTE_MS_MAX;
 
 impl Membership {
+    /// Whether the member is known at this address, from the record or because clients reached it there.
+    pub(super) fn is_address_of(&self, address: &str, member: &Member) -> bool {
+        let reached =
+            |peer: &Peer| peer.id == member.id && peer.addresses.iter().any(|known| is_same(known, address));
+        is_same(address, &member.address) || self.replies().any(|(_, reply)| reply.peers.iter().any(reached))
+    }
+
+    /// The member at this address. If several were reached there, for example at each machine's own `localhost`, only
+    /// the record tells.
+    pub(super) fn members_at<'a>(
+        &self,
+        address: &str,
+        record: &'a SetRecord,
+    ) -> impl Iterator<Item = &'a Member> + use<'a> {
+        let reached: Vec<&Member> =
+            record.members.iter().filter(|member| self.is_address_of(address, member)).collect();
+        let is_clear = reached.len() <= 1;
+        let recorded: Vec<&Member> =
+            reached.into_iter().filter(|member| is_clear || is_same(address, &member.address)).collect();
+        recorded.into_iter()
+    }
+
+    /// Whether the client's list contains the member.
+    pub(super) fn lists(&self, member: &Member) -> bool {
+        self.addresses.iter().any(|address| self.is_address_of(address, member))
+    }
+
+    /// Whether an endpoint answers at a known address of its member. If not, the server has moved, or is a
+    /// copy.
+    #[must_use]
+    pub fn is_at_home(&self, endpoint: EndpointId) -> bool {
+        let Some((reply, record)) =
+            self.reply(endpoint).and_then(|reply| Some((reply, reply.record.as_ref()?)))
+        else {
+            return true;
+        };
+        let own = record.members.iter().find(|member| member.id == reply.id);
+        own.is_none_or(|own| self.is_address_of(&self.addresses[endpoint.index()], own))
+    }
+
     /// How to start a set that the endpoint has accepted. If any member has started, this one may too. A
     /// first set starts once every member has accepted it. Any other set is started only by the operator's
     /// command, which checks that the old set can no longer vote.

@@ -1,5 +1,5 @@
 //! Decides whose votes count in a set that is made for failovers, and brings new processes into its
-//! [roster](super::roster).
+//! [roster](crate::membership::roster).
 //!
 //! Exclusion needs two things of a client. It counts votes together only if their processes agree on each other's
 //! entries. And it confirms a roster only after it has seen every member accept it. What it proposes, and when, decides
@@ -8,12 +8,11 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use super::join::{JoinReply, JoinRequest, ProcessId, SetRecord};
-use super::roster::{AcceptedRoster, Entry, Roster};
-use super::{Membership, MembershipError, Next, address, is_in, over};
+use crate::membership::join::{JoinReply, JoinRequest, ProcessId, SetRecord};
+use crate::membership::roster::{AcceptedRoster, Entry, Roster};
+use crate::membership::{Membership, MembershipError, Next, is_in, over};
 use crate::quorum::{EndpointId, EndpointSet};
 use crate::time::{Moment, NS_PER_MS};
-use crate::trouble::Trouble;
 
 /// How long a roster stays before a process that it left out is proposed again. While clients reach two primaries of
 /// one member, each change makes all clients look at every endpoint.
@@ -21,7 +20,7 @@ const PAUSE_MS: u64 = 5_000;
 
 /// What a client has concluded from the rosters in the latest replies.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Rosters {
+pub(in crate::membership) struct Rosters {
     /// The largest group of endpoints that agree with each other.
     pub(super) agreeing: EndpointSet,
     /// The endpoints whose votes count. One is added only at its own reply, when the engine separates its votes from
@@ -32,6 +31,20 @@ pub(super) struct Rosters {
     /// The endpoints that the latest reply newly contradicts.
     pub(super) contradicted: EndpointSet,
     progress: Progress,
+}
+
+impl Rosters {
+    /// The error if the other members do not count this endpoint's process.
+    pub(super) fn error(&self, record: &SetRecord, endpoint: EndpointId) -> Option<MembershipError> {
+        let missing = match self.progress {
+            Progress::Missing(missing) | Progress::Checking { missing, .. } => Some(missing),
+            Progress::Proposing { missing, .. } => missing,
+            Progress::Rest => None,
+        };
+        (!self.agreeing.contains(endpoint)).then(|| MembershipError::Unconfirmed {
+            missing: missing.map(|member| Arc::clone(&record.members[member].address)),
+        })
+    }
 }
 
 /// A process whose entry is confirmed.
@@ -83,37 +96,16 @@ impl Present<'_> {
 }
 
 impl Membership {
-    /// Lets this client create a set that is made for failovers, if it creates one.
-    #[must_use]
-    pub const fn for_failovers(mut self) -> Self {
-        self.creates_for_failovers = true;
-        self
-    }
-
-    /// What keeps an endpoint from voting until somebody changes it.
-    pub(super) fn obstacle(&self, endpoint: EndpointId, reply: &JoinReply) -> Option<Trouble> {
-        let record = reply.record.as_ref().or_else(|| self.set_of_others(endpoint));
-        let failovers = record.map_or(self.creates_for_failovers, |record| record.failovers);
-        if !failovers && address::is_found(&self.addresses[endpoint.index()]) {
-            let problem =
-                "its set is not made for failovers, which a cluster or a Sentinel may begin at any time";
-            return Some(Trouble::new(
-                problem,
-                "run `leasehold members failovers on`, or on new servers `leasehold members new --failovers`",
-            ));
-        }
-        reply.obstacle(failovers)
-    }
-
     /// What to ask a member of a set for failovers, or its voter text.
-    pub(super) fn next_by_roster(
+    pub(super) fn next_by_rosters(
         &self,
+        rosters: &Rosters,
         now: Moment,
         endpoint: EndpointId,
         reply: &JoinReply,
         voter: &Arc<str>,
     ) -> Result<Next, MembershipError> {
-        let request = match (&self.rosters.progress, reply.process, &reply.roster) {
+        let request = match (&rosters.progress, reply.process, &reply.roster) {
             (Progress::Checking { since, .. }, ..) if self.known(endpoint).asked_at < *since => {
                 return Ok(Next::Confirm);
             }
@@ -132,38 +124,23 @@ impl Membership {
         if let Some(request) = request.filter(|request| self.asked_until(now, endpoint, request).is_none()) {
             return Ok(Next::Join(request));
         }
-        match self.roster_error(endpoint) {
+        match self.set.as_ref().and_then(|record| rosters.error(record, endpoint)) {
             Some(error) => Err(error),
-            None if self.rosters.voting.contains(endpoint) => Ok(Next::Votes(Arc::clone(voter))),
+            None if rosters.voting.contains(endpoint) => Ok(Next::Votes(Arc::clone(voter))),
             None => Ok(Next::Confirm),
         }
     }
 
-    /// The error if the other members of a set for failovers do not count this endpoint's process.
-    #[must_use]
-    pub fn roster_error(&self, endpoint: EndpointId) -> Option<MembershipError> {
-        let record =
-            self.set.as_ref().filter(|set| set.failovers && !self.rosters.agreeing.contains(endpoint))?;
-        let missing = match self.rosters.progress {
-            Progress::Missing(missing) | Progress::Checking { missing, .. } => Some(missing),
-            Progress::Proposing { missing, .. } => missing,
-            Progress::Rest => None,
-        };
-        Some(MembershipError::Unconfirmed {
-            missing: missing.map(|member| Arc::clone(&record.members[member].address)),
-        })
-    }
-
     /// Draws conclusions after an endpoint's reply has arrived, or was forgotten.
-    pub(super) fn follow_rosters(&mut self, now: Moment, endpoint: EndpointId) {
-        let Some(record) = self.set.as_ref().filter(|set| set.failovers) else {
-            self.rosters = Rosters::default();
-            return;
-        };
+    pub(super) fn follow_rosters(
+        &self,
+        rosters: &mut Rosters,
+        now: Moment,
+        endpoint: EndpointId,
+        record: &SetRecord,
+    ) {
         let group = self.largest_group(record);
-        let progress = self.progress(now, record, &group);
-        let rosters = &mut self.rosters;
-        rosters.progress = progress;
+        rosters.progress = self.progress(&rosters.progress, now, record, &group);
         rosters.agreeing = group.iter().map(|process| process.endpoint).collect();
         let counts =
             |process: &&Confirmed| process.endpoint == endpoint || rosters.voting.contains(process.endpoint);
@@ -225,7 +202,7 @@ impl Membership {
         largest.into_iter().flatten().cloned().collect()
     }
 
-    fn progress(&self, now: Moment, record: &SetRecord, group: &[Confirmed]) -> Progress {
+    fn progress(&self, earlier: &Progress, now: Moment, record: &SetRecord, group: &[Confirmed]) -> Progress {
         if group.len() == record.members.len() {
             return Progress::Rest;
         }
@@ -243,7 +220,7 @@ impl Membership {
             roster,
         };
         // Finish what any client has begun, if it still can be finished.
-        let begun = match &self.rosters.progress {
+        let begun = match earlier {
             Progress::Proposing { roster, .. } => Some(roster),
             _ => None,
         };
@@ -266,7 +243,7 @@ impl Membership {
         if all.iter().map(age_ms).min().flatten().is_some_and(|age_ms| age_ms < PAUSE_MS) {
             return Progress::Rest;
         }
-        let since = match self.rosters.progress {
+        let since = match *earlier {
             Progress::Checking { since, .. } => since,
             _ => now,
         };

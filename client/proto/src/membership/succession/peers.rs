@@ -8,11 +8,11 @@
 
 use std::sync::Arc;
 
-use super::{KnownEndpoint, Membership, MembershipError, is_in};
 use crate::membership::address::is_same;
 use crate::membership::join::{
     Introduction, JoinReply, JoinRequest, Member, MemberId, Peer, ProcessId, SetRecord,
 };
+use crate::membership::{KnownEndpoint, Membership, MembershipError, Next, is_in};
 use crate::quorum::{EndpointId, EndpointSet};
 use crate::time::{Moment, NS_PER_MS};
 
@@ -42,44 +42,26 @@ impl MemberProcess {
 }
 
 impl Membership {
-    /// Whether the member is known at this address, from the record or because clients reached it there.
-    pub(super) fn is_address_of(&self, address: &str, member: &Member) -> bool {
-        let reached =
-            |peer: &Peer| peer.id == member.id && peer.addresses.iter().any(|known| is_same(known, address));
-        is_same(address, &member.address) || self.replies().any(|(_, reply)| reply.peers.iter().any(reached))
-    }
-
-    /// The member at this address. If several were reached there, for example at each machine's own `localhost`, only
-    /// the record tells.
-    pub(super) fn members_at<'a>(
+    /// What to ask a member, or its voter text.
+    pub(super) fn next_by_peers(
         &self,
-        address: &str,
-        record: &'a SetRecord,
-    ) -> impl Iterator<Item = &'a Member> + use<'a> {
-        let reached: Vec<&Member> =
-            record.members.iter().filter(|member| self.is_address_of(address, member)).collect();
-        let is_clear = reached.len() <= 1;
-        let recorded: Vec<&Member> =
-            reached.into_iter().filter(|member| is_clear || is_same(address, &member.address)).collect();
-        recorded.into_iter()
-    }
-
-    /// Whether the client's list contains the member.
-    pub(super) fn lists(&self, member: &Member) -> bool {
-        self.addresses.iter().any(|address| self.is_address_of(address, member))
-    }
-
-    /// Whether an endpoint answers at a known address of its member. If not, the server has moved, or is a
-    /// copy.
-    #[must_use]
-    pub fn is_at_home(&self, endpoint: EndpointId) -> bool {
-        let Some((reply, record)) =
-            self.reply(endpoint).and_then(|reply| Some((reply, reply.record.as_ref()?)))
-        else {
-            return true;
-        };
-        let own = record.members.iter().find(|member| member.id == reply.id);
-        own.is_none_or(|own| self.is_address_of(&self.addresses[endpoint.index()], own))
+        now: Moment,
+        endpoint: EndpointId,
+        reply: &JoinReply,
+        record: &SetRecord,
+        voter: &Arc<str>,
+    ) -> Result<Next, MembershipError> {
+        // Introduce the others even to an endpoint that does not vote itself, because all servers may have restarted.
+        let request = self.introductions(now, endpoint, reply, record);
+        let is_due = |request: &JoinRequest| self.asked_until(now, endpoint, request).is_none();
+        if let Some(request) = request.filter(is_due) {
+            return Ok(Next::Join(request));
+        }
+        Ok(match self.check_process(now, endpoint, reply, record)? {
+            None => Next::Votes(Arc::clone(voter)),
+            Some(JoinRequest::Look) => Next::Confirm,
+            Some(request) => Next::Join(request),
+        })
     }
 
     /// The other members of the set that answer, and what each knows of member `id`. Older libraries know
@@ -100,7 +82,7 @@ impl Membership {
     }
 
     /// What to ask a voting member first, because the others know a different process in its place.
-    pub(super) fn check_process(
+    fn check_process(
         &self,
         now: Moment,
         endpoint: EndpointId,
@@ -185,7 +167,7 @@ impl Membership {
     }
 
     /// Whether another member counts a different process in place of this one.
-    pub(super) fn is_copy(&self, now: Moment, endpoint: EndpointId) -> bool {
+    pub(in crate::membership) fn is_copy(&self, now: Moment, endpoint: EndpointId) -> bool {
         let reply = self.reply(endpoint);
         let Some((id, process, record)) =
             reply.and_then(|reply| Some((reply.id, reply.process?, reply.record.as_ref()?)))
@@ -199,7 +181,7 @@ impl Membership {
 
     /// The processes of other members that this endpoint must know before its votes count together with
     /// theirs.
-    pub(super) fn introductions(
+    fn introductions(
         &self,
         now: Moment,
         endpoint: EndpointId,
@@ -280,7 +262,7 @@ impl Membership {
 
     /// Detects a server that has another member's data because it was that member's replica. It leaves, and
     /// then gets its own place back.
-    pub(super) fn misplaced(
+    pub(in crate::membership) fn misplaced(
         &self,
         now: Moment,
         endpoint: EndpointId,
@@ -308,9 +290,8 @@ impl Membership {
     }
 
     /// The endpoints whose votes in a pending round may be those of a process that this endpoint does not
-    /// count. Call this after each of its replies to a [`JoinRequest`].
-    #[must_use]
-    pub fn contradicted_by(&self, now: Moment, endpoint: EndpointId) -> EndpointSet {
+    /// count.
+    pub(super) fn contradicted_by_peers(&self, now: Moment, endpoint: EndpointId) -> EndpointSet {
         let known = self.known(endpoint);
         let Some(reply) = &known.reply else { return EndpointSet::EMPTY };
         let contradicted = self.voters.iter().filter(|voter| {
@@ -324,6 +305,6 @@ impl Membership {
                 (None, _) => false,
             }
         });
-        contradicted.map(|voter| voter.endpoint).chain(self.rosters.contradicted.iter()).collect()
+        contradicted.map(|voter| voter.endpoint).collect()
     }
 }
