@@ -2,7 +2,7 @@
 
 use crate::fence::FencingToken;
 use crate::quorum::{EndpointSet, Quorum};
-use crate::time::Moment;
+use crate::time::{Moment, NS_PER_MS};
 
 /// The parameters of an attempt.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +23,12 @@ pub struct AttemptParams {
     pub t0: Moment,
     /// How long to wait for replies, in milliseconds. Missing replies then count as unknown.
     pub reply_timeout_ms: u32,
+}
+
+impl AttemptParams {
+    pub(super) fn reply_timeout_ns(&self) -> u64 {
+        u64::from(self.reply_timeout_ms) * NS_PER_MS
+    }
 }
 
 /// A granted lease, valid from now until `deadline`.

@@ -1,7 +1,10 @@
 //! One attempt to acquire a lease. It asks a majority of endpoints, and the others only if that is not enough.
 //! It then settles the token and checks the remaining validity. A failed attempt releases its locks everywhere.
+//!
+//! `standing` has the table of its states while it collects votes. [`waiting`] decides when a waiter asks again.
 
 mod messages;
+mod standing;
 mod votes;
 pub mod waiting;
 
@@ -10,18 +13,19 @@ use std::collections::VecDeque;
 
 pub use messages::{AttemptFailure, AttemptParams, Grant};
 
+use self::standing::{Standing, Verdict, Wait};
 use self::votes::{VoteAnswer, VoteRequest, Votes};
 use super::fence::FencingToken;
 use super::quorum::{EndpointId, EndpointSet};
 use super::tally::Tally;
-use super::time::{Moment, NS_PER_MS};
+use super::time::Moment;
 use super::validity;
 use super::wire::operation::{Action, Reply, Request, Round, Vote};
 
 #[derive(Debug)]
 enum Phase {
     /// Waiting for a majority. This includes waiting in the queue.
-    Voting,
+    Voting(Wait),
     /// The voters drew different tokens. Those with a smaller one are asked to raise it.
     Raising {
         grant: Grant,
@@ -54,7 +58,6 @@ pub struct Attempt {
     ticket: Option<u64>,
     /// Endpoints whose notifications reach the client.
     heard: EndpointSet,
-    queued: bool,
     /// The endpoints that the latest request was sent to.
     asked: EndpointSet,
     /// The latest [`REQUESTS_LEN_MAX`] requests, newest last.
@@ -80,15 +83,6 @@ const UNDO: Round = Round(2);
 /// Refreshes use this round and the following ones.
 const REFRESH: Round = Round(3);
 
-/// How many times longer to wait before asking the other endpoints if the lock is held.
-const HELD_FACTOR: u64 = 8;
-/// How long to wait for the rest of a hand-over before asking the other endpoints. It is short and fixed, because the
-/// lock is idle meanwhile, and a slow link of either client would delay all waiters.
-const HAND_OVER_NS_MAX: u64 = NS_PER_MS / 2;
-/// An attempt that has a part of the locks while another client has the rest waits at least this long for the
-/// missing replies. Then it gives its part back, and tries again.
-const SPLIT_NS_MIN: u64 = 20 * NS_PER_MS;
-
 /// The number of refreshes to remember. Refreshes are usually at least 50 ms apart. Forgetting
 /// one too early only costs time.
 const REQUESTS_LEN_MAX: usize = 64;
@@ -111,10 +105,9 @@ impl Attempt {
         let AttemptParams { quorum, proposal, t0, .. } = params;
         let mut attempt = Self {
             params,
-            phase: Phase::Voting,
+            phase: Phase::Voting(Wait::First),
             ticket,
             heard,
-            queued: false,
             asked: params.first,
             sent: VecDeque::new(),
             replies: quorum.ids().map(|_| None).collect(),
@@ -135,6 +128,7 @@ impl Attempt {
             self.sent.pop_front();
         }
         self.send(asked, self.asked);
+        self.phase = Phase::Voting(self.standing().wait());
     }
 
     fn send(&mut self, VoteRequest { round, proposal, .. }: VoteRequest, endpoints: EndpointSet) {
@@ -147,7 +141,7 @@ impl Attempt {
         self.request = Some(Request { endpoints, round, action });
     }
 
-    /// Sends the latest request to the endpoints that have not got it.
+    /// Sends the latest request to the endpoints that have not got it, and waits for all.
     fn ask_others(&mut self, now: Moment) {
         let all = self.params.quorum.all();
         let others = all.difference(self.asked);
@@ -156,6 +150,7 @@ impl Attempt {
             self.waiting_since = now;
             self.send(self.newest(), others);
         }
+        self.phase = Phase::Voting(self.standing().wait());
     }
 
     /// The latest request.
@@ -169,20 +164,20 @@ impl Attempt {
         match &self.phase {
             Phase::Won(grant) => Some(Ok(*grant)),
             Phase::Lost(failure) => Some(Err(*failure)),
-            Phase::Voting | Phase::Raising { .. } => None,
+            Phase::Voting(_) | Phase::Raising { .. } => None,
         }
     }
 
     /// Whether votes are still counted.
     #[must_use]
     pub const fn is_voting(&self) -> bool {
-        matches!(self.phase, Phase::Voting)
+        matches!(self.phase, Phase::Voting(_))
     }
 
     /// Whether the lock is held and the attempt is waiting for it in the queue.
     #[must_use]
     pub const fn is_queued(&self) -> bool {
-        self.queued && matches!(self.phase, Phase::Voting)
+        matches!(self.phase, Phase::Voting(Wait::Turn))
     }
 
     /// Whether the attempt is queued, and found the lock free elsewhere. The holder probably lacks it there.
@@ -243,30 +238,12 @@ impl Attempt {
     /// When to call [`handle_timeout`](Self::handle_timeout).
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Moment> {
-        let waits = self.outcome().is_none() && !self.is_queued();
-        waits.then(|| self.waiting_since.plus_ns(self.patience_ns()))
-    }
-
-    /// How long to wait for the missing replies before asking the other endpoints, or deciding without them.
-    fn patience_ns(&self) -> u64 {
-        let AttemptParams { patience_ns, patience_ns_max, reply_timeout_ms, .. } = self.params;
-        let timeout_ns = u64::from(reply_timeout_ms) * NS_PER_MS;
-        let is_held = self.count(|reply| matches!(reply, Reply::Held { .. } | Reply::Waiting { .. })) > 0;
-        let held_ns = patience_ns.saturating_mul(HELD_FACTOR);
-        match (self.is_voting(), self.may_ask_others()) {
-            (true, true) if self.was_handed_over() => HAND_OVER_NS_MAX.min(timeout_ns),
-            (true, true) if !is_held => patience_ns.min(timeout_ns),
-            // Where the lock is known to be held, a lock on another endpoint would only be in the holder's way.
-            (true, true) => held_ns.min(patience_ns_max),
-            (true, false) if self.ticket.is_some() && self.votes().is_split(self.params.quorum) => {
-                held_ns.max(SPLIT_NS_MIN).min(timeout_ns)
-            }
-            _ => timeout_ns,
-        }
-    }
-
-    fn may_ask_others(&self) -> bool {
-        self.asked != self.params.quorum.all()
+        let length_ns = match self.phase {
+            Phase::Voting(wait) => wait.length_ns(&self.params)?,
+            Phase::Raising { .. } => self.params.reply_timeout_ns(),
+            Phase::Won(_) | Phase::Lost(_) => return None,
+        };
+        Some(self.waiting_since.plus_ns(length_ns))
     }
 
     /// Handles a reply from an endpoint. Read `now` after the reply has arrived.
@@ -315,11 +292,10 @@ impl Attempt {
     /// it has granted the lock, and an endpoint that forgot this attempt, or was not asked first, queues it.
     /// Read `now` before the first byte is sent.
     pub fn handle_refresh(&mut self, now: Moment, proposal: u64) {
-        if !matches!(self.phase, Phase::Voting) || self.ticket.is_none() {
+        if !self.is_voting() || self.ticket.is_none() {
             return;
         }
         let round = if self.newest().round == VOTE { REFRESH } else { self.newest().round.next() };
-        self.queued = false;
         self.waiting_since = now;
         self.asked = self.params.quorum.all();
         self.ask(VoteRequest { round, proposal, t: now });
@@ -345,7 +321,7 @@ impl Attempt {
 
     /// Ends the wait. Without a majority by now, the attempt fails.
     pub fn handle_end_of_wait(&mut self) {
-        if matches!(self.phase, Phase::Voting) {
+        if self.is_voting() {
             self.is_timed_out = true;
             self.lose(self.classify());
         }
@@ -357,7 +333,7 @@ impl Attempt {
         if self.poll_timeout().is_none_or(|at| at > now) {
             return;
         }
-        if self.is_voting() && self.may_ask_others() {
+        if matches!(self.phase, Phase::Voting(Wait::First | Wait::Holder | Wait::HandOver)) {
             self.ask_others(now);
         } else {
             self.is_timed_out = true;
@@ -398,7 +374,7 @@ impl Attempt {
                 return;
             }
         }
-        if !matches!(self.phase, Phase::Voting) {
+        if !self.is_voting() {
             // Keep the reply for the error message only. A vote that has been counted stays as it is. A
             // request that was dropped, because the outcome was known, says nothing about the endpoint.
             if !matches!(reply, Reply::Dropped(_)) {
@@ -430,6 +406,8 @@ impl Attempt {
                 continue;
             };
             let newest = answered.to.round == round;
+            votes.has_seen_holder |= matches!(reply, Reply::Held { .. } | Reply::Waiting { .. });
+            votes.was_handed_over |= answered.handed_over;
             match reply {
                 Reply::Granted { .. } => {
                     votes.yes.insert(endpoint);
@@ -444,29 +422,26 @@ impl Attempt {
         votes
     }
 
+    fn standing(&self) -> Standing {
+        Standing {
+            quorum: self.params.quorum,
+            votes: self.votes(),
+            asked: self.asked.len(),
+            reported: self.reported(),
+            may_queue: self.ticket.is_some(),
+            is_refresh: self.newest().round != VOTE,
+        }
+    }
+
     /// Decides the attempt if the replies so far allow it.
     fn decide(&mut self, now: Moment) {
-        let quorum = self.params.quorum;
-        let votes = self.votes();
-        let Votes { yes, places, unable, has_asked_for_yes, .. } = votes;
-        let out = votes.held + unable;
-        self.queued = false;
-        if yes.len() >= quorum.majority() {
-            self.settle_token(now, yes);
-        } else if out + places > quorum.spare() {
-            // The missing replies cannot complete a majority. If a refresh still finds the lock split between
-            // waiters, the queues disagree on who is first, and waiting would block everyone.
-            let is_new = self.newest().round == VOTE;
-            let keeps_places = is_new || !has_asked_for_yes || places >= quorum.majority();
-            if self.ticket.is_some() && out <= quorum.spare() && keeps_places {
-                self.queued = true;
-            } else if self.reason_is_clear(votes.total()) {
-                self.lose(self.classify());
-            } else {
-                self.ask_others(now);
-            }
-        } else if unable > 0 || votes.total() >= self.asked.len() && !votes.is_handing_over(quorum) {
-            self.ask_others(now);
+        let standing = self.standing();
+        match standing.verdict() {
+            Some(Verdict::Majority) => self.settle_token(now, standing.votes.yes),
+            Some(Verdict::Queued) => self.phase = Phase::Voting(Wait::Turn),
+            Some(Verdict::Refused) => self.lose(self.classify()),
+            Some(Verdict::Short) => self.ask_others(now),
+            None => self.phase = Phase::Voting(standing.wait()),
         }
     }
 
@@ -532,14 +507,6 @@ impl Attempt {
         } else if raise.has_failed() {
             self.lose(AttemptFailure::NoQuorum);
         }
-    }
-
-    /// Whether the missing replies can no longer turn "no quorum" into "held".
-    fn reason_is_clear(&self, voted: u32) -> bool {
-        let reported = self.reported();
-        let quorum = self.params.quorum;
-        let pending = quorum.endpoints().saturating_sub(voted);
-        reported >= quorum.majority() || reported + pending < quorum.majority()
     }
 
     /// How many endpoints reported the state of the lock.

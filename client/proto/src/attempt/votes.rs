@@ -34,6 +34,10 @@ pub(super) struct Votes {
     pub(super) held: u32,
     /// The number of endpoints that cannot vote, or may not have.
     pub(super) unable: u32,
+    /// Whether any endpoint said that somebody else has the lock, also in reply to an earlier request.
+    pub(super) has_seen_holder: bool,
+    /// Whether any endpoint handed the lock over.
+    pub(super) was_handed_over: bool,
 }
 
 impl Votes {
