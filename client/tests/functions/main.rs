@@ -4,6 +4,8 @@
 #[path = "../common/library.rs"]
 mod library;
 
+#[cfg(target_os = "linux")]
+mod differential;
 mod eviction;
 mod listeners;
 mod member;

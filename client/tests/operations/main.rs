@@ -22,6 +22,7 @@ mod one_holder;
 mod outages;
 mod released_libraries;
 mod restarts;
+mod set_moves;
 mod single_server;
 mod spelling;
 mod topologies;

@@ -1,6 +1,5 @@
 //! Tests a lease from acquisition to shutdown: work under it, manual renewal, heartbeats, limits, draining. All in
 //! virtual time, so that no pause of the machine ends a lease.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::time::Duration;
 

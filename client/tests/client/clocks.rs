@@ -1,5 +1,4 @@
 //! Tests endpoints' clocks that jump.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::time::Duration;
 

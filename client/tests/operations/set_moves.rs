@@ -1,7 +1,6 @@
 //! Tests operators' commands: replace, add and remove endpoints, and forget a set that lost its majority.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod common;
+use crate::common;
 
 use std::time::Duration;
 

@@ -4,11 +4,8 @@
 //!
 //! The real server uses a separate clock, which is stopped except when time should pass. So both see the same
 //! time in each step, and the duration of a step does not matter.
-#![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "common/library.rs"]
-mod library;
+use crate::library;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
