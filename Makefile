@@ -1,12 +1,16 @@
 # What there is to do here. The work is in scripts/, so that it can be run without make as well.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo payments crashes check test long rollout semver prove fuzz bench alerts renewals chaos splits doc fmt lint package
+.PHONY: help demo payments crashes check test long released rollout semver prove fuzz bench alerts renewals chaos splits doc fmt lint package
 
 # With it, `cd` prints the folder into the output of scripts.
 unexport CDPATH
 
-# Where cargo puts what it builds.
+# Where cargo puts what it builds. Its configuration may name another folder, and scripts read only the variable.
+CONFIGURED := $(shell cargo metadata --no-deps --format-version 1 2>/dev/null | sed -nE 's/.*"target_directory":"([^"]*)".*/\1/p')
+ifneq ($(or $(CONFIGURED),$(CURDIR)/target),$(CURDIR)/target)
+export CARGO_TARGET_DIR := $(CONFIGURED)
+endif
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 
 # `$(WITH) TOOL... -- COMMAND` runs a command with servers and tools. Missing ones are unpacked into target/tools.
@@ -16,8 +20,9 @@ help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 demo: ## SET NX PX and leasehold through the same pauses, side by side, in a minute: contention, p99, what was booked twice
-	@cargo build --release --locked -p loadgen --no-default-features
-	@$(WITH) redis -- "$(TARGET)/release/loadgen" demo
+	@test -x "$(TARGET)/demo/loadgen" || echo "==> building loadgen, once: about four minutes on two cores. The demo then takes one."
+	@cargo build --profile demo --locked -p loadgen --no-default-features
+	@$(WITH) redis -- "$(TARGET)/demo/loadgen" demo
 
 check: ## Run what a change to the client needs: its tests, and the simulator
 	@cargo fmt --all --check
@@ -28,6 +33,9 @@ test: ## Run everything that must hold: tests on real servers, examples, command
 
 long: ## Run the tests that take longer: hours of outage, millions of rows
 	@$(WITH) all -- scripts/long
+
+released: ## Build and run the programs that were written for released versions, with today's crates
+	@$(WITH) all -- scripts/released
 
 # The released commit that `make rollout` and `make semver` compare with: a folder in verify/released.
 RELEASE ?= b795f8ed

@@ -15,6 +15,9 @@ fn main() {
     let rustc = env::var("RUSTC").unwrap_or_else(|_| "rustc".to_owned());
     let compiler = answer(&rustc, &["--version"]).unwrap_or_else(|| "unknown".to_owned());
     println!("cargo:rustc-env=LOADGEN_COMPILER={compiler}");
+    // Cargo tells only whether a profile descends from `release`. The profile `demo` does, at this level.
+    let is_demo = env::var("OPT_LEVEL").is_ok_and(|level| level == "1");
+    println!("cargo:rustc-env=LOADGEN_OPTIMISED={}", if is_demo { "demo" } else { "release" });
     // No git, or no repository: a result can do without a commit, but not with a wrong one.
     let Some(commit) = git(&["rev-parse", "HEAD"]) else { return };
     println!("cargo:rustc-env=LOADGEN_COMMIT={commit}");

@@ -262,7 +262,7 @@ pub(crate) struct Environment {
     pub(crate) dirty: Option<bool>,
     /// The compiler that built this program.
     pub(crate) compiler: String,
-    /// The build profile: `release` or `debug`.
+    /// The build profile: `release`, `demo` or `debug`.
     pub(crate) profile: String,
     /// The processor's name, if the system reports it.
     pub(crate) cpu: Option<String>,
@@ -409,7 +409,7 @@ impl Environment {
             commit: option_env!("LOADGEN_COMMIT").map(str::to_owned),
             dirty: option_env!("LOADGEN_DIRTY").map(|dirty| dirty == "true"),
             compiler: env!("LOADGEN_COMPILER").to_owned(),
-            profile: if cfg!(debug_assertions) { "debug" } else { "release" }.to_owned(),
+            profile: if cfg!(debug_assertions) { "debug" } else { env!("LOADGEN_OPTIMISED") }.to_owned(),
             cpu: cpu_model(),
             cores: thread::available_parallelism()
                 .map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(u32::MAX)),
