@@ -257,7 +257,7 @@ impl LeaseHandle {
     }
 
     /// The fencing token: larger than the token of every earlier lease on this name. It stays readable after
-    /// a loss. Each [name](Self::each_name) has its own.
+    /// a loss. With several names, this is the token of the first that was requested; [each](Self::each_name) has its own.
     #[must_use]
     pub fn fencing_token(&self) -> FencingToken {
         self.shared.fencing_token()

@@ -35,6 +35,16 @@
 //!   few milliseconds before the deadline. [`Lease::expiring_soon`](LeaseHandle::expiring_soon) warns when a fifth
 //!   of the TTL is left.
 //!
+//! # Where to begin
+//!
+//! | you want | see |
+//! |---|---|
+//! | one holder | [`Client::lease`], [`LeaseRequest`] |
+//! | one leader | [`Client::elect`] |
+//! | up to N holders, several names, one start in each period | [`LeaseRequest::holders`], [`LeaseRequest::and`], [`LeaseRequest::once_per`] |
+//! | to know when a lease ends, and why | [`LeaseHandle::lost`], [`LossReason`] |
+//! | tests without servers | [`memory`] |
+//!
 //! # Features
 //!
 //! * `tls`: `rediss://` endpoints. Needs a C compiler.
@@ -42,7 +52,7 @@
 //!
 //! # Layout
 //!
-//! A module imports only from the lines below its own.
+//! For contributors. A module imports only from the lines below its own.
 //!
 //! * [`admin`]: operators' commands. `lease_holder`: asks who holds a lease.
 //! * `client`, `request`: [`Client`] makes a [`LeaseRequest`].

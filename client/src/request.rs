@@ -79,9 +79,9 @@ impl LeaseRequest {
     }
 
     /// Lets this many callers hold the lease at a time. Every caller must use the same number for this name.
-    /// Default, and least: one.
+    /// Default: one, which locks the name itself. Zero counts as one.
     ///
-    /// Each holder has a name and tokens of its own: `import.1`, `import.2` and so on, as with
+    /// With more, each holder has a name and tokens of its own: `import.1`, `import.2` and so on, as with
     /// `leasehold run --holders`. With [`once_per`](Self::once_per), as many starts are granted in each period.
     ///
     /// **With [`and`](Self::and), this takes a slot of each name.** `holders(3).and("account:7")` locks `account:7.1`

@@ -146,7 +146,7 @@ impl LeaseName {
         self.escaped.as_deref().unwrap_or(&self.text)
     }
 
-    /// The token counter that this name uses: the CRC-32C of its key, modulo [`STRIPES`].
+    /// The token counter that this name uses: the CRC-32C of its key, modulo 4,096.
     #[must_use]
     pub fn stripe(&self) -> u32 {
         crc32c(self.key().as_bytes()) % STRIPES

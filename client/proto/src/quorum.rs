@@ -53,7 +53,7 @@ impl Quorum {
     /// The quorum of a set of `endpoints`.
     ///
     /// # Errors
-    /// [`QuorumError`] for zero, for more than [`ENDPOINTS_MAX`], and for an even number, which tolerates no
+    /// [`QuorumError`] for zero, for more than 15, and for an even number, which tolerates no
     /// more failures than one endpoint fewer.
     pub fn new(endpoints: usize) -> Result<Self, QuorumError> {
         match u8::try_from(endpoints) {
@@ -64,7 +64,7 @@ impl Quorum {
         }
     }
 
-    /// The quorum of `listed` endpoints, at most [`ENDPOINTS_MAX`], in a set of `members`. A list with too
+    /// The quorum of `listed` endpoints, at most 15, in a set of `members`. A list with too
     /// few members cannot reach a majority.
     #[must_use]
     pub fn of(listed: usize, members: usize) -> Self {
