@@ -70,7 +70,7 @@ end
 -- a client that still reaches the old one objects, and the old one keeps its place. Each change alters
 -- this server's voter text, so every client looks at this server again before it votes for them.
 
-local OBJECTION_US = 5000000 -- how long new claims are ignored after an objection or a claim
+local OBJECTION_US = 5000000 -- how long other processes cannot apply after an objection or an application
 local ADDRESSES_MAX = 8 -- how many addresses to remember for each member
 
 local function read_peers(text)
@@ -127,8 +127,8 @@ local function introduce(id, process, address)
     if address ~= '-' then add_address(peer, address) end
   elseif process ~= peer.next and now_us - max(peer.objected_us or 0, peer.next and peer.claimed_us or 0) >= OBJECTION_US then
     -- Each change makes all clients introduce their processes again. OBJECTION_US limits how often,
-    -- if they reach two new ones. A new claim inherits the due time of the one it replaces, whose
-    -- process never counted. The last claim counts too, so a replaced process cannot return at once.
+    -- if they reach two new ones. A new applicant inherits the due time of the one it replaces, which
+    -- never counted. The last application counts too, so a replaced process cannot return at once.
     local over_us = max(space.voted_us, peer.claimed_us or 0) + space.ttl_ms * 1010
     peer.next_us = peer.next and peer.next_us or max(now_us, over_us)
     peer.next = process
@@ -225,7 +225,7 @@ local function write_record()
   -- After a failover, a connection may stay open and lead to another process.
   space.voter = space.started == '1' and space.set .. ':' .. space.id .. (space.view > 0 and ':' .. space.view or '')
     .. (space.failovers and ':' .. space.process or '')
-  space.record, space.expires_ms = nil, 0 -- if the write fails, memory must not claim that it succeeded
+  space.record, space.expires_ms = nil, 0 -- if the write fails, memory must not say that it succeeded
   local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s',
     space.witness, space.id, space.set, space.started, space.ttl_ms, space.members, space.from,
     space.quarantine_until_us, space.view, peers_text(false))
@@ -263,14 +263,14 @@ end
 --
 -- A server that may evict keys also reads its count of evicted keys in every call that can vote. Nothing is evicted during a call.
 
-local looked_at_us = -1
+local inspected_us = -1
 local replication = false -- why this server may vote only in a set that is made for failovers, and what to change
 local trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
 local is_cluster = false
 local CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
 local may_evict, evicted_keys = false, '0'
-local LOOK_US = 100000
+local INSPECTION_US = 100000
 
 -- Returns the value of a field, or nil if it is missing. Finds it by plain search, because a pattern would take longer than INFO itself.
 local function info_field(info, name)
@@ -282,8 +282,8 @@ local function has_evicted()
   return info_field(call('INFO', 'stats'), 'evicted_keys') ~= evicted_keys
 end
 
-local function is_look_due()
-  return now_us - looked_at_us >= LOOK_US or now_us < looked_at_us or may_evict and has_evicted()
+local function is_inspection_due()
+  return now_us - inspected_us >= INSPECTION_US or now_us < inspected_us or may_evict and has_evicted()
 end
 
 local function find_replication(info)
@@ -338,7 +338,7 @@ local function read_info()
   error({err = 'NOTREADY ' .. problem .. ', so it cannot see whether it may vote: use another server, see "Managed services" in docs/operations.md'})
 end
 
-local function look()
+local function inspect()
   local info = read_info()
   is_cluster = info_field(info, 'cluster_enabled') == '1'
   if not find(info, 'role:master', 1, true) then
@@ -351,7 +351,7 @@ local function look()
   if previous_id ~= promotion and match(previous_id or '', '[^0]') then spaces, callers = {}, {} end
   promotion = previous_id
   for _, of in pairs(spaces) do
-    if now_us < looked_at_us then set_back(of, looked_at_us - now_us) end
+    if now_us < inspected_us then set_back(of, inspected_us - now_us) end
     if now_us < of.queue_until_us then
       of.eavesdroppers = count_eavesdroppers(of)
     elseif of.queued_len > 0 then
@@ -361,18 +361,18 @@ local function look()
   end
   -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
   local evicted = info_field(info, 'evicted_keys')
-  if evicted ~= evicted_keys and looked_at_us >= 0 and (evicted ~= '0' or may_evict) then
+  if evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or may_evict) then
     for _, of in pairs(spaces) do start_quarantine(of, max(of.ttl_ms, 1), 'keys were evicted, because its memory is full') end
   end
   evicted_keys = evicted
   may_evict = info_field(info, 'maxmemory') ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
-  replication, looked_at_us = find_replication(info), now_us
+  replication, inspected_us = find_replication(info), now_us
 end
 
 -- Compares the record in memory with the one in the data. If they differ, votes may be lost, or old ones may be back: the record
 -- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
 local function settle(name)
-  look()
+  inspect()
   space = spaces[name] or new_space(name)
   -- Without a hash tag, the keys would be in different slots.
   if is_cluster and not find(name, '{', 1, true) then error({err = 'NOTREADY ' .. CLUSTER}) end
@@ -407,7 +407,7 @@ local function settle(name)
     space.witness = random_id()
     write_record()
     spaces[name] = space
-  elseif math.abs(clock_by_record() - now_us) >= LOOK_US then
+  elseif math.abs(clock_by_record() - now_us) >= INSPECTION_US then
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
   return reason
@@ -944,7 +944,7 @@ end
 local function begin(name, voter)
   space = spaces[name]
   if space then now_us = clock_by_record() end
-  if not space or is_look_due() then
+  if not space or is_inspection_due() then
     read_clock()
     local reason = settle(name)
     if reason then return reason end
@@ -1011,7 +1011,7 @@ local function acquire_one(arguments)
     and (not replication or of.failovers) and not (may_evict and has_evicted()) then
     local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
     local ahead_us = proposal - time_us
-    if time_us >= looked_at_us and time_us < looked_at_us + LOOK_US and time_us >= of.plain_from_us
+    if time_us >= inspected_us and time_us < inspected_us + INSPECTION_US and time_us >= of.plain_from_us
       and ahead_us <= PROPOSAL_SLACK_US and ahead_us >= -PROPOSAL_SLACK_US and (ttl == of.fit_ttl or ttl - of.ttl_ms <= 0) then
       space, now_us, of.voted_us, of.fit_ttl = of, time_us, time_us, ttl
       local asked = time_us + ahead_us
@@ -1026,7 +1026,7 @@ end
 local function release_one(arguments)
   local caller, lock, owner = arguments[1], arguments[2], arguments[3]
   local of = callers[caller] or space_of(caller)
-  if of and looked_at_us >= of.plain_from_us and (of.queued_len == 0 or not of.queued[sub(lock, #of.lock + 1)]) then
+  if of and inspected_us >= of.plain_from_us and (of.queued_len == 0 or not of.queued[sub(lock, #of.lock + 1)]) then
     local held = pcall_redis('GET', lock)
     if held and not held.err and find(held, owner, 1, true) == 1 then
       call('DEL', lock)
@@ -1285,7 +1285,7 @@ local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'mem
 
 local function depart(arguments)
   read_clock()
-  look()
+  inspect()
   local leaving = {nonce = arguments[2], spaces = {}}
   -- This user may lack the right to read the keys of every space, so `settle` compares the records later.
   for name, of in pairs(spaces) do
@@ -1303,7 +1303,7 @@ end
 
 local function arrive(arguments)
   read_clock()
-  look()
+  inspect()
   local from = new_space(arguments[1])
   call('SELECT', from.database)
   local packed = read_text(from.handover)
