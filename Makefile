@@ -20,7 +20,7 @@ help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 demo: ## SET NX PX and leasehold through the same pauses, side by side, in a minute: contention, p99, what was booked twice
-	@test -x "$(TARGET)/demo/loadgen" || echo "==> building loadgen, once: about four minutes on two cores. The demo then takes one."
+	@test -x "$(TARGET)/demo/loadgen" || echo "==> building loadgen, once: about five minutes on two cores. The demo then takes one."
 	@cargo build --profile demo --locked -p loadgen --no-default-features
 	@$(WITH) redis -- "$(TARGET)/demo/loadgen" demo
 
