@@ -215,19 +215,21 @@ async fn word_that_is_lost_on_one_endpoint_while_another_is_down_is_made_up_for_
     common::eventually("it is queued everywhere", || queues_are(&servers, "job", 1)).await;
     servers.server(2).kill().unwrap();
     // Does the same as the first server's hand-over, but without the notification.
+    // The lock outlasts the test, so only asking can end the wait.
     let given = "local key = redis.call('KEYS', 'lh:waiter:*:job')[1]
-        local owner = string.sub(redis.call('GET', key), 1, 32)
+        local owner, stripe = string.match(redis.call('GET', key), '^(%x+) %d+ (%d+)')
         redis.call('DEL', key, 'lh:queue:job')
-        redis.call('SET', 'lh:lock:job', owner .. ':4102444800000000', 'PX', 10000)
+        redis.call('SET', 'lh:lock:job', owner .. ':4102444800000000', 'PX', 60000)
+        redis.call('SET', 'lh:fence:' .. stripe, '4102444800000000')
         return owner";
     servers.servers()[0].command(&["EVAL", given, "0"]).unwrap();
     drop(lease.release().await);
     let lease = common::soon("the hand-over", waiting).await.unwrap().unwrap();
-    assert_eq!(
-        lease.fencing_token().get(),
-        4_102_444_800_000_000,
-        "the larger token is raised where it is not"
-    );
+    // A waiter that asks before the release has one vote only. It gives that back, and draws the next token.
+    let token = lease.fencing_token().get();
+    assert!(token >= 4_102_444_800_000_000, "the larger token counts, not {token}");
+    let raised = common::lock_value(&servers.servers()[1], "job").unwrap();
+    assert!(raised.ends_with(&format!(":{token}")), "it is raised where it was smaller: {raised}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
