@@ -158,7 +158,8 @@ impl EndpointSet {
 
     /// The endpoints, in order.
     pub fn iter(self) -> impl Iterator<Item = EndpointId> {
-        (0..16).map(EndpointId).filter(move |&endpoint| self.contains(endpoint))
+        let from_here = move |&index: &u8| u32::from(self.0) >> index != 0;
+        (0..=16).take_while(from_here).map(EndpointId).filter(move |&endpoint| self.contains(endpoint))
     }
 }
 

@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 pub use messages::{AttemptFailure, AttemptParams, Grant};
 
 use self::standing::{Standing, Verdict, Wait};
-use self::votes::{VoteAnswer, VoteRequest, Votes};
+use self::votes::{VoteAnswer, VoteRequest, Votes, is_report};
 use super::fence::FencingToken;
 use super::quorum::{EndpointId, EndpointSet};
 use super::tally::Tally;
@@ -406,6 +406,7 @@ impl Attempt {
                 continue;
             };
             let newest = answered.to.round == round;
+            votes.reported += u32::from(is_report(reply));
             votes.has_seen_holder |= matches!(reply, Reply::Held { .. } | Reply::Waiting { .. });
             votes.was_handed_over |= answered.handed_over;
             match reply {
@@ -427,7 +428,6 @@ impl Attempt {
             quorum: self.params.quorum,
             votes: self.votes(),
             asked: self.asked.len(),
-            reported: self.reported(),
             may_queue: self.ticket.is_some(),
             is_refresh: self.newest().round != VOTE,
         }
@@ -509,12 +509,6 @@ impl Attempt {
         }
     }
 
-    /// How many endpoints reported the state of the lock.
-    fn reported(&self) -> u32 {
-        let held = |reply: &Reply| matches!(reply, Reply::Held { .. } | Reply::Waiting { .. });
-        self.count(|reply| held(reply) || matches!(reply, Reply::Granted { .. } | Reply::NotALock))
-    }
-
     fn count(&self, wanted: impl Fn(&Reply) -> bool) -> u32 {
         let replies = self.replies.iter().flatten().filter(|reply| wanted(reply)).count();
         u32::try_from(replies).unwrap_or(u32::MAX)
@@ -538,7 +532,7 @@ impl Attempt {
             _ if self.count(|reply| matches!(reply, Reply::TtlTooLong { .. })) > quorum.spare() => {
                 AttemptFailure::TtlTooLong { max_ms: too_long.min().unwrap_or_default() }
             }
-            Some(left_ms) if self.reported() >= quorum.majority() => AttemptFailure::Held { left_ms },
+            Some(left_ms) if self.count(is_report) >= quorum.majority() => AttemptFailure::Held { left_ms },
             _ => AttemptFailure::NoQuorum,
         }
     }

@@ -29,8 +29,6 @@ pub(super) struct Standing {
     pub(super) votes: Votes,
     /// How many endpoints got the latest request.
     pub(super) asked: u32,
-    /// How many endpoints reported the state of the lock, in reply to any request.
-    pub(super) reported: u32,
     /// Whether the caller may join queues.
     pub(super) may_queue: bool,
     /// Whether the latest request repeats an earlier one.
@@ -88,7 +86,8 @@ impl Standing {
     /// Whether the missing replies can no longer turn "no quorum" into "held".
     const fn is_reason_clear(&self) -> bool {
         let pending = self.quorum.endpoints().saturating_sub(self.votes.total());
-        self.reported >= self.quorum.majority() || self.reported + pending < self.quorum.majority()
+        self.votes.reported >= self.quorum.majority()
+            || self.votes.reported + pending < self.quorum.majority()
     }
 
     /// What an attempt that is not queued waits for.

@@ -3,7 +3,7 @@
 use crate::quorum::{EndpointSet, Quorum};
 use crate::time::Moment;
 use crate::validity;
-use crate::wire::operation::Round;
+use crate::wire::operation::{Reply, Round};
 
 /// A request sent to several endpoints.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +34,8 @@ pub(super) struct Votes {
     pub(super) held: u32,
     /// The number of endpoints that cannot vote, or may not have.
     pub(super) unable: u32,
+    /// The number of endpoints that reported the state of the lock, in reply to any request.
+    pub(super) reported: u32,
     /// Whether any endpoint said that somebody else has the lock, also in reply to an earlier request.
     pub(super) has_seen_holder: bool,
     /// Whether any endpoint handed the lock over.
@@ -57,6 +59,11 @@ impl Votes {
             && self.places + self.held > 0
             && self.yes.len() + self.places + self.held >= quorum.majority()
     }
+}
+
+/// Whether a reply tells the state of the lock.
+pub(super) const fn is_report(reply: &Reply) -> bool {
+    matches!(reply, Reply::Granted { .. } | Reply::Held { .. } | Reply::Waiting { .. } | Reply::NotALock)
 }
 
 impl VoteAnswer {
