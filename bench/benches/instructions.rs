@@ -18,8 +18,8 @@ use clap::{Parser, ValueEnum};
 use futures::future::try_join_all;
 use leasehold::{Client, admin};
 use leasehold_bench::contender::{Contender, Failure, Quorum, Rslock, TTL};
-use leasehold_bench::fixture;
 use leasehold_bench::machine::Machine;
+use leasehold_bench::output;
 use leasehold_bench::table::{Findings, Row};
 use leasehold_test_servers::{Server, ServerOptions, ServerProgram};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
@@ -100,7 +100,7 @@ async fn main() -> Result<(), Failure> {
         }
     }
     let findings = Findings {
-        started: fixture::now(),
+        started: output::now(),
         machine: Machine::look(&program),
         what: "instructions and messages to acquire and release one lock, counted by callgrind and INFO"
             .to_owned(),

@@ -16,8 +16,8 @@ use clap::Parser;
 use hdrhistogram::Histogram;
 use leasehold::{Client, Lease, LossReport, Observer, RenewalReport, admin};
 use leasehold_bench::contender::Failure;
-use leasehold_bench::fixture;
 use leasehold_bench::machine::Machine;
+use leasehold_bench::output;
 use leasehold_bench::sample::{process_cpu, servers_cpu};
 use leasehold_test_servers::{RedisServers, ServerProgram};
 use serde::Serialize;
@@ -107,8 +107,8 @@ fn main() -> Result<(), Failure> {
     let options = Options::parse();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let report = runtime.block_on(measure(&options))?;
-    let folder = fixture::folder(options.out.as_deref(), "renewals", &report.started);
-    fixture::write(&folder, "table.md", "renewals.json", &report.to_string(), &report)?;
+    let folder = output::folder(options.out.as_deref(), "renewals", &report.started);
+    output::write(&folder, "table.md", "renewals.json", &report.to_string(), &report)?;
     if report.lost > 0 || report.burst > report.burst_max {
         return Err("leases were lost, or renewed in bursts".into());
     }
@@ -117,7 +117,7 @@ fn main() -> Result<(), Failure> {
 
 async fn measure(options: &Options) -> Result<Report, Failure> {
     let machine = Machine::look(&ServerProgram::find()?);
-    let started = fixture::now();
+    let started = output::now();
     let servers = RedisServers::start()?;
     admin::declare_new(Client::builder().endpoints(servers.urls())).await?;
     let ttl = Duration::from_secs(options.ttl.into());

@@ -4,7 +4,7 @@
 //!
 //! * [`contender`]: the locks. [`sample`]: measures both under one load, in a closed loop.
 //! * [`table`]: results as a table and as JSON.
-//! * [`machine`]: describes the machine. [`fixture`]: starts three servers and writes results.
+//! * [`machine`]: describes the machine. [`fixture`]: starts three servers. [`output`]: writes results.
 //!
 //! `benches/` has one file for each question. `cycles`: free locks. `links`: slow links. `renewals`: 100,000
 //! leases of one client. `memory`: leases and waiters. `instructions`: what one grant costs, also on a busy
@@ -13,5 +13,6 @@
 pub mod contender;
 pub mod fixture;
 pub mod machine;
+pub mod output;
 pub mod sample;
 pub mod table;

@@ -7,8 +7,8 @@ use comfy_table::{Cell, CellAlignment, Table, presets};
 use serde::Serialize;
 
 use crate::contender::Failure;
-use crate::fixture;
 use crate::machine::Machine;
+use crate::output;
 
 /// The results of a measurement, row by row.
 #[derive(Clone, Debug, Serialize)]
@@ -32,8 +32,8 @@ impl Findings {
     /// # Errors
     /// If the folder cannot be written to.
     pub fn write(&self, out: Option<&Path>, name: &str) -> Result<(), Failure> {
-        let folder = fixture::folder(out, "bench", &self.started);
-        fixture::write(&folder, &format!("{name}.txt"), &format!("{name}.json"), &self.to_string(), self)
+        let folder = output::folder(out, "bench", &self.started);
+        output::write(&folder, &format!("{name}.txt"), &format!("{name}.json"), &self.to_string(), self)
     }
 }
 

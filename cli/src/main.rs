@@ -5,6 +5,7 @@ mod duration;
 mod elect;
 mod endpoints;
 mod exit;
+mod holder;
 #[cfg(target_os = "linux")]
 mod init;
 mod job;

@@ -7,7 +7,7 @@ use leasehold::{ClientBuilder, admin};
 use tokio::time;
 
 use crate::endpoints::Endpoints;
-use crate::status::{holder, is_held};
+use crate::holder::{holder, is_held};
 use crate::text::log;
 
 /// How long to look at first: a server that is down must not delay a command for longer.

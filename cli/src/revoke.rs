@@ -7,6 +7,7 @@ use clap::Args;
 use leasehold::admin::{self, AdminError, LeaseReport, LeaseStanding};
 
 use crate::endpoints::Endpoints;
+use crate::holder::holder;
 use crate::text::{log, say, span};
 use crate::{other_lease, status};
 
@@ -39,7 +40,7 @@ pub(crate) async fn run(args: RevokeArgs) -> Result<ExitCode, AdminError> {
     }
     other_lease::warn(&args.endpoints, &builder, &args.name, 1).await;
     let lease = revoked?;
-    say!("revoked: {} can no longer be renewed by its holder, {}", lease.name, status::holder(&lease));
+    say!("revoked: {} can no longer be renewed by its holder, {}", lease.name, holder(&lease));
     if !args.wait {
         say!("it ends within {}; the next holder gets it then", span(lease.left.unwrap_or_default()));
         return Ok(ExitCode::SUCCESS);

@@ -6,12 +6,11 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use leasehold::ClientBuilder;
-use leasehold::admin::{
-    self, AdminError, EndpointReport, Holder, JobRun, LeaseReport, LeaseStanding, Status,
-};
+use leasehold::admin::{self, AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Status};
 use serde_json::{Value, json};
 
 use crate::endpoints::Endpoints;
+use crate::holder::{holder, is_held};
 use crate::other_lease;
 use crate::text::{print_json, print_line, print_table, say, span};
 
@@ -83,11 +82,6 @@ pub(crate) async fn find_slots(builder: &ClientBuilder, name: &str) -> Vec<Lease
     };
     let all = admin::status(builder, None, SEARCHED_MAX).await.map(|status| status.leases);
     all.unwrap_or_default().into_iter().filter(is_slot).collect()
-}
-
-/// Whether somebody may be at work under the lease.
-pub(crate) const fn is_held(lease: &LeaseReport) -> bool {
-    !matches!(lease.standing, LeaseStanding::Free | LeaseStanding::Unknown | LeaseStanding::NotALock)
 }
 
 fn has_majority(endpoints: &[EndpointReport]) -> bool {
@@ -187,10 +181,6 @@ fn print_endpoints(endpoints: &[EndpointReport]) {
         let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
         say!("endpoint {endpoint} {}{reason}", if *votes { "votes" } else { "does not vote" });
     }
-}
-
-pub(crate) fn holder(lease: &LeaseReport) -> String {
-    lease.holder.as_ref().map_or_else(|| "unknown".to_owned(), Holder::to_string)
 }
 
 /// Describes the state of a lease.

@@ -1,0 +1,12 @@
+//! Whether a lease is held, and by whom.
+
+use leasehold::admin::{Holder, LeaseReport, LeaseStanding};
+
+/// Whether somebody may be at work under the lease.
+pub(crate) const fn is_held(lease: &LeaseReport) -> bool {
+    !matches!(lease.standing, LeaseStanding::Free | LeaseStanding::Unknown | LeaseStanding::NotALock)
+}
+
+pub(crate) fn holder(lease: &LeaseReport) -> String {
+    lease.holder.as_ref().map_or_else(|| "unknown".to_owned(), Holder::to_string)
+}
