@@ -1,0 +1,41 @@
+#!/bin/sh
+# A readiness probe for a Redis server, a replica or a node of a cluster. It succeeds if every member that the server has
+# votes. A replica must follow its primary, whose members must vote. Otherwise it says why, and fails.
+#
+# usage: ready.sh [options of redis-cli]
+#   SPACE   the namespace and the database, by default lh@0
+#   TAGS    in a cluster, the hash tags in its members' keys; by default those of the default slots
+#   CLI     another command than redis-cli
+set -eu
+space="${SPACE:-lh@0}"
+
+ask() { "${CLI:-redis-cli}" "$@" 2>&1 | tr -d '\r'; }
+field() { echo "$info" | sed -n "s/^$1://p"; }
+fail() {
+    echo "$1"
+    exit 1
+}
+expect_ready() {
+    reply="$(ask "$@")"
+    [ "$reply" = ready ] || fail "$reply"
+}
+
+info="$(ask "$@" INFO replication cluster)"
+case "$(field role):$(field master_link_status)" in
+    master:) ;;
+    slave:up) set -- "$@" -h "$(field master_host)" -p "$(field master_port)" ;;
+    slave:*) fail "it does not follow its primary yet" ;;
+    *) fail "$info" ;;
+esac
+
+if [ "$(field cluster_enabled)" != 1 ]; then
+    expect_ready "$@" FCALL lh_ready 0 "$space"
+    exit
+fi
+for tag in ${TAGS:-41402 5405 39296}; do
+    member="${space%@*}:{$tag}"
+    case "$(ask "$@" EXISTS "$member:member")" in
+        MOVED*) ;; # another node has this member
+        *) expect_ready "$@" FCALL lh_ready 0 "$member@0" ;;
+    esac
+done
