@@ -415,6 +415,11 @@ pub fn mutation_tests() -> Vec<MutationTest> {
         failovers(C::GivenUpReturns),
         failovers(C::NewEntryConfirmed),
         failovers(C::OneRosterDecides),
+        failovers(C::LocksUnnamed),
+        failovers(C::TimeNamedEarly),
+        test(C::QuarantineUnnamed, "failovers, two members, two changes", EXCLUSION),
+        test(C::UnconfirmedNamesTime, "failovers, three members, one change", EXCLUSION),
+        test(C::OneTimeSuffices, "failovers, three members, one change", EXCLUSION),
         test(C::AnyProcessFounds, "failovers, three members, one change", EXCLUSION),
         // No rule closes this history: it is the exception to the promise.
         test(C::MajoritySplit, "failovers, three members, one change", EXCLUSION),

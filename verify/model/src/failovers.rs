@@ -3,7 +3,8 @@
 //!
 //! A new process has neither locks nor a roster, whatever its data was, so replicas may lag by any amount. Proposals
 //! are arbitrary, and reach each process at any time or never. That covers every client, however old its replies are.
-//! A slot that moves away and back, and a fail-back, are a split in which the new process stops.
+//! A process that is confirmed waits only as long as the others have named. A released client's longer wait is left out: the
+//! process might as well not be asked for that long. A slot that moves away and back, and a fail-back, are a split in which the new process stops.
 
 use stateright::{Model, Property};
 
@@ -39,6 +40,10 @@ struct Proposal {
     roster: Roster,
     /// The processes that have ever accepted it, as bits.
     accepted: u8,
+    /// Those that have named a time since, as bits.
+    named: u8,
+    /// Ticks until the latest of these times.
+    wait: u8,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -177,6 +182,24 @@ impl Failovers {
         this.proposal = Some(proposal);
         this.is_confirmed &= !is_new(own) || self.breaks(ModelMutation::NewEntryConfirmed);
         state.proposals[usize::from(proposal)].as_mut()?.accepted |= bit(process);
+        if !self.breaks(ModelMutation::TimeNamedEarly) {
+            self.name_time(state, proposal, process);
+        }
+        Some(())
+    }
+
+    /// `votes_left_ms` in `server/roster.lua`. The earliest reply counts, and the shortest locks that cover the votes.
+    fn name_time(&self, state: &mut FailoversState, proposal: u8, process: usize) -> Option<()> {
+        let this = state.processes[process];
+        if !(this.is_confirmed || self.breaks(ModelMutation::UnconfirmedNamesTime)) {
+            return None;
+        }
+        let own = state.rounds.iter().filter(|round| round.votes & bit(process) != 0);
+        let locks = own.map(|round| round.left).max().filter(|_| !self.breaks(ModelMutation::LocksUnnamed));
+        let quarantine = if self.breaks(ModelMutation::QuarantineUnnamed) { 0 } else { this.quarantine };
+        let proposal = state.proposals[usize::from(proposal)].as_mut()?;
+        proposal.named |= bit(process);
+        proposal.wait = proposal.wait.max(quarantine).max(locks.unwrap_or_default());
         Some(())
     }
 
@@ -191,9 +214,12 @@ impl Failovers {
         this.is_confirmed = true;
         let is_founder = process < MEMBERS || self.breaks(ModelMutation::AnyProcessFounds);
         if !(is_founder && proposal.roster.epoch == 1 || self.breaks(ModelMutation::ConfirmedVotesAtOnce)) {
-            this.quarantine = self.ttl;
+            let others = (proposal.named & !bit(process)).count_ones();
+            let needed = if self.breaks(ModelMutation::OneTimeSuffices) { 1 } else { 2 };
+            this.quarantine = this.quarantine.max(if others >= needed { proposal.wait } else { self.ttl });
         }
-        Some(())
+        let own = this.proposal?;
+        self.name_time(state, own, process)
     }
 
     fn vote(&self, state: &mut FailoversState, client: usize, process: usize) -> Option<()> {
@@ -227,14 +253,16 @@ impl Failovers {
         if !old_runs {
             state.processes[member] = Process::default();
         }
-        state.processes[member + MEMBERS] =
-            Process { runs: true, quarantine: self.ttl, ..Process::default() };
+        state.processes[member + MEMBERS] = Process { runs: true, ..Process::default() };
         Some(())
     }
 
     fn tick(state: &mut FailoversState) {
         for process in &mut state.processes {
             process.quarantine = process.quarantine.saturating_sub(1);
+        }
+        for proposal in state.proposals.iter_mut().flatten() {
+            proposal.wait = proposal.wait.saturating_sub(1);
         }
         for round in &mut state.rounds {
             *round = if round.left > 1 { Round { left: round.left - 1, ..*round } } else { Round::default() };
@@ -264,7 +292,7 @@ impl Model for Failovers {
             quarantine: 0,
         });
         let roster = Roster { epoch: 1, entries: [0, 1, 2].map(|process| Entry { process, since: 1 }) };
-        state.proposals[0] = proposal.map(|_| Proposal { roster, accepted: 0b111 });
+        state.proposals[0] = proposal.map(|_| Proposal { roster, accepted: 0b111, ..Proposal::default() });
         vec![state]
     }
 
@@ -296,7 +324,12 @@ impl Model for Failovers {
             // A proposal matters only from when a process accepts it.
             FailoversStep::Propose { roster, process } => {
                 let proposal = state.proposals().count();
-                next.proposals[proposal] = Some(Proposal { roster, accepted: 0 });
+                next.proposals[proposal] = Some(Proposal { roster, ..Proposal::default() });
+                if self.breaks(ModelMutation::TimeNamedEarly) {
+                    for entry in roster.entries {
+                        self.name_time(&mut next, number(proposal), entry.process.into());
+                    }
+                }
                 self.deliver(&mut next, number(proposal), process)?;
             }
             FailoversStep::Deliver { proposal, process } => self.deliver(&mut next, proposal, process)?,
