@@ -150,6 +150,10 @@ local QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
 
 local FAILOVERS = 'failovers;'
 
+local function is_for_failovers(members)
+  return find(members, FAILOVERS, 1, true) == 1
+end
+
 local spaces = {}
 local callers = {} -- the same spaces, by the CALLER argument of single.lua
 
@@ -180,6 +184,7 @@ local function new_space(name)
     view = 0, peers = {},     -- which processes vote as the other members: see peers.lua
     failovers = false,        -- whether the set is made for failovers
     roster = nil,             -- in such a set, which processes vote together: see roster.lua
+    locks_until_us = 0,       -- in such a set, no lock of any kind that this process has written exists after this time
     is_founder = false,       -- whether this process accepted the set itself
     expected = {}, swept_us = now_us, -- in a cluster, until when each key must exist: see migration.lua
     eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not known yet
@@ -221,7 +226,7 @@ end
 -- Writes the space's record to the data and to memory.
 local function write_record()
   callers = {}
-  space.failovers = find(space.members, FAILOVERS, 1, true) == 1
+  space.failovers = is_for_failovers(space.members)
   -- After a failover, a connection may stay open and lead to another process.
   space.voter = space.started == '1' and space.set .. ':' .. space.id .. (space.view > 0 and ':' .. space.view or '')
     .. (space.failovers and ':' .. space.process or '')
@@ -248,9 +253,14 @@ local function hold_votes(of, lasts_ms, reason, is_precaution)
   update_plain(of)
 end
 
--- Starts a quarantine that outlasts all leases granted for ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
+-- Returns a wait that outlasts a lease of ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
+local function outlasting_ms(ttl_ms)
+  return ttl_ms + floor(ttl_ms / 100) + 1000
+end
+
+-- Starts a quarantine that outlasts all leases granted for ttl_ms.
 local function start_quarantine(of, ttl_ms, reason, is_precaution)
-  hold_votes(of, max(ttl_ms + floor(ttl_ms / 100) + 1000, QUARANTINE_MS_MIN), reason, is_precaution)
+  hold_votes(of, max(outlasting_ms(ttl_ms), QUARANTINE_MS_MIN), reason, is_precaution)
   of.expected = {} -- the quarantine covers their loss too
 end
 
@@ -293,7 +303,8 @@ local function find_replication(info)
     local port = match(info_field(info, 'slave' .. number) or '', 'port=(%d+),state=online')
     if port and port ~= '0' then
       return 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), or run '
-        .. '`leasehold members failovers on`, or on new servers `leasehold members new --failovers`'
+        .. '`leasehold members failovers on`, or on new servers `leasehold members new --failovers`. '
+        .. 'If all servers lost their data, set LEASEHOLD_FAILOVERS=on instead: a client then makes the set, which waits 31 s'
     end
   end
   return false
@@ -369,50 +380,6 @@ local function inspect()
   replication, inspected_us = find_replication(info), now_us
 end
 
--- Compares the record in memory with the one in the data. If they differ, votes may be lost, or old ones may be back: the record
--- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
-local function settle(name)
-  inspect()
-  space = spaces[name] or new_space(name)
-  -- Without a hash tag, the keys would be in different slots.
-  if is_cluster and not find(name, '{', 1, true) then error({err = 'NOTREADY ' .. CLUSTER}) end
-  call('SELECT', space.database)
-  local found, reason = pcall_redis('GET', space.member), nil
-  if type(found) == 'table' then
-    -- A user who may not read the record must not start a quarantine for everyone else.
-    if is_forbidden(found) then
-      error({err = 'NOPERM this user may not read key ' .. space.member .. ': give it the rules of deploy/leasehold.acl'})
-    end
-    if sub(found.err, 1, 9) ~= 'WRONGTYPE' then error(found) end -- for example, its slot has moved
-    found = false
-  end
-  -- A primary that is cut off from its cluster may still allow reads. This write changes nothing, and fails there.
-  if is_cluster then call('PEXPIRE', space.member, '1', 'GT') end
-  if not found or found ~= space.record then
-    -- In a set for failovers, another process may have written the record, and knows better.
-    if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
-    local is_precaution = not (space.record or found)
-    if space.record then
-      -- The record in memory wins.
-      reason = found and 'older data returned' or 'its data was deleted'
-    else
-      reason = found and 'it restarted, or its data was replaced' or 'it has no record of earlier votes'
-      read_record(found or '')
-      -- Without a set, the server gets a new id, so that it ignores late requests to the endpoint that its data came from.
-      if space.set == '-' then space.id = random_id() end
-      space.process = space.process or random_id()
-    end
-    start_quarantine(space, space.ttl_ms > 0 and space.ttl_ms or TTL_MS_MAX, reason, is_precaution)
-    space.is_unknown = space.set == '-'
-    space.witness = random_id()
-    write_record()
-    spaces[name] = space
-  elseif math.abs(clock_by_record() - now_us) >= INSPECTION_US then
-    write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
-  end
-  return reason
-end
-
 -- In a cluster, a slot may begin to migrate, lose some keys to the other node, and then stay here. The record may be among those that
 -- remain, and no counter in INFO tells one slot from another. So a member of a cluster remembers until when each key that it has
 -- written must exist. If one is missing earlier, the member has forgotten a vote, and goes into quarantine.
@@ -451,6 +418,60 @@ local function check_some_keys()
     left = left - 1
     if check_key(key) or left == 0 then return end
   end
+end
+
+-- While its slot migrates, a member can write no new key, and so grants nothing. A quarantine tells that to clients and health checks.
+local function check_slot()
+  if quarantine_left_ms() > 1000 or type(pcall_redis('EXISTS', space.handover)) ~= 'table' then return end
+  hold_votes(space, QUARANTINE_MS_MIN, 'its slot is migrating; if that was interrupted, run `redis-cli --cluster fix`')
+end
+
+-- Compares the record in memory with the one in the data. If they differ, votes may be lost, or old ones may be back: the record
+-- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
+local function settle(name)
+  inspect()
+  space = spaces[name] or new_space(name)
+  -- Without a hash tag, the keys would be in different slots.
+  if is_cluster and not find(name, '{', 1, true) then error({err = 'NOTREADY ' .. CLUSTER}) end
+  call('SELECT', space.database)
+  local found, reason = pcall_redis('GET', space.member), nil
+  if type(found) == 'table' then
+    -- A user who may not read the record must not start a quarantine for everyone else.
+    if is_forbidden(found) then
+      error({err = 'NOPERM this user may not read key ' .. space.member .. ': give it the rules of deploy/leasehold.acl'})
+    end
+    if sub(found.err, 1, 9) ~= 'WRONGTYPE' then error(found) end -- for example, its slot has moved
+    found = false
+  end
+  -- A primary that is cut off from its cluster may still allow reads. This write changes nothing, and fails there.
+  if is_cluster then call('PEXPIRE', space.member, '1', 'GT') end
+  if not found or found ~= space.record then
+    -- In a set for failovers, another process may have written the record, and knows better.
+    if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
+    local is_precaution, is_successor = not (space.record or found), false
+    if space.record then
+      -- The record in memory wins.
+      reason = found and 'older data returned' or 'its data was deleted'
+    else
+      reason = found and 'it restarted, or its data was replaced' or 'it has no record of earlier votes'
+      read_record(found or '')
+      -- Without a set, the server gets a new id, so that it ignores late requests to the endpoint that its data came from.
+      if space.set == '-' then space.id = random_id() end
+      space.process = space.process or random_id()
+      is_successor = space.started == '1' and is_for_failovers(space.members)
+    end
+    -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
+    if not is_successor then start_quarantine(space, space.ttl_ms > 0 and space.ttl_ms or TTL_MS_MAX, reason, is_precaution) end
+    update_plain(space)
+    space.is_unknown = space.set == '-'
+    space.witness = random_id()
+    write_record()
+    spaces[name] = space
+  elseif math.abs(clock_by_record() - now_us) >= INSPECTION_US then
+    write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
+  end
+  if is_cluster then check_slot() end
+  return reason
 end
 
 -- Operations on a lock. Each returns a code and a value, and runs completely or not at
@@ -523,10 +544,16 @@ local function raise_stripe(fence, token)
   if is_cluster then expect_key(fence, QUARANTINE_MS_MIN) end
 end
 
+-- Remembers a lock or a grace lock that was just written, in a set for failovers. Every set in a cluster is one.
+local function note_lock(key, ttl)
+  space.locks_until_us = max(space.locks_until_us, now_us + ttl * 1000)
+  if is_cluster then expect_key(key, ttl) end
+end
+
 -- Never shortens a lock: an earlier, longer promise still counts.
 local function prolong(lock, ttl)
   call('PEXPIRE', lock, ttl, 'GT')
-  if is_cluster then expect_key(lock, ttl) end
+  if space.failovers then note_lock(lock, ttl) end
 end
 
 local function delete(key)
@@ -540,9 +567,9 @@ end
 local function take_as(lock, holder, fence, text, token, ttl)
   local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
   if held then return nil, held end
-  if is_cluster then
-    expect_key(lock, ttl)
-    expect_key(fence, QUARANTINE_MS_MIN)
+  if space.failovers then
+    note_lock(lock, ttl)
+    if is_cluster then expect_key(fence, QUARANTINE_MS_MIN) end
   end
   local last = pcall_redis('SET', fence, text, 'GET')
   -- Numbers with equally many digits compare correctly as strings.
@@ -613,7 +640,7 @@ local function restore(name, owner, token, stripe, ttl)
   if not call('SET', lock, owner .. ':' .. token, 'NX', 'PX', ttl) then
     return extend(name, owner, token, stripe, ttl)
   end
-  if is_cluster then expect_key(lock, ttl) end
+  if space.failovers then note_lock(lock, ttl) end
   if drawn < tonumber(token) then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
@@ -642,7 +669,7 @@ local function grace(name, owner, ttl)
   local key = space.grace .. name
   ttl_ms = max(ttl_ms, call('PTTL', key))
   call('SET', key, owner, 'PX', ttl_ms)
-  if is_cluster then expect_key(key, ttl_ms) end
+  if space.failovers then note_lock(key, ttl_ms) end
   space.grace_until_us = max(space.grace_until_us, now_us + (ttl_ms + 1000) * 1000)
   update_plain(space)
   return yes(0)
@@ -754,12 +781,13 @@ local function enqueue(name, owner, proposal, stripe, ttl, ticket)
   return ahead
 end
 
--- Returns whether a client listens on this server. The message is empty, so it is no vote. PUBLISH also counts clients subscribed to
--- every channel.
-local function is_listening(channel)
+-- Returns the command that reaches a client which listens on this server, or false. The message is empty, so it is no vote.
+-- PUBLISH also counts clients subscribed to every channel, and a cluster sends it to every node.
+local function find_listener(channel)
+  if is_cluster and redis.acl_check_cmd('SPUBLISH', channel, '') and pcall_redis('SPUBLISH', channel, '') == 1 then return 'SPUBLISH' end
   local heard = pcall_redis('PUBLISH', channel, '')
   if type(heard) ~= 'number' or heard == 0 then return false end
-  return space.eavesdroppers == 0 or heard > count_eavesdroppers(space)
+  return (space.eavesdroppers == 0 or heard > count_eavesdroppers(space)) and 'PUBLISH'
 end
 
 -- Grants the free lock to a waiter if its client is listening. Returns the lock's TTL in ms, or nil if the lock is still free.
@@ -767,9 +795,10 @@ end
 local function grant_to(name, request)
   local owner, proposal, stripe, given_ms = match(request, '^(%x+) (%d+) (%d+) (%d+)$')
   local channel = owner and space.wake .. client_of(owner)
-  local token = channel and is_listening(channel) and take(space.lock .. name, owner, proposal, stripe, given_ms)
+  local publish = channel and find_listener(channel)
+  local token = publish and take(space.lock .. name, owner, proposal, stripe, given_ms)
   if not token then return nil end
-  call('PUBLISH', channel, name .. ' ' .. owner .. ' ' .. proposal .. ' ' .. text_of(token, proposal) .. ' ' .. space.voter)
+  call(publish, channel, name .. ' ' .. owner .. ' ' .. proposal .. ' ' .. text_of(token, proposal) .. ' ' .. space.voter)
   return tonumber(given_ms)
 end
 
@@ -1045,6 +1074,9 @@ end
 -- A process enters in two steps. Every member accepts a roster that names it, and so gives up its predecessor for good. Then a client
 -- confirms that, and the process waits until all leases granted with its predecessor have ended. Rosters are never in the data, so it
 -- does not matter how far a replica was behind.
+--
+-- Each of those leases also has the vote of another member. So the process waits only until the others' votes have ended, if all of
+-- them can tell when that is.
 
 local function is_new(entry, epoch)
   return match(entry, ':(%d+)$') == epoch
@@ -1067,14 +1099,23 @@ local function propose(epoch, ...)
   write_record()
 end
 
-local function confirm(process, epoch)
+-- Returns how long a lease may last that has a vote of this member, or -1 if this process cannot tell. Its own votes end with its
+-- locks. Those of its predecessors end with its quarantine, but only once it is confirmed: until then, they may still vote.
+local function votes_left_ms()
+  if not (space.roster and space.roster.is_confirmed) then return -1 end
+  local locks_ms = min(math.ceil((space.locks_until_us - now_us) / 1000), space.ttl_ms)
+  return max(quarantine_left_ms(), locks_ms > 0 and outlasting_ms(locks_ms) or 0)
+end
+
+-- `wait` is the longest time that the other members have named. Without it, the process waits for the set's longest TTL.
+local function confirm(process, epoch, wait)
   local roster = space.roster
   if space.process ~= process or not roster or roster.epoch ~= epoch or roster.is_confirmed then return end
   roster.is_confirmed = true
   -- The first roster of the processes that accepted the set has no predecessors.
-  if not (space.is_founder and epoch == '1') then
-    start_quarantine(space, space.ttl_ms, 'it is a new primary, and the old one may have granted leases')
-  end
+  if space.is_founder and epoch == '1' then return end
+  local wait_ms = min(tonumber(wait or '') or math.huge, outlasting_ms(space.ttl_ms))
+  hold_votes(space, max(wait_ms, QUARANTINE_MS_MIN), 'it is a new primary, and the old one may have granted leases')
 end
 
 -- Returns EPOCH CONFIRMED MS ENTRY,... where MS is the roster's age, or an empty text if there is none.
@@ -1096,15 +1137,16 @@ end
 --   distrust SET                               go into quarantine, because the clock is off
 --   introduce SET ID PROCESS ADDRESS ...       record which processes vote as other members of this set: see peers.lua
 --   hold PROCESS MS                            do not vote for MS, because others may still count this member's previous process
---   leave PROCESS                              leave a set whose record came with another member's data; starts a quarantine
+--   leave PROCESS                              leave a set whose record came with another member's data, or from before a move;
+--                                              starts a quarantine
 --   propose EPOCH ENTRY ...                    accept a roster, in a set for failovers: see roster.lua
---   confirm PROCESS EPOCH                      vote after a quarantine, because every member has accepted this roster
+--   confirm PROCESS EPOCH [MS]                 vote after a quarantine, because every member has accepted this roster
 --   new                                        an operator declares that this server has never voted, so that it need not wait
 --   forget                                     leave the set; starts a quarantine
 -- ID in `accept`, and NOW in `return`, must be this server's current id. A server that loses its data gets a new id, so late requests do
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
--- roster, 1 if the quarantine is only a precaution and otherwise 0}. Strings may be empty.
+-- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1}. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
 
 local function is_id(text)
@@ -1119,7 +1161,7 @@ local function read_set(started, set, id, ttl, members, from)
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.roster, space.is_founder = {}, nil, started == '0'
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
-  if find(members, FAILOVERS, 1, true) == 1 then space.process = random_id() end
+  if is_for_failovers(members) then space.process = random_id() end
 end
 
 local function leave_set(reason)
@@ -1144,8 +1186,10 @@ local requests = {
     read_set('1', ...)
     -- The set's TTL now limits how long the forgotten votes last, unless they were for an earlier set.
     if space.is_unknown and space.from == '-' then space.quarantine_until_us = 0 end
-    -- The member may have voted until just before it lost its data.
-    start_quarantine(space, space.ttl_ms, 'it lost its data')
+    -- The member may have voted until just before it lost its data. In a set for failovers, it waits when it is confirmed.
+    if not is_for_failovers(space.members) then start_quarantine(space, space.ttl_ms, 'it lost its data') end
+    space.is_unknown = false
+    update_plain(space)
     write_record()
   end,
 
@@ -1193,7 +1237,10 @@ local requests = {
   end,
 
   leave = function(process)
-    if space.process == process and space.set ~= '-' then leave_set('it had the data of another member') end
+    if space.process ~= process or space.set == '-' then return end
+    -- A replica may have missed any number of moves, so its predecessor may have voted in a set with any TTL.
+    if space.failovers then start_quarantine(space, TTL_MS_MAX, 'it had the data of another member, or of an earlier set') end
+    leave_set('it had the data of another member')
   end,
 
   propose = propose,
@@ -1223,7 +1270,7 @@ local function join(arguments)
   local left_ms = quarantine_left_ms()
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
-    space.is_precaution and 1 or 0}
+    space.is_precaution and 1 or 0, votes_left_ms()}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -1281,7 +1328,7 @@ local HANDOVER_MS = 10000
 -- The fields of a space that are handed over. Key names are not, because another version may use different ones.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
-  'roster', 'is_founder', 'is_precaution', 'expected'}
+  'roster', 'is_founder', 'is_precaution', 'expected', 'locks_until_us'}
 
 local function depart(arguments)
   read_clock()
@@ -1316,9 +1363,11 @@ local function arrive(arguments)
       local of = new_space(name)
       for field, value in pairs(state) do of[field] = value end
       of.any_queued_until_us = of.queue_until_us
-      of.failovers = find(of.members, FAILOVERS, 1, true) == 1
+      of.failovers = is_for_failovers(of.members)
       update_plain(of)
       of.process = of.process or random_id() -- version 4 had no process id
+      -- Up to version 8, nothing tells how long its locks last.
+      of.locks_until_us = state.locks_until_us or now_us + of.ttl_ms * 1000
       -- Up to version 8, only the reason tells.
       if state.is_precaution == nil then of.is_precaution = find(of.quarantine_reason, 'has no record of earlier votes$') ~= nil end
       spaces[name] = of

@@ -15,7 +15,8 @@ pub(crate) struct Endpoints {
     ///
     /// If this is missing, the endpoints are read from /etc/leasehold.env, or from the file in
     /// LEASEHOLD_CONFIG. Every user of this machine can read a command's arguments, so keep passwords in that
-    /// file, or in LEASEHOLD_USER and LEASEHOLD_PASSWORD.
+    /// file, or in LEASEHOLD_USER and LEASEHOLD_PASSWORD. With LEASEHOLD_FAILOVERS=on, a set that this command makes
+    /// of empty servers may have replicas.
     #[arg(long, env = "LEASEHOLD_ENDPOINTS", hide_env_values = true, value_name = "URL,...")]
     endpoints: Vec<String>,
     /// The prefix of every key [default: lh]

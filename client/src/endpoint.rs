@@ -121,4 +121,6 @@ pub(crate) struct ServerFacts {
     pub(crate) requires_full_coverage: bool,
     /// Problems with its Sentinels, if it has any.
     pub(crate) sentinels: Vec<Trouble>,
+    /// Why this user's waiters would not be notified.
+    pub(crate) notifications: Option<Trouble>,
 }

@@ -70,7 +70,7 @@ pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminErro
     let servers = Servers::connect(builder)?;
     servers.restore_members().await;
     let checkups = join_all(servers.endpoints.iter().map(|endpoint| servers.check_up(endpoint))).await;
-    let mut findings = check_votes(&checkups, servers.ttl_ms_max);
+    let mut findings = check_votes(&checkups, servers.membership());
     for checkup in &checkups {
         check_server(checkup, &mut findings);
     }
@@ -219,9 +219,7 @@ impl Servers {
 }
 
 /// Checks whether each endpoint votes, by the same rules as a client.
-fn check_votes(checkups: &[Checkup], ttl_ms_max: u32) -> Vec<Finding> {
-    let addresses = checkups.iter().map(|checkup| checkup.endpoint.label().into()).collect();
-    let mut membership = Membership::new(addresses, ttl_ms_max);
+fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding> {
     let ids: Vec<_> = membership.quorum().ids().collect();
     for (&id, checkup) in ids.iter().zip(checkups) {
         if let Ok(reply) = &checkup.reply {
@@ -253,6 +251,11 @@ fn check_votes(checkups: &[Checkup], ttl_ms_max: u32) -> Vec<Finding> {
             }
             // `check_twins` reports this, because it can tell a copy from one server with two addresses.
             NextStep::Blocked(_, MembershipError::DuplicateServer { has_left: false, .. }) => {}
+            // A client gives a new roster a moment. This command has already tried to bring it about.
+            NextStep::Blocked(_, MembershipError::Unknown) => {
+                let error = membership.roster_error(id).unwrap_or(MembershipError::Unknown);
+                findings.push(Finding::of(checkup, &error.trouble()));
+            }
             NextStep::Blocked(_, error) => findings.push(Finding::of(checkup, &error.trouble())),
             // A client would put it into quarantine.
             NextStep::Join(JoinRequest::Hold { .. }) => {
@@ -326,9 +329,16 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
     if let Some(trouble) = checkup.refusal.as_ref().filter(|_| reply.obstacle(failovers).is_none()) {
         findings.push(Finding::of(checkup, trouble));
     }
-    let Some(ServerFacts { info, save, requires_full_coverage, sentinels }) = &checkup.facts else { return };
-    findings
-        .extend(sentinels.iter().map(|trouble| Finding { is_fault: false, ..Finding::of(checkup, trouble) }));
+    let Some(ServerFacts { info, save, requires_full_coverage, sentinels, notifications }) = &checkup.facts
+    else {
+        return;
+    };
+    findings.extend(
+        sentinels
+            .iter()
+            .chain(notifications)
+            .map(|trouble| Finding { is_fault: false, ..Finding::of(checkup, trouble) }),
+    );
     let number =
         |name: &str| field(info, name).and_then(|value| value.parse::<u64>().ok()).unwrap_or_default();
     let (used, most) = (number("used_memory"), number("maxmemory"));
@@ -366,6 +376,16 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
                 "look at its log and its disk",
             ));
         }
+    }
+    // A backup looks like a replica without a port.
+    let is_replica =
+        |line: &str| line.starts_with("slave") && line.contains(",state=") && !line.contains(",port=0,");
+    if failovers && !info.lines().any(is_replica) {
+        findings.push(Finding::advice(
+            checkup,
+            "it has no replica, so nothing takes over if it fails",
+            "after a failover, wait until the old primary follows it. Otherwise start its replica, or look at that one's log: it may lack `masteruser` and `masterauth`",
+        ));
     }
     if *requires_full_coverage && field(info, "cluster_enabled") == Some("1") {
         findings.push(Finding::advice(

@@ -31,6 +31,7 @@ pub(super) struct Servers {
     pub(super) clock: Clock,
     pub(super) timeout_ms: u32,
     pub(super) ttl_ms_max: u32,
+    pub(super) failovers: bool,
 }
 
 impl Servers {
@@ -44,6 +45,7 @@ impl Servers {
             clock: config.clock,
             timeout_ms: config.limits.connect_timeout_ms,
             ttl_ms_max: config.limits.ttl_ms_max,
+            failovers: config.failovers,
         })
     }
 
@@ -66,12 +68,17 @@ impl Servers {
         endpoint.join(request, self.timeout_ms).await
     }
 
+    /// What a new client of these endpoints knows.
+    pub(super) fn membership(&self) -> Membership {
+        let addresses = self.endpoints.iter().map(|endpoint| endpoint.label().into()).collect();
+        Membership::new(addresses, self.ttl_ms_max).for_failovers(self.failovers)
+    }
+
     /// Restores members of an existing set, as clients do: returns the membership of a server that lost its
     /// data, and introduces a restarted server to the other members. Never creates a set, and does not choose
     /// between two servers with the same data.
     pub(super) async fn restore_members(&self) {
-        let addresses = self.endpoints.iter().map(|endpoint| endpoint.label().into()).collect();
-        let mut membership = Membership::new(addresses, self.ttl_ms_max);
+        let mut membership = self.membership();
         let ids: Vec<EndpointId> = membership.quorum().ids().collect();
         let look_at_all = || ids.iter().map(|&id| (id, JoinRequest::Look)).collect();
         let mut calls: Vec<(EndpointId, JoinRequest)> = look_at_all();
@@ -109,8 +116,7 @@ impl Servers {
     /// Makes these endpoints accept a first set that is made for failovers. Any client does the rest. If
     /// they may not accept it, a client reports why.
     pub(super) async fn begin_set_for_failovers(&self) -> Result<(), AdminError> {
-        let addresses = self.endpoints.iter().map(|endpoint| endpoint.label().into()).collect();
-        let mut membership = Membership::new(addresses, self.ttl_ms_max).for_failovers();
+        let mut membership = self.membership().for_failovers(true);
         let sent = self.clock.now();
         let replies = self.tell_all(&JoinRequest::Look).await?;
         let now = self.clock.now();

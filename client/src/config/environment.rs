@@ -8,6 +8,7 @@ use crate::error::ConfigError;
 
 const ENDPOINTS: &str = "LEASEHOLD_ENDPOINTS";
 const NAMESPACE: &str = "LEASEHOLD_NAMESPACE";
+const FAILOVERS: &str = "LEASEHOLD_FAILOVERS";
 const USER: &str = "LEASEHOLD_USER";
 const PASSWORD: &str = "LEASEHOLD_PASSWORD";
 const TLS_CA: &str = "LEASEHOLD_TLS_CA";
@@ -15,7 +16,7 @@ const TLS_CERT: &str = "LEASEHOLD_TLS_CERT";
 const TLS_KEY: &str = "LEASEHOLD_TLS_KEY";
 const FILE: &str = "LEASEHOLD_CONFIG";
 /// The settings that a file may have.
-const IN_FILE: [&str; 7] = [ENDPOINTS, NAMESPACE, USER, PASSWORD, TLS_CA, TLS_CERT, TLS_KEY];
+const IN_FILE: [&str; 8] = [ENDPOINTS, NAMESPACE, FAILOVERS, USER, PASSWORD, TLS_CA, TLS_CERT, TLS_KEY];
 const DEFAULT_FILE: &str = "/etc/leasehold.env";
 
 impl ClientBuilder {
@@ -25,6 +26,7 @@ impl ClientBuilder {
     /// |---|---|
     /// | `LEASEHOLD_ENDPOINTS` | URLs as for [`endpoints`](Self::endpoints), separated by commas or spaces |
     /// | `LEASEHOLD_NAMESPACE` | see [`namespace`](Self::namespace) |
+    /// | `LEASEHOLD_FAILOVERS` | `on` or `off`, see [`failovers`](Self::failovers). `true`, `yes`, `1` and their opposites work too |
     /// | `LEASEHOLD_USER`, `LEASEHOLD_PASSWORD` | for URLs without a password. Without a user, the password is the server's `requirepass` |
     /// | `LEASEHOLD_TLS_CA` | a file with root certificates for `rediss://` endpoints, replacing the system's: [`Tls::roots_file`] |
     /// | `LEASEHOLD_TLS_CERT`, `LEASEHOLD_TLS_KEY` | files with the client's certificate and its key: [`Tls::identity_files`] |
@@ -103,6 +105,11 @@ impl ClientBuilder {
         let mut builder = Self::default().endpoints(endpoints);
         if let Some(namespace) = setting(NAMESPACE)? {
             builder = builder.namespace(namespace);
+        }
+        match setting(FAILOVERS)?.map(|value| value.to_ascii_lowercase()).as_deref() {
+            Some("on" | "true" | "yes" | "1") => builder = builder.failovers(true),
+            Some("off" | "false" | "no" | "0") | None => {}
+            Some(_) => warn(&format!("{FAILOVERS} is neither on nor off, and counts as off")),
         }
         if let Some(password) = setting(PASSWORD)? {
             builder.login = Some(Credentials { username: setting(USER)?, password });

@@ -46,6 +46,7 @@ pub struct ClientBuilder {
     ttl: Option<Duration>,
     ttl_min: Duration,
     ttl_max: Duration,
+    failovers: bool,
     wait: Duration,
     request_timeout: Duration,
     connect_timeout: Duration,
@@ -71,6 +72,8 @@ pub(crate) enum Endpoints {
 pub(crate) struct Config {
     pub(crate) space: Space,
     pub(crate) limits: Limits,
+    /// Whether a set that this client creates is made for failovers.
+    pub(crate) failovers: bool,
     pub(crate) clock: Clock,
     pub(crate) random: RandomSource,
     pub(crate) addresses: Vec<Address>,
@@ -107,6 +110,7 @@ impl Default for ClientBuilder {
             ttl: None,
             ttl_min: Duration::from_secs(10),
             ttl_max: Duration::from_millis(TTL_MS_MAX.into()),
+            failovers: false,
             wait: Duration::from_secs(10),
             request_timeout: Duration::from_millis(500),
             connect_timeout: Duration::from_secs(2),
@@ -178,6 +182,18 @@ impl ClientBuilder {
     #[must_use]
     pub const fn max_ttl(mut self, ttl: Duration) -> Self {
         self.ttl_max = ttl;
+        self
+    }
+
+    /// Consents to failovers: if this client finds only empty servers, it creates a
+    /// [set for failovers](crate::admin::set_failovers), which grants after 31 s. So servers with replicas recover from a loss of
+    /// all data without an operator. An existing set stays as it is. Default: only for a cluster, or several primaries under
+    /// Sentinels.
+    ///
+    /// With a single primary, a failover can give a lease to two holders if the old primary keeps serving some clients.
+    #[must_use]
+    pub const fn failovers(mut self, consents: bool) -> Self {
+        self.failovers = consents;
         self
     }
 
@@ -322,7 +338,8 @@ impl ClientBuilder {
         let credentials = self.check_credentials()?;
         let identity = Identity::of_this_process(self.application.as_deref());
         let library = self.library;
-        Ok(Config { space, limits, clock, random, addresses, tls, credentials, identity, library })
+        let failovers = self.failovers;
+        Ok(Config { space, limits, failovers, clock, random, addresses, tls, credentials, identity, library })
     }
 
     /// Rejects duplicate credentials, and connections that would be unencrypted by mistake.
@@ -388,6 +405,7 @@ impl fmt::Debug for ClientBuilder {
             .field("ttl", &self.ttl)
             .field("min_ttl", &self.ttl_min)
             .field("max_ttl", &self.ttl_max)
+            .field("failovers", &self.failovers)
             .field("wait", &self.wait)
             .field("request_timeout", &self.request_timeout)
             .field("connect_timeout", &self.connect_timeout)

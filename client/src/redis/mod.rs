@@ -368,6 +368,7 @@ impl Endpoint for RedisEndpoint {
             let open = self.wait_for_connection(deadline(timeout_ms)).await?;
             Ok(Some(ServerFacts {
                 sentinels: Finder::check_sentinels(&self.dialer, open.location()).await,
+                notifications: notifications::find_trouble(&open, &self.space).await,
                 info,
                 save,
                 requires_full_coverage: full_coverage.as_deref() == Some("yes"),

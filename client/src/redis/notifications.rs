@@ -13,10 +13,10 @@ use std::time::Duration;
 use fred::prelude::{Client, EventInterface as _, PubsubInterface as _, Value};
 use fred::types::Message;
 use futures::FutureExt as _;
-use leasehold_proto::HandOver;
 use leasehold_proto::engine::Notification;
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::decode_hand_over;
+use leasehold_proto::{ClientId, HandOver, Space};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -99,13 +99,17 @@ impl Subscriber {
     async fn subscribe(&self, open: &CommandConnection, is_heard: &mut bool) -> Result<(), Trouble> {
         let Opened { client, mut task, .. } = open.dialer.open(&open.address).await?;
         let messages = client.message_rx();
+        if open.dialer.address.slot().is_some() {
+            // A shard channel spares the other nodes. Older libraries, and users without its rights, need the usual one.
+            drop(client.ssubscribe(self.channel.as_str()).await);
+        }
         client.subscribe(self.channel.as_str()).await.map_err(|error| trouble(&error))?;
-        self.check(open, &client).await?;
+        check(open, &client, &self.channel).await?;
         *is_heard = true;
         self.tell(Notification::Connected).await;
         let keep_checking = async {
             sleep(CHECK_INTERVAL).await;
-            while self.check(open, &client).await.is_ok() {
+            while check(open, &client, &self.channel).await.is_ok() {
                 sleep(CHECK_INTERVAL).await;
             }
         };
@@ -134,33 +138,51 @@ impl Subscriber {
         }
     }
 
-    /// Sends empty messages to the channel until one arrives. This proves three things: the subscription is
-    /// allowed, which fred does not report; the connection is alive; and both connections lead to the same
-    /// server.
-    async fn check(&self, open: &CommandConnection, subscriber: &Client) -> Result<(), Trouble> {
-        let mut messages = subscriber.message_rx();
-        for _ in 0..MESSAGES_MAX {
-            match open.client.publish::<i64, _, _>(self.channel.as_str(), "").await {
-                Err(error) if error.details().starts_with("NOPERM") => {
-                    return Err(Trouble::new(error.details(), "allow the channel"));
-                }
-                Err(error) => return Err(trouble(&error)),
-                // A replica, or another node of a cluster, gets the message too. But the server would skip its waiters.
-                Ok(0) => sleep(MESSAGE_TIME).await,
-                Ok(_) if timeout(MESSAGE_TIME, messages.recv()).await.is_ok() => return Ok(()),
-                Ok(_) => {}
-            }
-        }
-        Err(Trouble::new(
-            "its messages do not arrive",
-            "allow the channel, and make sure that the address leads to one server",
-        ))
-    }
-
     async fn tell(&self, notification: Notification) {
         // The receiver may have been dropped.
         let _ = self.sender.send(notification).await;
     }
+}
+
+/// Sends empty messages to the channel until one arrives. This proves three things: the subscription is
+/// allowed, which fred does not report; the connection is alive; and both connections lead to the same
+/// server.
+async fn check(open: &CommandConnection, subscriber: &Client, channel: &str) -> Result<(), Trouble> {
+    let mut messages = subscriber.message_rx();
+    for _ in 0..MESSAGES_MAX {
+        match open.client.publish::<i64, _, _>(channel, "").await {
+            Err(error) if error.details().starts_with("NOPERM") => {
+                return Err(Trouble::new(error.details(), "allow the channel"));
+            }
+            Err(error) => return Err(trouble(&error)),
+            // A replica, or another node of a cluster, gets the message too. But the server would skip its waiters.
+            Ok(0) => sleep(MESSAGE_TIME).await,
+            Ok(_) if timeout(MESSAGE_TIME, messages.recv()).await.is_ok() => return Ok(()),
+            Ok(_) => {}
+        }
+    }
+    Err(Trouble::new(
+        "its messages do not arrive",
+        "allow the channel, and make sure that the address leads to one server",
+    ))
+}
+
+/// Why waiters of this connection's user would not be notified. `None` if they would.
+pub(super) async fn find_trouble(open: &CommandConnection, space: &Space) -> Option<Trouble> {
+    let channel = space.wake_channel(ClientId::new(rand::random()));
+    let subscribe = async {
+        let opened = open.dialer.open(&open.address).await?;
+        opened.client.subscribe(channel.as_str()).await.map_err(|error| trouble(&error))?;
+        check(open, &opened.client, &channel).await
+    };
+    let Trouble { problem, .. } = subscribe.await.err()?;
+    Some(Trouble::new(
+        format!("waiters are not woken, and poll instead: {problem}"),
+        format!(
+            "allow this user `&{}:* +publish +subscribe`, and make sure that the address leads to one server",
+            space.namespace
+        ),
+    ))
 }
 
 pub(super) fn hand_over(message: &Value) -> Option<HandOver> {

@@ -23,6 +23,8 @@ use crate::endpoint::Connection;
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// A connection that ends sooner than this counts as a failed attempt.
 const LASTING: Duration = Duration::from_secs(1);
+/// The shortest stay at a server that does not serve. The longest is [`LASTING`].
+const STAY_MIN: Duration = Duration::from_millis(100);
 
 /// Prepares a connection's socket for its end when this is dropped, which also happens with the endpoint.
 struct GiveUp<'a>(&'a CommandConnection);
@@ -44,17 +46,24 @@ pub(super) async fn keep_connected(
     // Attempts in a row that gave no lasting connection, and when the last lasting one ended.
     let mut failures = 0_u32;
     let mut away_since = Instant::now();
+    // When a connection last ended that had lasted for longer than any stay.
+    let mut served_at = Instant::now();
     let refusals = || dialer.login.as_ref().map_or(0, |login| login.refusals.load(Relaxed));
     for epoch in 1.. {
         let refused_before = refusals();
+        // An address usually follows its failover within moments.
+        let stay = served_at.elapsed().clamp(STAY_MIN, LASTING);
         // A logger may panic, and tokio does if it can start no thread for a name lookup.
         let connection =
-            AssertUnwindSafe(connect_once(&dialer, &mut finder, epoch, &command_connection, &state));
+            AssertUnwindSafe(connect_once(&dialer, &mut finder, epoch, stay, &command_connection, &state));
         let ended = connection.catch_unwind().await;
         command_connection.send_replace(None);
         match ended {
             Ok(Ok(lasted)) => {
                 state.send_replace(Connection::Connecting);
+                if lasted >= 2 * LASTING {
+                    served_at = Instant::now();
+                }
                 if lasted >= LASTING {
                     failures = 0;
                     away_since = Instant::now();
@@ -78,11 +87,12 @@ pub(super) async fn keep_connected(
 }
 
 /// Connects, and waits for the connection to end. Returns how long it lasted. `epoch` tells the engine that this may be
-/// another server.
+/// another server. A connection to a server that does not serve lasts for `stay`.
 async fn connect_once(
     dialer: &Dialer,
     finder: &mut Finder,
     epoch: u64,
+    stay: Duration,
     command_connection: &watch::Sender<Option<Arc<CommandConnection>>>,
     state: &watch::Sender<Connection>,
 ) -> Result<Duration, Trouble> {
@@ -95,7 +105,7 @@ async fn connect_once(
     let until_left = async {
         current.outage.wait().await;
         // Otherwise a client would keep connecting to a replica without a pause.
-        sleep_until(opened + LASTING).await;
+        sleep_until(opened + stay).await;
     };
     tokio::select! {
         _ = &mut task => {}

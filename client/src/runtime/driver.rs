@@ -317,8 +317,17 @@ impl Driver {
             Event::OwnClockFault => {
                 tracing::error!("this machine's clock stopped or jumped: this client's leases end");
             }
-            Event::SetReplaced => {
-                tracing::warn!("an operator moved the endpoints to another set: this client's leases end");
+            Event::SetReplaced { old_ttl_ms, new_ttl_ms } => {
+                tracing::warn!(
+                    "the endpoints were moved to another set, or all lost their data: this client's leases end"
+                );
+                if old_ttl_ms != new_ttl_ms {
+                    tracing::warn!(
+                        old_ttl_ms,
+                        new_ttl_ms,
+                        "the set's longest TTL has changed; `leasehold members move --max-ttl` sets it"
+                    );
+                }
             }
         }
     }

@@ -46,7 +46,7 @@ pub(crate) fn replica_of(primary: &Server) -> Server {
     replica
 }
 
-/// Waits until an endpoint has a state. Clients look at an endpoint only when they need it, so this renews a lease.
+/// Waits until an endpoint has a state. An idle client looks at its endpoints seldom or never, so this renews a lease.
 pub(crate) async fn await_state(client: &Client, index: usize, is_wanted: impl Fn(&EndpointState) -> bool) {
     let begun = std::time::Instant::now();
     while !is_wanted(&client.endpoints()[index].state) {

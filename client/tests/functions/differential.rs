@@ -107,6 +107,7 @@ enum Join {
     },
     Confirm {
         epoch: u32,
+        wait_ms: Option<u64>,
         late: bool,
     },
     DeclareNew,
@@ -164,7 +165,9 @@ impl Join {
                     entries: entries.map(|(process, since)| roster::Entry { process, since }).collect(),
                 })
             }
-            Self::Confirm { epoch, late } => JoinRequest::Confirm { process: running(late), epoch },
+            Self::Confirm { epoch, wait_ms, late } => {
+                JoinRequest::Confirm { process: running(late), epoch, wait_ms }
+            }
             Self::DeclareNew => JoinRequest::DeclareNew,
             Self::Forget => JoinRequest::Forget,
         }
@@ -267,7 +270,8 @@ fn join() -> impl Strategy<Value = Join> {
             .prop_map(|(quarantine_ms, late)| Join::Hold { quarantine_ms, late }),
         1 => late().prop_map(|late| Join::Leave { late }),
         8 => (epoch(), [epoch(), epoch()], late()).prop_map(|(epoch, since, late)| Join::Propose { epoch, since, late }),
-        4 => (epoch(), late()).prop_map(|(epoch, late)| Join::Confirm { epoch, late }),
+        4 => (epoch(), proptest::option::of(0..40_000_u64), late())
+            .prop_map(|(epoch, wait_ms, late)| Join::Confirm { epoch, wait_ms, late }),
         3 => Just(Join::DeclareNew),
         1 => Just(Join::Forget),
     ]

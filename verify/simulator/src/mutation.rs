@@ -95,6 +95,8 @@ pub enum SimMutation {
     ProcessesUnknown,
     /// A new primary does not wait again after every member has given up the old one.
     ConfirmedVotesAtOnce,
+    /// A member says that its votes have ended, so that a new primary waits only for the shortest quarantine.
+    VotesUnnamed,
     /// An endpoint keeps running batches of clients that do not know its new roster.
     RosterUnannounced,
     /// An endpoint sends a hand-over, and deletes the lock if it counts no listener, like a library before version 9.
@@ -105,7 +107,7 @@ pub enum SimMutation {
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 44] = [
+    pub const ALL: [Self; 45] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -147,6 +149,7 @@ impl SimMutation {
         Self::RevocationIgnored,
         Self::ProcessesUnknown,
         Self::ConfirmedVotesAtOnce,
+        Self::VotesUnnamed,
         Self::RosterUnannounced,
         Self::VoteTakenBack,
         Self::NoReset,
@@ -168,7 +171,10 @@ impl SimMutation {
             Self::VotersUnchecked => Bias::SetMoves,
             Self::ForkedRandom => Bias::Forked,
             Self::ProcessesUnknown => Bias::DataCopied,
-            Self::ConfirmedVotesAtOnce | Self::RosterUnannounced | Self::VoteTakenBack => Bias::NetworkSplits,
+            Self::ConfirmedVotesAtOnce
+            | Self::VotesUnnamed
+            | Self::RosterUnannounced
+            | Self::VoteTakenBack => Bias::NetworkSplits,
             Self::NoReset => Bias::NetworkAway,
             Self::LimiterDrained => Bias::AllAway,
             Self::ExtendShortens => Bias::TtlFalls,

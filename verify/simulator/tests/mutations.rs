@@ -39,6 +39,7 @@ fn mutations_that_matter_in_few_histories_are_found_with_their_bias() {
         SimMutation::ForkedRandom,
         SimMutation::ProcessesUnknown,
         SimMutation::ConfirmedVotesAtOnce,
+        SimMutation::VotesUnnamed,
         SimMutation::RosterUnannounced,
         SimMutation::VoteTakenBack,
         SimMutation::NoReset,

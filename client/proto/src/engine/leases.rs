@@ -106,6 +106,7 @@ impl Engine {
             granted: now,
             ttl_ms,
             ttl_ms_max: self.ttl_ms_longest(),
+            failovers: self.membership.is_for_failovers(),
             reply_timeout_ms: subject.timeout_ms,
             round_ns: self.rounds.p99_ns().unwrap_or_default(),
             others_ask_elsewhere: !self.is_even(now),

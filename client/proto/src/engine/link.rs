@@ -241,6 +241,11 @@ impl Link {
         self.answered_at
     }
 
+    /// When the last batch was sent or the last reply arrived.
+    pub(super) fn active_at(&self) -> Moment {
+        self.sent_at.max(self.answered_at)
+    }
+
     /// Whether the last call got no reply.
     pub(super) const fn is_silent(&self) -> bool {
         self.silent_since.is_some()

@@ -25,6 +25,8 @@ pub struct EngineParams {
     pub endpoints: Vec<Arc<str>>,
     /// The longest TTL that this client requests, and the longest of a set that it creates.
     pub ttl_ms_max: u32,
+    /// Whether an operator has consented to failovers, so that a set that this client creates is made for them.
+    pub failovers: bool,
     /// How long to wait for an endpoint's reply before its vote counts as unknown.
     pub request_timeout_ms: u32,
     /// How long a connection may be silent before the engine asks for a new one, if no lease needs it sooner.
@@ -278,8 +280,13 @@ pub enum Event {
     ClockFault(EndpointId),
     /// This machine's own clock stopped or jumped. All leases are over.
     OwnClockFault,
-    /// An operator moved the endpoints to another set. No lease is renewed any more.
-    SetReplaced,
+    /// The endpoints belong to another set, after a move or a loss of all data. No lease is renewed any more.
+    SetReplaced {
+        /// The longest TTL of the old set.
+        old_ttl_ms: u32,
+        /// That of the new set.
+        new_ttl_ms: u32,
+    },
 }
 
 /// What a client knows about an endpoint since its last reply.

@@ -87,8 +87,6 @@ pub struct Engine {
     calls: u64,
     links: Vec<Link>,
     membership: Membership,
-    /// The generation of the set whose votes counted last.
-    generation: u64,
     clock_alarm: ClockAlarm,
     /// When this process last went on after a pause.
     resumed_at: Moment,
@@ -140,8 +138,7 @@ impl Engine {
         let quorum = Quorum::of(endpoints.len(), endpoints.len());
         Self {
             links: quorum.ids().map(Link::new).collect(),
-            membership: Membership::new(endpoints, params.ttl_ms_max),
-            generation: 0,
+            membership: Membership::new(endpoints, params.ttl_ms_max).for_failovers(params.failovers),
             clock_alarm: ClockAlarm::default(),
             params,
             wall: (now, wall_us),
@@ -363,7 +360,8 @@ impl Engine {
         let renewal = if self.majority_is_responsive() { self.limiter.poll_timeout() } else { None };
         let links = self.links.iter().filter_map(Link::poll_timeout).min();
         let silent = self.links.iter().filter_map(|link| self.replace_at(link)).min();
-        [self.timers.next(), renewal, links, silent].into_iter().flatten().min()
+        let idle = self.links.iter().filter_map(|link| self.idle_check_at(link)).min();
+        [self.timers.next(), renewal, links, silent, idle].into_iter().flatten().min()
     }
 
     /// Notes a pause of this process, which a late timer shows. Endpoints had no time to answer meanwhile.

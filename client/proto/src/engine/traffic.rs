@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::link::{Delivery, Flight, QueuedRequest, ReplyTo};
+use super::link::{Delivery, Flight, Link, QueuedRequest, ReplyTo};
 use super::messages::{Answer, Ask, Call, CallId, Event, SessionState};
 use super::session::{Readiness, Verdict};
 use super::{Engine, Subject};
@@ -17,6 +17,8 @@ use crate::wire::operation::{Action, Operation, Reply, Request};
 
 /// How many times to send a request to an endpoint whose voter text keeps changing.
 const REFUSALS_MAX: u8 = 2;
+/// How often an idle client asks each member of a set for failovers.
+const IDLE_CHECK_MS: u64 = 5_000;
 
 impl Engine {
     /// Queues a request for its endpoints.
@@ -154,7 +156,10 @@ impl Engine {
         let link = &self.links[place];
         let endpoint = link.id;
         // Silent and far endpoints are asked from time to time, and so are endpoints whose clock must be checked.
-        let wants_probe = link.alarm != alarm || link.is_silent() || self.doubts_distance(now, link);
+        let wants_probe = link.alarm != alarm
+            || link.is_silent()
+            || self.doubts_distance(now, link)
+            || self.idle_check_at(link).is_some_and(|at| at <= now);
         if link.queue.is_empty() && link.late.is_empty() && !wants_probe {
             return None;
         }
@@ -187,6 +192,13 @@ impl Engine {
         link.handle_sent(now, Flight::new(id, now, link.session.epoch(), requests));
         let timeout_ms = self.params.request_timeout_ms;
         Some(Call { id, endpoint, timeout_ms, ask: Ask::Run { voter, operations } })
+    }
+
+    /// When to ask a member that nothing else asks. A failover may leave the connection open, and the replica answers
+    /// pings. Its successor's quarantine would then begin only when somebody needs a lease.
+    pub(super) fn idle_check_at(&self, link: &Link) -> Option<Moment> {
+        let is_idle = link.flights.is_empty() && link.is_responsive();
+        (is_idle && self.membership.is_for_failovers()).then(|| link.active_at().plus_ms(IDLE_CHECK_MS))
     }
 
     /// Refuses all queued requests.
@@ -244,11 +256,6 @@ impl Engine {
         for link in &mut self.links {
             link.session.follow(now, &self.membership);
         }
-        if self.generation != self.membership.generation() {
-            self.generation = self.membership.generation();
-            self.events.push_back(Event::SetReplaced);
-            self.invalidate(now, HeldLease::handle_set_replaced);
-        }
         for place in 0..self.links.len() {
             self.publish(self.links[place].id);
         }
@@ -282,10 +289,15 @@ impl Engine {
             Err(CallError::Unknown(_)) => self.note_silence(now, endpoint, sent),
             _ => link.measure(now, sent),
         }
+        let (generation, old_ttl_ms) = (self.membership.generation(), self.ttl_ms_longest());
         self.links[endpoint.index()].session.handle_join(sent, now, answer, &mut self.membership);
         let contradicted = self.membership.contradicted_by(now, endpoint);
         if !contradicted.is_empty() {
             self.separate_votes(now, endpoint, contradicted);
+        }
+        if generation != self.membership.generation() {
+            self.events.push_back(Event::SetReplaced { old_ttl_ms, new_ttl_ms: self.ttl_ms_longest() });
+            self.invalidate(now, HeldLease::handle_set_replaced);
         }
         self.follow_membership(now);
     }

@@ -44,6 +44,7 @@ pub struct HeldLease {
     quorum: Quorum,
     fence: FencingToken,
     ttl_ms_max: u32,
+    failovers: bool,
     reply_timeout_ms: u32,
     /// The TTL of the latest round. It varies if the TTL is adaptive.
     ttl_ms: u32,
@@ -87,6 +88,7 @@ impl HeldLease {
             quorum,
             fence: grant.fence,
             ttl_ms_max: params.ttl_ms_max,
+            failovers: params.failovers,
             reply_timeout_ms: params.reply_timeout_ms,
             ttl_ms,
             state: State::Held,
@@ -288,7 +290,7 @@ impl HeldLease {
         let notice_at = self.notice_at();
         match &mut self.state {
             State::Held if now >= notice_at => self.expire(),
-            State::Held => self.count(endpoint, round, reply),
+            State::Held => self.count(now, endpoint, round, reply),
             State::Releasing { tally, .. } if round == self.round => {
                 tally.cast(endpoint, release_vote(reply));
                 if tally.has_majority() {
@@ -359,15 +361,17 @@ impl HeldLease {
     /// Whether the next round should request grace locks: a renewal has no majority, and little time is left.
     /// Grace locks last longer, in case replies are lost again. If they are refused, the next round is a
     /// normal renewal. If another owner holds a lock, there is no request for grace locks, because they would
-    /// block that owner.
+    /// block that owner. Nor is there one while a member of a set for failovers is in quarantine: it would hardly get a
+    /// majority, and the next new primary would wait for its locks.
     fn wants_grace(&self, now: Moment) -> bool {
         let is_tried = self.rounds.back().is_some_and(|newest| newest.purpose == Purpose::Grace);
         let is_contested = self.rounds.iter().any(ActiveRound::is_contested);
+        let is_in_maintenance = self.failovers && self.rounds.iter().any(ActiveRound::is_held_up);
         let is_late = self.deadline.minus_ns(self.part_ns(4)) <= now;
         // The holder may ask for several renewals at once. Give the first one time for its replies.
         let began = self.rounds.iter().find(|active| active.is_unconfirmed()).map(|active| active.t0);
         let is_overdue = began.is_some_and(|t0| t0.plus_ns(self.part_ns(10)) <= now);
-        is_late && is_overdue && !is_tried && !is_contested && !self.degraded
+        is_late && is_overdue && !is_tried && !is_contested && !is_in_maintenance && !self.degraded
     }
 
     /// When to tell the holder that the lease is over: a few milliseconds before the deadline.
@@ -419,7 +423,7 @@ impl HeldLease {
     }
 
     /// Counts a reply that arrived before the old deadline.
-    fn count(&mut self, endpoint: EndpointId, round: Round, reply: &Reply) {
+    fn count(&mut self, now: Moment, endpoint: EndpointId, round: Round, reply: &Reply) {
         let Some(index) = self.rounds.iter().position(|active| active.round == round) else {
             return;
         };
@@ -444,6 +448,13 @@ impl HeldLease {
         let active = *active;
         if active.purpose == Purpose::Renew {
             self.shortfall.handle_reply(endpoint, reply, active.t0, active.ttl_ms);
+        }
+        if let Reply::Quarantined { left_ms } = *reply
+            && newest
+            && active.is_unconfirmed()
+        {
+            // The usual retry may come too late.
+            self.renewal.bring_forward(now.plus_ms(left_ms));
         }
         match (progress, active.purpose) {
             (Progress::Taken, _) => self.lose(LossReason::Taken),

@@ -104,8 +104,8 @@ pub enum JoinRequest {
         /// The length of the quarantine.
         quarantine_ms: u32,
     },
-    /// Leave the set, because its record was copied from another member with the data. Only accepted by this
-    /// process.
+    /// Leave the set, because its record was copied from another member with the data, or is from before a move. Only
+    /// accepted by this process.
     Leave {
         /// The process id.
         process: ProcessId,
@@ -118,6 +118,9 @@ pub enum JoinRequest {
         process: ProcessId,
         /// The roster's epoch.
         epoch: u32,
+        /// The longest [`votes_left_ms`](AcceptedRoster::votes_left_ms) of the other members, if each has named one. The
+        /// process waits that long, within 5 s and the set's longest TTL; without it, for that TTL.
+        wait_ms: Option<u64>,
     },
     /// From an operator: this endpoint has never voted, so it need not wait. Only counts if no record on the
     /// endpoint contradicts it.

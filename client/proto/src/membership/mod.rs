@@ -145,10 +145,10 @@ impl Membership {
         }
     }
 
-    /// Lets this client create a set that is made for failovers, if it creates one.
+    /// With an operator's consent, a set that this client creates is made for failovers whatever its addresses are.
     #[must_use]
-    pub const fn for_failovers(mut self) -> Self {
-        self.creates_for_failovers = true;
+    pub const fn for_failovers(mut self, has_consent: bool) -> Self {
+        self.creates_for_failovers |= has_consent;
         self
     }
 
@@ -170,6 +170,12 @@ impl Membership {
     #[must_use]
     pub const fn set(&self) -> Option<&SetRecord> {
         self.set.as_ref()
+    }
+
+    /// Whether the set whose votes count is made for failovers.
+    #[must_use]
+    pub fn is_for_failovers(&self) -> bool {
+        self.set.as_ref().is_some_and(|set| set.failovers)
     }
 
     /// The endpoint's last reply over the current connection.
@@ -409,9 +415,7 @@ impl Membership {
         if !reply.is_named && !self.succession.vouches_for(endpoint) {
             return Err(MembershipError::Unnamed);
         }
-        if let Some(record) = &reply.record
-            && let Some(leave) = self.misplaced(now, endpoint, reply, record)
-        {
+        if let Some(leave) = self.leave(now, endpoint, reply) {
             return Ok(Next::Join(leave));
         }
         if let Some(error) = self.duplicate_of(now, endpoint, reply.id).or_else(|| self.clock_error(endpoint))
@@ -458,7 +462,8 @@ impl Membership {
                 "its set is not made for failovers, which a cluster or a Sentinel may begin at any time";
             return Some(Trouble::new(
                 problem,
-                "run `leasehold members failovers on`, or on new servers `leasehold members new --failovers`",
+                "run `leasehold members failovers on`, or on new servers `leasehold members new --failovers`. \
+                 If all servers lost their data, set LEASEHOLD_FAILOVERS=on instead: a client then makes the set, which waits 31 s",
             ));
         }
         reply.obstacle(failovers)

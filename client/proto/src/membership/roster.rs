@@ -31,6 +31,9 @@ pub struct AcceptedRoster {
     pub is_confirmed: bool,
     /// How long ago the process accepted the roster.
     pub age_ms: u64,
+    /// How long a lease may last that has a vote of the process's member. `None` if it is not confirmed, or its function
+    /// library is older than version 9.
+    pub votes_left_ms: Option<u64>,
 }
 
 impl Roster {
@@ -71,7 +74,7 @@ impl AcceptedRoster {
         let is_confirmed = parts.next()? == "1";
         let age_ms = parts.next()?.parse().ok()?;
         let entries = parts.next()?.split(',').map(entry).collect::<Option<_>>()?;
-        Some(Self { roster: Roster { epoch, entries }, is_confirmed, age_ms })
+        Some(Self { roster: Roster { epoch, entries }, is_confirmed, age_ms, votes_left_ms: None })
     }
 }
 

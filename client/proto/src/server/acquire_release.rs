@@ -41,6 +41,7 @@ impl Batch<'_> {
                 // a full TTL.
                 if request.is_some() {
                     self.keys.prolong(&target.lock, ttl_ms.into(), self.now_ms);
+                    self.note_lock(ttl_ms.into());
                 }
                 Reply::Granted { fence: held.token(target)? }
             }
@@ -49,6 +50,7 @@ impl Batch<'_> {
                 let fence = self.next_token(&target.fence, proposal)?;
                 let value = Value::Text(target.value(fence));
                 self.keys.set(&target.lock, value, Some(ttl_ms.into()), self.now_ms);
+                self.note_lock(ttl_ms.into());
                 self.write_stripe(target, fence);
                 Reply::Granted { fence }
             }

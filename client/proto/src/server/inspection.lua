@@ -34,7 +34,8 @@ local function find_replication(info)
     local port = match(info_field(info, 'slave' .. number) or '', 'port=(%d+),state=online')
     if port and port ~= '0' then
       return 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), or run '
-        .. '`leasehold members failovers on`, or on new servers `leasehold members new --failovers`'
+        .. '`leasehold members failovers on`, or on new servers `leasehold members new --failovers`. '
+        .. 'If all servers lost their data, set LEASEHOLD_FAILOVERS=on instead: a client then makes the set, which waits 31 s'
     end
   end
   return false

@@ -91,7 +91,8 @@ impl LibraryMemory {
         self.trouble = match server.role {
             Role::MasterWithReplicas => Some(
                 "it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the \
-                 replica), or run `leasehold members failovers on`, or on new servers `leasehold members new --failovers`",
+                 replica), or run `leasehold members failovers on`, or on new servers `leasehold members new --failovers`. \
+                 If all servers lost their data, set LEASEHOLD_FAILOVERS=on instead: a client then makes the set, which waits 31 s",
             ),
             _ => None,
         };

@@ -10,15 +10,16 @@
 --   distrust SET                               go into quarantine, because the clock is off
 --   introduce SET ID PROCESS ADDRESS ...       record which processes vote as other members of this set: see peers.lua
 --   hold PROCESS MS                            do not vote for MS, because others may still count this member's previous process
---   leave PROCESS                              leave a set whose record came with another member's data; starts a quarantine
+--   leave PROCESS                              leave a set whose record came with another member's data, or from before a move;
+--                                              starts a quarantine
 --   propose EPOCH ENTRY ...                    accept a roster, in a set for failovers: see roster.lua
---   confirm PROCESS EPOCH                      vote after a quarantine, because every member has accepted this roster
+--   confirm PROCESS EPOCH [MS]                 vote after a quarantine, because every member has accepted this roster
 --   new                                        an operator declares that this server has never voted, so that it need not wait
 --   forget                                     leave the set; starts a quarantine
 -- ID in `accept`, and NOW in `return`, must be this server's current id. A server that loses its data gets a new id, so late requests do
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
--- roster, 1 if the quarantine is only a precaution and otherwise 0}. Strings may be empty.
+-- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1}. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
 
 local function is_id(text)
@@ -33,7 +34,7 @@ local function read_set(started, set, id, ttl, members, from)
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.roster, space.is_founder = {}, nil, started == '0'
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
-  if find(members, FAILOVERS, 1, true) == 1 then space.process = random_id() end
+  if is_for_failovers(members) then space.process = random_id() end
 end
 
 local function leave_set(reason)
@@ -58,8 +59,10 @@ local requests = {
     read_set('1', ...)
     -- The set's TTL now limits how long the forgotten votes last, unless they were for an earlier set.
     if space.is_unknown and space.from == '-' then space.quarantine_until_us = 0 end
-    -- The member may have voted until just before it lost its data.
-    start_quarantine(space, space.ttl_ms, 'it lost its data')
+    -- The member may have voted until just before it lost its data. In a set for failovers, it waits when it is confirmed.
+    if not is_for_failovers(space.members) then start_quarantine(space, space.ttl_ms, 'it lost its data') end
+    space.is_unknown = false
+    update_plain(space)
     write_record()
   end,
 
@@ -107,7 +110,10 @@ local requests = {
   end,
 
   leave = function(process)
-    if space.process == process and space.set ~= '-' then leave_set('it had the data of another member') end
+    if space.process ~= process or space.set == '-' then return end
+    -- A replica may have missed any number of moves, so its predecessor may have voted in a set with any TTL.
+    if space.failovers then start_quarantine(space, TTL_MS_MAX, 'it had the data of another member, or of an earlier set') end
+    leave_set('it had the data of another member')
   end,
 
   propose = propose,
@@ -137,7 +143,7 @@ local function join(arguments)
   local left_ms = quarantine_left_ms()
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
-    space.is_precaution and 1 or 0}
+    space.is_precaution and 1 or 0, votes_left_ms()}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.

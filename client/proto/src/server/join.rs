@@ -8,6 +8,7 @@ use crate::Space;
 use crate::membership::join::{JoinReply, JoinRequest, MemberId, ProcessId, Quarantine};
 use crate::membership::roster::AcceptedRoster;
 use crate::trouble::Trouble;
+use crate::validity::TTL_MS_MAX;
 
 impl LibraryMemory {
     /// Handles a membership request. A request that does not apply to this endpoint changes nothing.
@@ -46,7 +47,12 @@ impl LibraryMemory {
                 if admission.is_unknown && record.from.is_empty() {
                     admission.quarantine_until_us = 0;
                 }
-                admission.start_quarantine(now_us, record.ttl_ms, "it lost its data");
+                // In a set for failovers, it waits when it is confirmed.
+                if !record.failovers {
+                    admission.start_quarantine(now_us, record.ttl_ms, "it lost its data");
+                }
+                admission.is_unknown = false;
+                admission.update_plain();
                 admission.start(keys, space, now_us);
             }
             JoinRequest::Start { set: started, quarantine_ms }
@@ -83,6 +89,11 @@ impl LibraryMemory {
                 admission.write(keys, space, now_us);
             }
             JoinRequest::Leave { process } if admission.process == *process && set.is_some() => {
+                // A replica may have missed any number of moves, so its predecessor may have voted in a set with any TTL.
+                if admission.is_for_failovers() {
+                    let reason = "it had the data of another member, or of an earlier set";
+                    admission.start_quarantine(now_us, TTL_MS_MAX, reason);
+                }
                 let reason = "it had the data of another member";
                 admission.start_quarantine(now_us, admission.ttl_ms(), reason);
                 admission.leave(keys, space, now_us, blank);
@@ -95,8 +106,8 @@ impl LibraryMemory {
                 admission.take_roster(roster, now_us);
                 admission.write(keys, space, now_us);
             }
-            JoinRequest::Confirm { process, epoch } if admission.process == *process => {
-                admission.confirm(*epoch, now_us);
+            JoinRequest::Confirm { process, epoch, wait_ms } if admission.process == *process => {
+                admission.confirm(*epoch, *wait_ms, now_us);
             }
             JoinRequest::DeclareNew if admission.is_unknown => {
                 admission.quarantine_until_us = 0;
@@ -126,7 +137,9 @@ impl LibraryMemory {
             process: Some(admission.process),
             peers: admission.peers.list(now_us),
             roster: admission.roster.clone().map(|(accepted, at_us)| {
-                Box::new(AcceptedRoster { age_ms: now_us.saturating_sub(at_us) / 1_000, ..accepted })
+                let age_ms = now_us.saturating_sub(at_us) / 1_000;
+                let votes_left_ms = accepted.is_confirmed.then(|| admission.votes_left_ms(now_us));
+                Box::new(AcceptedRoster { age_ms, votes_left_ms, ..accepted })
             }),
             is_named: true,
         }

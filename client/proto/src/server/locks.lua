@@ -69,10 +69,16 @@ local function raise_stripe(fence, token)
   if is_cluster then expect_key(fence, QUARANTINE_MS_MIN) end
 end
 
+-- Remembers a lock or a grace lock that was just written, in a set for failovers. Every set in a cluster is one.
+local function note_lock(key, ttl)
+  space.locks_until_us = max(space.locks_until_us, now_us + ttl * 1000)
+  if is_cluster then expect_key(key, ttl) end
+end
+
 -- Never shortens a lock: an earlier, longer promise still counts.
 local function prolong(lock, ttl)
   call('PEXPIRE', lock, ttl, 'GT')
-  if is_cluster then expect_key(lock, ttl) end
+  if space.failovers then note_lock(lock, ttl) end
 end
 
 local function delete(key)
@@ -86,9 +92,9 @@ end
 local function take_as(lock, holder, fence, text, token, ttl)
   local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
   if held then return nil, held end
-  if is_cluster then
-    expect_key(lock, ttl)
-    expect_key(fence, QUARANTINE_MS_MIN)
+  if space.failovers then
+    note_lock(lock, ttl)
+    if is_cluster then expect_key(fence, QUARANTINE_MS_MIN) end
   end
   local last = pcall_redis('SET', fence, text, 'GET')
   -- Numbers with equally many digits compare correctly as strings.
@@ -159,7 +165,7 @@ local function restore(name, owner, token, stripe, ttl)
   if not call('SET', lock, owner .. ':' .. token, 'NX', 'PX', ttl) then
     return extend(name, owner, token, stripe, ttl)
   end
-  if is_cluster then expect_key(lock, ttl) end
+  if space.failovers then note_lock(lock, ttl) end
   if drawn < tonumber(token) then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
@@ -188,7 +194,7 @@ local function grace(name, owner, ttl)
   local key = space.grace .. name
   ttl_ms = max(ttl_ms, call('PTTL', key))
   call('SET', key, owner, 'PX', ttl_ms)
-  if is_cluster then expect_key(key, ttl_ms) end
+  if space.failovers then note_lock(key, ttl_ms) end
   space.grace_until_us = max(space.grace_until_us, now_us + (ttl_ms + 1000) * 1000)
   update_plain(space)
   return yes(0)

@@ -35,6 +35,7 @@ impl Batch<'_> {
         // A token in a lock was written to its stripe in the same step.
         let drawn = if held.0 == Some(fence.get()) { fence.get() } else { self.drawn(target)? };
         self.keys.prolong(&target.lock, ttl_ms.into(), self.now_ms);
+        self.note_lock(ttl_ms.into());
         self.lift_stripe(target, drawn, fence);
         Ok(self.yes(fence))
     }
@@ -50,6 +51,7 @@ impl Batch<'_> {
         }
         let drawn = self.drawn(target)?;
         if self.keys.set_if_free(&target.lock, target.value(fence), ttl_ms.into(), self.now_ms) {
+            self.note_lock(ttl_ms.into());
             self.lift_stripe(target, drawn, fence);
             return Ok(self.yes(fence));
         }
@@ -88,6 +90,7 @@ impl Batch<'_> {
         let ttl_ms = left_ms.max(ttl_ms.into());
         let owner = Value::Text(target.owner.to_string());
         self.keys.set(&target.grace, owner, Some(ttl_ms), self.now_ms);
+        self.note_lock(ttl_ms);
         let until_us = &mut self.admission.grace_until_us;
         *until_us = (*until_us).max(self.server_time_us + (ttl_ms + 1_000) * 1_000);
         self.admission.update_plain();
@@ -105,6 +108,14 @@ impl Batch<'_> {
             LockState::Own(()) => self.yes(FencingToken::new(0)),
             LockState::Foreign(reply) => reply,
         })
+    }
+
+    /// Remembers a lock or a grace lock that was just written, in a set for failovers.
+    pub(super) fn note_lock(&mut self, ttl_ms: u64) {
+        if self.admission.is_for_failovers() {
+            let until_us = &mut self.admission.locks_until_us;
+            *until_us = (*until_us).max(self.server_time_us + ttl_ms * 1_000);
+        }
     }
 
     /// A positive reply. In quarantine, the operation has run, but the reply is not a vote.

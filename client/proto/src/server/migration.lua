@@ -38,3 +38,9 @@ local function check_some_keys()
     if check_key(key) or left == 0 then return end
   end
 end
+
+-- While its slot migrates, a member can write no new key, and so grants nothing. A quarantine tells that to clients and health checks.
+local function check_slot()
+  if quarantine_left_ms() > 1000 or type(pcall_redis('EXISTS', space.handover)) ~= 'table' then return end
+  hold_votes(space, QUARANTINE_MS_MIN, 'its slot is migrating; if that was interrupted, run `redis-cli --cluster fix`')
+end

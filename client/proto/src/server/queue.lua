@@ -94,12 +94,13 @@ local function enqueue(name, owner, proposal, stripe, ttl, ticket)
   return ahead
 end
 
--- Returns whether a client listens on this server. The message is empty, so it is no vote. PUBLISH also counts clients subscribed to
--- every channel.
-local function is_listening(channel)
+-- Returns the command that reaches a client which listens on this server, or false. The message is empty, so it is no vote.
+-- PUBLISH also counts clients subscribed to every channel, and a cluster sends it to every node.
+local function find_listener(channel)
+  if is_cluster and redis.acl_check_cmd('SPUBLISH', channel, '') and pcall_redis('SPUBLISH', channel, '') == 1 then return 'SPUBLISH' end
   local heard = pcall_redis('PUBLISH', channel, '')
   if type(heard) ~= 'number' or heard == 0 then return false end
-  return space.eavesdroppers == 0 or heard > count_eavesdroppers(space)
+  return (space.eavesdroppers == 0 or heard > count_eavesdroppers(space)) and 'PUBLISH'
 end
 
 -- Grants the free lock to a waiter if its client is listening. Returns the lock's TTL in ms, or nil if the lock is still free.
@@ -107,9 +108,10 @@ end
 local function grant_to(name, request)
   local owner, proposal, stripe, given_ms = match(request, '^(%x+) (%d+) (%d+) (%d+)$')
   local channel = owner and space.wake .. client_of(owner)
-  local token = channel and is_listening(channel) and take(space.lock .. name, owner, proposal, stripe, given_ms)
+  local publish = channel and find_listener(channel)
+  local token = publish and take(space.lock .. name, owner, proposal, stripe, given_ms)
   if not token then return nil end
-  call('PUBLISH', channel, name .. ' ' .. owner .. ' ' .. proposal .. ' ' .. text_of(token, proposal) .. ' ' .. space.voter)
+  call(publish, channel, name .. ' ' .. owner .. ' ' .. proposal .. ' ' .. text_of(token, proposal) .. ' ' .. space.voter)
   return tonumber(given_ms)
 end
 

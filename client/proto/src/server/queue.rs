@@ -158,6 +158,7 @@ impl Batch<'_> {
         self.keys.set(&fence_key, Value::Text(fence.to_string()), None, self.now_ms);
         let lock = Value::Text(format!("{owner}:{fence}"));
         self.keys.set(&target.lock, lock, Some(provisional_ttl_ms.into()), self.now_ms);
+        self.note_lock(provisional_ttl_ms.into());
         let name = target.name.clone();
         let member = self.admission.voter().unwrap_or_default().into();
         self.notifications.hand_overs.push_back(HandOver { name, owner, proposal, fence, member });

@@ -12,6 +12,10 @@ local QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
 
 local FAILOVERS = 'failovers;'
 
+local function is_for_failovers(members)
+  return find(members, FAILOVERS, 1, true) == 1
+end
+
 local spaces = {}
 local callers = {} -- the same spaces, by the CALLER argument of single.lua
 
@@ -42,6 +46,7 @@ local function new_space(name)
     view = 0, peers = {},     -- which processes vote as the other members: see peers.lua
     failovers = false,        -- whether the set is made for failovers
     roster = nil,             -- in such a set, which processes vote together: see roster.lua
+    locks_until_us = 0,       -- in such a set, no lock of any kind that this process has written exists after this time
     is_founder = false,       -- whether this process accepted the set itself
     expected = {}, swept_us = now_us, -- in a cluster, until when each key must exist: see migration.lua
     eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not known yet
@@ -83,7 +88,7 @@ end
 -- Writes the space's record to the data and to memory.
 local function write_record()
   callers = {}
-  space.failovers = find(space.members, FAILOVERS, 1, true) == 1
+  space.failovers = is_for_failovers(space.members)
   -- After a failover, a connection may stay open and lead to another process.
   space.voter = space.started == '1' and space.set .. ':' .. space.id .. (space.view > 0 and ':' .. space.view or '')
     .. (space.failovers and ':' .. space.process or '')
@@ -110,9 +115,14 @@ local function hold_votes(of, lasts_ms, reason, is_precaution)
   update_plain(of)
 end
 
--- Starts a quarantine that outlasts all leases granted for ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
+-- Returns a wait that outlasts a lease of ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
+local function outlasting_ms(ttl_ms)
+  return ttl_ms + floor(ttl_ms / 100) + 1000
+end
+
+-- Starts a quarantine that outlasts all leases granted for ttl_ms.
 local function start_quarantine(of, ttl_ms, reason, is_precaution)
-  hold_votes(of, max(ttl_ms + floor(ttl_ms / 100) + 1000, QUARANTINE_MS_MIN), reason, is_precaution)
+  hold_votes(of, max(outlasting_ms(ttl_ms), QUARANTINE_MS_MIN), reason, is_precaution)
   of.expected = {} -- the quarantine covers their loss too
 end
 

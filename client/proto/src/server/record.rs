@@ -11,8 +11,13 @@ use crate::{FencingToken, LeaseName, OwnerId, Space};
 
 /// If a server forgot its last token, tokens still grow after this time, as long as clocks differ by less
 /// than 2 s.
-const QUARANTINE_MS_MIN: u64 = 5_000;
-pub(super) const QUARANTINE_MS_MAX: u64 = TTL_MS_MAX as u64 + TTL_MS_MAX as u64 / 100 + 1_000;
+pub(super) const QUARANTINE_MS_MIN: u64 = 5_000;
+pub(super) const QUARANTINE_MS_MAX: u64 = outlasting_ms(TTL_MS_MAX as u64);
+
+/// A wait that outlasts a lease of `ttl_ms`. It adds 1 % for the drift of the holder's clock, and a second.
+pub(super) const fn outlasting_ms(ttl_ms: u64) -> u64 {
+    ttl_ms + ttl_ms / 100 + 1_000
+}
 
 /// The number of names for which the library remembers that they have a wait queue.
 const QUEUES_MAX: usize = 4_096;
@@ -60,6 +65,8 @@ pub(super) struct AdmissionRecord {
     pub(super) peers: Peers,
     /// In a set for failovers: the last roster that this process accepted, and when.
     pub(super) roster: Option<(AcceptedRoster, u64)>,
+    /// In such a set, no lock of any kind that this process has written exists after this time.
+    pub(super) locks_until_us: u64,
     /// Whether this process accepted the set itself.
     pub(super) is_founder: bool,
 }
@@ -99,6 +106,7 @@ impl AdmissionRecord {
             voted_us: 0,
             peers: Peers::default(),
             roster: None,
+            locks_until_us: 0,
             is_founder: false,
         }
     }
@@ -167,11 +175,10 @@ impl AdmissionRecord {
         self.quarantine_until_us.saturating_sub(now_us).div_ceil(1_000)
     }
 
-    /// Starts a quarantine that outlasts every lease granted for up to `ttl_ms`. It adds 1 % for the drift of
-    /// the holder's clock, and a second. Returns what [`hold_votes`](Self::hold_votes) returns.
+    /// Starts a quarantine that outlasts every lease granted for up to `ttl_ms`. Returns what
+    /// [`hold_votes`](Self::hold_votes) returns.
     pub(super) fn start_quarantine(&mut self, now_us: u64, ttl_ms: u32, reason: &'static str) -> bool {
-        let lasts_ms = u64::from(ttl_ms) + u64::from(ttl_ms) / 100 + 1_000;
-        self.hold_votes(now_us, lasts_ms.max(QUARANTINE_MS_MIN), reason)
+        self.hold_votes(now_us, outlasting_ms(ttl_ms.into()).max(QUARANTINE_MS_MIN), reason)
     }
 
     /// Extends the quarantine, and never shortens it. Returns whether it ends later, and so has this reason.

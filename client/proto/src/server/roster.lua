@@ -6,6 +6,9 @@
 -- A process enters in two steps. Every member accepts a roster that names it, and so gives up its predecessor for good. Then a client
 -- confirms that, and the process waits until all leases granted with its predecessor have ended. Rosters are never in the data, so it
 -- does not matter how far a replica was behind.
+--
+-- Each of those leases also has the vote of another member. So the process waits only until the others' votes have ended, if all of
+-- them can tell when that is.
 
 local function is_new(entry, epoch)
   return match(entry, ':(%d+)$') == epoch
@@ -28,14 +31,23 @@ local function propose(epoch, ...)
   write_record()
 end
 
-local function confirm(process, epoch)
+-- Returns how long a lease may last that has a vote of this member, or -1 if this process cannot tell. Its own votes end with its
+-- locks. Those of its predecessors end with its quarantine, but only once it is confirmed: until then, they may still vote.
+local function votes_left_ms()
+  if not (space.roster and space.roster.is_confirmed) then return -1 end
+  local locks_ms = min(math.ceil((space.locks_until_us - now_us) / 1000), space.ttl_ms)
+  return max(quarantine_left_ms(), locks_ms > 0 and outlasting_ms(locks_ms) or 0)
+end
+
+-- `wait` is the longest time that the other members have named. Without it, the process waits for the set's longest TTL.
+local function confirm(process, epoch, wait)
   local roster = space.roster
   if space.process ~= process or not roster or roster.epoch ~= epoch or roster.is_confirmed then return end
   roster.is_confirmed = true
   -- The first roster of the processes that accepted the set has no predecessors.
-  if not (space.is_founder and epoch == '1') then
-    start_quarantine(space, space.ttl_ms, 'it is a new primary, and the old one may have granted leases')
-  end
+  if space.is_founder and epoch == '1' then return end
+  local wait_ms = min(tonumber(wait or '') or math.huge, outlasting_ms(space.ttl_ms))
+  hold_votes(space, max(wait_ms, QUARANTINE_MS_MIN), 'it is a new primary, and the old one may have granted leases')
 end
 
 -- Returns EPOCH CONFIRMED MS ENTRY,... where MS is the roster's age, or an empty text if there is none.

@@ -1,6 +1,6 @@
 //! Accepts and confirms the rosters of a set for failovers: `roster.lua` in Rust.
 
-use super::record::AdmissionRecord;
+use super::record::{AdmissionRecord, QUARANTINE_MS_MIN, outlasting_ms};
 use crate::membership::roster::{AcceptedRoster, Roster};
 
 impl AdmissionRecord {
@@ -12,22 +12,28 @@ impl AdmissionRecord {
     pub(super) fn take_roster(&mut self, roster: &Roster, now_us: u64) {
         let was_confirmed = self.roster.as_ref().is_some_and(|(accepted, _)| accepted.is_confirmed);
         let is_confirmed = was_confirmed && !roster.is_entered_by(self.process);
-        self.roster = Some((AcceptedRoster { roster: roster.clone(), is_confirmed, age_ms: 0 }, now_us));
+        let accepted =
+            AcceptedRoster { roster: roster.clone(), is_confirmed, age_ms: 0, votes_left_ms: None };
+        self.roster = Some((accepted, now_us));
         self.peers.change_view();
     }
 
-    pub(super) fn confirm(&mut self, epoch: u32, now_us: u64) {
+    /// How long a lease may last that has a vote of this member, if this process is confirmed.
+    pub(super) fn votes_left_ms(&self, now_us: u64) -> u64 {
+        let locks_ms = self.locks_until_us.saturating_sub(now_us).div_ceil(1_000).min(self.ttl_ms().into());
+        self.quarantine_left_ms(now_us).max(if locks_ms > 0 { outlasting_ms(locks_ms) } else { 0 })
+    }
+
+    pub(super) fn confirm(&mut self, epoch: u32, wait_ms: Option<u64>, now_us: u64) {
         let Some((accepted, _)) = self.roster.as_mut().filter(|(accepted, _)| accepted.roster.epoch == epoch)
         else {
             return;
         };
         let was_confirmed = std::mem::replace(&mut accepted.is_confirmed, true);
         if !(was_confirmed || self.is_founder && epoch == 1) {
-            self.start_quarantine(
-                now_us,
-                self.ttl_ms(),
-                "it is a new primary, and the old one may have granted leases",
-            );
+            let wait_ms = wait_ms.unwrap_or(u64::MAX).min(outlasting_ms(self.ttl_ms().into()));
+            let reason = "it is a new primary, and the old one may have granted leases";
+            self.hold_votes(now_us, wait_ms.max(QUARANTINE_MS_MIN), reason);
         }
     }
 }

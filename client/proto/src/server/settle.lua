@@ -21,7 +21,7 @@ local function settle(name)
   if not found or found ~= space.record then
     -- In a set for failovers, another process may have written the record, and knows better.
     if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
-    local is_precaution = not (space.record or found)
+    local is_precaution, is_successor = not (space.record or found), false
     if space.record then
       -- The record in memory wins.
       reason = found and 'older data returned' or 'its data was deleted'
@@ -31,8 +31,11 @@ local function settle(name)
       -- Without a set, the server gets a new id, so that it ignores late requests to the endpoint that its data came from.
       if space.set == '-' then space.id = random_id() end
       space.process = space.process or random_id()
+      is_successor = space.started == '1' and is_for_failovers(space.members)
     end
-    start_quarantine(space, space.ttl_ms > 0 and space.ttl_ms or TTL_MS_MAX, reason, is_precaution)
+    -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
+    if not is_successor then start_quarantine(space, space.ttl_ms > 0 and space.ttl_ms or TTL_MS_MAX, reason, is_precaution) end
+    update_plain(space)
     space.is_unknown = space.set == '-'
     space.witness = random_id()
     write_record()
@@ -40,5 +43,6 @@ local function settle(name)
   elseif math.abs(clock_by_record() - now_us) >= INSPECTION_US then
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
+  if is_cluster then check_slot() end
   return reason
 end

@@ -47,6 +47,7 @@ impl LibraryMemory {
                 (None, None) => "it has no record of earlier votes",
             };
             let is_precaution = known.is_none() && found.is_none();
+            let is_new = known.is_none();
             let mut admission = match known {
                 Some(admission) => admission.clone(),
                 None => {
@@ -63,9 +64,14 @@ impl LibraryMemory {
                 }
             };
             let ttl_ms = admission.ttl_ms();
-            if admission.start_quarantine(now_us, if ttl_ms > 0 { ttl_ms } else { TTL_MS_MAX }, why) {
+            // A new process in a set for failovers votes only when it is confirmed, and waits from then.
+            let is_successor = is_new && admission.voter.is_some() && admission.is_for_failovers();
+            if !is_successor
+                && admission.start_quarantine(now_us, if ttl_ms > 0 { ttl_ms } else { TTL_MS_MAX }, why)
+            {
                 admission.is_precaution = is_precaution;
             }
+            admission.update_plain();
             admission.is_unknown = admission.set.is_none();
             admission.witness = self.random_id();
             admission.write(keys, space, now_us);

@@ -8,7 +8,7 @@ local HANDOVER_MS = 10000
 -- The fields of a space that are handed over. Key names are not, because another version may use different ones.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
-  'roster', 'is_founder', 'is_precaution', 'expected'}
+  'roster', 'is_founder', 'is_precaution', 'expected', 'locks_until_us'}
 
 local function depart(arguments)
   read_clock()
@@ -43,9 +43,11 @@ local function arrive(arguments)
       local of = new_space(name)
       for field, value in pairs(state) do of[field] = value end
       of.any_queued_until_us = of.queue_until_us
-      of.failovers = find(of.members, FAILOVERS, 1, true) == 1
+      of.failovers = is_for_failovers(of.members)
       update_plain(of)
       of.process = of.process or random_id() -- version 4 had no process id
+      -- Up to version 8, nothing tells how long its locks last.
+      of.locks_until_us = state.locks_until_us or now_us + of.ttl_ms * 1000
       -- Up to version 8, only the reason tells.
       if state.is_precaution == nil then of.is_precaution = find(of.quarantine_reason, 'has no record of earlier votes$') ~= nil end
       spaces[name] = of

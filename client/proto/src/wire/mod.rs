@@ -155,10 +155,13 @@ impl Arguments {
                     arguments.push(entry.to_string().as_bytes());
                 }
             }
-            JoinRequest::Confirm { process, epoch } => {
+            JoinRequest::Confirm { process, epoch, wait_ms } => {
                 arguments.push(b"confirm");
                 arguments.push(process.to_string().as_bytes());
                 arguments.push_numbers([(*epoch).into()]);
+                if let Some(wait_ms) = *wait_ms {
+                    arguments.push_numbers([wait_ms]);
+                }
             }
             JoinRequest::DeclareNew => arguments.push(b"new"),
             JoinRequest::Forget => arguments.push(b"forget"),
@@ -413,13 +416,16 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     };
     // That of version 6 ends here.
     let roster = fields.next().map(|roster| text_or_none(Some(roster))).transpose()?.flatten();
-    let roster =
+    let mut roster =
         roster.map(|text| AcceptedRoster::parse(&text).map(Box::new).ok_or(WireError)).transpose()?;
     let is_precaution = match fields.next() {
         // That of version 8 ends here. Released libraries never change, and all word this reason alike.
         None => reason.ends_with("has no record of earlier votes"),
         code => integer(code)? == 1,
     };
+    if let (Some(accepted), left_ms @ Some(_)) = (&mut roster, fields.next()) {
+        accepted.votes_left_ms = u64::try_from(integer(left_ms)?).ok();
+    }
     let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
     Ok(JoinReply {
         server_time_us,

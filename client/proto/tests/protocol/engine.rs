@@ -58,6 +58,7 @@ impl World {
             ttl_ms_max: 30_000,
             request_timeout_ms,
             silence_ms_max: 4_000,
+            failovers: false,
             asks_all: false,
             client: ClientId::new(7),
             seed: 1,

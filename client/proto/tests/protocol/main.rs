@@ -17,6 +17,7 @@ mod quorum;
 mod reconnect_delay;
 mod rules;
 mod set_move;
+mod successors;
 mod support;
 mod tally;
 mod troubles;

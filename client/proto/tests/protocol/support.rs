@@ -79,6 +79,7 @@ pub(crate) fn terms(quorum: Quorum, token: u64, ttl_ms: u32) -> LeaseParams {
         granted: T0,
         ttl_ms,
         ttl_ms_max: 30_000,
+        failovers: false,
         reply_timeout_ms: 500,
         round_ns: 0,
         others_ask_elsewhere: false,

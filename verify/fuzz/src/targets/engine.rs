@@ -27,6 +27,7 @@ pub(super) fn run(bytes: &[u8]) {
         ttl_ms_max,
         request_timeout_ms,
         silence_ms_max,
+        failovers: false,
         asks_all: false,
         client,
         seed: 1,

@@ -37,6 +37,9 @@ impl Server {
             reply.process = None;
             reply.peers = Vec::new();
         }
+        if let Some(accepted) = reply.roster.as_mut().filter(|_| mutation == SimMutation::VotesUnnamed) {
+            accepted.votes_left_ms = Some(0);
+        }
         if mutation == SimMutation::ConfirmedVotesAtOnce && matches!(request, JoinRequest::Confirm { .. }) {
             self.store.set_quarantined_until_us(&self.space, before_us);
         } else if !self.shorten_quarantine(mutation, before_us, time_us) {

@@ -115,6 +115,7 @@ fn new_engine(plan: &Plan, names: Names, now: Moment, list: &[usize], client: Cl
         ttl_ms_max: plan.terms.ttl_ms_max,
         request_timeout_ms: plan.terms.request_timeout_ms,
         silence_ms_max: plan.terms.silence_ms_max(),
+        failovers: false,
         asks_all: false,
         client,
         seed,

@@ -121,7 +121,7 @@ impl World<'_> {
                 let endpoint = self.hosts[host].list[endpoint.index()];
                 self.give_up_connection(host, endpoint);
             }
-            told @ (Told::ClockFault(_) | Told::OwnClockFault | Told::SetReplaced) => {
+            told @ (Told::ClockFault(_) | Told::OwnClockFault | Told::SetReplaced { .. }) => {
                 self.note(|_| format!("host {host}: {told:?}"));
             }
             Told::Cancelled(_) => {}

@@ -11,7 +11,7 @@ mod rosters;
 use std::sync::Arc;
 
 use self::rosters::Rosters;
-use super::join::{JoinReply, SetRecord};
+use super::join::{JoinReply, JoinRequest, SetRecord};
 use super::{Membership, MembershipError, Next};
 use crate::quorum::{EndpointId, EndpointSet};
 use crate::time::Moment;
@@ -63,8 +63,16 @@ impl Membership {
         }
     }
 
+    /// The request that makes a server leave a set whose record it should not have.
+    pub(super) fn leave(&self, now: Moment, endpoint: EndpointId, reply: &JoinReply) -> Option<JoinRequest> {
+        self.misplaced(now, endpoint, reply, reply.record.as_ref()?).or_else(|| match &self.succession {
+            Succession::Peers => None,
+            Succession::Rosters(rosters) => self.outdated(rosters, endpoint, reply),
+        })
+    }
+
     /// The endpoints whose votes in a pending round may be those of a process that this endpoint does not count. Call
-    /// this after each of its replies to a [`JoinRequest`](super::join::JoinRequest).
+    /// this after each of its replies to a [`JoinRequest`].
     #[must_use]
     pub fn contradicted_by(&self, now: Moment, endpoint: EndpointId) -> EndpointSet {
         match &self.succession {

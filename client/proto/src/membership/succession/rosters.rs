@@ -1,14 +1,14 @@
 //! Decides whose votes count in a set that is made for failovers, and brings new processes into its
 //! [roster](crate::membership::roster).
 //!
-//! Exclusion needs two things of a client. It counts votes together only if their processes agree on each other's
-//! entries. And it confirms a roster only after it has seen every member accept it. What it proposes, and when, decides
-//! only how soon a new process votes.
+//! Exclusion needs three things of a client. It counts votes together only if their processes agree on each other's
+//! entries. It confirms a roster only after it has seen every member accept it. And it shortens the new process's wait
+//! only to a time that all others have named since. What it proposes, and when, decides only how soon that process votes.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use crate::membership::join::{JoinReply, JoinRequest, ProcessId, SetRecord};
+use crate::membership::join::{JoinReply, JoinRequest, Member, ProcessId, SetRecord};
 use crate::membership::roster::{AcceptedRoster, Entry, Roster};
 use crate::membership::{Membership, MembershipError, Next, is_in, over};
 use crate::quorum::{EndpointId, EndpointSet};
@@ -17,6 +17,10 @@ use crate::time::{Moment, NS_PER_MS};
 /// How long a roster stays before a process that it left out is proposed again. While clients reach two primaries of
 /// one member, each change makes all clients look at every endpoint.
 const PAUSE_MS: u64 = 5_000;
+/// How long a change of the roster may take before it is a problem. It needs a few round trips to each member.
+const CHANGE_MS: u64 = 2_000;
+/// The first version of the function library in which a process that leaves its set waits for the TTL of any set.
+const LONG_LEAVE_SINCE: u32 = 9;
 
 /// What a client has concluded from the rosters in the latest replies.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +35,8 @@ pub(in crate::membership) struct Rosters {
     /// The endpoints that the latest reply newly contradicts.
     pub(super) contradicted: EndpointSet,
     progress: Progress,
+    /// Since when some member does not agree with the others.
+    incomplete_since: Option<Moment>,
 }
 
 impl Rosters {
@@ -112,7 +118,12 @@ impl Membership {
             (Progress::Proposing { roster, missing: None }, Some(process), Some(own))
                 if !own.is_confirmed =>
             {
-                (own.roster == *roster).then_some(JoinRequest::Confirm { process, epoch: roster.epoch })
+                let wait_ms = self.set.as_ref().and_then(|record| self.wait_ms(record, roster, process));
+                (own.roster == *roster).then_some(JoinRequest::Confirm {
+                    process,
+                    epoch: roster.epoch,
+                    wait_ms,
+                })
             }
             (Progress::Proposing { roster, .. }, _, own)
                 if own.as_ref().is_none_or(|own| own.roster != *roster) =>
@@ -125,10 +136,47 @@ impl Membership {
             return Ok(Next::Join(request));
         }
         match self.set.as_ref().and_then(|record| rosters.error(record, endpoint)) {
+            Some(_) if rosters.incomplete_since.is_some_and(|since| now < since.plus_ms(CHANGE_MS)) => {
+                Err(MembershipError::Unknown)
+            }
             Some(error) => Err(error),
             None if rosters.voting.contains(endpoint) => Ok(Next::Votes(Arc::clone(voter))),
             None => Ok(Next::Confirm),
         }
+    }
+
+    /// How long the votes of all other members of a roster last. Each lease that the predecessors of this process have
+    /// voted for has one of them. `None` if any cannot tell, or there is no other member.
+    fn wait_ms(&self, record: &SetRecord, roster: &Roster, process: ProcessId) -> Option<u64> {
+        let named = |entry: &Entry| {
+            let (_, other) = self.present(record).find(|(_, other)| other.process == entry.process)?;
+            other.accepted.filter(|accepted| accepted.roster == *roster)?.votes_left_ms
+        };
+        let others = roster.entries.iter().filter(|entry| entry.process != process);
+        others.map(named).collect::<Option<Vec<u64>>>()?.into_iter().max()
+    }
+
+    /// Detects a process whose record is from before a move, because it was a replica that lagged. It leaves, and then
+    /// gets its place in the present set. A stale majority has no confirmed roster, and so draws nobody back.
+    pub(super) fn outdated(
+        &self,
+        rosters: &Rosters,
+        endpoint: EndpointId,
+        reply: &JoinReply,
+    ) -> Option<JoinRequest> {
+        let (own, present) = (reply.record.as_ref()?, self.set.as_ref()?);
+        let address = &self.addresses[endpoint.index()];
+        let is_listed = |member: &Member| member.id == reply.id && self.is_address_of(address, member);
+        let is_behind =
+            own.set != present.set && !present.from.is_empty() && !own.from.contains(&present.set);
+        let is_unconfirmed = reply.roster.as_ref().is_none_or(|accepted| !accepted.is_confirmed);
+        let may_leave = own.failovers
+            && is_behind
+            && is_unconfirmed
+            && reply.library_version >= LONG_LEAVE_SINCE
+            && present.members.iter().any(is_listed)
+            && rosters.agreeing.len() as usize > present.members.len() / 2;
+        may_leave.then_some(JoinRequest::Leave { process: reply.process? })
     }
 
     /// Draws conclusions after an endpoint's reply has arrived, or was forgotten.
@@ -141,6 +189,8 @@ impl Membership {
     ) {
         let group = self.largest_group(record);
         rosters.progress = self.progress(&rosters.progress, now, record, &group);
+        rosters.incomplete_since =
+            rosters.incomplete_since.or(Some(now)).filter(|_| group.len() < record.members.len());
         rosters.agreeing = group.iter().map(|process| process.endpoint).collect();
         let counts =
             |process: &&Confirmed| process.endpoint == endpoint || rosters.voting.contains(process.endpoint);

@@ -1,0 +1,108 @@
+//! Tests that primaries can be replaced one after the other, and the probe that paces such a rollout.
+
+use std::process::Command;
+use std::time::Duration;
+
+use leasehold::{Client, ClientBuilder, EndpointState, admin};
+use leasehold_test_servers::{Proxy, RedisServers, Server};
+
+use crate::support::{self, PATIENCE, TTL, builder, command, replica_of, start_cluster};
+use crate::{common, library};
+
+const TTL_MAX: Duration = Duration::from_secs(30);
+
+/// A set with the default longest TTL, whose leases are much shorter.
+async fn start(change: impl FnOnce(ClientBuilder) -> ClientBuilder) -> (RedisServers, ClientBuilder) {
+    let servers = RedisServers::start().unwrap();
+    let builder = change(builder(servers.urls()).max_ttl(TTL_MAX));
+    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+    (servers, builder)
+}
+
+/// Waits, without asking for any lease, until the client sees an endpoint in quarantine. Returns how long that lasts.
+async fn quarantine(client: &Client, index: usize) -> Duration {
+    let mut lasts = None;
+    common::eventually("the new process is in quarantine", || {
+        if let EndpointState::Quarantined { left, .. } = client.endpoints()[index].state {
+            lasts = Some(left);
+        }
+        lasts.is_some()
+    })
+    .await;
+    lasts.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_process_waits_for_the_locks_of_the_others_and_not_for_the_longest_ttl() {
+    let (servers, builder) = start(|builder| builder).await;
+    let client = common::connect(builder).await;
+    let lease = client.lease("job").ttl(TTL_MAX / 2).acquire().await.unwrap();
+    library::load(&servers.servers()[0]);
+    drop(lease.renew().await);
+    let lasts = quarantine(&client, 0).await;
+    assert!(Duration::from_secs(6) < lasts && lasts < Duration::from_secs(17), "{lasts:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locks_that_an_older_library_wrote_count_as_the_longest() {
+    for is_upgraded in [false, true] {
+        let (servers, old) = start(|builder| builder.function_library(library::released(8))).await;
+        let client = common::connect(old.clone()).await;
+        if is_upgraded {
+            common::connect(builder(servers.urls())).await;
+        }
+        library::load(&servers.servers()[0]);
+        assert!(quarantine(&client, 0).await > Duration::from_secs(15));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_client_finds_the_successor_of_a_primary_that_keeps_its_connections() {
+    let servers = RedisServers::start_with(support::options()).unwrap();
+    let (old, new) = (&servers.servers()[0], replica_of(&servers.servers()[0]));
+    let address = Proxy::start(old.port()).unwrap();
+    let [_, second, third] = servers.urls();
+    let builder = builder([address.url(), second, third]);
+    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+    let client = common::connect(builder).await;
+    command(old, "FAILOVER");
+    old.await_following(&new).unwrap();
+    address.set_target(new.port());
+    quarantine(&client, 0).await;
+    common::eventually("it votes", || probe(&new).is_ok()).await;
+}
+
+/// Runs `deploy/ready.sh`. `Err` is what it says.
+fn probe(server: &Server) -> Result<(), String> {
+    let mut probe = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/ready.sh"));
+    let output = probe.args(["-p", &server.port().to_string()]).output().unwrap();
+    output.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_probe_passes_on_all_nodes_of_a_cluster_except_while_their_member_does_not_vote() {
+    let cluster = start_cluster(3, true, 0);
+    let builder = builder([cluster.url()]);
+    admin::declare_new(builder.clone()).await.unwrap();
+    let failing = || cluster.nodes().iter().filter(|node| probe(node).is_err()).count();
+    common::eventually("all are ready", || failing() == 0).await;
+
+    // No client confirms the new process yet. Its replica is not ready either.
+    library::load(cluster.nodes().iter().find(|node| node.is_primary()).unwrap());
+    assert_eq!(failing(), 2);
+    let client = builder.connect().await.unwrap();
+    client.wait_until_all_vote(PATIENCE + TTL).await.unwrap();
+    common::eventually("all are ready again", || failing() == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_probe_fails_on_a_replica_without_its_primary_and_on_a_server_that_is_down() {
+    let mut primary = Server::start(support::options()).unwrap();
+    let replica = replica_of(&primary);
+    admin::declare_new_for_failovers(builder([primary.url()])).await.unwrap();
+    assert_eq!([probe(&primary), probe(&replica)], [Ok(()), Ok(())]);
+    primary.kill().unwrap();
+    assert!(probe(&primary).unwrap_err().contains("refused"));
+    common::eventually("it notices", || probe(&replica).is_err_and(|said| said.contains("does not follow")))
+        .await;
+}

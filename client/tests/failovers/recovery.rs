@@ -1,0 +1,87 @@
+//! Tests sets that recover without an operator, and what `doctor` says of those that cannot.
+
+use std::time::Duration;
+
+use leasehold::{ClientBuilder, EndpointState, admin};
+use leasehold_test_servers::{Data, RedisServers, Server};
+
+use crate::common;
+use crate::support::{self, await_state, builder, command, replica_of, start_cluster};
+
+async fn findings(builder: &ClientBuilder) -> String {
+    format!("{:#?}", admin::diagnose(builder).await.unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_consent_a_client_makes_a_set_of_an_empty_primary_that_waits_for_any_ttl() {
+    let mut primary = Server::start(support::options()).unwrap();
+    let replica = replica_of(&primary);
+    admin::declare_new_for_failovers(builder([primary.url()])).await.unwrap();
+    primary.restart(Data::Discard).unwrap();
+    replica.await_following(&primary).unwrap();
+
+    let refused = builder([primary.url()]).connect().await.unwrap_err().to_string();
+    assert!(refused.contains("LEASEHOLD_FAILOVERS=on"), "{refused}");
+    let consenting = builder([primary.url()]).failovers(true);
+    let client = consenting.clone().connect().await.unwrap();
+    // This client's own longest TTL would give five seconds.
+    let is_long = |state: &EndpointState| matches!(state, EndpointState::Quarantined { left, .. } if *left > Duration::from_secs(10));
+    await_state(&client, 0, is_long).await;
+    assert!(admin::members(&consenting).await.unwrap()[0].failovers);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_from_before_a_move_gets_its_place_in_the_present_set() {
+    let servers = RedisServers::start_with(support::options()).unwrap();
+    let replica = replica_of(&servers.servers()[0]);
+    let address = leasehold_test_servers::Proxy::start(servers.servers()[0].port()).unwrap();
+    let [_, second, third] = servers.urls();
+    let builder = builder([address.url(), second, third]);
+    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+    common::eventually("it has the set", || command(&replica, "GET lh:member").contains("started=1")).await;
+    command(&replica, "REPLICAOF NO ONE");
+    admin::move_set(&builder, &builder, &[]).await.unwrap();
+    address.set_target(replica.port());
+
+    let client = builder.connect().await.unwrap();
+    await_state(&client, 0, |state| state.to_string().contains("of an earlier set")).await;
+    let set = |server| command(server, "GET lh:member").split(' ').nth(3).unwrap().to_owned();
+    assert_eq!(set(&replica), set(&servers.servers()[1]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_whose_slot_is_migrating_is_not_shown_as_voting() {
+    let cluster = start_cluster(1, false, 1);
+    let builder = builder([cluster.url()]);
+    admin::declare_new(builder.clone()).await.unwrap();
+    let client = common::connect(builder.clone()).await;
+    let [source, target] = cluster.nodes() else { unreachable!() };
+    command(source, &format!("CLUSTER SETSLOT 5460 MIGRATING {}", command(target, "CLUSTER MYID")));
+
+    let found = admin::diagnose(&builder).await.unwrap();
+    assert!(found[0].is_fault && found[0].finding.contains("its slot is migrating"), "{found:?}");
+    let votes: Vec<bool> =
+        admin::members(&builder).await.unwrap().iter().map(|report| report.votes).collect();
+    assert_eq!(votes, [false, true, true]);
+    await_state(&client, 0, |state| matches!(state, EndpointState::Quarantined { .. })).await;
+    command(source, "CLUSTER SETSLOT 5460 STABLE");
+    await_state(&client, 0, |state| *state == EndpointState::Ready).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_a_member_without_a_replica_and_a_user_without_channels() {
+    let primary = Server::start(support::options()).unwrap();
+    let replica = replica_of(&primary);
+    let builder = builder([primary.url()]);
+    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+    assert_eq!(findings(&builder).await, "[]");
+
+    drop(replica);
+    common::eventually("it is gone", || primary.says("INFO replication", "connected_slaves:0")).await;
+    assert!(findings(&builder).await.contains("it has no replica"));
+    for rule in ["resetchannels", "allchannels -subscribe", "+subscribe -publish"] {
+        command(&primary, &format!("ACL SETUSER default {rule}"));
+        let found = findings(&builder).await;
+        assert!(found.contains("waiters are not woken") && found.contains("&lh:*"), "{rule}: {found}");
+    }
+}
