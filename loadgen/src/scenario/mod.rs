@@ -66,7 +66,7 @@ macro_rules! builtin {
     };
 }
 
-pub(crate) const BUILTIN: [Builtin; 14] = builtin![
+pub(crate) const BUILTIN: [Builtin; 15] = builtin![
     "calm",
     "gc-pause",
     "partition",
@@ -78,6 +78,7 @@ pub(crate) const BUILTIN: [Builtin; 14] = builtin![
     "renewal-storm",
     "hot-key",
     "failover",
+    "maintenance",
     "chaos",
     "chaos-replicas",
     "chaos-cluster"

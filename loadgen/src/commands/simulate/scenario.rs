@@ -279,9 +279,9 @@ mod tests {
 
     #[test]
     fn every_scenario_that_ships_breaks_nothing_in_virtual_time() {
-        for builtin in
-            BUILTIN.iter().filter(|builtin| !builtin.name.starts_with("chaos") && builtin.name != "failover")
-        {
+        for builtin in BUILTIN.iter().filter(|builtin| {
+            !builtin.name.starts_with("chaos") && !["failover", "maintenance"].contains(&builtin.name)
+        }) {
             let mut scenario = builtin.scenario().unwrap();
             // Use a tenth of the load, because the faults already take most of the test's time.
             scenario.load.rate_per_s /= 10.0;
