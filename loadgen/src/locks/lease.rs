@@ -102,7 +102,7 @@ impl Manager {
             let (expiry, options) = (Some(Expiration::PX(ms(ttl))), Some(SetOptions::NX));
             let client = connection::within(&self.client, request_timeout(wait_end_ns));
             let reply = client.set::<Option<String>, _, _>(key, owner, expiry, options, false).await;
-            self.probe.record(Phase::Attempt, now_ns().saturating_sub(sent_ns));
+            self.probe.attempt(now_ns().saturating_sub(sent_ns));
             match reply {
                 Ok(Some(_)) => return Ok(ttl),
                 Ok(None) => {}

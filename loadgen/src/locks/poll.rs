@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::{Failure, NotGranted, Setup};
-use crate::measure::{Phase, Probe};
+use crate::measure::Probe;
 use crate::system::clock::{now_ns, time_until};
 
 /// A request to a single server may take the rest of the wait, and at least this long.
@@ -33,7 +33,7 @@ impl Poller {
         loop {
             let sent_ns = now_ns();
             let outcome = attempt().await;
-            self.probe.record(Phase::Attempt, now_ns().saturating_sub(sent_ns));
+            self.probe.attempt(now_ns().saturating_sub(sent_ns));
             let refusal = match outcome {
                 Ok(grant) => return Ok(grant),
                 Err(refusal) => refusal,

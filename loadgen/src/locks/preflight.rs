@@ -5,8 +5,7 @@ use futures::future::join_all;
 use super::{Needs, Setup};
 use crate::servers::{ConnectError, connection};
 
-pub(super) const REMEDY: &str =
-    "start the servers that are down, or leave --endpoints out to have three started for the run";
+pub(super) const REMEDY: &str = "check that the servers run, and that their URLs and passwords are right; or leave --endpoints out to have three started for the run";
 
 /// Checks the Redis servers that the lock uses.
 pub(super) async fn redis(setup: &Setup) -> Result<(), ConnectError> {

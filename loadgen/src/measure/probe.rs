@@ -63,6 +63,12 @@ impl Probe {
         self.record_for(now_ns(), phase, length_ns);
     }
 
+    /// Records an attempt that has just ended. Like an acquisition, it is measured if it began in the measured part.
+    /// Otherwise slow attempts of the warm-up would count as retries.
+    pub(crate) fn attempt(&self, length_ns: u64) {
+        self.record_for(now_ns().saturating_sub(length_ns), Phase::Attempt, length_ns);
+    }
+
     /// Records a phase of an acquisition that was due at `due_ns`, if that is in the measured part.
     pub(crate) fn record_for(&self, due_ns: u64, phase: Phase, length_ns: u64) {
         let mut inner = self.inner();

@@ -4,7 +4,8 @@ use hdrhistogram::Histogram;
 use proptest::prelude::*;
 
 use super::histogram::percentile_us;
-use super::{Interval, Latency, Phase, Slack, Timeline, new_histogram};
+use super::{Interval, Latency, Phase, Probe, Slack, Timeline, new_histogram};
+use crate::system::clock::now_ns;
 
 #[test]
 fn histograms_from_elsewhere_are_refused_and_nothing_panics() {
@@ -99,4 +100,17 @@ proptest! {
         let seconds = whole.seconds().map(|(second, phase, histogram)| ((second, phase), histogram.unwrap()));
         prop_assert_eq!(seconds.collect::<Vec<_>>(), by_second.into_iter().collect::<Vec<_>>());
     }
+}
+
+#[test]
+fn an_attempt_is_measured_if_it_began_in_the_measured_part() {
+    const SECOND_NS: u64 = 1_000_000_000;
+    let is_measured = |length_ns| {
+        let probe = Probe::new(false);
+        probe.measure(now_ns() - SECOND_NS..u64::MAX);
+        probe.attempt(length_ns);
+        !probe.take().unwrap().0.is_empty()
+    };
+    assert!(is_measured(SECOND_NS / 2));
+    assert!(!is_measured(30 * SECOND_NS));
 }

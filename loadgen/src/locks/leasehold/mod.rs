@@ -194,7 +194,7 @@ struct Recording(Probe);
 
 impl Observer for Recording {
     fn on_attempt(&self, report: &AttemptReport) {
-        self.0.record(Phase::Attempt, duration_ns(report.latency));
+        self.0.attempt(duration_ns(report.latency));
     }
 
     fn on_renewal(&self, report: &RenewalReport) {

@@ -63,7 +63,7 @@ fn announce(endpoints: &[EndpointStatus]) {
     }
     if quarantine_left(endpoints).is_some() {
         eprintln!(
-            "waiting until it is over. If the servers are new: leasehold members new --endpoints URL,URL,URL"
+            "waiting until it is over. If the servers are new: leasehold members new --force --endpoints URL,URL,URL"
         );
     }
 }
