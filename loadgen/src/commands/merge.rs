@@ -306,6 +306,7 @@ fn sum(
         failed,
         failures,
         latency_us: LatencyTable::of(timeline, attempted, perfect_queue),
+        round_trip_us: runs().filter_map(|run| run.round_trip_us).reduce(f64::max),
         contention: findings.contention.clone().with_retries(attempts, attempted, granted),
         renewals: Renewals {
             attempted: renewals,
@@ -319,6 +320,7 @@ fn sum(
         usage: Usage {
             client_cpu_s: summed(|run| run.usage.client_cpu_s),
             server_cpu_s: None,
+            busiest_server_cpu_s: None,
             other_cpu_s: None,
             others_share: runs().filter_map(|run| run.usage.others_share).reduce(f64::max),
             client_rss_mib: summed(|run| run.usage.client_rss_mib),

@@ -113,6 +113,10 @@ pub(crate) struct LoadArgs {
     /// Mean pause between two attempts of a lock that polls [default: 10ms]
     #[arg(long, value_name = "TIME", value_parser = duration, help_heading = None)]
     pub(crate) poll: Option<Duration>,
+    /// Add this to every round trip between a node and a server, as between zones; at most 400ms. The report gives
+    /// the measured round trip
+    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "memory", help_heading = None)]
+    pub(crate) latency: Option<Duration>,
     /// Spacing of the arrivals
     #[arg(long, value_enum)]
     pub(crate) arrivals: Option<Arrivals>,
@@ -171,6 +175,7 @@ impl LoadArgs {
         let mut plan = Plan::of(scenario, lock, seed);
         plan.load = self.over(plan.load);
         plan.poll = self.poll.unwrap_or(plan.poll);
+        plan.latency = self.latency.unwrap_or(plan.latency);
         plan.topology = servers.servers.unwrap_or(plan.topology);
         let source = servers.source(&plan)?;
         if matches!(source, Source::Given(_)) {

@@ -17,6 +17,9 @@ pub(crate) const SCHEMA: u32 = 2;
 /// The names and quantiles of the percentiles that a run records.
 pub(crate) const PERCENTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p999", 0.999)];
 
+/// The system counts a process's time in steps of 10 ms, so less than this is too coarse to divide.
+const SERVER_CPU_S_MIN: f64 = 0.2;
+
 /// One run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Run {
@@ -77,6 +80,9 @@ pub(crate) struct Run {
     /// What the run must achieve.
     pub(crate) bounds: Bounds,
     pub(crate) latency_us: LatencyTable,
+    /// The median round trip through a link that `--latency` delays, without any work of a server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) round_trip_us: Option<f64>,
     pub(crate) contention: Contention,
     pub(crate) renewals: Renewals,
     /// Releases that no majority confirmed in time, including warm-up and cool-down. Missing in older runs.
@@ -217,6 +223,9 @@ pub(crate) struct Parameters {
     pub(crate) profile: String,
     /// How long a holder pauses after each release.
     pub(crate) think_us: u64,
+    /// What `--latency` added to each round trip. Older runs added nothing.
+    #[serde(default)]
+    pub(crate) latency_us: u64,
     /// The share of acquisitions that took two names. Missing in older runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pairs: Option<f64>,
@@ -303,8 +312,8 @@ pub(crate) struct LatencyTable {
     /// Missing in older runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) acquire_of_sent: Option<Latency>,
-    /// The same for a queue that serves these arrivals first come, first served, and hands over in no time. Only for
-    /// a complete run without faults, pairs, think time or refusals.
+    /// The same for a queue that serves these arrivals first come, first served, and hands over in no time, or in
+    /// `round_trip_us`. Only for a complete run without faults, pairs, think time or refusals.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) perfect_queue: Option<Latency>,
     pub(crate) attempt: Latency,
@@ -370,6 +379,9 @@ pub(crate) struct Usage {
     pub(crate) client_cpu_s: f64,
     /// Processor time of the servers, if this program started them, or if they tell it.
     pub(crate) server_cpu_s: Option<f64>,
+    /// The most that one of them used. Missing in older runs, and if a server ended or began during the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) busiest_server_cpu_s: Option<f64>,
     /// Processor time of other processes during the run, if the system reports it.
     pub(crate) other_cpu_s: Option<f64>,
     /// The share of this program's processors that those took, if known. Missing in older runs.
@@ -400,6 +412,13 @@ impl Run {
         let recorded = PERCENTILES.into_iter().map(|(_, of)| of).zip([*p50, *p90, *p99, *p999]);
         let mut known = recorded.chain(self.latency_us.further.iter().copied());
         known.find(|(of, _)| *of == quantile).and_then(|(_, us)| us)
+    }
+
+    /// The processor time that a grant cost the busiest server, warm-up and cool-down included. `None` if it is
+    /// unknown, or the run was too small to tell.
+    pub(crate) fn grant_cpu_us(&self) -> Option<f64> {
+        let (cpu_s, grants) = (self.usage.busiest_server_cpu_s?, self.safety.exclusion_violations.of);
+        (cpu_s >= SERVER_CPU_S_MIN && grants > 0).then(|| cpu_s * 1e6 / grants as f64)
     }
 
     /// The servers with an outage, and their numbers.

@@ -98,7 +98,7 @@ fn unused_endpoints(run: &Run) -> Option<String> {
     let bytes = run.usage.request_bytes.as_ref().filter(|bytes| bytes.iter().any(|sent| *sent > 0))?;
     let unused = bytes.iter().enumerate().filter(|(_, sent)| **sent == 0);
     let unused = unused.map(|(endpoint, _)| endpoint.to_string()).collect::<Vec<_>>().join(" or ");
-    (!unused.is_empty())
+    (!unused.is_empty() && !run.parameters.faults.is_empty())
         .then(|| format!("The lock sent nothing to endpoint {unused}, so a fault there has missed it."))
 }
 
@@ -147,25 +147,28 @@ pub(crate) fn workload(run: &Run) -> String {
         profile,
         pairs,
         poll_us,
+        latency_us,
         ..
     } = &run.parameters;
     let profile = if profile == "constant" { String::new() } else { format!(" ({profile})") };
     let poll = poll_us.map(|us| format!(", polling every {} ms on average", us as f64 / 1e3));
     let servers =
         run.servers.as_ref().map(|servers| format!(", {}", counted(servers.len() as u64, "server")));
+    let latency = (*latency_us > 0).then(|| format!(", {} ms of added latency", *latency_us as f64 / 1e3));
     let pairs = pairs.filter(|share| *share > 0.0).map(|share| format!(", {} pairs", percent(Some(share))));
     let faults = match run.servers_with_outages().count() {
         out @ 1.. if faults.is_empty() => format!("unplanned outages of {}", counted(out as u64, "server")),
         _ => fault_kinds(faults),
     };
     format!(
-        "{} lock{}, scenario {}: {} nodes{}, {} ({skew}){}, {} {arrivals}{profile} for {}, held for {} ms, TTL {}, \
+        "{} lock{}, scenario {}: {} nodes{}{}, {} ({skew}){}, {} {arrivals}{profile} for {}, held for {} ms, TTL {}, \
          {faults}, seed {}",
         title(&run.lock),
         poll.unwrap_or_default(),
         run.scenario,
         run.nodes,
         servers.unwrap_or_default(),
+        latency.unwrap_or_default(),
         counted(u64::from(*keys), "name"),
         pairs.unwrap_or_default(),
         per_second(*rate_per_s),
@@ -317,6 +320,9 @@ pub(crate) fn facts(run: &Run) -> Vec<(&'static str, String)> {
         ("contention", format!("{met}{retries}fairness {fairness} (1 is fair)")),
     ];
     facts.extend(run.program.clone().map(|program| ("program", program)));
+    facts.extend(
+        run.round_trip_us.map(|us| ("round trip", format!("{} ms, the measured median", ms(Some(us))))),
+    );
     facts.extend(against_perfect_queue(run).map(|text| ("perfect queue", text)));
     if renewals.attempted > 0 {
         facts.push((
@@ -350,6 +356,9 @@ pub(crate) fn facts(run: &Run) -> Vec<(&'static str, String)> {
             decimal(usage.client_rss_mib)
         ),
     ));
+    facts.extend(run.grant_cpu_us().map(|us| {
+        ("busiest server", format!("{} ms of processor time per grant, at this rate", ms(Some(us))))
+    }));
     let Environment { commit, dirty, compiler, profile, cpu, cores, kernel, server, .. } = &run.environment;
     let commit = commit.as_deref().map_or("unknown commit", |commit| commit.get(..12).unwrap_or(commit));
     let changes = if *dirty == Some(true) { " with changes" } else { "" };
@@ -379,9 +388,13 @@ pub(crate) fn facts(run: &Run) -> Vec<(&'static str, String)> {
 /// Splits p99 into what the load causes, and what the lock adds.
 fn against_perfect_queue(run: &Run) -> Option<String> {
     let (limit_us, p99_us) = (run.latency_us.perfect_queue.as_ref()?.p99?, run.acquire_us(0.99)?);
+    let cause = match run.round_trip_us {
+        Some(_) => "the load and one round trip for each hand-over cause",
+        None => "the load alone causes",
+    };
     Some(if limit_us > 0.0 {
         format!(
-            "the load alone causes a p99 of {} ms; this run's is {:.2} times that",
+            "{cause} a p99 of {} ms; this run's is {:.2} times that",
             ms(Some(limit_us)),
             p99_us / limit_us
         )

@@ -16,6 +16,8 @@ const TTL_MAX: Duration = Duration::from_secs(30);
 const HOLD_MAX: Duration = Duration::from_secs(30);
 /// The timers have no finer steps.
 const POLL_MIN: Duration = Duration::from_millis(1);
+/// More than between any two regions. A login takes several round trips, and the peers give it two seconds.
+const LATENCY_MAX: Duration = Duration::from_millis(400);
 const DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Each paused node needs its own process.
 const PAUSED_NODES_MAX: usize = 64;
@@ -44,6 +46,7 @@ pub(crate) fn share(plan: &mut Plan, shard: Shard, endpoints: &[String]) -> Resu
 pub(crate) fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
     check_load(&plan.load)?;
     within("poll", plan.poll, POLL_MIN, HOLD_MAX)?;
+    within("latency", plan.latency, Duration::ZERO, LATENCY_MAX)?;
     let (pauses, nodes) = (plan.paused_nodes().len(), plan.load.nodes);
     if pauses > 0 && (pauses >= nodes as usize || pauses > PAUSED_NODES_MAX) {
         return Err(format!(
@@ -65,7 +68,8 @@ pub(crate) fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
     };
     if *servers != Source::Memory && plan.lock.needs != Needs::Nothing {
         // A node has a connection for commands and one for notifications, and a fault proxy has two ends.
-        let to_each = if plan.faults.iter().any(|fault| fault.kind.is_of_links()) { 4 } else { 2 };
+        let has_proxies = !plan.latency.is_zero() || plan.faults.iter().any(|fault| fault.kind.is_of_links());
+        let to_each = if has_proxies { 4 } else { 2 };
         // A stable address or a relay has two more, and clients ask a cluster or a Sentinel where to connect.
         let to_each = if plan.topology == Topology::Single { to_each } else { 3 * to_each };
         let pipes = if plan.lock.program.is_some() { 3 } else { 0 };

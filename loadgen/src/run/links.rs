@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use leasehold_test_servers::Proxy;
+use leasehold_test_servers::{Delay, LinkDirection, LinkFault, Proxy};
 use url::Url;
 
 use crate::run::plan::{Plan, Route};
@@ -14,7 +15,8 @@ use crate::system::Error;
 
 /// The proxies. Nodes that are affected by the same faults share a proxy per server.
 ///
-/// Empty without link faults, unless a program meets faults of servers: only a proxy can tell whether it uses them.
+/// Empty without latency and link faults, unless a program meets faults of servers: only a proxy can tell whether it
+/// uses them.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     groups: Vec<Group>,
@@ -38,7 +40,8 @@ impl Links {
         let faults = plan.planned_faults();
         let mut groups = groups(plan.load.nodes, &faults);
         let breaks_servers = faults.iter().any(|fault| fault.kind != FaultKind::PauseNode);
-        if groups.is_empty() && breaks_servers && plan.lock.program.is_some() {
+        let needs_proxies = !plan.latency.is_zero() || (breaks_servers && plan.lock.program.is_some());
+        if groups.is_empty() && needs_proxies {
             groups.push((0..plan.load.nodes).collect());
         }
         for nodes in groups {
@@ -47,6 +50,7 @@ impl Links {
                 Some(cluster) => group.reach_announced(&plan.endpoints, cluster.announced_ports())?,
                 None => group.reach(&plan.endpoints)?,
             };
+            group.proxies.values().for_each(|proxy| delay(proxy, plan.latency));
             plan.routes.push(Route { nodes, endpoints });
             links.groups.push(group);
         }
@@ -116,6 +120,12 @@ impl Group {
     }
 }
 
+/// Makes each round trip through a proxy longer by `latency`.
+pub(super) fn delay(proxy: &Proxy, latency: Duration) {
+    // Requests get all of it. Nodes cannot tell that from half in each direction, and one timer is late less than two.
+    proxy.begin(LinkDirection::ToEndpoint, LinkFault::Latency(Delay::Constant(latency)));
+}
+
 fn groups(nodes: u32, faults: &[PlannedFault]) -> Vec<Vec<u32>> {
     let mut sets: Vec<&Vec<u32>> = Vec::new();
     for fault in faults.iter().filter(|fault| fault.kind.is_of_links()) {
@@ -139,8 +149,6 @@ fn groups(nodes: u32, faults: &[PlannedFault]) -> Vec<Vec<u32>> {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_test_servers::{LinkDirection, LinkFault};
-
     use super::*;
 
     #[test]

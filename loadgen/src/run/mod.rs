@@ -7,7 +7,8 @@
 //! - `worker`: runs nodes. `gate`: pauses a worker that is a thread. `pacer`: releases arrivals. `node`:
 //!   acquires leases. `outbox`: sends reports.
 //! - `log`: a log that fails. `link`: the messages between coordinator and workers.
-//! - `usage`: measures the resources used. `arguments`: the command line. `summary`: turns the records into results.
+//! - `usage`: measures the resources used. `round_trip`: measures a delayed link. `arguments`: the command line.
+//!   `summary`: turns the records into results.
 
 mod arguments;
 mod coordinator;
@@ -25,6 +26,7 @@ mod plan;
 pub(crate) mod progress;
 mod recorder;
 mod relay;
+mod round_trip;
 mod schedule;
 mod series;
 mod summary;
@@ -49,6 +51,7 @@ use coordinator::{Connected, Share};
 use links::Links;
 pub(crate) use plan::Plan;
 pub(crate) use progress::Watch;
+use round_trip::RoundTripMeter;
 pub(crate) use series::{in_turn, long_enough, run_all, turn_of};
 use summary::{Circumstances, sum_up};
 use usage::UsageMeter;
@@ -109,9 +112,14 @@ pub(crate) async fn execute_shared(
         watch.tell(format_args!("{}: {program}", plan.lock.title));
     }
     let meter = UsageMeter::start(servers, &links).await;
+    let round_trips = RoundTripMeter::start(plan.latency).await?;
     let shown = (watch, metrics.as_ref());
     let mut recorder = connected.coordinate(servers, &links, shown, interrupts, share).await?;
     let usage = meter.stop(servers, &links, &recorder, environment.cores).await;
+    let round_trip = round_trips.map(RoundTripMeter::stop).transpose().unwrap_or_else(|error| {
+        recorder.trouble(format!("the round trip could not be measured: {error}"));
+        None
+    });
     if let Some(metrics) = metrics.filter(|_| !recorder.interrupted) {
         let page = metrics::page(&plan, &recorder, 0.0, 0);
         tokio::select! {
@@ -127,7 +135,8 @@ pub(crate) async fn execute_shared(
     }
     let in_memory = servers.memory().is_some();
     let given_servers = servers.are_given();
-    let circumstances = Circumstances { environment, program, usage, given_servers, max_p99, in_memory };
+    let circumstances =
+        Circumstances { environment, program, usage, round_trip, given_servers, max_p99, in_memory };
     Ok(sum_up(recorder, circumstances, extra))
 }
 

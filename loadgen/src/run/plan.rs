@@ -30,6 +30,8 @@ pub(crate) struct Plan {
     pub(crate) load: Load,
     /// The mean pause between two attempts, if the lock polls.
     pub(crate) poll: Duration,
+    /// Added to each round trip between a node and a server, from the first connection on.
+    pub(crate) latency: Duration,
     /// leasehold's namespace, unless it is the default.
     pub(crate) namespace: Option<String>,
     /// Begins every name on the servers. Reports show the names without it.
@@ -63,6 +65,7 @@ impl Plan {
             routes: Vec::new(),
             load,
             poll: POLL,
+            latency: Duration::ZERO,
             namespace: None,
             prefix: String::new(),
             faults,

@@ -85,6 +85,7 @@ impl UsageMeter {
         let (processors, elapsed_s) =
             (Processors::look().zip(self.processors), self.began.elapsed().as_secs_f64());
         let used = servers.processor_times().await.zip(self.servers.as_ref());
+        let busiest_server_cpu_s = used.as_ref().and_then(|(after, before)| after.busiest_since(before));
         let used = used.map(|(after, before)| after.since(before));
         let known_s = client_cpu_s + used.map_or(0.0, |used| used.here_s) + ended_servers_cpu_s;
         let other_cpu_s = processors.map(|(after, before)| (after.used_s - before.used_s - known_s).max(0.0));
@@ -95,7 +96,14 @@ impl UsageMeter {
             .filter(|_| is_known)
             .map(|((now, _), other_s)| disturbed(other_s / elapsed_s, now.count, cores));
         let server_cpu_s = used.map(|used| used.all_s + ended_servers_cpu_s);
-        Usage { client_cpu_s, server_cpu_s, other_cpu_s, others_share, ..Usage::default() }
+        Usage {
+            client_cpu_s,
+            server_cpu_s,
+            busiest_server_cpu_s,
+            other_cpu_s,
+            others_share,
+            ..Usage::default()
+        }
     }
 }
 

@@ -274,8 +274,8 @@ impl Servers {
         if let Self::Given(Backend::Redis, urls) = self {
             return redis::processor_times(urls).await;
         }
-        let own_s = self.own().ok()?.pids().into_iter().filter_map(process::cpu_s);
-        own_s.reduce(|sum, used| sum + used).map(ProcessorTimes::of_own)
+        let pids = self.own().ok()?.pids().into_iter();
+        ProcessorTimes::of_own(pids.filter_map(|pid| Some((pid, process::cpu_s(pid)?))))
     }
 
     /// The processor time that one of these servers has used since it was last started.

@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 
 /// The time that each server has used so far, under a name that lasts while it runs.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ProcessorTimes(pub(super) BTreeMap<String, ProcessorTime>);
+pub(crate) struct ProcessorTimes {
+    each: BTreeMap<String, ProcessorTime>,
+    /// Whether this program has started the servers.
+    are_own: bool,
+}
 
 /// Processor time, in seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -15,17 +19,59 @@ pub(crate) struct ProcessorTime {
 }
 
 impl ProcessorTimes {
-    /// Those of servers that this program has started.
-    pub(super) fn of_own(all_s: f64) -> Self {
-        Self([(String::new(), ProcessorTime { all_s, here_s: all_s })].into())
+    /// Those of servers that this program has started, by process id. `None` if there are none.
+    pub(super) fn of_own(times_s: impl Iterator<Item = (u32, f64)>) -> Option<Self> {
+        let each = times_s.map(|(pid, all_s)| (pid.to_string(), ProcessorTime { all_s, here_s: all_s }));
+        Some(Self { each: each.collect(), are_own: true }).filter(|times| !times.each.is_empty())
     }
 
-    /// What the servers have used meanwhile. One that did not answer both times is left out.
+    /// Those of the user's servers that have answered.
+    pub(super) const fn of_given(each: BTreeMap<String, ProcessorTime>) -> Self {
+        Self { each, are_own: false }
+    }
+
+    /// What the servers have used meanwhile. A user's server that did not answer both times is left out. For an own
+    /// server that has ended, the caller must add its whole time.
     pub(crate) fn since(&self, before: &Self) -> ProcessorTime {
-        let both = self.0.iter().filter_map(|(name, after)| Some((after, before.0.get(name)?)));
-        both.fold(ProcessorTime::default(), |sum, (after, before)| ProcessorTime {
-            all_s: sum.all_s + after.all_s - before.all_s,
-            here_s: sum.here_s + after.here_s - before.here_s,
+        let (after, before) = (self.sum_beside(before), before.sum_beside(self));
+        ProcessorTime { all_s: after.all_s - before.all_s, here_s: after.here_s - before.here_s }
+    }
+
+    /// The most that one server has used meanwhile, in seconds. `None` unless the servers are still the same.
+    pub(crate) fn busiest_since(&self, before: &Self) -> Option<f64> {
+        let both = self.each.values().zip(before.each.values());
+        let most_s = both.map(|(after, before)| after.all_s - before.all_s).reduce(f64::max);
+        most_s.filter(|_| self.each.keys().eq(before.each.keys()))
+    }
+
+    fn sum_beside(&self, other: &Self) -> ProcessorTime {
+        let counted = self.each.iter().filter(|(name, _)| self.are_own || other.each.contains_key(*name));
+        counted.fold(ProcessorTime::default(), |sum, (_, time)| ProcessorTime {
+            all_s: sum.all_s + time.all_s,
+            here_s: sum.here_s + time.here_s,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ProcessorTimes;
+
+    fn own(times_s: [(u32, f64); 2]) -> ProcessorTimes {
+        ProcessorTimes::of_own(times_s.into_iter()).unwrap()
+    }
+
+    #[test]
+    fn the_busiest_server_is_the_one_that_has_used_most_meanwhile() {
+        let (before, after) = (own([(1, 50.0), (2, 1.0)]), own([(1, 52.0), (2, 4.0)]));
+        assert_eq!((after.busiest_since(&before), after.since(&before).all_s), (Some(3.0), 5.0));
+    }
+
+    #[test]
+    fn after_a_restart_no_server_is_known_to_be_the_busiest() {
+        let (before, after) = (own([(1, 50.0), (2, 1.0)]), own([(1, 52.0), (3, 4.0)]));
+        assert_eq!((after.busiest_since(&before), after.since(&before).all_s), (None, 5.0));
+        let [before, after] = [before, after].map(|times| ProcessorTimes::of_given(times.each));
+        assert_eq!((after.busiest_since(&before), after.since(&before).all_s), (None, 2.0));
     }
 }

@@ -95,7 +95,9 @@ pub(super) async fn inspect(url: &str) -> Option<Inspection> {
 /// The times that the servers at these URLs tell. Those that are down are left out. `None` if one refuses to tell.
 pub(super) async fn processor_times(urls: &[String]) -> Option<ProcessorTimes> {
     let times = join_all(BTreeSet::from_iter(urls).into_iter().map(|url| processor_times_at(url))).await;
-    Some(ProcessorTimes(times.into_iter().collect::<Option<Vec<_>>>()?.into_iter().flatten().collect()))
+    Some(ProcessorTimes::of_given(
+        times.into_iter().collect::<Option<Vec<_>>>()?.into_iter().flatten().collect(),
+    ))
 }
 
 /// The time of one server, or of each primary of a cluster, by its `run_id`.

@@ -182,11 +182,13 @@ pub(crate) fn redirected(url: &str, port: u16) -> Result<String, Error> {
 
 fn over_tcp(url: &str) -> Result<Url, Error> {
     if is_looked_up(url) {
-        return Err("on a cluster or under Sentinels, faults of links need servers that loadgen starts; use --servers".into());
+        return Err("on a cluster or under Sentinels, --latency and faults of links need servers that loadgen starts; use --servers".into());
     }
     let parsed = Url::parse(url).ok().filter(Url::has_host);
     let shown = without_password(url);
-    parsed.ok_or_else(|| format!("faults of links need a host and a port, and {shown} has none").into())
+    parsed.ok_or_else(|| {
+        format!("--latency and faults of links need a host and a port, and {shown} has none").into()
+    })
 }
 
 #[cfg(test)]

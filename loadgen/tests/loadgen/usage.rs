@@ -24,6 +24,8 @@ fn refused(args: &str, because: &str) {
 fn options_that_make_no_run_are_refused() {
     refused("run --ttl 0s", "ttl is 0ns; it must be 50ms to 30s");
     refused("run --ttl 31s", "it must be 50ms to 30s");
+    refused("run --latency 2s", "latency is 2s; it must be 0ns to 400ms");
+    refused("run --latency 2ms --memory", "cannot be used with");
     refused("run --rate 0", "0.1 to 1000000");
     refused("run --hold soon", "expected a time such as 30s");
     refused("run --skew steep", "uniform, zipf:S");

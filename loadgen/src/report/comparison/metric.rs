@@ -86,7 +86,7 @@ impl Metric {
     pub(crate) const RETRIES: Self =
         Self::measured("retries", "retries per grant", Unit::Plain, |run| run.contention.retries_per_grant);
 
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::GRANTED,
         Self::counted("exclusion_violations", "double acquisitions", |run| {
             Some(run.safety.exclusion_violations.clone())
@@ -114,6 +114,8 @@ impl Metric {
         Self::measured("server_cpu", "processor time of servers", Unit::Processor, |run| {
             run.usage.server_cpu_s
         }),
+        Self::measured("grant_cpu", "busiest server, per grant", Unit::Time, Run::grant_cpu_us),
+        Self::measured("round_trip", "round trip p50", Unit::Time, |run| run.round_trip_us),
     ];
 
     /// The figures that an HDR file has.

@@ -8,7 +8,7 @@ use crate::report::run::Run;
 use crate::report::table::{counted, percent};
 
 /// The parameters in which runs may differ on request, by the names of their options.
-const VARIABLE: [&str; 15] = [
+const VARIABLE: [&str; 16] = [
     "nodes",
     "rate",
     "profile",
@@ -19,6 +19,7 @@ const VARIABLE: [&str; 15] = [
     "ttl",
     "wait",
     "think",
+    "latency",
     "warm-up",
     "duration",
     "cool-down",

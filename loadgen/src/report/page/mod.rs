@@ -34,7 +34,8 @@ const SCRIPTS: &str = concat!(include_str!("uplot.min.js"), "\n", include_str!("
 const GAP: &str = "A line for p99 has a gap where more than 1 % were not granted.";
 const DASHED: &str = "Their times stand apart, as dashed lines, and support no claim";
 const PERFECT_QUEUE: &str = "A perfect queue serves the same arrivals first come, first served, and hands over in no \
-    time. Its line shows what the load causes, and begins where acquisitions wait.";
+    time, or in one round trip if the run adds latency. Its line shows what the load causes, and begins where \
+    acquisitions wait.";
 
 /// Writes a run with its page to a new folder, and returns the folder.
 pub(crate) fn save_run(record: &mut Record, results: &Path) -> Result<PathBuf, Error> {

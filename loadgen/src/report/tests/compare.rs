@@ -284,3 +284,16 @@ fn runs_with_different_work_are_refused_by_name() {
     let error = check_same_workload(&[&a, &b, &b], &[]).unwrap_err().to_string();
     assert!(error.contains(": keys (200 against 9), nodes (40 against 3);"), "{error}");
 }
+
+#[test]
+fn the_cost_of_a_grant_needs_more_than_a_few_clock_ticks() {
+    let row = |cpu_s| {
+        let mut run = run();
+        run.safety.exclusion_violations.of = 10_000;
+        run.usage.busiest_server_cpu_s = Some(cpu_s);
+        let text = compare(&Group::by_lock([&run]));
+        text.lines().find(|line| line.contains("busiest server")).map(str::to_owned)
+    };
+    assert!(row(1.25).unwrap().contains("0.125 ms"));
+    assert_eq!(row(0.03), None);
+}

@@ -105,6 +105,7 @@ fn run() -> Run {
             ttl_ms: 5_000,
             profile: "constant".to_owned(),
             think_us: 0,
+            latency_us: 0,
             pairs: Some(0.0),
             pairs_left_out: false,
             poll_us: None,
@@ -149,6 +150,7 @@ fn run() -> Run {
             hold: timeline.latency(Phase::Hold),
             ..LatencyTable::default()
         },
+        round_trip_us: None,
         contention: Contention {
             retries_per_grant: Some(0.42),
             jain_fairness: Some(0.997),
@@ -166,6 +168,7 @@ fn run() -> Run {
         usage: Usage {
             client_cpu_s: 21.5,
             server_cpu_s: Some(9.25),
+            busiest_server_cpu_s: None,
             other_cpu_s: Some(0.5),
             others_share: Some(0.01),
             client_rss_mib: 180.0,

@@ -24,6 +24,8 @@ pub(crate) struct Circumstances {
     /// What the program of an `exec:` lock says about itself.
     pub(crate) program: Option<String>,
     pub(crate) usage: Usage,
+    /// The median round trip, if the links were delayed.
+    pub(crate) round_trip: Option<Duration>,
     /// Whether the servers are the user's.
     pub(crate) given_servers: bool,
     pub(crate) max_p99: Option<Duration>,
@@ -32,7 +34,8 @@ pub(crate) struct Circumstances {
 }
 
 pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, extra: ExtraFiles) -> Record {
-    let Circumstances { environment, program, usage, given_servers, max_p99, in_memory } = circumstances;
+    let Circumstances { environment, program, usage, round_trip, given_servers, max_p99, in_memory } =
+        circumstances;
     let servers = recorder.take_servers();
     let plan = &*recorder.plan;
     let measured_start_ns = recorder.measured_ns.start;
@@ -46,7 +49,9 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
     // The queue is a fair limit only if the lock served the same arrivals.
     let all_served = !recorder.interrupted && recorder.granted == due;
     let arrivals = Schedule::new(plan).ok().filter(|_| all_served);
-    let perfect_queue = arrivals.and_then(|arrivals| perfect_queue(plan, arrivals)).unwrap_or_default();
+    let hand_over = round_trip.unwrap_or_default();
+    let perfect_queue =
+        arrivals.and_then(|arrivals| perfect_queue(plan, hand_over, arrivals)).unwrap_or_default();
     let faults = recorder.fault_lines(in_memory);
     let delays = Delays {
         count: recorder.sum(|worker| worker.delays.count),
@@ -95,6 +100,7 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
             max_p99_us: max_p99.map(|max| max.as_secs_f64() * 1e6),
         },
         latency_us: LatencyTable::of(timeline, counts.sent, &perfect_queue),
+        round_trip_us: round_trip.map(|time| duration_ns(time) as f64 / 1e3),
         contention: findings.contention.with_retries(attempts, counts.sent, recorder.granted),
         renewals: Renewals {
             attempted: counts.renewals,
@@ -160,6 +166,7 @@ fn parameters(plan: &Plan, in_memory: bool) -> Parameters {
         ttl_ms: ms(plan.load.ttl),
         profile: plan.load.profile.to_string(),
         think_us: duration_ns(plan.load.think) / 1_000,
+        latency_us: duration_ns(plan.latency) / 1_000,
         pairs: Some(if plan.lock.takes_pairs { plan.load.pairs } else { 0.0 }),
         pairs_left_out: !plan.lock.takes_pairs && plan.load.pairs > 0.0,
         poll_us: plan.lock.polls.then(|| duration_ns(plan.poll) / 1_000),

@@ -1,5 +1,7 @@
 //! The limit of any fair lock: a queue that serves a run's arrivals first come, first served, and hands over in no
-//! time.
+//! time, or in one round trip if the links are delayed.
+
+use std::time::Duration;
 
 use crate::measure::{Interval, Phase, Timeline, new_histogram};
 use crate::run::Plan;
@@ -10,7 +12,11 @@ use crate::system::clock::duration_ns;
 ///
 /// `None` if the plan has faults, pairs or think time, which such a queue does not model, or if the queue would
 /// refuse an arrival.
-pub(super) fn perfect_queue(plan: &Plan, arrivals: impl Iterator<Item = Arrival>) -> Option<Timeline> {
+pub(super) fn perfect_queue(
+    plan: &Plan,
+    hand_over: Duration,
+    arrivals: impl Iterator<Item = Arrival>,
+) -> Option<Timeline> {
     let load = &plan.load;
     if !plan.planned_for_all().is_empty()
         || (plan.lock.takes_pairs && load.pairs > 0.0)
@@ -24,7 +30,7 @@ pub(super) fn perfect_queue(plan: &Plan, arrivals: impl Iterator<Item = Arrival>
     for Arrival { due_ns, node, key } in arrivals.take_while(|arrival| arrival.due_ns < to_ns) {
         let free_at_ns = free_at_ns.get_mut(key as usize)?;
         let granted_ns = due_ns.max(*free_at_ns);
-        *free_at_ns = granted_ns + duration_ns(load.hold);
+        *free_at_ns = granted_ns + duration_ns(load.hold + hand_over);
         if granted_ns - due_ns > duration_ns(load.wait) {
             return None;
         }
@@ -60,7 +66,7 @@ mod tests {
         let arrivals = [(0, 0), (6, 0), (7, 0), (8, 1), (31, 0), (1_005, 0)];
         let arrivals =
             arrivals.map(|(due_ms, key): (u64, u32)| Arrival { due_ns: due_ms * 1_000_000, node: 0, key });
-        let waits = perfect_queue(&plan, arrivals.into_iter()).unwrap().total(Phase::Acquire);
+        let waits = perfect_queue(&plan, Duration::ZERO, arrivals.into_iter()).unwrap().total(Phase::Acquire);
         let waits_ms = [0.25, 0.5, 0.75, 1.0].map(|quantile| waits.value_at_quantile(quantile) / 1_000_000);
         assert_eq!(
             (waits.len(), waits_ms),
@@ -70,9 +76,21 @@ mod tests {
     }
 
     #[test]
+    fn each_hand_over_adds_its_time_for_all_who_wait() {
+        let plan = plan(r#"load = { keys = 1, hold = "10ms", warm_up = "0s", duration = "1s" }"#);
+        let arrivals = [0, 1, 2, 100].map(|due_ms| Arrival { due_ns: due_ms * 1_000_000, node: 0, key: 0 });
+        let queue = perfect_queue(&plan, Duration::from_millis(2), arrivals.into_iter());
+        let waits = queue.unwrap().total(Phase::Acquire);
+        let waits_ms = [0.25, 0.5, 0.75, 1.0].map(|quantile| waits.value_at_quantile(quantile) / 1_000_000);
+        assert_eq!(waits_ms, [0, 0, 11, 22]);
+    }
+
+    #[test]
     fn the_mean_wait_is_that_of_queueing_theory() {
         let plan = plan(r#"load = { keys = 1, rate = 250, hold = "2ms", duration = "200s" }"#);
-        let waits = perfect_queue(&plan, Schedule::new(&plan).unwrap()).unwrap().total(Phase::Acquire);
+        let waits = perfect_queue(&plan, Duration::ZERO, Schedule::new(&plan).unwrap())
+            .unwrap()
+            .total(Phase::Acquire);
         // Pollaczek and Khinchine, for constant holds: busy / (2 x (1 - busy)) holds.
         assert!((waits.mean() / 1e6 - 1.0).abs() < 0.05, "{} ns", waits.mean());
     }
@@ -86,7 +104,7 @@ mod tests {
             r#"fault = [{ kind = "reset" }]"#,
         ] {
             let plan = plan(text);
-            assert!(perfect_queue(&plan, Schedule::new(&plan).unwrap()).is_none(), "{text}");
+            assert!(perfect_queue(&plan, Duration::ZERO, Schedule::new(&plan).unwrap()).is_none(), "{text}");
         }
     }
 }

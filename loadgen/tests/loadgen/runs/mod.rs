@@ -2,6 +2,7 @@
 
 mod comparisons;
 mod conditions;
+mod latency;
 mod pages;
 mod sweeps;
 
