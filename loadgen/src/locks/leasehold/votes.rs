@@ -63,7 +63,8 @@ fn announce(endpoints: &[EndpointStatus]) {
     }
     if quarantine_left(endpoints).is_some() {
         eprintln!(
-            "waiting until it is over. If the servers are new: leasehold members new --force --endpoints URL,URL,URL"
+            "waiting until it is over. Only if the servers have never granted a lease: leasehold members new --force \
+             --endpoints URL,URL,URL. After a loss of data, that command can give a lease to two holders"
         );
     }
 }
