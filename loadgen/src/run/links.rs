@@ -20,6 +20,8 @@ use crate::system::Error;
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     groups: Vec<Group>,
+    /// What `--latency` adds to each round trip.
+    latency: Duration,
     /// The servers, if they tell their clients their own ports. An endpoint is then not always the same server.
     announcing: Option<Arc<dyn Cluster>>,
 }
@@ -36,7 +38,7 @@ impl Links {
     /// Starts proxies for the plan's endpoints, and routes its nodes through them. Must be called within a runtime.
     pub(crate) fn start(plan: &mut Plan, servers: &Servers) -> Result<Self, Error> {
         let announcing = servers.own().ok().filter(|cluster| !cluster.announced_ports().is_empty()).cloned();
-        let mut links = Self { groups: Vec::new(), announcing };
+        let mut links = Self { groups: Vec::new(), latency: plan.latency, announcing };
         let faults = plan.planned_faults();
         let mut groups = groups(plan.load.nodes, &faults);
         let breaks_servers = faults.iter().any(|fault| fault.kind != FaultKind::PauseNode);
@@ -72,8 +74,12 @@ impl Links {
             .map(|(_, proxy)| proxy)
     }
 
+    /// Ends all faults. The latency stays, because acquisitions that finish after an interruption are measured.
     pub(crate) fn end_all(&self) {
-        self.groups.iter().flat_map(|group| group.proxies.values()).for_each(Proxy::end_all);
+        for proxy in self.groups.iter().flat_map(|group| group.proxies.values()) {
+            proxy.end_all();
+            delay(proxy, self.latency);
+        }
     }
 
     /// How many bytes the nodes have sent to each of so many endpoints so far. `None` without proxies.

@@ -21,10 +21,16 @@ struct Running {
 }
 
 impl Running {
-    /// Starts a run, and returns when it shows its first figures.
     fn start() -> Self {
+        let running = Self::of(&format!("{LONG} {PAUSES}"));
+        assert!(running.descendants.len() >= 7, "three servers, four workers: {:?}", running.descendants);
+        running
+    }
+
+    /// Starts a run, and returns when it shows its first figures.
+    fn of(arguments: &str) -> Self {
         let results = tempfile::tempdir().unwrap();
-        let mut command = command(&format!("{LONG} {PAUSES}"));
+        let mut command = command(arguments);
         let mut child = command
             .arg("--out")
             .arg(results.path())
@@ -36,7 +42,6 @@ impl Running {
         let mut running = Self { child, stderr, results, descendants: Vec::new() };
         running.await_line("s left |");
         running.descendants = descendants(running.child.id());
-        assert!(running.descendants.len() >= 7, "three servers, four workers: {:?}", running.descendants);
         running
     }
 
@@ -51,6 +56,11 @@ impl Running {
     fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
+
+    fn json(&self) -> serde_json::Value {
+        let folder = fs::read_dir(self.results.path()).unwrap().next().unwrap().unwrap().path();
+        serde_json::from_slice(&fs::read(folder.join("run.json")).unwrap()).unwrap()
+    }
 }
 
 #[test]
@@ -63,10 +73,22 @@ fn an_interrupt_ends_everything_and_leaves_an_incomplete_run() {
     // Incomplete, or not safe: this lock has two holders as soon as one is paused.
     assert!(matches!(status.code(), Some(3 | 4)), "{status}");
     assert_ended(&running.descendants);
-    let folder = fs::read_dir(running.results.path()).unwrap().next().unwrap().unwrap().path();
-    let run: serde_json::Value = serde_json::from_slice(&fs::read(folder.join("run.json")).unwrap()).unwrap();
+    let run = running.json();
     assert_eq!(run["complete"], false);
     assert!(crate::count(&run["granted"]) > 0);
+}
+
+#[test]
+fn leases_that_outlast_an_interrupt_are_measured_with_the_latency() {
+    let _machine = crate::machine();
+    let load = "--nodes 4 --rate 100 --keys 1000000 --hold 5s --ttl 20s --warm-up 0s --duration 60s";
+    let mut running = Running::of(&format!("run --lock setnx --latency 40ms {load}"));
+    running.signal(Signal::INT);
+    running.child.wait().unwrap();
+    let run = running.json();
+    let releases = &run["latency_us"]["release"];
+    assert_eq!(releases["count"], run["granted"]);
+    assert!(releases["p50"].as_f64().unwrap() >= 40_000.0, "{releases}");
 }
 
 #[test]
