@@ -1,4 +1,4 @@
-//! A release grants the lock to the first waiter, and tells it. `differential.rs` compares everything else
+//! A release grants the lock to the first waiter, and tells it. `differential/` compares everything else
 //! about the wait queue with the in-memory endpoints.
 
 use std::io::{BufRead as _, BufReader, Write as _};

@@ -1,5 +1,5 @@
 //! The rules of an endpoint, written twice: in Lua for real servers, and in Rust for the simulator and for endpoints
-//! in memory. `client/tests/functions/differential.rs` compares the two, so change both.
+//! in memory. `client/tests/functions/differential/` compares the two, so change both.
 //!
 //! * [`library`]: the Lua files as one text. `head.lua` lists the functions and the keys.
 //! * [`store`]: one endpoint in Rust. `keyspace` stands in for Redis itself.

@@ -1,6 +1,6 @@
 //! The rules of an endpoint, as one table of named cases. Each case begins on an empty endpoint that votes.
 //!
-//! The cases run on the store in memory. `client/tests/functions/differential.rs` shows that the function library behaves like that store,
+//! The cases run on the store in memory. `client/tests/functions/differential/` shows that the function library behaves like that store,
 //! but it cannot see a mistake that both share. So the replies here are written from the rules, not from either code.
 
 use leasehold_proto::Reply::{

@@ -5,23 +5,24 @@
 //! The real server uses a separate clock, which is stopped except when time should pass. So both see the same
 //! time in each step, and the duration of a step does not matter.
 
-use crate::library;
+mod steps;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
-use leasehold_proto::membership::roster::{self, Roster};
 use leasehold_proto::server::store::{Data, Left, Role, Store, Value};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{
-    Action, ClientId, FencingToken, Introduction, JoinReply, JoinRequest, LeaseName, Member, MemberId,
-    Operation, OwnerId, ProcessId, Reply, SetId, SetRecord, Space,
+    Action, ClientId, JoinReply, LeaseName, MemberId, Operation, OwnerId, ProcessId, Reply,
 };
 use leasehold_test_servers::{self as servers, Data as Files, Fsync, Persistence, Server, ServerOptions};
-use proptest::prelude::{Just, Strategy, any, prop, prop_oneof};
+use proptest::prelude::prop;
 use proptest::test_runner::{Config, FileFailurePersistence, TestRunner};
+
+use crate::library;
+use steps::{Join, Record, Step, names, owners, space, step};
 
 /// The number of histories, and the most steps in each.
 const HISTORIES: u32 = 40;
@@ -29,271 +30,6 @@ const STEPS_MAX: usize = 60;
 
 /// This rate stops a clock.
 const STILL_PPM: i64 = -1_000_000;
-
-#[derive(Clone, Debug)]
-enum Step {
-    Run {
-        operations: Vec<Operation>,
-        /// With a different voter text than the endpoint's.
-        astray: bool,
-    },
-    Join(Join),
-    Pass {
-        ms: u32,
-    },
-    Flush,
-    /// Replaces the data with another data set, which returns with the next swap.
-    Swap,
-    Restart {
-        files: Files,
-    },
-    /// The server becomes a replica of a missing master, runs these operations, and becomes a master again.
-    Demote {
-        operations: Vec<Operation>,
-    },
-    Write {
-        key: String,
-        text: String,
-        ttl_ms: Option<u64>,
-    },
-    WriteOtherType {
-        key: String,
-    },
-    Delete {
-        key: String,
-    },
-}
-
-/// A request to join, without the ids that each of the two has drawn.
-#[derive(Clone, Copy, Debug)]
-enum Join {
-    Look,
-    Accept {
-        record: Record,
-        late: bool,
-    },
-    Return {
-        record: Record,
-        late: bool,
-    },
-    Start {
-        set: u64,
-        quarantine_ms: u32,
-    },
-    Abandon {
-        set: u64,
-    },
-    Distrust {
-        set: u64,
-    },
-    Introduce {
-        set: u64,
-        member: u64,
-        process: u64,
-        named: bool,
-    },
-    Hold {
-        quarantine_ms: u32,
-        late: bool,
-    },
-    Leave {
-        late: bool,
-    },
-    /// `since` has the epochs in which the endpoint's own process and the other member's entered.
-    Propose {
-        epoch: u32,
-        since: [u32; 2],
-        late: bool,
-    },
-    Confirm {
-        epoch: u32,
-        wait_ms: Option<u64>,
-        late: bool,
-    },
-    DeclareNew,
-    Forget,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Record {
-    set: u64,
-    from: Option<u64>,
-    ttl_ms: u32,
-    failovers: bool,
-}
-
-impl Record {
-    fn whole(self) -> SetRecord {
-        let member = |id| Member { id: MemberId::new(id), address: format!("10.0.0.{id}:6379").into() };
-        let from = self.from.map(SetId::new).into_iter().collect();
-        SetRecord {
-            set: SetId::new(self.set),
-            ttl_ms: self.ttl_ms,
-            members: vec![member(1), member(2)],
-            from,
-            failovers: self.failovers,
-        }
-    }
-}
-
-impl Join {
-    /// The request for an endpoint with this id and process.
-    fn to(self, (id, process): (MemberId, ProcessId)) -> JoinRequest {
-        let now = |late| if late { MemberId::new(9) } else { id };
-        let running = |late| if late { ProcessId::new(9) } else { process };
-        match self {
-            Self::Look => JoinRequest::Look,
-            Self::Accept { record, late } => JoinRequest::Accept { id: now(late), record: record.whole() },
-            Self::Return { record, late } => {
-                JoinRequest::Return { now: now(late), id: MemberId::new(1), record: record.whole() }
-            }
-            Self::Start { set, quarantine_ms } => JoinRequest::Start { set: SetId::new(set), quarantine_ms },
-            Self::Abandon { set } => JoinRequest::Abandon { set: SetId::new(set) },
-            Self::Distrust { set } => JoinRequest::Distrust { set: SetId::new(set) },
-            Self::Introduce { set, member, process, named } => {
-                let address = named.then(|| format!("{process}|é.example:1").into());
-                let (id, process) = (MemberId::new(member), ProcessId::new(process));
-                let processes = vec![Introduction { id, process, address }];
-                JoinRequest::Introduce { set: SetId::new(set), processes }
-            }
-            Self::Hold { quarantine_ms, late } => JoinRequest::Hold { process: running(late), quarantine_ms },
-            Self::Leave { late } => JoinRequest::Leave { process: running(late) },
-            Self::Propose { epoch, since, late } => {
-                let entries = [running(late), ProcessId::new(2)].into_iter().zip(since);
-                JoinRequest::Propose(Roster {
-                    epoch,
-                    entries: entries.map(|(process, since)| roster::Entry { process, since }).collect(),
-                })
-            }
-            Self::Confirm { epoch, wait_ms, late } => {
-                JoinRequest::Confirm { process: running(late), epoch, wait_ms }
-            }
-            Self::DeclareNew => JoinRequest::DeclareNew,
-            Self::Forget => JoinRequest::Forget,
-        }
-    }
-}
-
-fn space() -> Space {
-    Space { namespace: "lh".to_owned(), database: 0 }
-}
-
-/// A few names, so that operations conflict. Two of them share a token counter.
-fn names() -> Vec<&'static str> {
-    vec!["job", "other", "n2383"]
-}
-
-fn owners() -> Vec<OwnerId> {
-    vec![OwnerId::new(1), OwnerId::new(u128::MAX), OwnerId::new(0xa11ce)]
-}
-
-fn action() -> impl Strategy<Value = Action> {
-    let ttl_ms = || prop::sample::select(vec![1_000, 5_000, 12_000, 20_001, 30_000, 30_001]);
-    let fence = || {
-        let last = (1 << 53) - 1;
-        prop::sample::select(vec![1, 9, 1_000_000, 1_800_000_000_000_001, last - 1, last])
-            .prop_map(FencingToken::new)
-    };
-    // Some proposals are relative to the server's clock, others absolute.
-    let proposal = prop::sample::select(vec![0, u64::MAX, 1_704_067_200_000_000, 4_102_444_800_000_001]);
-    // Tickets come from a clock, and Lua represents such numbers exactly.
-    let clock = prop::sample::select(vec![1_704_067_200_000_000, 4_102_444_800_000_001u64]);
-    let waited_us = prop::sample::select(vec![0, 1_000, 700_000, 90_000_000]);
-    prop_oneof![
-        6 => (ttl_ms(), proposal).prop_map(|(ttl_ms, proposal)| Action::Acquire { ttl_ms, proposal }),
-        5 => (ttl_ms(), clock, waited_us).prop_map(|(ttl_ms, proposal, waited_us)| {
-            Action::AcquireOrWait { ttl_ms, proposal, ticket: proposal.saturating_sub(waited_us) }
-        }),
-        4 => (ttl_ms(), fence()).prop_map(|(ttl_ms, fence)| Action::Extend { ttl_ms, fence }),
-        4 => (ttl_ms(), fence()).prop_map(|(ttl_ms, fence)| Action::Restore { ttl_ms, fence }),
-        3 => fence().prop_map(|fence| Action::AdvanceToken { fence }),
-        3 => ttl_ms().prop_map(|ttl_ms| Action::Grace { ttl_ms }),
-        2 => Just(Action::Validate),
-        2 => ttl_ms().prop_map(|period_ms| Action::LastStart { period_ms }),
-        2 => ttl_ms().prop_map(|period_ms| Action::RecordStart { period_ms }),
-        3 => Just(Action::Release),
-    ]
-}
-
-fn operation() -> impl Strategy<Value = Operation> {
-    let (name, owner) = (prop::sample::select(names()), prop::sample::select(owners()));
-    (name, owner, action()).prop_map(|(name, owner, action)| Operation {
-        name: LeaseName::new(name).unwrap(),
-        owner,
-        action,
-    })
-}
-
-fn key() -> impl Strategy<Value = String> {
-    let fence = |name: &str| format!("lh:fence:{}", LeaseName::new(name).unwrap().stripe());
-    let mut keys = vec!["lh:member".to_owned()];
-    for name in names() {
-        keys.extend([
-            format!("lh:lock:{name}"),
-            format!("lh:grace:{name}"),
-            format!("lh:queue:{name}"),
-            fence(name),
-        ]);
-    }
-    keys.extend(owners().into_iter().map(|owner| space().revoked_key(owner)));
-    keys.extend(owners().into_iter().map(|owner| space().client_key(owner.client())));
-    prop::sample::select(keys)
-}
-
-fn text() -> impl Strategy<Value = String> {
-    let mut texts = vec!["somebody".to_owned(), "7".to_owned(), "1800000000000000".to_owned()];
-    for owner in owners() {
-        texts.extend([format!("{owner}"), format!("{owner}:8"), format!("{owner}:")]);
-    }
-    prop::sample::select(texts)
-}
-
-fn join() -> impl Strategy<Value = Join> {
-    let set = || prop::sample::select(vec![1u64, 1, 1, 2]);
-    let ttl_ms = prop::sample::select(vec![30_000, 30_000, 12_000]);
-    let record = (set(), prop::option::weighted(0.3, set()), ttl_ms, any::<bool>())
-        .prop_map(|(set, from, ttl_ms, failovers)| Record { set, from, ttl_ms, failovers });
-    let epoch = || prop::sample::select(vec![1, 1, 2, 3]);
-    let late = || prop::bool::weighted(0.1);
-    prop_oneof![
-        3 => Just(Join::Look),
-        4 => (record.clone(), late()).prop_map(|(record, late)| Join::Accept { record, late }),
-        3 => (record, late()).prop_map(|(record, late)| Join::Return { record, late }),
-        6 => (set(), prop::sample::select(vec![0, 0, 0, 20_000]))
-            .prop_map(|(set, quarantine_ms)| Join::Start { set, quarantine_ms }),
-        1 => set().prop_map(|set| Join::Abandon { set }),
-        1 => set().prop_map(|set| Join::Distrust { set }),
-        6 => (set(), 1..4u64, 1..4u64, any::<bool>()).prop_map(|(set, member, process, named)| {
-            Join::Introduce { set, member, process, named }
-        }),
-        1 => (prop::sample::select(vec![1_000, 90_000]), late())
-            .prop_map(|(quarantine_ms, late)| Join::Hold { quarantine_ms, late }),
-        1 => late().prop_map(|late| Join::Leave { late }),
-        8 => (epoch(), [epoch(), epoch()], late()).prop_map(|(epoch, since, late)| Join::Propose { epoch, since, late }),
-        4 => (epoch(), proptest::option::of(0..40_000_u64), late())
-            .prop_map(|(epoch, wait_ms, late)| Join::Confirm { epoch, wait_ms, late }),
-        3 => Just(Join::DeclareNew),
-        1 => Just(Join::Forget),
-    ]
-}
-
-fn step() -> impl Strategy<Value = Step> {
-    let operations = || prop::collection::vec(operation(), 1..8);
-    let ttl_ms = || prop::option::of(prop::sample::select(vec![2_000u64, 15_000, 60_000]));
-    prop_oneof![
-        40 => (operations(), prop::bool::weighted(0.05))
-            .prop_map(|(operations, astray)| Step::Run { operations, astray }),
-        16 => join().prop_map(Step::Join),
-        15 => prop::sample::select(vec![10, 10, 700, 4_000, 11_000, 32_000]).prop_map(|ms| Step::Pass { ms }),
-        1 => Just(Step::Flush),
-        2 => Just(Step::Swap),
-        1 => any::<bool>().prop_map(|keep| Step::Restart { files: if keep { Files::Keep } else { Files::Discard } }),
-        1 => operations().prop_map(|operations| Step::Demote { operations }),
-        4 => (key(), text(), ttl_ms()).prop_map(|(key, text, ttl_ms)| Step::Write { key, text, ttl_ms }),
-        1 => key().prop_map(|key| Step::WriteOtherType { key }),
-        4 => key().prop_map(|key| Step::Delete { key }),
-    ]
-}
 
 /// The set in which a history begins.
 #[derive(Clone, Copy, PartialEq)]
