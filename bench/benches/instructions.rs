@@ -232,13 +232,15 @@ fn callgrind(profile: &Path) -> Command {
 }
 
 /// A server program that runs the given one under callgrind. It is written next to the profile.
+///
+/// Callgrind follows an `exec`, because a server that `scripts/with-tools` has unpacked is started by a script.
 fn under_callgrind(program: &ServerProgram, profile: &Path) -> Result<ServerProgram, Failure> {
     let path = profile.with_file_name("server");
     fs::create_dir_all(path.with_file_name(""))?;
     let (server, profile) = (program.path().display(), profile.display());
     let text = format!(
         "#!/bin/sh\n[ \"$1\" = --version ] && exec '{server}' --version\n\
-         exec valgrind --tool=callgrind -q --callgrind-out-file='{profile}' '{server}' \"$@\"\n"
+         exec valgrind --tool=callgrind -q --trace-children=yes --callgrind-out-file='{profile}' '{server}' \"$@\"\n"
     );
     fs::write(&path, text)?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755))?;
