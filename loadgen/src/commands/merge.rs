@@ -323,6 +323,7 @@ fn sum(
             busiest_server_cpu_s: None,
             other_cpu_s: None,
             others_share: runs().filter_map(|run| run.usage.others_share).reduce(f64::max),
+            steal_share: runs().filter_map(|run| run.usage.steal_share).reduce(f64::max),
             client_rss_mib: summed(|run| run.usage.client_rss_mib),
             request_bytes: runs()
                 .map(|run| run.usage.request_bytes.clone())

@@ -387,6 +387,9 @@ pub(crate) struct Usage {
     /// The share of this program's processors that those took, if known. Missing in older runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) others_share: Option<f64>,
+    /// The share of the time for which a hypervisor kept those processors waiting, if known. Missing in older runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) steal_share: Option<f64>,
     /// The most memory that the nodes used, summed over their processes.
     pub(crate) client_rss_mib: f64,
     /// What the nodes sent to each endpoint, if it went through fault proxies. Missing in older runs.

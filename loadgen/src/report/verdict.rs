@@ -24,6 +24,9 @@ const QUIET: &str = "repeat the run on a quiet machine";
 const SENT_PER_CENT_MIN: u64 = 99;
 /// The largest share of all processor time that other processes may use.
 pub(crate) const OTHERS_SHARE_MAX: f64 = 0.25;
+/// The largest share of steal time without a warning. It is lower than that of other processes, because it delays
+/// every wake-up: under a quarter has been seen to triple a hand-over.
+const STEAL_SHARE_MAX: f64 = 0.1;
 
 /// The answer to one question about a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -173,9 +176,24 @@ impl Run {
         has_time && self.complete && (!self.is_valid_at(quantile) || self.crowding().is_some())
     }
 
+    /// Says if the machine or its host was busy, beyond what the objections say.
+    pub(crate) fn crowding(&self) -> Option<String> {
+        let reasons: Vec<String> = self.busy_machine().into_iter().chain(self.busy_host()).collect();
+        (!reasons.is_empty()).then(|| reasons.join("; "))
+    }
+
+    fn busy_host(&self) -> Option<String> {
+        let share = self.usage.steal_share.filter(|share| *share > STEAL_SHARE_MAX)?;
+        Some(format!(
+            "the host of this virtual machine took {} of the processor time (steal time); repeat the run later, or on \
+             dedicated cores",
+            percent(Some(share))
+        ))
+    }
+
     /// Says if other programs kept the machine busy, and no objection does. With the user's servers, that is no reason
     /// for an invalid run: what such servers cause on this machine, as through a container's network, is not all theirs.
-    pub(crate) fn crowding(&self) -> Option<String> {
+    fn busy_machine(&self) -> Option<String> {
         let is_told = self.invalid_because.iter().any(|reason| reason.starts_with(OTHERS_USED));
         let share = self.usage.others_share.filter(|share| *share > OTHERS_SHARE_MAX && !is_told)?;
         Some(format!(

@@ -95,6 +95,9 @@ impl UsageMeter {
             .zip(other_cpu_s)
             .filter(|_| is_known)
             .map(|((now, _), other_s)| disturbed(other_s / elapsed_s, now.count, cores));
+        let steal_share = processors.map(|(after, before)| {
+            (after.steal_s - before.steal_s) / elapsed_s / f64::from(after.count.max(1))
+        });
         let server_cpu_s = used.map(|used| used.all_s + ended_servers_cpu_s);
         Usage {
             client_cpu_s,
@@ -102,6 +105,7 @@ impl UsageMeter {
             busiest_server_cpu_s,
             other_cpu_s,
             others_share,
+            steal_share,
             ..Usage::default()
         }
     }

@@ -46,6 +46,8 @@ pub(crate) struct Processors {
     pub(crate) count: u32,
     /// The time that all processes and the hypervisor have used on them, in seconds.
     pub(crate) used_s: f64,
+    /// The hypervisor's part of that: they had work, and it did not run them.
+    pub(crate) steal_s: f64,
 }
 
 impl Processors {
@@ -53,8 +55,8 @@ impl Processors {
     pub(crate) fn look() -> Option<Self> {
         let status = fs::read_to_string("/proc/self/status").ok()?;
         let allowed = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"))?;
-        let (count, ticks) = processor_ticks(&fs::read_to_string("/proc/stat").ok()?, allowed)?;
-        Some(Self { count, used_s: seconds(ticks) })
+        let (count, used, steal) = processor_ticks(&fs::read_to_string("/proc/stat").ok()?, allowed)?;
+        Some(Self { count, used_s: seconds(used), steal_s: seconds(steal) })
     }
 }
 
@@ -74,11 +76,11 @@ fn sum_of_fields(stat: &str, numbers: RangeInclusive<usize>) -> Option<u64> {
     fields.get(numbers.start() - 3..=numbers.end() - 3)?.iter().map(|field| field.parse::<u64>().ok()).sum()
 }
 
-/// The number of processors in a list such as `0-3,7`, and their ticks: all fields of their lines except idle and
-/// iowait. `guest` and `guest_nice` are included in `user` and `nice`.
-fn processor_ticks(stat: &str, list: &str) -> Option<(u32, u64)> {
+/// The number of processors in a list such as `0-3,7`, their used ticks, and the stolen ones among those. All fields of
+/// their lines count as used, except idle and iowait. `guest` and `guest_nice` are included in `user` and `nice`.
+fn processor_ticks(stat: &str, list: &str) -> Option<(u32, u64, u64)> {
     let number = |text: &str| text.trim().parse::<u32>().ok();
-    let (mut count, mut ticks) = (0, 0);
+    let (mut count, mut used, mut steal) = (0, 0, 0);
     for range in list.split(',') {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         for processor in number(first)?..=number(last)? {
@@ -88,10 +90,11 @@ fn processor_ticks(stat: &str, list: &str) -> Option<(u32, u64)> {
             let fields = line.split_whitespace().take(8).map(str::parse);
             let fields: Vec<u64> = fields.collect::<Result<_, _>>().ok()?;
             count += 1;
-            ticks += fields.iter().sum::<u64>() - fields.get(3..5)?.iter().sum::<u64>();
+            steal += fields.get(7)?;
+            used += fields.iter().sum::<u64>() - fields.get(3..5)?.iter().sum::<u64>();
         }
     }
-    Some((count, ticks))
+    Some((count, used, steal))
 }
 
 /// Lets this process, and those that it starts, open so many files at once.
@@ -165,9 +168,9 @@ mod tests {
         assert_eq!(process_ticks(stat), Some(42));
         assert_eq!(process_ticks("nonsense"), None);
         let machine =
-            "cpu  50 9\ncpu0 10 1 5 1000 50 2 3 4 10 0\ncpu1 90 0 0 7 0 0 0 0 0 0\ncpu3 1 0 0 7 0 0 0 0 0 0";
-        assert_eq!(processor_ticks(machine, "\t0"), Some((1, 25)), "taskset leaves the others out");
-        assert_eq!(processor_ticks(machine, "0-1,3"), Some((3, 116)));
+            "cpu  50 9\ncpu0 10 1 5 1000 50 2 3 4 10 0\ncpu1 88 0 0 7 0 0 0 2 0 0\ncpu3 1 0 0 7 0 0 0 0 0 0";
+        assert_eq!(processor_ticks(machine, "\t0"), Some((1, 25, 4)), "taskset leaves the others out");
+        assert_eq!(processor_ticks(machine, "0-1,3"), Some((3, 116, 6)));
         assert_eq!(processor_ticks(machine, "nonsense"), None);
     }
 

@@ -108,5 +108,6 @@ fn the_servers_own_processor_time_is_told_apart_from_that_of_other_programs() {
     assert!(0.0 < told_s && told_s < used_s() - before_s, "{usage}");
     assert_eq!(usage["busiest_server_cpu_s"], told_s, "there is only one");
     assert_eq!(usage["others_share"].is_number(), cfg!(target_os = "linux"));
+    assert_eq!(usage["steal_share"].is_number(), cfg!(target_os = "linux"));
     assert!(!run.json["invalid_because"].to_string().contains("other processes"));
 }

@@ -171,6 +171,7 @@ fn run() -> Run {
             busiest_server_cpu_s: None,
             other_cpu_s: Some(0.5),
             others_share: Some(0.01),
+            steal_share: None,
             client_rss_mib: 180.0,
             request_bytes: None,
         },

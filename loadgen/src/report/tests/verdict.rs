@@ -247,6 +247,18 @@ fn a_busy_machine_is_named_instead_of_the_lock_also_in_a_valid_run() {
 }
 
 #[test]
+fn a_busy_host_marks_the_times_and_keeps_the_status() {
+    let mut run = run();
+    run.usage.steal_share = Some(0.1);
+    assert!(!run.may_be_off_at(0.99) && !unwrapped(&run).contains("steal time"));
+    run.usage.steal_share = Some(0.23);
+    let text = unwrapped(&run);
+    assert!(text.contains("Warning: the host of this virtual machine took 23.00 %"), "{text}");
+    assert!(run.may_be_off_at(0.99));
+    assert_eq!(Exit::of(&run.judged()), Exit::Fine);
+}
+
+#[test]
 fn each_percentile_is_judged_against_the_delay() {
     let mut late = sent_late();
     assert_eq!(Exit::of(&late), Exit::Invalid);

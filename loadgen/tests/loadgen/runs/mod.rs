@@ -161,5 +161,6 @@ fn copy_run(run: &Run, to: &Path, change: impl FnOnce(&mut serde_json::Value)) {
 /// Marks a run as valid, or as disturbed by other programs, whatever this machine made it.
 fn set_valid(json: &mut serde_json::Value, valid: bool) {
     json["valid"] = valid.into();
+    json["usage"]["steal_share"] = 0.into();
     json["invalid_because"] = (!valid).then_some("other processes used 60 %").into_iter().collect();
 }
