@@ -72,7 +72,7 @@ payments: ## Pay PAYMENTS (10000) orders while processes, Redis and PostgreSQL a
 	@cargo build --release --locked -p leasehold-payments
 	@$(WITH) redis postgresql -- "$(TARGET)/release/payments" run --payments "$(PAYMENTS)"
 
-crashes: ## End and stop a paying process at each of its steps, then break five rules, each of which must be found
+crashes: ## End and stop a paying process at each of its steps, then break six rules, each of which must be found
 	@cargo build --release --locked -p leasehold-payments
 	@$(WITH) redis postgresql -- "$(TARGET)/release/payments" points
 
