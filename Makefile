@@ -44,7 +44,7 @@ python: ## Build the Python package's wheel, and run pytest on real servers, ruf
 	@$(WITH) redis -- scripts/python
 
 # The released commit that `make rollout` and `make semver` compare with: a folder in verify/released.
-RELEASE ?= b795f8ed
+RELEASE ?= f3f88483
 
 rollout: ## Replace running instances of a released version (RELEASE) by this one, and back again; needs git history
 	@old="$$(scripts/released restore "$(RELEASE)")" && new="$$(scripts/released build "$(RELEASE)")" && \

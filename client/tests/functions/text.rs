@@ -19,3 +19,10 @@ fn what_operators_load_is_what_clients_load() {
     let deployed = std::fs::read_to_string(DEPLOYED).unwrap_or_default();
     assert!(deployed == LIBRARY, "deploy/leasehold.lua is out of date: run this test with UPDATE_DEPLOYED=1");
 }
+
+/// Servers that have a version never load it again, so a change without a new number would not reach them.
+#[test]
+fn a_released_version_is_never_edited() {
+    let newest = crate::library::released(9);
+    assert!(LIBRARY_VERSION > newest.version || LIBRARY == newest.text, "raise the library's version");
+}
