@@ -8,6 +8,8 @@ use leasehold_proto::membership::address::{SERVICE, SLOT};
 use leasehold_proto::wire::operation::Reply;
 use leasehold_proto::{LeaseName, LossReason, NameError, QuorumError};
 
+use crate::loss_text::explain;
+
 /// An invalid setting. Nothing has been sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -325,7 +327,7 @@ pub enum HolderError {
 #[non_exhaustive]
 pub enum ValidateError {
     /// The lease is over. Stop working.
-    #[error("lease {name:?} is over: {reason}")]
+    #[error("lease {name:?} is over: {}", explain(name, *reason))]
     Lost {
         /// The name.
         name: String,
@@ -354,7 +356,7 @@ pub enum ValidateError {
 #[non_exhaustive]
 pub enum ReleaseError {
     /// The lease was already lost. Work done since then may have overlapped with another holder's.
-    #[error("lease {name:?} was lost before it was released: {reason}")]
+    #[error("lease {name:?} was lost before it was released: {}", explain(name, *reason))]
     Lost {
         /// The name.
         name: String,
@@ -382,7 +384,7 @@ pub enum ReleaseError {
 #[non_exhaustive]
 pub enum RenewError {
     /// The lease is over. Stop working.
-    #[error("lease {name:?} is over: {reason}")]
+    #[error("lease {name:?} is over: {}", explain(name, *reason))]
     Lost {
         /// The name.
         name: String,

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use crate::error::{ReleaseError, RenewError, ValidateError};
+use crate::loss_text;
 use crate::runtime::inner::ClientInner;
 use crate::runtime::shared_lease::{SharedLease, View, Work};
 use crate::system::clock::Clock;
@@ -159,7 +160,7 @@ impl Lease {
         if self.client.is_forked() {
             return Err(ReleaseError::Forked { name: self.name().to_owned() });
         }
-        let lost = |reason| ReleaseError::Lost { name: self.name().to_owned(), reason };
+        let lost = |reason| ReleaseError::Lost { name: self.name_for_loss(), reason };
         if let Some(reason) = self.begin_release() {
             if self.joined.is_some() {
                 // The other names were kept until the holder has stopped, which it says here.
@@ -384,7 +385,7 @@ impl LeaseHandle {
         if self.client.is_forked() {
             return Err(ValidateError::Forked { name: self.name().to_owned() });
         }
-        let lost = |reason| ValidateError::Lost { name: self.name().to_owned(), reason };
+        let lost = |reason| ValidateError::Lost { name: self.name_for_loss(), reason };
         if let Some(reason) = self.loss() {
             return Err(lost(reason));
         }
@@ -422,10 +423,17 @@ impl LeaseHandle {
             match lease.until(ended).await {
                 Ok(true) => {}
                 Ok(false) => return Err(RenewError::NoQuorum { name: lease.name.to_string() }),
-                Err(reason) => return Err(RenewError::Lost { name: self.name().to_owned(), reason }),
+                Err(reason) => return Err(RenewError::Lost { name: self.name_for_loss(), reason }),
             }
         }
         Ok(())
+    }
+
+    /// The name for an error about the lease's loss, whose text then says if the client's own queues were the cause.
+    fn name_for_loss(&self) -> String {
+        let is_backlogged = self.each().iter().any(|lease| lease.read(|view| view.status.is_backlogged));
+        loss_text::remember(self.name(), is_backlogged);
+        self.name().to_owned()
     }
 
     /// Reports progress. With [`Renewal::OnHeartbeat`](crate::Renewal::OnHeartbeat), the lease is renewed

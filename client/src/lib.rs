@@ -78,6 +78,7 @@ mod error;
 pub mod fuzzing;
 mod lease;
 mod lease_holder;
+mod loss_text;
 pub mod memory;
 mod observer;
 mod recipes;

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures::future::try_join_all;
+use leasehold::Renewal;
 
 /// A log in memory.
 #[derive(Clone, Default)]
@@ -45,8 +46,12 @@ async fn lines_have_their_level_module_and_fields_and_are_written_when_shutdown_
     lease.renew().await.unwrap();
     client.lease("job").try_acquire().await.unwrap_err();
     lease.release().await.unwrap();
-    let acquire = |number| client.lease(format!("many:{number}")).ttl(Duration::from_secs(4)).acquire();
-    let many = try_join_all((0..200).map(acquire)).await.unwrap();
+    let on_heartbeat =
+        |number| client.lease(format!("many:{number}")).renewal(Renewal::OnHeartbeat).acquire();
+    let many = try_join_all((0..400).map(on_heartbeat)).await.unwrap();
+    // Many of them are due by then, and wait only for a heartbeat.
+    common::eventually("40 % of the TTL has passed", || many[399].remaining() < Duration::from_secs(6)).await;
+    many.iter().for_each(|lease| lease.heartbeat());
     common::eventually("the bucket's delays are logged", || log.text().contains("token bucket")).await;
     drop(many);
     for _ in 0..2 {

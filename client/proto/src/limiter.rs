@@ -1,36 +1,49 @@
-//! The rate limit on a client's renewals: a token bucket, earliest deadline first, with a reserve for urgent
-//! renewals.
+//! The rate limit on a client's renewals: a token bucket that deadlines override.
+//!
+//! Each renewal has a *latest* moment, after which the bucket no longer holds it back. The bucket fills fast enough to
+//! serve every lease by then, so renewals that are due together leave evenly, and none has to wait to the last.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use super::time::{Moment, NS_PER_MS};
+use super::wire::BATCH_LEN_MAX;
 
 /// The cost of one renewal, in millionths.
 const COST: u64 = 1_000_000;
-/// The bucket's minimum capacity, in renewals. A client with few leases never waits.
+const NS_PER_S: u128 = 1_000 * NS_PER_MS as u128;
+/// The bucket's minimum capacity, in renewals: half a batch. A client with few leases never waits.
 const BURST_MIN: u64 = 32;
-/// Above the minimum, the capacity is what flows in during this time.
+/// Above the minimum, the capacity is what flows in during this time. A timer that is this late costs no tokens.
 const BURST_MS: u64 = 100;
+/// Leases are counted in steps of this length, and the rate is planned once in each. So a plan reads at most 1,800
+/// numbers, however many leases there are.
+const STEP_NS: u64 = 10 * NS_PER_MS;
 /// How long a renewal may wait for others to share its batch.
 const GATHER_MS: u64 = 10;
 /// Renewals wait only if at least this many are expected in that time. Once a full batch is waiting, it goes
 /// at once.
 const COMPANY_MIN: u64 = 8;
-const COMPANY_MAX: usize = 64;
 
-/// Renewals delayed by an outage are spread over the time to the first deadline, divided by this.
-const RESCUE_PARTS: u64 = 2;
-/// The highest rate after an outage, in renewals per second. It leaves endpoints capacity for other requests.
-const RESCUE_RATE_MAX: u64 = 50_000;
-
-/// Identifies a waiting renewal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Turn {
-    deadline: Moment,
-    serial: u64,
+/// What one lease will ask of the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Demand {
+    /// The mean time between two of its renewals, in nanoseconds.
+    pub period_ns: u64,
+    /// The latest moment of its next renewal.
+    pub latest: Moment,
 }
 
-/// How much the bucket has delayed renewals. Waits for a batch, or for the end of an outage, do not count.
+/// A renewal that is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Turn {
+    /// From this moment on, the renewal is *overdue*, and needs no token.
+    pub latest: Moment,
+    /// When its lease ends.
+    pub deadline: Moment,
+}
+
+/// How much the bucket has delayed renewals. Waits for a batch, for a link, or for the end of an outage do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Delays {
     /// The renewals that started late because the bucket was empty.
@@ -47,91 +60,97 @@ struct Shortage {
     waiting: u64,
 }
 
-/// Limits the renewals of one client. `W` is what the caller attaches to each renewal.
+/// Limits the renewals of one client. `W` identifies a lease.
 ///
-/// The bucket fills at 1.5 times the rate at which the client's leases renew. A quarter of it is reserved for
-/// renewals that cannot wait any longer. With many leases, renewals wait briefly for each other to share a
-/// batch.
+/// The bucket fills at 1.5 times the rate at which the client's leases renew, or faster if their deadlines need that.
+/// With many leases, renewals wait briefly for each other to share a batch.
+///
+/// Drain [`poll_ready`](Self::poll_ready) after each input, and again at [`poll_timeout`](Self::poll_timeout).
 #[derive(Debug)]
 pub struct Limiter<W> {
     /// The rate at which the leases renew, in millionths of a renewal per second.
     own_rate: u64,
-    /// The rate needed to catch up after an outage, while renewals delayed by it are waiting; otherwise zero.
-    rescue_rate: u64,
+    /// How many leases have their latest moment in each step. Those that are not due yet count too. Otherwise the rate
+    /// would rise too late, and then to a higher peak than without a bucket.
+    expected: BTreeMap<Moment, u64>,
+    /// The lowest rate that serves them all in time, and when to compute it again.
+    needed_rate: u64,
+    plan_at: Moment,
     /// The content of the bucket, in millionths of a renewal.
     credit: u64,
     filled_at: Moment,
-    waiting: BTreeMap<Turn, (Moment, W)>,
+    /// Renewals that need a token, by their latest moment. Each has its deadline and its serial.
+    waiting: BTreeMap<(Moment, W), (Moment, u64)>,
+    /// Overdue renewals, by their deadline. Each has its serial.
+    overdue: BTreeMap<(Moment, W), u64>,
     /// Until when waiting renewals wait for others to join their batch. `None` if there are none.
     gathering: Option<Moment>,
+    wake_at: Option<Moment>,
     serial: u64,
-    /// The turns up to this serial have waited for the bucket.
+    /// The renewals up to this serial have waited for the bucket.
     delayed_serial: u64,
     /// `None` if its time has been counted.
     shortage: Option<Shortage>,
     delays: Delays,
 }
 
-impl<W> Limiter<W> {
+impl<W: Copy + Ord> Limiter<W> {
     /// A limiter without leases, with a full bucket.
     #[must_use]
-    pub fn new(now: Moment) -> Self {
+    pub const fn new(now: Moment) -> Self {
         Self {
             own_rate: 0,
-            rescue_rate: 0,
+            expected: BTreeMap::new(),
+            needed_rate: 0,
+            plan_at: now,
             credit: BURST_MIN * COST,
             filled_at: now,
             waiting: BTreeMap::new(),
+            overdue: BTreeMap::new(),
             gathering: None,
+            wake_at: None,
             serial: 0,
             delayed_serial: 0,
             shortage: None,
-            delays: Delays::default(),
+            delays: Delays { renewals: 0, total_ns: 0 },
         }
     }
 
-    /// Adds a lease, which renews at half of its TTL.
-    pub fn handle_join(&mut self, now: Moment, ttl_ms: u32) {
+    /// Changes what a lease will ask for. `old` is its last `new`, and `None` stands for nothing.
+    pub fn handle_demand(&mut self, now: Moment, old: Option<Demand>, new: Option<Demand>) {
         self.fill(now);
-        self.own_rate = self.own_rate.saturating_add(own_rate(ttl_ms));
-    }
-
-    /// Removes a lease that was added with this TTL.
-    pub fn handle_leave(&mut self, now: Moment, ttl_ms: u32) {
-        self.fill(now);
-        self.own_rate = self.own_rate.saturating_sub(own_rate(ttl_ms));
+        if let Some(new) = new {
+            self.own_rate = self.own_rate.saturating_add(new.rate());
+            *self.expected.entry(new.latest.round_down(STEP_NS)).or_default() += 1;
+        }
+        if let Some(old) = old
+            && let Entry::Occupied(mut count) = self.expected.entry(old.latest.round_down(STEP_NS))
+        {
+            self.own_rate = self.own_rate.saturating_sub(old.rate());
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
         self.credit = self.credit.min(self.capacity());
     }
 
-    /// Queues a renewal. Its lease ends at `deadline`, and it can wait until `urgent_at`.
-    pub fn handle_due(&mut self, deadline: Moment, urgent_at: Moment, waiter: W) -> Turn {
+    /// Queues a lease's renewal. A lease has one at a time.
+    pub fn handle_due(&mut self, lease: W, turn: Turn) {
         self.serial += 1;
-        let turn = Turn { deadline, serial: self.serial };
-        self.waiting.insert(turn, (urgent_at, waiter));
-        turn
+        self.waiting.insert((turn.latest, lease), (turn.deadline, self.serial));
     }
 
-    /// Cancels a waiting renewal.
-    pub fn handle_cancel(&mut self, turn: Turn) {
-        self.waiting.remove(&turn);
-        self.disperse();
+    /// Cancels a renewal that was queued with this turn.
+    pub fn handle_cancel(&mut self, lease: W, turn: Turn) {
+        self.waiting.remove(&(turn.latest, lease));
+        self.overdue.remove(&(turn.deadline, lease));
     }
 
-    /// Speeds up waiting renewals after an outage, so that they meet their deadlines.
-    pub fn handle_recovery(&mut self, now: Moment) {
-        self.fill(now);
-        self.shortage = None;
-        if let Some((first, _)) = self.waiting.first_key_value() {
-            let left_ms = (first.deadline.ns_since(now) / RESCUE_PARTS / NS_PER_MS).max(1);
-            let waiting = self.waiting.len() as u64;
-            self.rescue_rate = (waiting * 1_000 / left_ms).min(RESCUE_RATE_MAX) * COST;
-        }
-    }
-
-    /// The number of waiting renewals.
+    /// The number of queued renewals.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.waiting.len()
+        self.waiting.len() + self.overdue.len()
     }
 
     /// The delays so far.
@@ -140,91 +159,118 @@ impl<W> Limiter<W> {
         self.delays
     }
 
-    /// The next renewal that may start, if any.
-    pub fn poll_ready(&mut self, now: Moment) -> Option<W> {
-        self.fill(now);
+    /// The next renewal that may start, if any. Overdue ones go first, earliest deadline first.
+    ///
+    /// `has_room` tells whether a renewal with a given deadline could be sent soon. If not, it stays here and takes no
+    /// token. Poll again when there may be room: no timeout announces that.
+    pub fn poll_ready(&mut self, now: Moment, has_room: impl FnOnce(Moment) -> bool) -> Option<W> {
+        let promised = self.wake_at.take();
         if let Some(Shortage { at, waiting }) = self.shortage.take() {
-            self.delays.total_ns =
-                self.delays.total_ns.saturating_add(now.ns_since(at).saturating_mul(waiting));
+            let waited_ns = promised.map_or(now, |promised| promised.min(now)).ns_since(at);
+            self.delays.total_ns = self.delays.total_ns.saturating_add(waited_ns.saturating_mul(waiting));
         }
-        let (_, &(urgent_at, _)) = self.waiting.first_key_value()?;
-        let together_at = self.gathering.get_or_insert_with(|| now.plus_ms(GATHER_MS));
-        if self.waiting.len() >= COMPANY_MAX {
-            *together_at = now.min(*together_at);
+        while let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= now) {
+            let ((_, lease), (deadline, serial)) = first.remove_entry();
+            self.overdue.insert((deadline, lease), serial);
         }
-        if now < (*together_at).min(urgent_at) && self.gathers() {
-            return None;
-        }
-        let needed = if urgent_at <= now { COST } else { COST + self.reserve() };
-        if self.credit < needed {
-            self.shortage = Some(Shortage { at: now, waiting: self.waiting.len() as u64 });
-            self.delayed_serial = self.serial;
-            return None;
-        }
-        self.credit -= COST;
-        let (turn, (_, waiter)) = self.waiting.pop_first()?;
-        self.delays.renewals += u64::from(turn.serial <= self.delayed_serial);
-        self.disperse();
-        Some(waiter)
-    }
-
-    /// When the next renewal may start, if any is waiting.
-    #[must_use]
-    pub fn poll_timeout(&self) -> Option<Moment> {
-        let (_, &(urgent_at, _)) = self.waiting.first_key_value()?;
-        let when = |credit: u64| self.filled_at.plus_ns(self.fill_ns(credit.saturating_sub(self.credit)));
-        let together_at = self.gathering.filter(|_| self.gathers()).unwrap_or_default();
-        Some(when(COST + self.reserve()).max(together_at).min(urgent_at.max(when(COST))))
-    }
-
-    /// Whether enough renewals are expected for waiting to pay off.
-    const fn gathers(&self) -> bool {
-        self.own_rate / COST * GATHER_MS / 1_000 >= COMPANY_MIN
-    }
-
-    /// Resets the batch wait and the catch-up rate once no renewal is waiting.
-    fn disperse(&mut self) {
         if self.waiting.is_empty() {
             self.gathering = None;
-            self.rescue_rate = 0;
-            self.shortage = None;
         }
+        if let Some(&(deadline, _)) = self.overdue.keys().next() {
+            let ((_, lease), serial) = has_room(deadline).then(|| self.overdue.pop_first())??;
+            return Some(self.start(now, lease, serial));
+        }
+        let (&(latest, _), &(deadline, _)) = self.waiting.first_key_value()?;
+        if !has_room(deadline) {
+            return None;
+        }
+        if let Some(at) = self.wait_for_batch(now).or_else(|| self.wait_for_token(now)) {
+            self.wake_at = Some(at.min(latest));
+            return None;
+        }
+        let ((_, lease), (_, serial)) = self.waiting.pop_first()?;
+        Some(self.start(now, lease, serial))
+    }
+
+    /// When the next renewal may start, if the last poll has made it wait for a token or a batch.
+    #[must_use]
+    pub const fn poll_timeout(&self) -> Option<Moment> {
+        self.wake_at
+    }
+
+    /// An overdue renewal takes a token if there is one, so that the bucket adds no burst of its own. It leaves no debt
+    /// that others would have to wait for.
+    fn start(&mut self, now: Moment, lease: W, serial: u64) -> W {
+        self.fill(now);
+        self.credit = self.credit.saturating_sub(COST);
+        self.delays.renewals += u64::from(serial <= self.delayed_serial);
+        lease
+    }
+
+    /// Until when to wait for more renewals. `None` if that does not pay off.
+    fn wait_for_batch(&mut self, now: Moment) -> Option<Moment> {
+        let together_at = self.gathering.get_or_insert_with(|| now.plus_ms(GATHER_MS));
+        if self.waiting.len() >= BATCH_LEN_MAX {
+            *together_at = now.min(*together_at);
+        }
+        let expects_company = self.own_rate / COST * GATHER_MS / 1_000 >= COMPANY_MIN;
+        (expects_company && now < *together_at).then_some(*together_at)
+    }
+
+    /// When the bucket will have a token. `None` if it has one.
+    fn wait_for_token(&mut self, now: Moment) -> Option<Moment> {
+        self.fill(now);
+        if self.plan_at <= now {
+            self.needed_rate = self.plan(now);
+            self.plan_at = now.plus_ns(STEP_NS);
+        }
+        let missing = COST.checked_sub(self.credit).filter(|&missing| missing > 0)?;
+        self.shortage = Some(Shortage { at: now, waiting: self.waiting.len() as u64 });
+        self.delayed_serial = self.serial;
+        let fill_ns = (u128::from(missing) * NS_PER_S).div_ceil(self.fill_rate().max(1).into());
+        Some(self.filled_at.plus_ns(saturated(fill_ns)))
+    }
+
+    /// The lowest rate at which every lease gets a token by its latest moment.
+    fn plan(&self, now: Moment) -> u64 {
+        let mut leases = 0;
+        let rates = self.expected.range(now.round_down(STEP_NS)..).map(|(step, count)| {
+            leases += count;
+            u128::from(leases * COST) * NS_PER_S / u128::from(step.ns_since(now).max(STEP_NS))
+        });
+        rates.max().map_or(0, saturated)
     }
 
     fn fill(&mut self, now: Moment) {
-        let elapsed = u128::from(now.ns_since(self.filled_at));
-        let gained = elapsed * u128::from(self.fill_rate()) / u128::from(1_000 * NS_PER_MS);
+        let gained = u128::from(now.ns_since(self.filled_at)) * u128::from(self.fill_rate()) / NS_PER_S;
         // If less than a millionth was gained, keep the time. Otherwise, frequent calls would never fill the
         // bucket.
         if gained > 0 {
-            let credit = u128::from(self.credit) + gained;
-            self.credit = u64::try_from(credit).unwrap_or(u64::MAX).min(self.capacity());
-            self.filled_at = self.filled_at.max(now);
+            self.credit = self.credit.saturating_add(saturated(gained)).min(self.capacity());
+            self.filled_at = now;
         }
     }
 
-    /// How long the bucket takes to gain `credit`.
-    fn fill_ns(&self, credit: u64) -> u64 {
-        let ns = (u128::from(credit) * u128::from(1_000 * NS_PER_MS))
-            .div_ceil(u128::from(self.fill_rate()).max(1));
-        u64::try_from(ns).unwrap_or(u64::MAX)
+    const fn usual_rate(&self) -> u64 {
+        self.own_rate.saturating_add(self.own_rate / 2)
     }
 
     fn fill_rate(&self) -> u64 {
-        self.own_rate.saturating_add(self.own_rate / 2).max(self.rescue_rate)
+        self.usual_rate().max(self.needed_rate)
     }
 
     fn capacity(&self) -> u64 {
-        (self.fill_rate() / (1_000 / BURST_MS)).max(BURST_MIN * COST)
-    }
-
-    fn reserve(&self) -> u64 {
-        self.capacity() / 4
+        (self.usual_rate() / (1_000 / BURST_MS)).max(BURST_MIN * COST)
     }
 }
 
-/// The renewals per second of a lease that renews at half of its TTL, in millionths.
-const fn own_rate(ttl_ms: u32) -> u64 {
-    let ttl_ms = if ttl_ms == 0 { 1 } else { ttl_ms };
-    2_000 * COST / ttl_ms as u64
+impl Demand {
+    /// The lease's renewals per second, in millionths.
+    fn rate(self) -> u64 {
+        COST * 1_000 * NS_PER_MS / self.period_ns.max(1)
+    }
+}
+
+fn saturated(number: u128) -> u64 {
+    u64::try_from(number).unwrap_or(u64::MAX)
 }

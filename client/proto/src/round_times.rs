@@ -41,6 +41,7 @@ pub struct RoundTimes {
     unread: u32,
     /// Zero until there are enough samples.
     p99_ns: u64,
+    last_ns: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -77,7 +78,7 @@ impl RoundTimes {
     /// A histogram without rounds.
     #[must_use]
     pub const fn new(now: Moment) -> Self {
-        Self { current: Window::EMPTY, previous: Window::EMPTY, since: now, unread: 0, p99_ns: 0 }
+        Self { current: Window::EMPTY, previous: Window::EMPTY, since: now, unread: 0, p99_ns: 0, last_ns: 0 }
     }
 
     /// Records a round. A round without a majority counts with the time until it was given up.
@@ -87,6 +88,7 @@ impl RoundTimes {
             self.since = now;
         }
         self.current.record(round_ns);
+        self.last_ns = round_ns;
         self.unread += 1;
         if self.unread >= REFRESH || self.p99_ns == 0 {
             self.unread = 0;
@@ -99,6 +101,13 @@ impl RoundTimes {
     #[must_use]
     pub fn p99_ns(&self) -> Option<u64> {
         (self.p99_ns > 0).then_some(self.p99_ns)
+    }
+
+    /// How long the next round may take, in nanoseconds: the 99th percentile, or the last round if that was slower. The
+    /// percentile needs many rounds to notice a slower network.
+    #[must_use]
+    pub fn expected_ns(&self) -> u64 {
+        self.p99_ns.max(self.last_ns)
     }
 
     /// The larger percentile of the two windows. The result follows a slower network at once, and a faster

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_proto::Space;
+use leasehold_proto::engine::Smoothing;
 use leasehold_proto::quorum::{ENDPOINTS_MAX, QuorumError};
 use leasehold_proto::round_times::Ttl;
 use leasehold_proto::server::library::Library;
@@ -64,6 +65,7 @@ pub struct ClientBuilder {
     pub(crate) observer: Option<Arc<dyn Observer>>,
     application: Option<String>,
     library: Library,
+    smoothing: Smoothing,
     origin: Origin,
 }
 
@@ -88,6 +90,7 @@ pub(crate) struct Config {
     pub(crate) credentials: Option<CredentialSource>,
     pub(crate) identity: Identity,
     pub(crate) library: Library,
+    pub(crate) smoothing: Smoothing,
     pub(crate) origin: Origin,
 }
 
@@ -129,6 +132,7 @@ impl Default for ClientBuilder {
             observer: None,
             application: None,
             library: Library::CURRENT,
+            smoothing: Smoothing::Full,
             origin: Origin::Code,
         }
     }
@@ -178,8 +182,8 @@ impl ClientBuilder {
 
     /// The TTL of leases without a fixed one. It must cover the pauses of a throttled or busy process. Default: 10 s.
     ///
-    /// Less than three times the usual round plus 200 ms becomes that, up to [`max_ttl`](Self::max_ttl). With the
-    /// default [`request_timeout`](Self::request_timeout), this concerns TTLs of a few seconds only.
+    /// Less than three times the usual round plus 200 ms becomes that, up to [`max_ttl`](Self::max_ttl). Rounds that
+    /// wait for an outage to end count too, so hangs of a majority can raise even the default.
     #[must_use]
     pub const fn min_ttl(mut self, ttl: Duration) -> Self {
         self.ttl_min = ttl;
@@ -320,6 +324,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Switches the token bucket or all smoothing of renewals off, to measure what they buy. No promise of stability.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn smoothing(mut self, smoothing: Smoothing) -> Self {
+        self.smoothing = smoothing;
+        self
+    }
+
     pub(crate) fn check(&self) -> Result<Config, ConfigError> {
         let mut addresses = match &self.endpoints {
             Endpoints::Urls(urls) => Address::parse_all(urls)?,
@@ -368,7 +380,7 @@ impl ClientBuilder {
         let tls = self.tls.clone();
         let credentials = self.check_credentials()?;
         let identity = Identity::of_this_process(self.application.as_deref());
-        let Self { library, failovers, origin, .. } = *self;
+        let Self { library, smoothing, failovers, origin, .. } = *self;
         Ok(Config {
             space,
             limits,
@@ -380,6 +392,7 @@ impl ClientBuilder {
             credentials,
             identity,
             library,
+            smoothing,
             origin,
         })
     }

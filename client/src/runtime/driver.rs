@@ -335,7 +335,7 @@ impl Driver {
     fn tell_of_lease(&mut self, lease: LeaseId, event: LeaseEvent) {
         match event {
             // The engine starts the renewal.
-            LeaseEvent::RenewalDue { .. } => {}
+            LeaseEvent::RenewalDue => {}
             LeaseEvent::Renewed { t0, old_deadline, grace } => {
                 self.tell_renewal(lease, t0, Some((old_deadline, grace)));
                 self.describe_client();

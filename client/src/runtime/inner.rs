@@ -103,6 +103,7 @@ impl ClientInner {
                 silence_ms_max: limits.connect_timeout_ms.saturating_mul(2),
                 // Tests of users look at endpoints in memory as soon as a lease is granted.
                 asks_all: config.is_in_memory(),
+                smoothing: config.smoothing,
                 client: ClientId::new(random.bits()),
                 seed: random.bits(),
             },

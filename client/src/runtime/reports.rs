@@ -9,6 +9,7 @@ use leasehold_proto::engine::{AttemptSummary, Engine, LeaseId, LeaseStatus};
 use leasehold_proto::limiter::Delays;
 use leasehold_proto::{AttemptFailure, EndpointId, LossReason, Moment, validity};
 
+use crate::loss_text;
 use crate::observer::{AttemptOutcome, AttemptReport, LossReport, RenewalReport};
 use crate::runtime::metrics::{Figures, Outcome, RenewalOutcome};
 use crate::runtime::observer_queue::{ObserverQueue, Report};
@@ -187,7 +188,9 @@ impl Reports {
         let after_deadline = Duration::from_nanos(now.ns_since(deadline));
         let name = || lease.name.to_string();
         self.observer.send(|| Report::Loss(LossReport { name: name(), reason, after_deadline }));
-        if first_reason == LossReason::Expired && after_deadline >= PAUSED {
+        if first_reason == LossReason::Expired && lease.read(|view| view.status.is_backlogged) {
+            log!(warn, self, lease, reason = loss_text::BACKLOG, "lease lost");
+        } else if first_reason == LossReason::Expired && after_deadline >= PAUSED {
             log!(
                 warn,
                 self,

@@ -95,6 +95,7 @@ impl SharedLease {
             ttl_ms: 0,
             expiry: LossReason::Expired,
             degraded: false,
+            is_backlogged: false,
             voters: EndpointSet::EMPTY,
             short_of: EndpointSet::EMPTY,
         };

@@ -29,6 +29,7 @@ mod layers;
 mod life_cycle;
 mod loss;
 mod majority_first;
+mod many_leases;
 mod memory;
 mod memory_faults;
 mod metrics;

@@ -117,6 +117,8 @@ async fn getters_agree_with_the_text() {
     assert_eq!((metrics.leases_held(), metrics.leases_granted(), metrics.waiters()), (2, 2, 1));
     assert_eq!((metrics.endpoints_voting(), metrics.endpoints_needed()), (3, 2));
     endpoints.servers().iter().for_each(|server| server.hang());
+    // The automatic renewals wait for the end of the outage, if the waiter notices it first.
+    leases[0].renew().await.unwrap_err();
     for lease in &leases {
         lease.lost().await;
     }
@@ -137,14 +139,18 @@ async fn renewals_that_the_token_bucket_delays_are_counted() {
     tokio::time::sleep(TTL).await;
     assert_eq!((metrics.renewals_delayed(), metrics.renewal_delay()), (0, Duration::ZERO));
 
-    // Leases that begin together become due together.
-    let many = try_join_all((10..500).map(acquire)).await.unwrap();
+    let on_heartbeat =
+        |number| client.lease(format!("job:{number}")).renewal(leasehold::Renewal::OnHeartbeat).acquire();
+    let many = try_join_all((10..500).map(on_heartbeat)).await.unwrap();
     let confirmed = metrics.renewals_confirmed();
     try_join_all(many.iter().map(|lease| lease.renew())).await.unwrap();
     assert!(metrics.renewals_confirmed() >= confirmed + 490);
     assert_eq!(metrics.renewals_delayed(), 0, "a manual renewal bypasses the bucket");
+    // Most of them are due by then, and wait only for a heartbeat.
+    tokio::time::sleep(TTL / 2).await;
+    many.iter().for_each(|lease| lease.heartbeat());
     let mut most_due = 0;
-    for _ in 0..90 {
+    for _ in 0..40 {
         tokio::time::sleep(TTL / 100).await;
         most_due = most_due.max(metrics.renewals_due());
     }

@@ -115,3 +115,22 @@ async fn hung_until_little_of_the_ttl_is_left() {
     let has_grace = || recorder.renewals.lock().unwrap().iter().any(|one| one.succeeded && one.grace);
     common::eventually("a grace lock is reported", has_grace).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hangs_of_three_seconds_in_every_six_cost_none_of_400_leases() {
+    const HANG: Duration = Duration::from_secs(3);
+    let servers = common::servers().await;
+    let builder = leasehold::Client::builder().endpoints(servers.urls()).ttl(Duration::from_secs(10));
+    let client = common::connect(builder).await;
+    let leases =
+        try_join_all((0..400).map(|number| client.lease(format!("job:{number}")).acquire())).await.unwrap();
+    // The first hang begins when no renewal may wait any longer.
+    tokio::time::sleep(HANG * 2).await;
+    for _ in 0..3 {
+        servers.servers()[..2].iter().for_each(|server| server.pause().unwrap());
+        tokio::time::sleep(HANG).await;
+        servers.servers()[..2].iter().for_each(|server| server.resume().unwrap());
+        tokio::time::sleep(HANG).await;
+    }
+    assert_eq!(leases.iter().filter(|lease| !lease.is_valid()).count(), 0);
+}

@@ -1,7 +1,7 @@
 //! Attempts: the requests for one caller, and their outcome.
 
-use super::link::ReplyTo;
 use super::messages::{AttemptSummary, Event, LeaseId, Refusal};
+use super::request_queue::{Lane, ReplyTo};
 use super::{Engine, Subject};
 use crate::attempt::{Attempt, AttemptFailure, AttemptParams};
 use crate::fence::OwnerId;
@@ -188,7 +188,7 @@ impl Engine {
         if let Some(request) = attempt.machine.poll_request() {
             attempt.pending += request.endpoints.len();
             let subject = attempt.subject.clone();
-            self.send(now, ReplyTo::Attempt(number), &subject, request);
+            self.send(now, ReplyTo::Attempt(number), Lane::Acquisition, &subject, request);
         }
     }
 

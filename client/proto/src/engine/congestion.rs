@@ -1,6 +1,6 @@
 //! Limits the concurrent attempts of one client, so that an overload leads to waiting instead of more work.
 //!
-//! While replies arrive about as fast as the network allows, there is no limit. If they take much longer, the
+//! While replies arrive about as fast as the network allows, the limit is high. If they take much longer, the
 //! endpoints or this machine are overloaded. Then fewer attempts begin, and the other callers wait in the
 //! client, which costs nothing.
 
@@ -9,8 +9,10 @@ use std::collections::BTreeSet;
 use super::messages::LeaseId;
 use crate::time::{Moment, NS_PER_MS};
 
-/// The highest and the lowest limit. Even with one attempt per client, many clients keep the endpoints busy.
-const LIMIT_MAX: u32 = 65_536;
+/// The highest limit: somewhat more than the links can have in flight. Further attempts would only time out in their
+/// queues, and keep the client's thread from its renewals.
+const LIMIT_MAX: u32 = 4_096;
+/// The lowest limit. Even with one attempt per client, many clients keep the endpoints busy.
 const LIMIT_MIN: u32 = 1;
 /// An attempt is slow if it takes longer than this many round trips plus this time.
 const SLOW_ROUND_TRIPS: u64 = 4;

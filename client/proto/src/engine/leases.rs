@@ -1,23 +1,23 @@
-//! Held leases: rate-limited renewals, loss, release and validation.
+//! Held leases: their events, loss, release and validation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::link::ReplyTo;
-use super::messages::{Event, LeaseId, LeaseStatus, LeaseTerms, Refusal, ValidationId};
+use super::messages::{Event, LeaseId, LeaseStatus, LeaseTerms, Refusal, Smoothing, ValidationId};
+use super::request_queue::{Lane, ReplyTo};
 use super::silence::{self, Unconfirmed};
 use super::timers::Timer;
 use super::{Engine, Subject};
 use crate::attempt::{AttemptFailure, Grant};
 use crate::fence::OwnerId;
 use crate::lease::{HeldLease, LeaseEvent, LeaseParams};
-use crate::limiter::Turn;
+use crate::limiter::{Demand, Limiter, Turn};
 use crate::name::LeaseName;
 use crate::quorum::EndpointId;
 use crate::round_times::Ttl;
 use crate::time::{Moment, NS_PER_MS};
 use crate::validation::{Question, Validation};
-use crate::wire::operation::{Reply, Round};
+use crate::wire::operation::{Action, Reply, Round};
 
 /// The engine asks whether the caller has taken its lease after two periods. Each is an eighth of the TTL, but at
 /// most this long. With a single period, a process that was paused would release the lease before its caller
@@ -29,15 +29,14 @@ const SEARCH_LEN_MAX: usize = 1_024;
 /// A lease that is held or being released.
 #[derive(Debug)]
 pub(super) struct ActiveLease {
-    machine: HeldLease,
+    pub(super) machine: HeldLease,
     pub(super) subject: Subject,
-    ttl: Ttl,
-    /// The renewal's turn while it waits for the rate limit.
-    turn: Option<Turn>,
-    /// The lease's place among the unconfirmed ones, from when a renewal is due until one succeeds.
-    patience_ends: Option<Moment>,
-    /// The TTL that the limiter uses to expect renewals. `None` if it expects none.
-    pace_ms: Option<u32>,
+    pub(super) ttl: Ttl,
+    /// The renewal's turn while it waits in the limiter.
+    pub(super) turn: Option<Turn>,
+    pub(super) awaited: Option<Awaited>,
+    /// What the limiter expects of the lease.
+    demand: Option<Demand>,
     /// When to ask whether the caller has taken the lease. `None` after that.
     take_by: Option<Moment>,
     /// Whether `take_by` is the end of the second period.
@@ -49,6 +48,14 @@ pub(super) struct ActiveLease {
     timer: Option<Moment>,
 }
 
+/// A renewal, from when it is due until a round succeeds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Awaited {
+    pub(super) since: Moment,
+    /// The lease's place among the unconfirmed ones.
+    patience_ends: Moment,
+}
+
 /// A pending question to the endpoints about a lease.
 #[derive(Debug)]
 pub(super) struct PendingValidation {
@@ -57,20 +64,30 @@ pub(super) struct PendingValidation {
 }
 
 impl ActiveLease {
-    pub(super) const fn machine(&self) -> &HeldLease {
-        &self.machine
-    }
-
     /// Notes that the lease needs a renewal, unless it already waits for one.
-    fn await_renewal(&mut self, now: Moment, id: LeaseId, round_trip_ns: u64, unconfirmed: &mut Unconfirmed) {
-        let at = silence::patience_ends(now, self.machine.deadline(), round_trip_ns);
-        unconfirmed.insert((*self.patience_ends.get_or_insert(at), id));
+    pub(super) fn await_renewal(
+        &mut self,
+        now: Moment,
+        id: LeaseId,
+        round_trip_ns: u64,
+        unconfirmed: &mut Unconfirmed,
+    ) {
+        let patience_ends = silence::patience_ends(now, self.machine.deadline(), round_trip_ns);
+        let awaited = self.awaited.get_or_insert(Awaited { since: now, patience_ends });
+        unconfirmed.insert((awaited.patience_ends, id));
     }
 
     /// Notes that the lease was renewed, or is over.
     fn end_waiting(&mut self, id: LeaseId, unconfirmed: &mut Unconfirmed) {
-        if let Some(at) = self.patience_ends.take() {
-            unconfirmed.remove(&(at, id));
+        if let Some(awaited) = self.awaited.take() {
+            unconfirmed.remove(&(awaited.patience_ends, id));
+        }
+    }
+
+    /// Takes the lease's renewal out of the limiter, if it waits there.
+    pub(super) fn leave_turn(&mut self, id: LeaseId, limiter: &mut Limiter<LeaseId>) {
+        if let Some(turn) = self.turn.take() {
+            limiter.handle_cancel(id, turn);
         }
     }
 
@@ -82,6 +99,7 @@ impl ActiveLease {
             ttl_ms: self.machine.ttl_ms(),
             expiry: self.machine.expiry(),
             degraded: self.machine.is_degraded(),
+            is_backlogged: self.machine.is_backlogged(),
             voters: self.machine.voters(),
             short_of: self.machine.short_of(),
         }
@@ -108,21 +126,21 @@ impl Engine {
             ttl_ms_max: self.ttl_ms_longest(),
             failovers: self.membership.is_for_failovers(),
             reply_timeout_ms: subject.timeout_ms,
-            round_ns: self.rounds.p99_ns().unwrap_or_default(),
+            round_ns: subject.round_ns(&self.rounds, self.round_trip_ns()),
             others_ask_elsewhere: !self.is_even(now),
             renewal: terms.renewal,
             renew_until: terms.hold_ns_max.map(|ns| grant.t0.plus_ns(ns)),
             outlives_revocation: terms.outlives_revocation,
+            has_jitter: self.params.smoothing != Smoothing::None,
             jitter_seed: self.next_random(),
         });
-        self.limiter.handle_join(now, ttl_ms);
         let held = ActiveLease {
             machine,
             subject,
             ttl: terms.ttl,
             turn: None,
-            patience_ends: None,
-            pace_ms: Some(ttl_ms),
+            awaited: None,
+            demand: None,
             take_by: Some(take_by(now, ttl_ms)),
             is_second_period: false,
             keep_until: grant.t0.plus_ns(terms.hold_ns_min),
@@ -163,13 +181,21 @@ impl Engine {
         let mut is_over = false;
         while let Some(event) = held.machine.poll_event() {
             match event {
-                LeaseEvent::RenewalDue { deadline, urgent_at } => {
-                    held.turn = Some(self.limiter.handle_due(deadline, urgent_at, id));
+                LeaseEvent::RenewalDue => {
+                    let mut turn = held.machine.turn(held.subject.round_ns(&self.rounds, round_trip_ns));
+                    if self.params.smoothing != Smoothing::Full {
+                        turn.latest = now;
+                    }
+                    held.turn = Some(turn);
+                    self.limiter.handle_due(id, turn);
                     held.await_renewal(now, id, round_trip_ns, &mut self.unconfirmed);
                 }
-                LeaseEvent::Renewed { t0, .. } => {
+                LeaseEvent::Renewed { t0, grace, .. } => {
                     self.rounds.record(now, now.ns_since(t0));
                     held.end_waiting(id, &mut self.unconfirmed);
+                    if !grace {
+                        held.leave_turn(id, &mut self.limiter);
+                    }
                 }
                 LeaseEvent::RenewalFailed { t0 } => self.rounds.record(now, now.ns_since(t0)),
                 LeaseEvent::ExpiringSoon => {}
@@ -181,18 +207,19 @@ impl Engine {
             held.take_by = None;
             held.release_at = None;
             held.end_waiting(id, &mut self.unconfirmed);
-            if let Some(turn) = held.turn.take() {
-                self.limiter.handle_cancel(turn);
-            }
-            if let Some(ttl_ms) = held.pace_ms.take() {
-                self.limiter.handle_leave(now, ttl_ms);
-            }
+            held.leave_turn(id, &mut self.limiter);
+        }
+        let demand = held.machine.demand();
+        if demand != held.demand {
+            self.limiter.handle_demand(now, std::mem::replace(&mut held.demand, demand), demand);
         }
         let at = [held.machine.poll_timeout(), held.take_by, held.release_at].into_iter().flatten().min();
         self.timers.set(Timer::Lease(id), &mut held.timer, at);
         if let Some(request) = held.machine.poll_request() {
             let subject = held.subject.clone();
-            self.send(now, ReplyTo::Lease(id), &subject, request);
+            let is_release = request.action == Action::Release;
+            let lane = if is_release { Lane::Holder } else { Lane::Renewal(held.machine.deadline()) };
+            self.send(now, ReplyTo::Lease(id), lane, &subject, request);
         }
         if is_over {
             // Its pending releases are still sent.
@@ -225,6 +252,7 @@ impl Engine {
     }
 
     pub(super) fn handle_lease_timeout(&mut self, now: Moment, id: LeaseId) {
+        let is_backlogged = self.is_backlogged(now, id);
         let Some(held) = self.leases.get_mut(&id) else { return };
         held.timer = None;
         if held.take_by.is_some_and(|at| at <= now) {
@@ -237,50 +265,10 @@ impl Engine {
         }
         let is_kept_enough = held.release_at.is_some_and(|at| at <= now);
         let input = if is_kept_enough { HeldLease::handle_release } else { HeldLease::handle_timeout };
+        if is_backlogged {
+            self.drive_lease(now, id, |machine, _| machine.handle_backlog());
+        }
         self.drive_lease(now, id, input);
-    }
-
-    /// Starts a renewal.
-    pub(super) fn renew(&mut self, now: Moment, id: LeaseId) {
-        let longest_ms = self.ttl_ms_longest();
-        let round_ns = self.rounds.p99_ns().unwrap_or_default();
-        let round_trip_ns = self.round_trip_ns();
-        let Some(held) = self.leases.get_mut(&id).filter(|held| held.machine.loss().is_none()) else {
-            return;
-        };
-        if let Some(turn) = held.turn.take() {
-            self.limiter.handle_cancel(turn);
-        }
-        held.await_renewal(now, id, round_trip_ns, &mut self.unconfirmed);
-        let ttl_ms = held.ttl.ms(&self.rounds, longest_ms);
-        if let Some(old_ms) = held.pace_ms.replace(ttl_ms).filter(|&old_ms| old_ms != ttl_ms) {
-            self.limiter.handle_join(now, ttl_ms);
-            self.limiter.handle_leave(now, old_ms);
-        }
-        self.drive_lease(now, id, |machine, now| machine.start_renewal(now, ttl_ms, round_ns));
-    }
-
-    /// Starts waiting renewals as fast as the rate limit allows. While no majority answers they keep waiting:
-    /// they would achieve nothing, and use up tokens needed after the outage.
-    pub(super) fn start_renewals(&mut self, now: Moment) {
-        while self.majority_is_responsive()
-            && let Some(id) = self.limiter.poll_ready(now)
-        {
-            let Some(held) = self.leases.get_mut(&id) else { continue };
-            held.turn = None;
-            if held.machine.handle_turn(now) {
-                self.renew(now, id);
-            }
-        }
-    }
-
-    /// Renews leases whose renewals failed during an outage.
-    pub(super) fn resume_renewals(&mut self, now: Moment) {
-        let late = self.leases.iter().filter(|(_, held)| held.machine.is_unconfirmed());
-        let late: Vec<LeaseId> = late.map(|(&id, _)| id).collect();
-        for id in late {
-            self.drive_lease(now, id, HeldLease::handle_contact);
-        }
     }
 
     /// Releases every lease except those with work that cannot be stopped.
@@ -302,7 +290,7 @@ impl Engine {
             return;
         };
         let subject = held.subject.clone();
-        self.validate(now, &subject, id, question);
+        self.validate(now, Lane::Holder, &subject, id, question);
     }
 
     /// Asks as an owner that holds nothing.
@@ -315,15 +303,16 @@ impl Engine {
     ) {
         let owner = OwnerId::of(self.params.client, self.next_random());
         let timeout_ms = self.params.request_timeout_ms;
-        self.validate(now, &Subject { name, owner, ttl_ms: timeout_ms, timeout_ms }, id, question);
+        let subject = Subject { name, owner, ttl_ms: timeout_ms, timeout_ms };
+        self.validate(now, Lane::Acquisition, &subject, id, question);
     }
 
     /// Asks every endpoint one question.
-    fn validate(&mut self, now: Moment, subject: &Subject, id: ValidationId, question: Question) {
+    fn validate(&mut self, now: Moment, lane: Lane, subject: &Subject, id: ValidationId, question: Question) {
         let timeout_ms = subject.timeout_ms.saturating_mul(2);
         let mut machine = Validation::new(self.quorum(), now, timeout_ms, question);
         if let Some(request) = machine.poll_request() {
-            self.send(now, ReplyTo::Validation(id), subject, request);
+            self.send(now, ReplyTo::Validation(id), lane, subject, request);
         }
         self.validations.insert(id, PendingValidation { machine, timer: None });
         self.settle_validation(id);

@@ -5,17 +5,14 @@
 
 use std::collections::VecDeque;
 
-use super::messages::{CallId, LeaseId, SessionState, ValidationId};
+use super::messages::{CallId, SessionState};
+use super::request_queue::{QueuedRequest, ReplyTo, RequestQueue};
 use super::session::Session;
 use crate::quorum::EndpointId;
 use crate::time::Moment;
 use crate::wire::BATCH_LEN_MAX;
-use crate::wire::operation::{Action, Operation, Reply, Round};
+use crate::wire::operation::{Action, Reply, Round};
 
-/// The longest queue for one endpoint. Further requests are answered with "not sent".
-const QUEUE_LEN_MAX: usize = 65_536;
-/// The most releases to keep for an endpoint that is down.
-const LATE_LEN_MAX: usize = 4_096;
 /// The limits on batches in flight to one endpoint. Two are allowed even on the fastest network, so that the next
 /// one already waits at the server.
 const FLIGHTS_MIN: usize = 2;
@@ -27,35 +24,13 @@ const FLIGHT_NS: u64 = 200_000;
 const MEASURE_LEN_MAX: usize = 8;
 /// ...and at least this often while there are requests. A busy endpoint gets a short break for it.
 const MEASURE_MS: u64 = 5_000;
+/// A reply that is late by less than this part of the round trip confirms it. That spares a slow link the break, which
+/// would hold renewals back for two round trips.
+const CONFIRMING_PARTS: u64 = 8;
 /// Length of one measuring window. The fastest reply of the last two windows counts.
 const ROUND_TRIP_MS: u64 = 30_000;
 /// How often to try an endpoint that does not reply.
 const PROBE_MS: u64 = 100;
-
-/// The state machine that gets the reply to a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ReplyTo {
-    /// An attempt to acquire, by its number.
-    Attempt(u64),
-    Lease(LeaseId),
-    Validation(ValidationId),
-}
-
-/// A request in the queue or in flight.
-#[derive(Debug)]
-pub(super) struct QueuedRequest {
-    pub(super) reply_to: ReplyTo,
-    pub(super) round: Round,
-    pub(super) operation: Operation,
-    /// The timeout for the reply.
-    pub(super) timeout_ms: u32,
-    /// The request must be sent before this moment. Later its lock has expired anyway.
-    pub(super) expires: Moment,
-    /// How many times it was sent, but did not run.
-    pub(super) refusals: u8,
-    /// The request's position in the order of the queue.
-    pub(super) number: u64,
-}
 
 /// A reply for the state machine that sent the request.
 #[derive(Debug)]
@@ -72,12 +47,6 @@ impl QueuedRequest {
     /// Addresses the last reply to this request.
     pub(super) const fn answer(&self, endpoint: EndpointId, reply: Reply) -> Delivery {
         Delivery { endpoint, reply_to: self.reply_to, round: self.round, reply, is_last: true }
-    }
-
-    /// Whether the request is too late to be useful. A release never is: a grace lock, or a lock extended by
-    /// an earlier request, may last longer.
-    pub(super) fn is_outlived(&self, now: Moment) -> bool {
-        self.expires <= now && self.operation.action != Action::Release
     }
 }
 
@@ -135,11 +104,7 @@ impl Flight {
 pub(super) struct Link {
     pub(super) id: EndpointId,
     pub(super) session: Session,
-    pub(super) queue: VecDeque<QueuedRequest>,
-    /// How many requests have been queued so far.
-    pushed: u64,
-    /// Unsent releases for an endpoint that is down. It may return before the locks expire.
-    pub(super) late: VecDeque<QueuedRequest>,
+    pub(super) queue: RequestQueue,
     pub(super) flights: VecDeque<Flight>,
     /// The pending request to join, and when it was sent.
     pub(super) join: Option<(CallId, Moment)>,
@@ -167,9 +132,7 @@ impl Link {
         Self {
             id,
             session: Session::new(id),
-            queue: VecDeque::new(),
-            pushed: 0,
-            late: VecDeque::new(),
+            queue: RequestQueue::default(),
             flights: VecDeque::new(),
             join: None,
             alarm: 0,
@@ -184,51 +147,16 @@ impl Link {
         }
     }
 
-    /// Appends a request to the queue. Returns it if the queue is full.
-    pub(super) fn push(&mut self, mut request: QueuedRequest) -> Result<(), QueuedRequest> {
-        if self.queue.len() >= QUEUE_LEN_MAX {
-            return Err(request);
-        }
-        self.pushed += 1;
-        request.number = self.pushed;
-        self.queue.push_back(request);
-        Ok(())
-    }
-
-    /// Puts a request that did not run back in its old place. Several batches may come back, the last one
-    /// first.
-    pub(super) fn put_back(&mut self, request: QueuedRequest) {
-        let place = self.queue.partition_point(|other| other.number < request.number);
-        self.queue.insert(place, request);
-    }
-
-    /// The next request to send. Releases kept during an outage come first, unless they have expired.
-    pub(super) fn pop(&mut self, now: Moment) -> Option<QueuedRequest> {
-        while let Some(request) = self.late.pop_front() {
-            if request.expires > now {
-                return Some(request);
-            }
-        }
-        self.queue.pop_front()
-    }
-
-    /// Keeps a release until the endpoint is back.
-    pub(super) fn keep(&mut self, now: Moment, request: QueuedRequest) {
-        if request.expires > now && self.late.len() < LATE_LEN_MAX {
-            self.late.push_back(request);
-        }
-    }
-
     /// Whether no request is queued or in flight. Ignores releases that are kept for later, and batches without
     /// requests, which only check the endpoint.
     pub(super) fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.flights.iter().all(|flight| flight.requests.is_empty())
+        self.queue.len() == 0 && self.flights.iter().all(|flight| flight.requests.is_empty())
     }
 
     /// Whether a release is queued or in flight.
     pub(super) fn has_release(&self) -> bool {
-        let in_flight = self.flights.iter().flat_map(|flight| &flight.requests);
-        in_flight.chain(&self.queue).any(|request| request.operation.action == Action::Release)
+        let mut in_flight = self.flights.iter().flat_map(|flight| &flight.requests);
+        in_flight.any(|request| request.operation.action == Action::Release) || self.queue.has_release()
     }
 
     /// Whether the endpoint answers, as far as the client knows, and may be asked.
@@ -299,20 +227,23 @@ impl Link {
     pub(super) fn handle_flight(&mut self, now: Moment, flight: &Flight) {
         self.silent_since = None;
         self.answered_at = now;
+        let (took_ns, round_trip_ns) = (now.ns_since(flight.sent), self.round_trip_ns());
         if flight.is_measure {
-            self.measure(now, flight.sent);
+            self.measure(now, took_ns);
+        } else if took_ns < round_trip_ns + round_trip_ns / CONFIRMING_PARTS {
+            self.measure(now, took_ns.min(round_trip_ns));
         }
     }
 
-    /// Records the reply to a call that was sent with nothing else in flight.
-    pub(super) fn measure(&mut self, now: Moment, sent: Moment) {
+    /// Records a reply that shows the round trip.
+    pub(super) fn measure(&mut self, now: Moment, took_ns: u64) {
         self.silent_since = None;
         self.answered_at = now;
         if now >= self.window_ends_at {
             self.round_trips_ns = [None, self.round_trips_ns[0]];
             self.window_ends_at = now.plus_ms(ROUND_TRIP_MS);
         }
-        let took_ns = now.ns_since(sent).max(1);
+        let took_ns = took_ns.max(1);
         // The first reply is to a request to join, which takes longer than a batch. Measure again soon.
         self.measure_at = if self.round_trip_ns() == 0 { now } else { now.plus_ms(MEASURE_MS) };
         let fastest_ns = self.round_trips_ns[0].get_or_insert(took_ns);

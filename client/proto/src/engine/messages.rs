@@ -33,11 +33,25 @@ pub struct EngineParams {
     pub silence_ms_max: u32,
     /// Whether to ask all endpoints for a lease at once, rather than a majority first.
     pub asks_all: bool,
+    /// How renewals that are due together are spread out.
+    pub smoothing: Smoothing,
     /// The client's id: 64 random bits, new for each engine.
     pub client: ClientId,
     /// Random bits for owner ids and jitter, until [`Engine::handle_random`](super::Engine::handle_random)
     /// provides others.
     pub seed: u64,
+}
+
+/// How a client spreads out its renewals. Anything but the default is for measuring what the default buys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Smoothing {
+    /// Each renewal is due at a random moment, and then waits for the token bucket.
+    #[default]
+    Full,
+    /// Each renewal is due at a random moment, and starts then.
+    NoBucket,
+    /// Each renewal starts at half of the TTL.
+    None,
 }
 
 /// Identifies an acquisition and the resulting lease, until the lease ends.
@@ -188,6 +202,8 @@ pub struct LeaseStatus {
     pub expiry: LossReason,
     /// Whether the lease depends on grace locks, because its renewals get no answers.
     pub degraded: bool,
+    /// Whether the deadline is near, and the renewal has waited in this client's own queues while a majority answered.
+    pub is_backlogged: bool,
     /// The endpoints that hold the lease, as far as the client knows.
     pub voters: EndpointSet,
     /// The endpoints that vote, but have refused the lock for more than one renewal.

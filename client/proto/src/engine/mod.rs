@@ -27,9 +27,9 @@
 //! * `acquisition`: callers that want a lease. `attempts`: the requests for them. `wait_queue`: callers that
 //!   wait for the same name.
 //! * `choice`: which endpoints an attempt asks first. `congestion`: the limit on concurrent attempts.
-//! * `leases`: held leases, renewals, validations.
-//! * `link`: an endpoint's queue, and its batches in flight. `session`: whether the endpoint may be asked.
-//!   `silence`: when its connection is replaced.
+//! * `leases`: held leases and validations. `renewals`: when their renewals start.
+//! * `link`: an endpoint's batches in flight. `request_queue`: the order of its requests. `session`: whether the
+//!   endpoint may be asked. `silence`: when its connection is replaced.
 //! * `traffic`: passes requests from the state machines to the links, and replies back. `timers`: their
 //!   timeouts.
 
@@ -40,6 +40,8 @@ mod congestion;
 mod leases;
 mod link;
 mod messages;
+mod renewals;
+mod request_queue;
 mod session;
 mod silence;
 mod timers;
@@ -56,7 +58,7 @@ use self::leases::{ActiveLease, PendingValidation};
 use self::link::{Delivery, Link};
 pub use self::messages::{
     Answer, Ask, AttemptSummary, Call, CallId, Command, EngineParams, Event, LeaseId, LeaseStatus,
-    LeaseTerms, Notification, Refusal, SessionState, ValidationId,
+    LeaseTerms, Notification, Refusal, SessionState, Smoothing, ValidationId,
 };
 use self::silence::Unconfirmed;
 use self::timers::{Timer, Timers};
@@ -192,7 +194,7 @@ impl Engine {
     /// The state machine of a lease that is held or being released, for checkers.
     #[must_use]
     pub fn lease(&self, id: LeaseId) -> Option<&HeldLease> {
-        self.leases.get(&id).map(|held| held.machine())
+        self.leases.get(&id).map(|held| &held.machine)
     }
 
     /// The owner of a lease's locks, for checkers.
@@ -213,7 +215,7 @@ impl Engine {
         self.acquisitions.len()
     }
 
-    /// The number of renewals that are due, and wait for the rate limit, a batch or the end of an outage.
+    /// The number of renewals that are due, and wait for the rate limit, a batch, a link or the end of an outage.
     #[must_use]
     pub fn due_renewal_count(&self) -> usize {
         self.limiter.waiting()
@@ -357,11 +359,10 @@ impl Engine {
     /// When to call [`handle_timeout`](Self::handle_timeout), after sending all calls.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Moment> {
-        let renewal = if self.majority_is_responsive() { self.limiter.poll_timeout() } else { None };
         let links = self.links.iter().filter_map(Link::poll_timeout).min();
         let silent = self.links.iter().filter_map(|link| self.replace_at(link)).min();
         let idle = self.links.iter().filter_map(|link| self.idle_check_at(link)).min();
-        [self.timers.next(), renewal, links, silent, idle].into_iter().flatten().min()
+        [self.timers.next(), self.limiter.poll_timeout(), links, silent, idle].into_iter().flatten().min()
     }
 
     /// Notes a pause of this process, which a late timer shows. Endpoints had no time to answer meanwhile.

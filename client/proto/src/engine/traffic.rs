@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use super::link::{Delivery, Flight, Link, QueuedRequest, ReplyTo};
+use super::link::{Delivery, Flight, Link};
 use super::messages::{Answer, Ask, Call, CallId, Event, SessionState};
+use super::request_queue::{Displaced, Lane, QueuedRequest, ReplyTo};
 use super::session::{Readiness, Verdict};
 use super::{Engine, Subject};
 use crate::lease::HeldLease;
@@ -19,16 +20,26 @@ use crate::wire::operation::{Action, Operation, Reply, Request};
 const REFUSALS_MAX: u8 = 2;
 /// How often an idle client asks each member of a set for failovers.
 const IDLE_CHECK_MS: u64 = 5_000;
+/// Why a request that is no longer wanted was not sent.
+const NEEDLESS: &str = "nobody waits for it any more";
 
 impl Engine {
     /// Queues a request for its endpoints.
-    pub(super) fn send(&mut self, now: Moment, reply_to: ReplyTo, subject: &Subject, request: Request) {
+    pub(super) fn send(
+        &mut self,
+        now: Moment,
+        reply_to: ReplyTo,
+        lane: Lane,
+        subject: &Subject,
+        request: Request,
+    ) {
         let Request { endpoints, round, action } = request;
         // A release also deletes the grace lock, which outlasts the lock.
         let lasts_ms = if action == Action::Release { self.ttl_ms_longest() } else { subject.ttl_ms };
         for endpoint in endpoints.iter() {
             let queued = QueuedRequest {
                 reply_to,
+                lane,
                 round,
                 operation: Operation { name: subject.name.clone(), owner: subject.owner, action },
                 timeout_ms: subject.timeout_ms,
@@ -36,11 +47,18 @@ impl Engine {
                 refusals: 0,
                 number: 0,
             };
-            if let Err(unsent) = self.links[endpoint.index()].push(queued) {
-                let full = Reply::Dropped("its queue is full".into());
-                self.deliveries.push_back(unsent.answer(endpoint, full));
-            }
+            let displaced = self.links[endpoint.index()].queue.push(queued);
+            self.answer_displaced(endpoint, displaced);
         }
+    }
+
+    fn answer_displaced(&mut self, endpoint: EndpointId, displaced: Option<Displaced>) {
+        let (request, why) = match displaced {
+            None => return,
+            Some(Displaced::Full(request)) => (request, "its queue is full"),
+            Some(Displaced::Replaced(request)) => (request, NEEDLESS),
+        };
+        self.deliveries.push_back(request.answer(endpoint, Reply::Dropped(why.into())));
     }
 
     /// Passes replies to their state machines, and handles what changes as a result.
@@ -66,7 +84,6 @@ impl Engine {
             // Each endpoint that returns may complete a lease's majority.
             if !responsive.difference(earlier).is_empty() && self.majority_is_responsive() {
                 self.resume_renewals(now);
-                self.limiter.handle_recovery(now);
             }
             self.start_renewals(now);
             self.admit_attempts(now);
@@ -119,7 +136,7 @@ impl Engine {
                 .get(&number)
                 .map_or(is_release, |attempt| attempt.machine.wants(endpoint, round, action)),
             ReplyTo::Lease(id) => {
-                self.leases.get(&id).map_or(is_release, |held| held.machine().wants(round, action))
+                self.leases.get(&id).map_or(is_release, |held| held.machine.wants(round, action))
             }
             ReplyTo::Validation(id) => self.validations.contains_key(&id),
         }
@@ -160,7 +177,7 @@ impl Engine {
             || link.is_silent()
             || self.doubts_distance(now, link)
             || self.idle_check_at(link).is_some_and(|at| at <= now);
-        if link.queue.is_empty() && link.late.is_empty() && !wants_probe {
+        if !link.queue.has_any() && !wants_probe {
             return None;
         }
         if !link.may_send(now) {
@@ -173,13 +190,12 @@ impl Engine {
         let len_max = link.batch_len_max(now);
         let mut requests = Vec::with_capacity(link.queue.len().min(len_max));
         while requests.len() < len_max
-            && let Some(request) = self.links[place].pop(now)
+            && let Some(request) = self.links[place].queue.pop(now)
         {
             if !request.is_outlived(now) && self.wants(endpoint, &request) {
                 requests.push(request);
             } else {
-                let needless = Reply::Dropped("nobody waits for it any more".into());
-                self.deliveries.push_back(request.answer(endpoint, needless));
+                self.deliveries.push_back(request.answer(endpoint, Reply::Dropped(NEEDLESS.into())));
             }
         }
         if requests.is_empty() && !wants_probe {
@@ -204,7 +220,7 @@ impl Engine {
     /// Refuses all queued requests.
     fn refuse_waiting(&mut self, now: Moment, place: usize, reply: &Reply) {
         let endpoint = self.links[place].id;
-        while let Some(request) = self.links[place].queue.pop_front() {
+        for request in self.links[place].queue.remove(|_| true) {
             self.give_up(now, endpoint, request, reply.clone());
         }
     }
@@ -218,12 +234,9 @@ impl Engine {
         for id in self.leases.keys().copied().collect::<Vec<_>>() {
             self.drive_lease(now, id, |lease, _| lease.handle_contradiction());
         }
-        for request in std::mem::take(&mut self.links[endpoint.index()].queue) {
-            if matches!(request.reply_to, ReplyTo::Attempt(_)) {
-                self.links[endpoint.index()].queue.push_back(request);
-            } else {
-                self.give_up(now, endpoint, request, Reply::Contradicted);
-            }
+        let is_of_no_attempt = |request: &QueuedRequest| !matches!(request.reply_to, ReplyTo::Attempt(_));
+        for request in self.links[endpoint.index()].queue.remove(is_of_no_attempt) {
+            self.give_up(now, endpoint, request, Reply::Contradicted);
         }
     }
 
@@ -233,7 +246,7 @@ impl Engine {
         let is_kept = request.operation.action == Action::Release && self.wants(endpoint, &request);
         self.deliveries.push_back(request.answer(endpoint, reply));
         if is_kept {
-            self.links[endpoint.index()].keep(now, request);
+            self.links[endpoint.index()].queue.keep(now, request);
         }
     }
 
@@ -287,7 +300,7 @@ impl Engine {
         let Some((_, sent)) = link.join.take_if(|(current, _)| *current == call) else { return };
         match &answer {
             Err(CallError::Unknown(_)) => self.note_silence(now, endpoint, sent),
-            _ => link.measure(now, sent),
+            _ => link.measure(now, now.ns_since(sent)),
         }
         let (generation, old_ttl_ms) = (self.membership.generation(), self.ttl_ms_longest());
         self.links[endpoint.index()].session.handle_join(sent, now, answer, &mut self.membership);
@@ -382,7 +395,8 @@ impl Engine {
             if request.refusals >= REFUSALS_MAX {
                 self.give_up(now, endpoint, request, why.clone());
             } else {
-                self.links[endpoint.index()].put_back(request);
+                let displaced = self.links[endpoint.index()].queue.put_back(request);
+                self.answer_displaced(endpoint, displaced);
             }
         }
     }

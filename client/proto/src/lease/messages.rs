@@ -50,6 +50,8 @@ pub struct LeaseParams {
     pub renew_until: Option<Moment>,
     /// Whether the holder wants to clean up if an operator ends the lease. It then lasts until its deadline.
     pub outlives_revocation: bool,
+    /// Whether renewals are due at random moments, rather than at exactly half of the TTL.
+    pub has_jitter: bool,
     /// Random bits for the jitter of renewals.
     pub jitter_seed: u64,
 }
@@ -79,7 +81,7 @@ impl fmt::Display for LossReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Expired => {
-                "no majority confirmed a renewal before the deadline (a pause of this process, or of the endpoints)"
+                "no majority confirmed a renewal before the deadline (this process or the endpoints were paused, slow or cut off)"
             }
             Self::Taken => "too many endpoints hold another lock, or a key that is not a lock",
             Self::HeldTooLong => "it reached its maximum hold time",
@@ -95,12 +97,7 @@ impl fmt::Display for LossReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseEvent {
     /// A renewal is due. Call [`HeldLease::start_renewal`](super::HeldLease::start_renewal) to start it.
-    RenewalDue {
-        /// When the lease ends without this renewal. Leases that end first are renewed first.
-        deadline: Moment,
-        /// When the renewal can no longer wait.
-        urgent_at: Moment,
-    },
+    RenewalDue,
     /// A majority confirmed a renewal.
     Renewed {
         /// When the round started.

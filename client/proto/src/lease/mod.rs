@@ -14,6 +14,7 @@ use self::renewal::RenewalTimer;
 use self::round::{ActiveRound, Progress, Purpose};
 use self::shortfall::Shortfall;
 use super::fence::FencingToken;
+use super::limiter::{Demand, Turn};
 use super::quorum::{EndpointId, EndpointSet, Quorum};
 use super::tally::Tally;
 use super::time::{Moment, NS_PER_MS};
@@ -64,6 +65,8 @@ pub struct HeldLease {
     grow_at: Option<Moment>,
     /// Whether the holder has been warned that the deadline is near.
     warned: bool,
+    /// Whether the client's own queues have held the renewal back until the deadline was near.
+    is_backlogged: bool,
     /// Whether the lease lasts until its deadline if an operator ends it.
     outlives_revocation: bool,
     /// How an operator ended the lease, if one did.
@@ -102,12 +105,13 @@ impl HeldLease {
             renewal: RenewalTimer::new(&params, is_provisional),
             grow_at,
             warned: false,
+            is_backlogged: false,
             outlives_revocation: params.outlives_revocation,
             ended_by: None,
             request: None,
             events: VecDeque::new(),
         };
-        hold.schedule_renewal(t0);
+        hold.schedule_renewal(t0, ttl_ms);
         if is_provisional && params.others_ask_elsewhere && hold.reached != quorum.all() {
             // Others want this lock. Those that ask other endpoints first must find it there too.
             hold.grow(t0);
@@ -149,6 +153,24 @@ impl HeldLease {
     #[must_use]
     pub const fn is_degraded(&self) -> bool {
         self.degraded
+    }
+
+    /// Whether the client's own queues have held the current renewal back until the deadline was near.
+    #[must_use]
+    pub const fn is_backlogged(&self) -> bool {
+        self.is_backlogged
+    }
+
+    /// What the lease will ask of the token bucket. `None` if it is over, or is only renewed by hand.
+    #[must_use]
+    pub fn demand(&self) -> Option<Demand> {
+        self.renewal.demand().filter(|_| matches!(self.state, State::Held))
+    }
+
+    /// The turn of a renewal that is due, if rounds take `round_ns`.
+    #[must_use]
+    pub fn turn(&self, round_ns: u64) -> Turn {
+        Turn { latest: renewal::latest(self.deadline, self.ttl_ms, round_ns), deadline: self.deadline }
     }
 
     /// Whether an operator has revoked the lease.
@@ -229,6 +251,11 @@ impl HeldLease {
         self.renewal.handle_turn(now)
     }
 
+    /// Records that the client's own queues hold the renewal back, although the deadline is near.
+    pub const fn handle_backlog(&mut self) {
+        self.is_backlogged = true;
+    }
+
     /// Keeps the lease although its holder has released it. It is renewed in the background.
     pub const fn handle_keep(&mut self) {
         self.renewal.restart();
@@ -240,7 +267,7 @@ impl HeldLease {
     /// `round_ns` is how long rounds take, as a 99th percentile. Renewals start early enough for three
     /// rounds.
     pub fn start_renewal(&mut self, now: Moment, ttl_ms: u32, round_ns: u64) {
-        self.renewal.start_renewal(round_ns);
+        self.renewal.start_renewal(now, ttl_ms, round_ns);
         if self.ended_by.is_some() {
             self.events.push_back(LeaseEvent::RenewalFailed { t0: now });
         } else if self.is_valid(now) {
@@ -353,8 +380,7 @@ impl HeldLease {
             self.grow(now);
         }
         if self.renewal.poll_due(now) {
-            let urgent_at = self.deadline.minus_ns(self.part_ns(4));
-            self.events.push_back(LeaseEvent::RenewalDue { deadline: self.deadline, urgent_at });
+            self.events.push_back(LeaseEvent::RenewalDue);
         }
     }
 
@@ -391,8 +417,8 @@ impl HeldLease {
         u64::from(self.ttl_ms) * NS_PER_MS / divisor
     }
 
-    fn schedule_renewal(&mut self, t0: Moment) {
-        self.renewal.schedule(t0, self.deadline, self.ttl_ms, self.round);
+    fn schedule_renewal(&mut self, t0: Moment, ttl_ms: u32) {
+        self.renewal.schedule(t0, self.deadline, ttl_ms, self.round);
     }
 
     fn begin(&mut self, purpose: Purpose, t0: Moment, ttl_ms: u32) {
@@ -463,9 +489,13 @@ impl HeldLease {
             // were replaced in the queue.
             (Progress::Failed, Purpose::Renew | Purpose::Grace) if newest => {
                 self.events.push_back(LeaseEvent::RenewalFailed { t0: active.t0 });
-                if active.purpose == Purpose::Grace {
-                    // Endpoints that refuse a grace lock may still renew the lock.
+                // Endpoints that refuse a grace lock may still renew the lock. And a round that has timed out has waited
+                // long enough.
+                if active.purpose == Purpose::Grace || active.t0.plus_ms(self.reply_timeout_ms.into()) <= now
+                {
                     self.renewal.bring_forward(active.t0);
+                } else {
+                    self.renewal.handle_failure(active.t0, self.ttl_ms, round);
                 }
             }
             (Progress::Open, Purpose::Renew) if active.has_majority() => self.voters = active.voters(),
@@ -501,9 +531,10 @@ impl HeldLease {
             self.voters = active.voters();
             self.grow_at = None;
             self.renewal.handle_renewed();
-            self.schedule_renewal(active.t0);
+            self.schedule_renewal(active.t0, active.ttl_ms);
         }
         self.warned = false;
+        self.is_backlogged = false;
         self.forget_rounds_before(active.round);
         self.events.push_back(LeaseEvent::Renewed { t0: active.t0, old_deadline, grace });
     }

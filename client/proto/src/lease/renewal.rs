@@ -1,9 +1,34 @@
 //! When a lease is renewed.
+//!
+//! A renewal is due within the lease's *span*: from the last renewal until the [`latest`] moment, usually 60 % of the
+//! TTL. Renewals are spread out by moving them forward in it, never beyond it.
 
 use super::messages::{LeaseParams, Renewal};
 use crate::hash::spread;
+use crate::limiter::Demand;
 use crate::time::{Moment, NS_PER_MS};
+use crate::validity;
 use crate::wire::operation::Round;
+
+/// How many rounds must fit between the start of a renewal and the deadline.
+const ROUNDS: u64 = 3;
+/// A renewal is on time if it starts within this part of the TTL after it was due.
+const ON_TIME_PARTS: u64 = 50;
+
+/// The moment from which nothing may hold a renewal back: when 40 % of the TTL is left, or three rounds if that is more.
+pub(super) fn latest(deadline: Moment, ttl_ms: u32, round_ns: u64) -> Moment {
+    deadline.minus_ns((ns(ttl_ms) * 2 / 5).max(round_ns.saturating_mul(ROUNDS)))
+}
+
+/// The span of a lease. It is at least a quarter of the TTL: more renewals than that would only make slow rounds slower.
+fn span_ns(ttl_ms: u32, round_ns: u64) -> u64 {
+    let t0 = Moment::default();
+    latest(validity::deadline(t0, ttl_ms), ttl_ms, round_ns).ns_since(t0).max(ns(ttl_ms) / 4)
+}
+
+const fn ns(ms: u32) -> u64 {
+    ms as u64 * NS_PER_MS
+}
 
 /// The timer for the next renewal of a lease.
 #[derive(Debug)]
@@ -11,6 +36,7 @@ pub(super) struct RenewalTimer {
     renewal: Renewal,
     /// The lease is not renewed in the background after this moment.
     until: Option<Moment>,
+    has_jitter: bool,
     jitter_seed: u64,
     /// How long rounds take: the 99th percentile, in nanoseconds.
     round_ns: u64,
@@ -19,50 +45,91 @@ pub(super) struct RenewalTimer {
     /// Whether the holder has reported progress since the last renewal.
     has_worked: bool,
     at: Moment,
+    /// Whether `at` is the moment that was drawn, and not that of a retry or a hand-over.
+    is_drawn: bool,
+    /// Whether the last renewal started at the moment that was drawn for it. If not, others may have started with it.
+    was_on_time: bool,
+    /// The TTL that the current deadline came from.
+    granted_ttl_ms: u32,
+    /// The start of the last renewal or of the grant, and the span from there, in nanoseconds.
+    began: Moment,
+    span_ns: u64,
     /// Whether a renewal is waiting for admission by the rate limit.
     is_waiting: bool,
 }
 
 impl RenewalTimer {
-    pub(super) const fn new(params: &LeaseParams, is_provisional: bool) -> Self {
+    pub(super) fn new(params: &LeaseParams, is_provisional: bool) -> Self {
         Self {
             renewal: params.renewal,
             until: params.renew_until,
+            has_jitter: params.has_jitter,
             jitter_seed: params.jitter_seed,
             round_ns: params.round_ns,
             is_provisional,
             has_worked: false,
             at: Moment::from_nanos(0),
+            is_drawn: false,
+            was_on_time: false,
+            granted_ttl_ms: params.ttl_ms,
+            began: params.grant.t0,
+            span_ns: span_ns(params.ttl_ms, params.round_ns),
             is_waiting: false,
         }
     }
 
-    /// Schedules the next renewal of a lease that was granted or renewed at `t0`: at half of the TTL, plus or
-    /// minus a tenth of it. A lease that was handed over is renewed when a third of the TTL is left. If rounds
-    /// are slow, the renewal starts early enough for three of them.
+    /// Schedules the next renewal of a lease that was granted or renewed for `ttl_ms` at `t0`: after 40 to 60 % of the TTL. Leases that
+    /// were granted together, or renewed together because they were late, would need 2.5 times their usual rate for
+    /// that. So they are due after 25 to 60 %. If rounds are slow, these times shrink with the span.
+    ///
+    /// A lease that was handed over has a shorter lock, and is renewed when 30 to 40 % of the TTL is left.
     ///
     /// The seed and the number of the lease's current round determine the jitter.
     pub(super) fn schedule(&mut self, t0: Moment, deadline: Moment, ttl_ms: u32, round: Round) {
-        let ttl_ns = u64::from(ttl_ms) * NS_PER_MS;
-        let tenth_ns = ttl_ns / 10;
-        let jitter = |low_ns, high_ns| spread(low_ns, high_ns, self.jitter_seed, round.0);
-        let usual = if self.is_provisional {
-            deadline.minus_ns(jitter(3 * tenth_ns, 4 * tenth_ns))
+        let (ttl_ns, span_ns) = (ns(ttl_ms), span_ns(ttl_ms, self.round_ns));
+        self.granted_ttl_ms = ttl_ms;
+        let at = if self.is_provisional {
+            let left_ns = self.draw(ttl_ns * 3 / 10, ttl_ns * 4 / 10, round);
+            deadline.minus_ns(left_ns.max(self.round_ns.saturating_mul(ROUNDS))).max(t0.plus_ns(ttl_ns / 10))
         } else {
-            t0.plus_ns(jitter(4 * tenth_ns, 6 * tenth_ns))
+            let percent = if self.was_on_time || !self.has_jitter { 40 } else { 25 };
+            t0.plus_ns(self.draw(span_ns * percent / 60, span_ns, round))
         };
-        let latest = deadline.minus_ns(self.round_ns.saturating_mul(3));
         // Round the time so that leases renewed at nearly the same time share a batch. Steps are powers of
         // two, so this also works for different TTLs.
-        let step_ns = 1 << (ttl_ns / 1_024).max(1).ilog2();
-        self.at = usual.min(latest).round_down(step_ns).max(t0.plus_ns(tenth_ns));
+        self.at = at.round_down(1 << (ttl_ns / 1_024).max(1).ilog2());
+        self.is_drawn = !self.is_provisional;
     }
 
     /// Schedules the next attempt in case the renewal that starts now gets no answers. Three or four attempts
-    /// fit before the deadline.
+    /// fit before the deadline, but none begins before the replies to the last one can have arrived.
     pub(super) fn schedule_retry(&mut self, now: Moment, ttl_ms: u32, round: Round) {
-        let ttl_ns = u64::from(ttl_ms) * NS_PER_MS;
-        self.at = now.plus_ns(spread(ttl_ns / 10, ttl_ns / 7, self.jitter_seed, round.0));
+        self.at = now.plus_ns(self.pause_ns(ttl_ms, round).max(self.round_ns.saturating_mul(3) / 2));
+    }
+
+    /// Handles a round that began at `t0`, and has failed. There are no more replies to wait for.
+    pub(super) fn handle_failure(&mut self, t0: Moment, ttl_ms: u32, round: Round) {
+        self.bring_forward(t0.plus_ns(self.pause_ns(ttl_ms, round)));
+    }
+
+    /// The time between two attempts on a fast network. A TTL that has grown gives no more time until it is confirmed.
+    fn pause_ns(&self, ttl_ms: u32, round: Round) -> u64 {
+        let ttl_ns = ns(ttl_ms.min(self.granted_ttl_ms));
+        self.draw(ttl_ns / 10, ttl_ns / 7, round)
+    }
+
+    fn draw(&self, low_ns: u64, high_ns: u64, round: Round) -> u64 {
+        if self.has_jitter {
+            spread(low_ns, high_ns, self.jitter_seed, round.0)
+        } else {
+            low_ns.midpoint(high_ns)
+        }
+    }
+
+    /// What the lease will ask of the token bucket, if its current renewal succeeds. `None` if it is only renewed by hand.
+    pub(super) fn demand(&self) -> Option<Demand> {
+        let demand = Demand { period_ns: self.span_ns * 50 / 60, latest: self.began.plus_ns(self.span_ns) };
+        (self.renewal != Renewal::Manual).then_some(demand)
     }
 
     /// Renews the lease at `at`, or earlier if that is already scheduled.
@@ -93,16 +160,21 @@ impl RenewalTimer {
         self.allows_renewal(now)
     }
 
-    /// Handles the start of a renewal. Rounds take `round_ns`, as a 99th percentile.
-    pub(super) const fn start_renewal(&mut self, round_ns: u64) {
+    /// Handles the start of a renewal that requests `ttl_ms`. Rounds take `round_ns`, as a 99th percentile.
+    pub(super) fn start_renewal(&mut self, now: Moment, ttl_ms: u32, round_ns: u64) {
+        let is_on_time = (self.at..=self.at.plus_ns(ns(ttl_ms) / ON_TIME_PARTS)).contains(&now);
+        self.was_on_time = std::mem::take(&mut self.is_drawn) && is_on_time;
         self.is_waiting = false;
         self.round_ns = round_ns;
+        self.began = now;
+        self.span_ns = span_ns(ttl_ms, round_ns);
     }
 
-    /// Handles a confirmed renewal.
+    /// Handles a confirmed renewal. A retry that is waiting is no longer needed.
     pub(super) const fn handle_renewed(&mut self) {
         self.is_provisional = false;
         self.has_worked = false;
+        self.is_waiting = false;
     }
 
     /// Records progress by the holder.

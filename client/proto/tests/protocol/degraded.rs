@@ -43,6 +43,7 @@ fn lease_in(failovers: bool) -> HeldLease {
         renewal: Renewal::Auto,
         renew_until: None,
         outlives_revocation: false,
+        has_jitter: true,
         jitter_seed: 1,
     })
 }
@@ -64,7 +65,7 @@ fn until_grace(lease: &mut HeldLease) -> (Moment, Round) {
     loop {
         let now = lease.poll_timeout().unwrap();
         lease.handle_timeout(now);
-        if events(lease).iter().any(|event| matches!(event, LeaseEvent::RenewalDue { .. })) {
+        if events(lease).iter().any(|event| matches!(event, LeaseEvent::RenewalDue)) {
             lease.start_renewal(now, TTL_MS, 0);
         }
         let grace =
@@ -119,10 +120,7 @@ fn where_grace_locks_are_refused_a_renewal_is_tried_again() {
         lease.handle_reply(now, endpoint(index), round, &Reply::Refused("OOM".into()));
     }
     lease.handle_timeout(now);
-    assert!(matches!(
-        events(&mut lease)[..],
-        [LeaseEvent::RenewalFailed { .. }, LeaseEvent::RenewalDue { .. }]
-    ));
+    assert!(matches!(events(&mut lease)[..], [LeaseEvent::RenewalFailed { .. }, LeaseEvent::RenewalDue]));
     lease.start_renewal(now, TTL_MS, 0);
     assert!(matches!(requests(&mut lease)[0].action, Action::Extend { .. }));
 }

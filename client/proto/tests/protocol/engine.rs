@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use leasehold_proto::engine::{
     Answer, Ask, Call, Command, Engine, EngineParams, Event, LeaseId, LeaseTerms, Notification, Patience,
-    Refusal,
+    Refusal, Smoothing,
 };
 use leasehold_proto::membership::join::{JoinReply, Member, MemberId, Quarantine, SetId, SetRecord};
 use leasehold_proto::round_times::Ttl;
@@ -60,6 +60,7 @@ impl World {
             silence_ms_max: 4_000,
             failovers: false,
             asks_all: false,
+            smoothing: Smoothing::Full,
             client: ClientId::new(7),
             seed: 1,
         };

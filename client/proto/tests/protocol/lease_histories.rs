@@ -149,7 +149,7 @@ impl Watched {
         let (old_loss, old_deadline, old_notice) = (self.loss, self.deadline, self.notice());
         // Admit a renewal as soon as it is due.
         while let Some(event) = self.machine.poll_event() {
-            if matches!(event, LeaseEvent::RenewalDue { .. }) {
+            if matches!(event, LeaseEvent::RenewalDue) {
                 self.machine.start_renewal(self.now, TTL_MS, 0);
             }
             self.events.push(event);
@@ -252,7 +252,7 @@ impl Watched {
                 LeaseEvent::Renewed { t0, .. } | LeaseEvent::RenewalFailed { t0 } => {
                     assert!(self.begun.values().any(|&(begun, _)| begun == t0));
                 }
-                LeaseEvent::RenewalDue { urgent_at, .. } => assert!(urgent_at < self.deadline),
+                LeaseEvent::RenewalDue => assert!(self.machine.turn(0).latest < self.deadline),
                 LeaseEvent::ExpiringSoon => {}
             }
         }

@@ -86,6 +86,7 @@ pub(crate) fn terms(quorum: Quorum, token: u64, ttl_ms: u32) -> LeaseParams {
         renewal: Renewal::Auto,
         renew_until: None,
         outlives_revocation: false,
+        has_jitter: true,
         jitter_seed: 4,
     }
 }

@@ -3,7 +3,9 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use leasehold_proto::engine::{Answer, Ask, Call, Command, Engine, EngineParams, Event, LeaseId, LeaseTerms};
+use leasehold_proto::engine::{
+    Answer, Ask, Call, Command, Engine, EngineParams, Event, LeaseId, LeaseTerms, Smoothing,
+};
 use leasehold_proto::membership::join::{JoinReply, Member, MemberId, Quarantine, SetId, SetRecord};
 use leasehold_proto::quorum::EndpointId;
 use leasehold_proto::round_times::Ttl;
@@ -29,6 +31,7 @@ pub(super) fn run(bytes: &[u8]) {
         silence_ms_max,
         failovers: false,
         asks_all: false,
+        smoothing: Smoothing::Full,
         client,
         seed: 1,
     };

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use leasehold_proto::engine::{Engine, EngineParams, LeaseId, Notification};
+use leasehold_proto::engine::{Engine, EngineParams, LeaseId, Notification, Smoothing};
 use leasehold_proto::membership::address::SERVICE;
 use leasehold_proto::wire::call::Connection;
 use leasehold_proto::{ClientId, EndpointId, Moment, OwnerId};
@@ -117,6 +117,7 @@ fn new_engine(plan: &Plan, names: Names, now: Moment, list: &[usize], client: Cl
         silence_ms_max: plan.terms.silence_ms_max(),
         failovers: false,
         asks_all: false,
+        smoothing: Smoothing::Full,
         client,
         seed,
     };

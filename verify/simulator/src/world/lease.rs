@@ -148,7 +148,7 @@ impl World<'_> {
                     self.take_loss(host, lease, LossReason::Released);
                 }
             }
-            LeaseEvent::RenewalDue { .. } | LeaseEvent::RenewalFailed { .. } | LeaseEvent::ExpiringSoon => {}
+            LeaseEvent::RenewalDue | LeaseEvent::RenewalFailed { .. } | LeaseEvent::ExpiringSoon => {}
         }
     }
 

@@ -3,10 +3,11 @@
 mod ending;
 mod locks;
 mod renewal;
+mod schedule;
 
 use leasehold_proto::validity::notice_at;
 use leasehold_proto::{
-    Action, FencingToken, HeldLease, LeaseEvent, LeaseParams, Moment, Quorum, Reply, Round,
+    Action, FencingToken, Grant, HeldLease, LeaseEvent, LeaseParams, Moment, Quorum, Reply, Round,
 };
 
 use crate::support::{Asked, T0, asked, id, terms, three};
@@ -16,6 +17,12 @@ const REPLY_TIMEOUT_MS: u32 = 500;
 const TOKEN: u64 = 77;
 const EXTEND: Action = Action::Extend { ttl_ms: TTL_MS, fence: FencingToken::new(TOKEN) };
 const RESTORE: Action = Action::Restore { ttl_ms: TTL_MS, fence: FencingToken::new(TOKEN) };
+
+/// All endpoints have voted, so the first thing to be due is a renewal.
+fn all_voted() -> LeaseParams {
+    let terms = terms(three(), TOKEN, TTL_MS);
+    LeaseParams { grant: Grant { voters: three().all(), ..terms.grant }, ..terms }
+}
 
 /// A lease held on endpoints 0 and 1, with all of its outputs.
 struct Played {
@@ -56,7 +63,7 @@ impl Played {
     fn listen(&mut self) {
         while let Some(event) = self.machine.poll_event() {
             match event {
-                LeaseEvent::RenewalDue { .. } => self.machine.start_renewal(self.now, TTL_MS, 0),
+                LeaseEvent::RenewalDue => self.machine.start_renewal(self.now, TTL_MS, 0),
                 LeaseEvent::ExpiringSoon => self.warnings += 1,
                 event => self.events.push(event),
             }

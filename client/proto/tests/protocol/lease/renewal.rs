@@ -1,16 +1,10 @@
-//! Tests the rounds of renewals: when they begin, and which replies count for which round.
+//! Tests the rounds of renewals: which replies count for which round.
 
 use leasehold_proto::validity::deadline;
 use leasehold_proto::{Action, Grant, HeldLease, LeaseEvent, LeaseParams, Renewal, Reply};
 
-use super::{EXTEND, Played, TOKEN, TTL_MS};
-use crate::support::{T0, granted, held, id, not_sent, set, terms, three, unknown};
-
-/// All endpoints have voted, so the first thing to be due is a renewal.
-fn all_voted() -> LeaseParams {
-    let terms = terms(three(), TOKEN, TTL_MS);
-    LeaseParams { grant: Grant { voters: three().all(), ..terms.grant }, ..terms }
-}
+use super::{EXTEND, Played, TOKEN, TTL_MS, all_voted};
+use crate::support::{T0, granted, held, id, not_sent, set, unknown};
 
 #[test]
 fn a_new_lease_is_valid_until_its_notice_and_asks_for_nothing() {
@@ -21,18 +15,6 @@ fn a_new_lease_is_valid_until_its_notice_and_asks_for_nothing() {
     assert_eq!(played.machine.voters(), set([0, 1]));
     assert!(played.machine.is_valid(played.notice().minus_ns(1)));
     assert!(!played.machine.is_valid(played.notice()));
-}
-
-#[test]
-fn renewal_begins_at_half_of_the_ttl_give_or_take_a_tenth() {
-    let mut begun = Vec::new();
-    for jitter_seed in 0..500 {
-        let params = LeaseParams { jitter_seed, ..all_voted() };
-        begun.push(HeldLease::new(params).poll_timeout().unwrap().ns_since(T0) / 1_000_000);
-    }
-    let (least, most) = (begun.iter().min().unwrap(), begun.iter().max().unwrap());
-    assert!(*least >= 4_000 && *most <= 6_000, "{least} to {most}");
-    assert!(*least < 4_100 && *most > 5_900, "without jitter, leases taken together renew together");
 }
 
 #[test]
@@ -172,23 +154,6 @@ fn a_round_without_answers_is_tried_again_until_the_deadline() {
 }
 
 #[test]
-fn slow_rounds_are_begun_so_early_that_three_fit_before_the_deadline() {
-    let mut played = Played::start();
-    played.renewal();
-    let t0 = played.now;
-    played.machine.start_renewal(t0, TTL_MS, 2_500_000_000);
-    played.listen();
-    played.answer(0, &granted(TOKEN));
-    played.answer(1, &granted(TOKEN));
-    let next = played.renewal();
-    assert!(
-        next <= played.machine.deadline().minus_ns(3 * 2_500_000_000),
-        "{:?} before the deadline",
-        played.machine.deadline().ns_since(next)
-    );
-}
-
-#[test]
 fn a_renewal_waits_until_it_is_admitted_and_is_asked_for_once() {
     let mut played = Played::start();
     let machine = &mut played.machine;
@@ -197,7 +162,7 @@ fn a_renewal_waits_until_it_is_admitted_and_is_asked_for_once() {
         let Some(now) = machine.poll_timeout() else { break };
         machine.handle_timeout(now);
         while let Some(event) = machine.poll_event() {
-            due += u32::from(matches!(event, LeaseEvent::RenewalDue { .. }));
+            due += u32::from(matches!(event, LeaseEvent::RenewalDue));
         }
     }
     assert_eq!(due, 1);
@@ -307,8 +272,7 @@ fn a_renewal_that_is_not_wanted_when_its_turn_comes_is_not_the_last_one() {
     let mut machine = HeldLease::new(LeaseParams { renewal: Renewal::OnHeartbeat, ..all_voted() });
     let is_due = |machine: &mut HeldLease| {
         machine.handle_timeout(machine.poll_timeout().unwrap());
-        std::iter::from_fn(|| machine.poll_event())
-            .any(|event| matches!(event, LeaseEvent::RenewalDue { .. }))
+        std::iter::from_fn(|| machine.poll_event()).any(|event| matches!(event, LeaseEvent::RenewalDue))
     };
     machine.handle_work();
     assert!(is_due(&mut machine));

@@ -1,0 +1,300 @@
+//! The requests that wait for one endpoint, and the order in which they leave.
+//!
+//! Renewals go first, then the other requests of held leases, then acquisitions. So that nothing starves, every fourth
+//! place goes to the oldest request that is no renewal. An acquisition therefore never overtakes an earlier release,
+//! which may be for the same name.
+//!
+//! An owner's request can overtake its earlier one only if that is no longer wanted, and so is never sent: a vote for
+//! an attempt that is decided, or a renewal of a lease that is being released. A validation changes no lock.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::messages::{LeaseId, ValidationId};
+use crate::time::Moment;
+use crate::wire::BATCH_LEN_MAX;
+use crate::wire::operation::{Action, Operation, Round};
+
+/// The most requests in each lane. Further ones are answered with "not sent".
+const LANE_LEN_MAX: usize = 65_536;
+/// The most releases to keep for an endpoint that is down.
+const LATE_LEN_MAX: usize = 4_096;
+/// One of this many places goes to the oldest request that is no renewal.
+const SHARE: u64 = 4;
+
+/// The state machine that gets the reply to a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ReplyTo {
+    /// An attempt to acquire, by its number.
+    Attempt(u64),
+    Lease(LeaseId),
+    Validation(ValidationId),
+}
+
+/// Where a request waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lane {
+    /// It keeps a lease that ends at this moment.
+    Renewal(Moment),
+    /// It releases or validates a lease.
+    Holder,
+    /// It is for somebody who holds nothing.
+    Acquisition,
+}
+
+/// A request in the queue or in flight.
+#[derive(Debug)]
+pub(super) struct QueuedRequest {
+    pub(super) reply_to: ReplyTo,
+    pub(super) lane: Lane,
+    pub(super) round: Round,
+    pub(super) operation: Operation,
+    /// The timeout for the reply.
+    pub(super) timeout_ms: u32,
+    /// The request must be sent before this moment. Later its lock has expired anyway.
+    pub(super) expires: Moment,
+    /// How many times it was sent, but did not run.
+    pub(super) refusals: u8,
+    /// How many requests were queued before it.
+    pub(super) number: u64,
+}
+
+impl QueuedRequest {
+    /// Whether the request is too late to be useful. A release never is: a grace lock, or a lock extended by
+    /// an earlier request, may last longer.
+    pub(super) fn is_outlived(&self, now: Moment) -> bool {
+        self.expires <= now && self.operation.action != Action::Release
+    }
+}
+
+/// A request that will not be sent.
+#[derive(Debug)]
+pub(super) enum Displaced {
+    /// Its lane is full.
+    Full(QueuedRequest),
+    /// A later request of its lease has its place.
+    Replaced(QueuedRequest),
+}
+
+/// The queue for one endpoint.
+#[derive(Debug, Default)]
+pub(super) struct RequestQueue {
+    /// Earliest deadline first. A retry has the same deadline, and so takes the place of the request that it repeats.
+    renewals: BTreeMap<(Moment, ReplyTo), QueuedRequest>,
+    holders: VecDeque<QueuedRequest>,
+    acquisitions: VecDeque<QueuedRequest>,
+    /// Unsent releases for an endpoint that is down. It may return before the locks expire.
+    late: VecDeque<QueuedRequest>,
+    pushed: u64,
+    popped: u64,
+}
+
+impl RequestQueue {
+    /// Adds a new request.
+    pub(super) fn push(&mut self, mut request: QueuedRequest) -> Option<Displaced> {
+        let len = match request.lane {
+            Lane::Renewal(_) => self.renewals.len(),
+            Lane::Holder => self.holders.len(),
+            Lane::Acquisition => self.acquisitions.len(),
+        };
+        if len >= LANE_LEN_MAX {
+            return Some(Displaced::Full(request));
+        }
+        request.number = self.pushed;
+        self.pushed += 1;
+        self.put_back(request)
+    }
+
+    /// Puts a request that did not run back in its old place. Several batches may come back, the last one
+    /// first.
+    pub(super) fn put_back(&mut self, request: QueuedRequest) -> Option<Displaced> {
+        let lane = match request.lane {
+            Lane::Holder => &mut self.holders,
+            Lane::Acquisition => &mut self.acquisitions,
+            Lane::Renewal(deadline) => {
+                let place = (deadline, request.reply_to);
+                let is_repeated =
+                    self.renewals.get(&place).is_some_and(|other| other.number > request.number);
+                let older = if is_repeated { Some(request) } else { self.renewals.insert(place, request) };
+                return older.map(Displaced::Replaced);
+            }
+        };
+        if lane.back().is_none_or(|last| last.number < request.number) {
+            lane.push_back(request);
+        } else {
+            lane.insert(lane.partition_point(|other| other.number < request.number), request);
+        }
+        None
+    }
+
+    /// Keeps a release until the endpoint is back.
+    pub(super) fn keep(&mut self, now: Moment, request: QueuedRequest) {
+        if request.expires > now && self.late.len() < LATE_LEN_MAX {
+            self.late.push_back(request);
+        }
+    }
+
+    /// The next request to send.
+    pub(super) fn pop(&mut self, now: Moment) -> Option<QueuedRequest> {
+        let is_shared = self.popped % SHARE == SHARE - 1;
+        let request = if is_shared { None } else { self.pop_renewal() };
+        let request = request.or_else(|| self.pop_other(now, is_shared)).or_else(|| self.pop_renewal())?;
+        self.popped += 1;
+        Some(request)
+    }
+
+    fn pop_renewal(&mut self) -> Option<QueuedRequest> {
+        self.renewals.pop_first().map(|(_, request)| request)
+    }
+
+    /// Releases that were kept during an outage come first, unless they have expired.
+    fn pop_other(&mut self, now: Moment, by_age: bool) -> Option<QueuedRequest> {
+        while let Some(request) = self.late.pop_front() {
+            if request.expires > now {
+                return Some(request);
+            }
+        }
+        match (self.holders.front(), self.acquisitions.front()) {
+            (Some(holder), Some(other)) if by_age && other.number < holder.number => {
+                self.acquisitions.pop_front()
+            }
+            (Some(_), _) => self.holders.pop_front(),
+            (None, _) => self.acquisitions.pop_front(),
+        }
+    }
+
+    /// Removes these requests from every lane. Releases that are kept for later stay.
+    pub(super) fn remove(&mut self, is_removed: impl Fn(&QueuedRequest) -> bool) -> Vec<QueuedRequest> {
+        let renewals = std::mem::take(&mut self.renewals).into_values();
+        let all = renewals.chain(self.holders.drain(..)).chain(self.acquisitions.drain(..));
+        let (removed, others): (Vec<_>, Vec<_>) = all.partition(is_removed);
+        others.into_iter().for_each(|request| _ = self.put_back(request));
+        removed
+    }
+
+    /// The number of requests, without the releases that are kept for later.
+    pub(super) fn len(&self) -> usize {
+        self.renewals.len() + self.holders.len() + self.acquisitions.len()
+    }
+
+    /// Whether there is anything to send, including the releases that are kept for later.
+    pub(super) fn has_any(&self) -> bool {
+        self.len() > 0 || !self.late.is_empty()
+    }
+
+    /// Whether a release is queued, other than one that is kept for later.
+    pub(super) fn has_release(&self) -> bool {
+        self.holders
+            .iter()
+            .chain(&self.acquisitions)
+            .any(|request| request.operation.action == Action::Release)
+    }
+
+    /// Whether a renewal of this lease, which ends at `deadline`, is queued.
+    pub(super) fn has_renewal(&self, lease: LeaseId, deadline: Moment) -> bool {
+        self.renewals.contains_key(&(deadline, ReplyTo::Lease(lease)))
+    }
+
+    /// Whether less than a batch would go before a renewal with this deadline.
+    pub(super) fn has_room(&self, deadline: Moment) -> bool {
+        self.renewals.len() < BATCH_LEN_MAX
+            || self.renewals.keys().nth(BATCH_LEN_MAX - 1).is_some_and(|&(other, _)| deadline < other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fence::{ClientId, OwnerId};
+    use crate::name::LeaseName;
+
+    const NOW: Moment = Moment::from_nanos(0);
+
+    fn renewal(deadline_ms: u64) -> Lane {
+        Lane::Renewal(NOW.plus_ms(deadline_ms))
+    }
+
+    /// A request of the owner with this number.
+    fn request(owner: u64, lane: Lane) -> QueuedRequest {
+        let name = LeaseName::new("job").expect("a name");
+        QueuedRequest {
+            reply_to: ReplyTo::Lease(LeaseId(owner)),
+            lane,
+            round: Round::default(),
+            operation: Operation {
+                name,
+                owner: OwnerId::of(ClientId::new(1), owner),
+                action: Action::Release,
+            },
+            timeout_ms: 500,
+            expires: NOW.plus_ms(1_000),
+            refusals: 0,
+            number: 0,
+        }
+    }
+
+    /// A queue with a request for each lane. Its owner is its place in the list.
+    fn queue_of(lanes: impl IntoIterator<Item = Lane>) -> RequestQueue {
+        let mut queue = RequestQueue::default();
+        (0..).zip(lanes).for_each(|(owner, lane)| assert!(queue.push(request(owner, lane)).is_none()));
+        queue
+    }
+
+    fn owners(queue: &mut RequestQueue) -> Vec<u64> {
+        std::iter::from_fn(|| queue.pop(NOW)).map(|request| request.operation.owner.attempt()).collect()
+    }
+
+    #[test]
+    fn renewals_go_by_deadline_then_holders_and_every_fourth_place_goes_by_age() {
+        let mut lanes = vec![Lane::Acquisition; 3];
+        lanes.extend([Lane::Holder, Lane::Holder, Lane::Holder]);
+        lanes.extend([50, 40, 30, 20, 10].map(renewal));
+        assert_eq!(owners(&mut queue_of(lanes)), [10, 9, 8, 0, 7, 6, 3, 1, 4, 5, 2]);
+    }
+
+    #[test]
+    fn an_acquisition_never_overtakes_an_earlier_release() {
+        let lanes = [vec![Lane::Holder; 8], vec![Lane::Acquisition]].concat();
+        assert_eq!(owners(&mut queue_of(lanes)).last(), Some(&8));
+    }
+
+    #[test]
+    fn a_retry_takes_the_place_of_the_request_that_it_repeats() {
+        let mut queue = queue_of([10, 20].map(renewal));
+        let sent = queue.pop(NOW).expect("the first");
+        let retry = |number| QueuedRequest { round: Round(number), ..request(0, renewal(10)) };
+        assert!(queue.push(retry(1)).is_none());
+        assert!(matches!(queue.put_back(sent), Some(Displaced::Replaced(old)) if old.round == Round(0)));
+        assert!(matches!(queue.push(retry(2)), Some(Displaced::Replaced(old)) if old.round == Round(1)));
+        assert_eq!((queue.pop(NOW).map(|first| first.round), queue.len()), (Some(Round(2)), 1));
+    }
+
+    #[test]
+    fn requests_that_did_not_run_return_to_their_places() {
+        let mut queue = queue_of([Lane::Acquisition; 4]);
+        let [first, second] = [(); 2].map(|()| queue.pop(NOW).expect("one of four"));
+        assert!(queue.put_back(second).is_none() && queue.put_back(first).is_none());
+        assert_eq!(owners(&mut queue), [0, 1, 2, 3]);
+    }
+
+    #[test]
+    fn removing_covers_every_lane_and_keeps_the_order_of_the_rest() {
+        let mut queue = queue_of([renewal(10), Lane::Holder, Lane::Acquisition].into_iter().cycle().take(9));
+        assert_eq!(queue.remove(|request| (3..6).contains(&request.number)).len(), 3);
+        assert_eq!(owners(&mut queue), [0, 6, 1, 2, 7, 8]);
+    }
+
+    #[test]
+    fn acquisitions_cannot_fill_the_queue_for_a_holder() {
+        let mut queue = queue_of(vec![Lane::Acquisition; LANE_LEN_MAX]);
+        assert!(matches!(queue.push(request(0, Lane::Acquisition)), Some(Displaced::Full(_))));
+        assert!(
+            queue.push(request(0, Lane::Holder)).is_none() && queue.push(request(0, renewal(1))).is_none()
+        );
+    }
+
+    #[test]
+    fn a_full_batch_of_renewals_leaves_room_only_for_earlier_deadlines() {
+        let queue = queue_of(vec![renewal(20); BATCH_LEN_MAX]);
+        assert_eq!([19, 20].map(|ms| queue.has_room(NOW.plus_ms(ms))), [true, false]);
+    }
+}
