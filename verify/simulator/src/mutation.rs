@@ -69,6 +69,14 @@ pub enum SimMutation {
     RenewalAfterRelease,
     /// Renewals without a reply use up the rate limit.
     LimiterDrained,
+    /// Short leases always get a token, and long ones only what is left.
+    LongLeasesStarved,
+    /// The bucket fills at its usual rate, however many renewals are overdue.
+    NoCatchingUp,
+    /// Renewals wait until only a quarter of the TTL is left.
+    MarginSpent,
+    /// Renewals wait behind their client's acquisitions.
+    RenewalsBehindAcquisitions,
     /// A loss is noticed only at the next tick of a coarse timer.
     NoticeAtTick,
     /// Due renewals are forgotten.
@@ -107,7 +115,7 @@ pub enum SimMutation {
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 49] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -136,6 +144,10 @@ impl SimMutation {
         Self::NoHandOutCheck,
         Self::RenewalAfterRelease,
         Self::LimiterDrained,
+        Self::LongLeasesStarved,
+        Self::NoCatchingUp,
+        Self::MarginSpent,
+        Self::RenewalsBehindAcquisitions,
         Self::NoticeAtTick,
         Self::RenewalForgotten,
         Self::TakenLeaseCancelled,
@@ -177,6 +189,10 @@ impl SimMutation {
             | Self::VoteTakenBack => Bias::NetworkSplits,
             Self::NoReset => Bias::NetworkAway,
             Self::LimiterDrained => Bias::AllAway,
+            Self::LongLeasesStarved
+            | Self::NoCatchingUp
+            | Self::MarginSpent
+            | Self::RenewalsBehindAcquisitions => Bias::Crowds,
             Self::ExtendShortens => Bias::TtlFalls,
             Self::ExtendDeletesGrace | Self::GraceIgnored => Bias::CutOffOnGrace,
             _ => return None,

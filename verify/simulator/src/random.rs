@@ -42,6 +42,8 @@ pub enum Stream {
     Successors = 16,
     /// Whether there is a proxy between hosts and servers.
     Proxy = 17,
+    /// Whether a plan has crowds of leases.
+    Crowds = 18,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

@@ -47,6 +47,7 @@ fn a_fixed_range_of_seeds_finds_nothing() {
         counts.failover_runs > 10 && counts.failover_grants > 1_000 && counts.copy_runs > 2,
         "{counts:?}"
     );
+    assert!(counts.crowd_runs > 5 && counts.expiries_judged > 100, "{counts:?}");
     assert!(counts.stranded > 10 && counts.resets > 10 && counts.late_locks > 0, "{counts:?}");
 }
 

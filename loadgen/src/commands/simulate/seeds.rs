@@ -147,8 +147,8 @@ fn print_report(report: &Report, first: u64) {
 
 fn print_counts(counts: &Counts) {
     println!(
-        "{} seeds had a set for failovers, with {} grants; {} had a copy of an endpoint",
-        counts.failover_runs, counts.failover_grants, counts.copy_runs
+        "{} seeds had a set for failovers, with {} grants; {} had a copy of an endpoint; {} had a client with many leases",
+        counts.failover_runs, counts.failover_grants, counts.copy_runs, counts.crowd_runs
     );
     println!(
         "{} attempts, {} grants, of which {} met a fault:",
@@ -168,8 +168,8 @@ fn print_counts(counts: &Counts) {
         counts.stale_holder_overlaps,
     );
     println!(
-        "checked: {} free locks that had to be granted, {} losses, {} leftover keys",
-        counts.due_grants, counts.losses_judged, counts.remains_judged
+        "checked: {} free locks that had to be granted, {} losses, {} expiries for time to renew, {} leftover keys",
+        counts.due_grants, counts.losses_judged, counts.expiries_judged, counts.remains_judged
     );
     println!(
         "{} acquisitions waited, {} locks were handed over on an endpoint, {} of them without a notification; {} checks of a free lock with waiters, free for {} ms at most",

@@ -15,6 +15,8 @@ pub struct Counts {
     pub failover_grants: u64,
     /// Runs in which a server started with a copy of another's data.
     pub copy_runs: u64,
+    /// Runs in which one client held crowds of leases.
+    pub crowd_runs: u64,
     /// Attempts to acquire.
     pub attempts: u64,
     /// Simulated events.
@@ -39,6 +41,8 @@ pub struct Counts {
     pub due_grants: u64,
     /// Lost leases that were checked for a false loss.
     pub losses_judged: u64,
+    /// Expired leases that were checked for three rounds in which they could have been renewed.
+    pub expiries_judged: u64,
     /// Locks of long leases that had to exist on an endpoint.
     pub locks_judged: u64,
     /// Grants after a wait.
@@ -73,6 +77,7 @@ impl AddAssign<&Self> for Counts {
         self.failover_runs += other.failover_runs;
         self.failover_grants += other.failover_grants;
         self.copy_runs += other.copy_runs;
+        self.crowd_runs += other.crowd_runs;
         self.attempts += other.attempts;
         self.events += other.events;
         self.virtual_ms += other.virtual_ms;
@@ -85,6 +90,7 @@ impl AddAssign<&Self> for Counts {
         self.grace_renewals += other.grace_renewals;
         self.due_grants += other.due_grants;
         self.losses_judged += other.losses_judged;
+        self.expiries_judged += other.expiries_judged;
         self.locks_judged += other.locks_judged;
         self.waited += other.waited;
         self.hand_overs += other.hand_overs;

@@ -34,6 +34,8 @@ pub enum Rule {
     GrantedWhenOver,
     /// A lease was reported as lost, although a majority held it and could have confirmed it.
     FalseLoss,
+    /// A lease expired, although a majority had answered for three rounds when its renewal could no longer wait.
+    NotRenewed,
     /// A lease was lost to a fault of one endpoint, or of connections that could be replaced.
     LostTerm,
     /// A long lease had no lock on an endpoint that had been voting for two renewals.

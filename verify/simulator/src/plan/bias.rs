@@ -68,6 +68,8 @@ pub enum Bias {
     NetworkSplits,
     /// The usual plan, with a set for failovers, and old primaries that keep serving some hosts.
     FailoversAnywhere,
+    /// One host holds hundreds of leases, with mixed TTLs, heartbeats, pauses, hangs, slow links and floods.
+    Crowds,
 }
 
 impl Plan {
@@ -102,6 +104,7 @@ impl Plan {
             Bias::NamedOtherwise => named_otherwise(self, &mut dice),
             Bias::NetworkSplits => self.draw_network_splits(&mut dice),
             Bias::FailoversAnywhere => self.draw_failovers(&mut dice),
+            Bias::Crowds => self.draw_crowds(&mut dice),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => network_away(self, &mut dice),

@@ -31,6 +31,9 @@ impl Plan {
         if !plan.keeps_leases && dice.below(9) < 2 {
             use Bias::{DataCopied, FailoversAnywhere, NetworkSplits};
             plan.apply(dice.pick(&[FailoversAnywhere, FailoversAnywhere, NetworkSplits, DataCopied]));
+        } else if !plan.keeps_leases && Dice::new(seed, Stream::Crowds, 0).below(7) == 0 {
+            // A seventh of the rest is a tenth of all.
+            plan.apply(Bias::Crowds);
         }
         plan
     }
@@ -58,6 +61,7 @@ impl Plan {
             keeps_leases: false,
             failovers: false,
             work: draw_work(&mut dice, &terms, length),
+            crowds: Vec::new(),
             machine: None,
             terms,
             network,

@@ -46,6 +46,8 @@ pub enum FaultKind {
     Break { host: usize, endpoint: usize, silent: bool },
     /// The open connections between these hosts and endpoints lose everything from here on. New ones work.
     Silence { hosts: u64, endpoints: u32 },
+    /// A host requests this many free names at once. Each request waits until the fault ends.
+    Flood { host: usize, count: u64 },
     /// A server's clock steps back.
     StepBack { endpoint: usize, ms: u64 },
     /// A host's wall clock steps.
@@ -118,7 +120,7 @@ pub enum Direction {
 }
 
 /// The names of the kinds, for counts. Disturbed messages come last.
-pub const KINDS: [&str; 26] = [
+pub const KINDS: [&str; 27] = [
     "pause-host",
     "crash-host",
     "hang-server",
@@ -143,6 +145,7 @@ pub const KINDS: [&str; 26] = [
     "run-off",
     "freeze",
     "silence",
+    "flood",
     "quarantine",
     "message-lost",
 ];
@@ -181,6 +184,7 @@ impl FaultKind {
             Self::RunOff { .. } => 21,
             Self::Freeze { .. } => 22,
             Self::Silence { .. } => 23,
+            Self::Flood { .. } => 24,
         }
     }
 
@@ -224,6 +228,7 @@ impl FaultKind {
             | Self::Stall { host, .. }
             | Self::Break { host, .. }
             | Self::StepWall { host, .. }
+            | Self::Flood { host, .. }
             | Self::Freeze { host } => host == place,
             Self::Partition { hosts, .. } | Self::Slow { hosts, .. } | Self::Silence { hosts, .. } => {
                 hosts & (1 << place) != 0
@@ -239,6 +244,7 @@ impl FaultKind {
             Self::PauseHost { host }
             | Self::CrashHost { host }
             | Self::StepWall { host, .. }
+            | Self::Flood { host, .. }
             | Self::Freeze { host } => host < hosts_len,
             Self::Stall { host, endpoint } | Self::Break { host, endpoint, .. } => {
                 host < hosts_len && endpoint < endpoints_len
@@ -298,6 +304,7 @@ impl fmt::Display for FaultKind {
             Self::StepBack { endpoint, ms } | Self::StepForward { endpoint, ms } => {
                 write!(f, "{name} endpoint={endpoint} ms={ms}")
             }
+            Self::Flood { host, count } => write!(f, "{name} host={host} count={count}"),
             Self::StepWall { host, ms } => write!(f, "{name} host={host} ms={ms}"),
             Self::MoveSet { members, steps } => write!(f, "{name} members={members:b} steps={steps}"),
             Self::Revoke { name: of, endpoints } => write!(f, "{name} name={of} endpoints={endpoints}"),

@@ -2,6 +2,7 @@
 //! shrunk.
 
 mod bias;
+mod crowds;
 mod draw;
 mod elections;
 mod failovers;
@@ -12,6 +13,7 @@ mod print;
 mod workload;
 
 pub use bias::Bias;
+pub use crowds::Crowd;
 pub use fault::{Data, Direction, Extra, Fault, FaultKind, KINDS};
 pub(crate) use fault::{MESSAGE, QUARANTINE};
 pub use machine::Machine;
@@ -46,6 +48,8 @@ pub struct Plan {
     pub terms: Terms,
     /// What holders do.
     pub work: Work,
+    /// Leases that the first host keeps, in place of that work.
+    pub crowds: Vec<Crowd>,
     /// The machine that all processes share. `None` gives each of them enough processor time.
     pub machine: Option<Machine>,
     /// The network without faults.

@@ -14,6 +14,9 @@ impl fmt::Display for Plan {
         writeln!(f, "  {:?}", self.terms)?;
         writeln!(f, "  {:?}", self.work)?;
         writeln!(f, "  {:?}", self.network)?;
+        for crowd in &self.crowds {
+            writeln!(f, "  {crowd:?}")?;
+        }
         if let Some(machine) = &self.machine {
             writeln!(f, "  {machine:?}")?;
         }

@@ -93,6 +93,7 @@ impl Workload {
                 bounded_percent: 0,
                 hot_percent: self.hot_percent,
             },
+            crowds: Vec::new(),
             machine: None,
             network,
             faults,

@@ -8,11 +8,9 @@ use leasehold_proto::wire::operation::{Action, HandOver, Operation, Reply};
 use leasehold_proto::{FencingToken, LeaseName, OwnerId};
 
 use super::World;
+use super::bad_limiters::Buckets;
 use crate::mutation::SimMutation;
-use crate::time::{At, NS_PER_MS};
-
-/// For the mutation `LimiterDrained`: how fast the bucket refills, relative to the normal rate of renewals.
-const REFILL_PERCENT: u64 = 150;
+use crate::time::At;
 
 /// The state of the mutations for one host. Owners are keyed by the part of the id that differs within the
 /// client.
@@ -21,8 +19,7 @@ pub(super) struct Edge {
     owners: BTreeMap<u64, Owner>,
     /// The first owner of each acquisition, keyed by ticket.
     firsts: BTreeMap<u64, OwnerId>,
-    /// For each endpoint: when renewals began to be paid for, and how many were.
-    spent: BTreeMap<usize, (At, u64)>,
+    pub(super) buckets: Buckets,
 }
 
 struct Owner {
@@ -79,15 +76,6 @@ impl Edge {
         let owner = self.owners.entry(own.attempt()).or_insert(new);
         owner.proposal = proposal;
     }
-
-    /// Whether a renewal must wait, if each call without a reply empties the bucket.
-    fn is_drained(&mut self, now: At, endpoint: usize, leases: u64, ttl_ms: u32) -> bool {
-        let Some((since, spent)) = self.spent.get_mut(&endpoint) else { return false };
-        let gained = now.ns_since(*since) / NS_PER_MS * leases * 2 * REFILL_PERCENT / 100 / u64::from(ttl_ms);
-        let is_drained = gained <= *spent;
-        *spent += u64::from(!is_drained);
-        is_drained
-    }
 }
 
 impl World<'_> {
@@ -128,10 +116,8 @@ impl World<'_> {
         endpoint: usize,
         operation: &Operation,
     ) -> Option<Reply> {
-        let now = self.now;
-        let leases = self.hosts[host].leases.len() as u64;
         let has_won = self.has_won(host, operation);
-        let edge = &mut self.hosts[host].edge;
+        let edge = &self.hosts[host].edge;
         let owner = edge.owners.get(&operation.owner.attempt());
         let has_answered = owner.is_some_and(|owner| owner.answered & (1 << endpoint) != 0);
         match (mutation, operation.action) {
@@ -140,8 +126,8 @@ impl World<'_> {
             (SimMutation::NoUndoForUnknown, Action::Release) if !has_won && !has_answered => {
                 Some(Reply::Missing)
             }
-            (SimMutation::LimiterDrained, Action::Extend { ttl_ms, .. } | Action::Grace { ttl_ms }) => edge
-                .is_drained(now, endpoint, leases, ttl_ms)
+            (_, Action::Extend { .. } | Action::Grace { .. }) => self
+                .holds_back(mutation, host, endpoint, operation.owner)
                 .then(|| Reply::Refused("its renewal has to wait".into())),
             _ => None,
         }
@@ -229,13 +215,6 @@ impl World<'_> {
         reply
     }
 
-    /// Records a call without a reply.
-    pub(super) fn note_silence(&mut self, host: usize, endpoint: usize) {
-        if self.is_mutated(SimMutation::LimiterDrained) {
-            self.hosts[host].edge.spent.insert(endpoint, (self.now, 0));
-        }
-    }
-
     /// Changes a hand-over on its way to a client.
     pub(super) fn change_hand_over(&mut self, mutation: SimMutation, host: usize, word: &mut HandOver) {
         let edge = &self.hosts[host].edge;
@@ -270,6 +249,10 @@ const fn is_about_calls(mutation: SimMutation) -> bool {
             | SimMutation::DeadlineFromReply
             | SimMutation::RenewalAfterRelease
             | SimMutation::LimiterDrained
+            | SimMutation::LongLeasesStarved
+            | SimMutation::NoCatchingUp
+            | SimMutation::MarginSpent
+            | SimMutation::RenewalsBehindAcquisitions
             | SimMutation::HandOverForNewest
     )
 }

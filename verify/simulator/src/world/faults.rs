@@ -51,6 +51,7 @@ impl World<'_> {
                     self.lose_connections(copy);
                 }
             }
+            FaultKind::Flood { host, count } => self.flood(host, count, fault.until.ns_since(now)),
             FaultKind::Revoke { name, endpoints } => self.revoke(name, endpoints),
             FaultKind::Failover { endpoint, lag_ms, within } => {
                 if self.servers[endpoint].down == 0 {
@@ -206,6 +207,10 @@ impl World<'_> {
                     let path = &mut self.paths[host][endpoint];
                     change(&mut path.troubles);
                     path.disturb(well_at);
+                    if !matches!(fault.kind, FaultKind::Slow { .. }) {
+                        change(&mut path.answering.troubles);
+                        path.answering.stop(self.now);
+                    }
                 }
             }
         }
@@ -225,7 +230,7 @@ pub(super) const fn is_about_clocks(kind: FaultKind) -> bool {
 
 /// Whether the fault affects the host's own process or machine.
 fn touches_host(kind: FaultKind, place: usize) -> bool {
-    matches!(kind, FaultKind::PauseHost { host } | FaultKind::CrashHost { host } | FaultKind::Freeze { host } if host == place)
+    matches!(kind, FaultKind::PauseHost { host } | FaultKind::CrashHost { host } | FaultKind::Freeze { host } | FaultKind::Flood { host, .. } if host == place)
 }
 
 pub(super) fn touches_path(kind: FaultKind, from: usize, to: usize) -> bool {
@@ -249,6 +254,6 @@ pub(super) fn touches_path(kind: FaultKind, from: usize, to: usize) -> bool {
             host == from && endpoint == to
         }
         FaultKind::MoveSet { .. } | FaultKind::CopyData { .. } | FaultKind::Split { .. } => true,
-        FaultKind::StepWall { .. } | FaultKind::Revoke { .. } => false,
+        FaultKind::StepWall { .. } | FaultKind::Revoke { .. } | FaultKind::Flood { .. } => false,
     }
 }

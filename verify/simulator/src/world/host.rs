@@ -23,6 +23,8 @@ use crate::time::{At, Clock, NS_PER_MS};
 
 /// The reading of a holder's clock at the start.
 const UPTIME_NS: u64 = 5_000_000_000_000;
+/// How late a timer may fire.
+pub(super) const TIMER_LATE_NS_MAX: u64 = 3 * NS_PER_MS;
 /// The interval at which timers fire under one of the mutations.
 const TICK_NS: u64 = 50 * NS_PER_MS;
 
@@ -52,6 +54,8 @@ pub(super) struct Host {
     pub(super) frozen_since: Option<At>,
     pub(super) leases: BTreeMap<LeaseId, Lease>,
     pub(super) tasks: Vec<Task>,
+    /// The acquisitions of floods that have no outcome yet.
+    pub(super) flood: HashSet<LeaseId>,
     /// Owners that have released their lock on any endpoint, or whose request was duplicated.
     pub(super) released: HashSet<OwnerId>,
     /// The connections for notifications, by server. Empty until the engine listens.
@@ -87,6 +91,7 @@ impl Host {
             frozen_since: None,
             leases: BTreeMap::new(),
             tasks: (0..host.tasks).map(task).collect(),
+            flood: HashSet::new(),
             released: HashSet::new(),
             subscriptions: Vec::new(),
             edge: Edge::default(),
@@ -185,6 +190,7 @@ impl World<'_> {
             self.cut(host, endpoint);
         }
         self.hosts[host].edge = Edge::default();
+        self.hosts[host].flood.clear();
         self.hosts[host].missed.clear();
     }
 
@@ -260,7 +266,7 @@ impl World<'_> {
     /// When a host's timer for `moment` fires: slightly late.
     fn ring_at(&mut self, host: usize, moment: Moment) -> At {
         let late_ns = match self.hosts[host].dice.below(8) {
-            0 => self.hosts[host].dice.below(3 * NS_PER_MS),
+            0 => self.hosts[host].dice.below(TIMER_LATE_NS_MAX),
             _ => self.hosts[host].dice.below(NS_PER_MS / 5),
         };
         self.hosts[host].clock.at(moment).max(self.now).plus_ns(late_ns)

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use leasehold_proto::FencingToken;
 use leasehold_proto::engine::{Command, Event as Told, LeaseId, LeaseStatus, Refusal};
-use leasehold_proto::{AttemptFailure, LeaseEvent, LossReason, Moment, OwnerId};
+use leasehold_proto::{AttemptFailure, LeaseEvent, LossReason, Moment, OwnerId, Renewal};
 
 use super::World;
+use super::renewals::Term;
 use crate::checker::{End, GrantId};
 use crate::mutation::SimMutation;
 use crate::time::At;
@@ -21,8 +22,9 @@ pub(super) struct Lease {
     pub(super) granted: Option<At>,
     /// The servers that must grant the lease, as bits.
     pub(super) due: u32,
-    /// Whether the lease should be renewed for as long as it is held.
-    pub(super) renews: bool,
+    /// How the lease should be renewed in the background for as long as it is held. `None` if it should not.
+    pub(super) renewal: Option<Renewal>,
+    pub(super) term: Option<Term>,
     /// Whether an endpoint was asked to advance its token.
     pub(super) is_raised: bool,
     /// Whether one of its attempts has found the lock held.
@@ -42,14 +44,21 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    pub(super) const fn new(task: usize, name: usize, called: At, due: u32, renews: bool) -> Self {
+    pub(super) const fn new(
+        task: usize,
+        name: usize,
+        called: At,
+        due: u32,
+        renewal: Option<Renewal>,
+    ) -> Self {
         Self {
             task: Some(task),
             name,
             called,
             granted: None,
             due,
-            renews,
+            renewal,
+            term: None,
             is_raised: false,
             has_waited: false,
             outcome: None,
@@ -63,6 +72,11 @@ impl Lease {
         }
     }
 
+    /// Whether the lease should be renewed whatever its holder does.
+    pub(super) fn renews(&self) -> bool {
+        self.renewal == Some(Renewal::Auto)
+    }
+
     /// When the holder must treat the lease as over.
     pub(super) fn notice_at(&self) -> Option<Moment> {
         self.status.filter(|_| self.loss.is_none()).map(|status| status.notice_at)
@@ -73,7 +87,8 @@ impl World<'_> {
     /// Handles an engine's event.
     pub(super) fn take_event(&mut self, host: usize, event: Told) {
         match event {
-            Told::Granted { lease, fence, status, .. } => {
+            Told::Granted { lease, fence, status, handed_over } => {
+                self.end_flood_request(host, lease);
                 self.end_waiting(host, lease);
                 let owner = self.hosts[host].engine.owner(lease);
                 if let Some(this) = self.hosts[host].leases.get_mut(&lease) {
@@ -81,10 +96,14 @@ impl World<'_> {
                     this.granted = Some(self.now);
                     this.owner = owner;
                     this.status = Some(status);
+                    let ttl_ms = status.ttl_ms;
+                    this.term =
+                        Some(Term { since: self.now, ttl_ms, is_provisional: handed_over, beat_at: None });
                 }
                 self.wake_task_of(host, lease);
             }
             Told::NotGranted { lease, refusal } => {
+                self.end_flood_request(host, lease);
                 self.end_waiting(host, lease);
                 self.judge_refusal(host, lease, &refusal);
                 if let Some(this) = self.hosts[host].leases.get_mut(&lease) {
@@ -131,6 +150,12 @@ impl World<'_> {
     fn take_lease_event(&mut self, host: usize, lease: LeaseId, event: LeaseEvent) {
         match event {
             LeaseEvent::Renewed { t0, grace, .. } => {
+                if let Some(Lease { term: Some(term), status: Some(status), .. }) =
+                    self.hosts[host].leases.get_mut(&lease)
+                {
+                    *term =
+                        Term { since: self.now, ttl_ms: status.ttl_ms, is_provisional: false, beat_at: None };
+                }
                 self.judge_renewal(host, lease, t0);
                 self.judge_locks(host, lease);
                 self.counts.renewals += 1;
@@ -197,6 +222,9 @@ impl World<'_> {
             self.judge_notice(host, grant, reason);
             self.judge_loss(host, id, grant, reason);
             self.judge_term(host, grant, reason);
+            if reason == LossReason::Expired {
+                self.judge_expiry(host, id, grant);
+            }
             self.checker.ended(grant, self.now, End::Lost);
         }
         self.wake_task_of(host, id);

@@ -138,7 +138,7 @@ impl World<'_> {
     }
 
     /// The timeout of requests for the lease with the shortest TTL.
-    fn timeout_ms(&self) -> u32 {
+    pub(super) fn timeout_ms(&self) -> u32 {
         self.plan.terms.request_timeout_ms.min(self.plan.terms.ttl_ms_low * 2 / 5)
     }
 
@@ -152,7 +152,7 @@ impl World<'_> {
         self.checker.time_to_renew_ns(grant) >= round_ns + 2 * admission_ns
     }
 
-    fn majority(&self, host: usize) -> u32 {
+    pub(super) fn majority(&self, host: usize) -> u32 {
         self.hosts[host].engine.quorum().majority()
     }
 
@@ -259,7 +259,7 @@ impl World<'_> {
     fn could_be_held(&mut self, host: usize, id: LeaseId, grant: GrantId, reason: LossReason) -> bool {
         let Some(lease) = self.hosts[host].leases.get(&id) else { return false };
         let name = lease.name;
-        let renews = lease.renews;
+        let renews = lease.renews();
         let called = lease.called;
         let owner = lease.owner;
         let window_ms = u64::from(self.plan.terms.ttl_ms_high) * 21 / 20 + 10;

@@ -1,9 +1,11 @@
 //! One run in virtual time: hosts with the client's engine, servers, the network between them, and the plan's
 //! faults. It uses one thread and one event queue, and all random numbers come from the seed.
 
+mod bad_limiters;
 mod edge;
 mod fairness;
 mod faults;
+mod flood;
 mod host;
 mod late;
 mod lease;
@@ -12,6 +14,7 @@ mod machine;
 mod network;
 mod notifications;
 mod operator;
+mod renewals;
 mod requests;
 mod revocation;
 mod task;
@@ -23,7 +26,7 @@ use std::rc::Rc;
 
 use host::Host;
 use leasehold_proto::LeaseName;
-use leasehold_proto::engine::{Answer, Ask, CallId, Notification};
+use leasehold_proto::engine::{Answer, Ask, CallId, Command, LeaseId, Notification};
 pub use requests::Second;
 
 use crate::checker::{Checker, Counts, Violation};
@@ -43,6 +46,8 @@ enum Event {
     Task { host: usize, task: usize, stamp: u64 },
     /// A task cancels its acquisition.
     Cancel { host: usize, task: usize, era: u64 },
+    /// A host releases a lease of a flood.
+    Release { host: usize, lease: LeaseId },
     /// A request arrives at a server.
     Arrive(Box<Message>),
     /// A reply arrives at a host.
@@ -84,6 +89,7 @@ impl Event {
             Self::Timer { host, .. }
             | Self::Task { host, .. }
             | Self::Cancel { host, .. }
+            | Self::Release { host, .. }
             | Self::Answer { host, .. }
             | Self::CallTimeout { host, .. }
             | Self::Broken { host, .. }
@@ -279,6 +285,9 @@ impl<'a> World<'a> {
             Event::Timer { host, stamp } => self.handle_timer(host, stamp),
             Event::Task { host, task, stamp } => self.handle_task(host, task, stamp),
             Event::Cancel { host, task, era } => self.handle_cancel(host, task, era),
+            Event::Release { host, lease } => {
+                self.drive(host, |engine, now| engine.handle_command(now, Command::Release(lease)));
+            }
             Event::Arrive(message) => self.handle_arrival(*message),
             Event::Answer { host, endpoint, wire, call, answer } => {
                 self.handle_answer(host, endpoint, wire, call, *answer);
@@ -320,6 +329,7 @@ impl<'a> World<'a> {
         let (mut counts, mut violations) = self.checker.finish(self.now, &self.plan.faults, &quarantines);
         self.counts.virtual_ms = self.now.0 / NS_PER_MS;
         counts += &self.counts;
+        counts.crowd_runs = u64::from(!self.plan.crowds.is_empty());
         if self.plan.failovers {
             counts.failover_runs = 1;
             counts.failover_grants = counts.grants;

@@ -11,6 +11,7 @@ use leasehold_proto::wire::operation::{Action, Operation, Reply};
 
 use super::edge::Changed;
 use super::late::{Backlog, GivenUp};
+use super::renewals::Answering;
 use super::{Event, Message, World};
 use crate::mutation::SimMutation;
 use crate::plan::{Direction, Extra, FaultKind};
@@ -45,6 +46,7 @@ pub(super) struct Path {
     /// The number of active faults on this path, and when the last one ended.
     pub(super) troubles: u32,
     pub(super) well_since: At,
+    pub(super) answering: Answering,
 }
 
 /// A pending call.
@@ -76,7 +78,13 @@ impl Path {
             is_timed: false,
             troubles: 0,
             well_since: At(0),
+            answering: Answering::default(),
         }
+    }
+
+    /// When the oldest pending call was sent.
+    pub(super) fn pending_since(&self) -> Option<At> {
+        self.flights.front().map(|flight| flight.sent)
     }
 
     /// Under one of the mutations, the latest call that contains the same operations gets the reply.
@@ -94,6 +102,7 @@ impl Path {
         self.request_at = now;
         self.reply_at = now;
         self.disturb(now);
+        self.answering.stop(now);
     }
 
     /// Lets the current connection lose everything, without an error.
@@ -157,12 +166,13 @@ impl World<'_> {
         self.note_silence(host, endpoint);
         let error = CallError::Unknown(why.into());
         let answer = if flight.is_join { Answer::Join(Err(error)) } else { Answer::Run(Err(error)) };
-        self.tell_answer(host, endpoint, flight.call, answer);
+        self.tell_answer(host, endpoint, flight, answer);
     }
 
-    fn tell_answer(&mut self, host: usize, endpoint: usize, call: CallId, answer: Answer) {
+    fn tell_answer(&mut self, host: usize, endpoint: usize, flight: &Flight, answer: Answer) {
+        self.note_answer(host, endpoint, flight.sent, &answer);
         if let Some(id) = self.hosts[host].endpoint_id(endpoint) {
-            self.drive(host, |engine, now| engine.handle_answer(now, id, call, answer));
+            self.drive(host, |engine, now| engine.handle_answer(now, id, flight.call, answer));
         }
     }
 
@@ -182,12 +192,11 @@ impl World<'_> {
         path.backlog.handle_reply(call);
         let Some(place) = path.flights.iter().position(|flight| flight.call == call) else { return };
         let place = path.newest_like(place);
-        let call = path.flights[place].call;
         let Some(flight) = path.flights.remove(place) else { return };
         if let Some(changed) = &flight.changed {
             self.change_answer(host, endpoint, flight.sent, changed, &mut answer);
         }
-        self.tell_answer(host, endpoint, call, answer);
+        self.tell_answer(host, endpoint, &flight, answer);
     }
 
     /// Sends a call over the connection.

@@ -85,11 +85,12 @@ impl World<'_> {
     /// Lets a task wait before its next lease. On a machine, it waits for the next request.
     pub(super) fn rest(&mut self, host: usize, task: usize) {
         let think_us = self.plan.work.think_us;
+        let is_first_of_crowd = self.now == At(0) && self.plan.crowd_of(host, task).is_some();
         let this = &mut self.hosts[host].tasks[task];
         this.stage = Stage::Rest;
         this.requested = None;
         if self.now < self.plan.length && self.plan.machine.is_none() {
-            let after_ns = this.dice.tail(think_us * 1_000);
+            let after_ns = if is_first_of_crowd { 0 } else { this.dice.tail(think_us * 1_000) };
             self.plan_task(host, task, after_ns);
         }
     }
@@ -152,6 +153,10 @@ impl World<'_> {
             return;
         }
         let work = self.plan.work;
+        if self.plan.crowd_of(host, task).is_some() {
+            self.begin_asking(host, task, task, work.wait_ms);
+            return;
+        }
         let names = self.names.len();
         let dice = &mut self.hosts[host].tasks[task].dice;
         let name = if dice.percent(work.hot_percent) { 0 } else { dice.index(names) };
@@ -174,12 +179,13 @@ impl World<'_> {
     fn acquire(&mut self, host: usize, task: usize, name: usize, wait_ns: u64) {
         let due = self.must_grant(host, name, wait_ns);
         let mut terms = self.draw_terms(host, task, name, wait_ns);
-        let renews = terms.renewal == Renewal::Auto && terms.hold_ns_max.is_none();
+        let renews = terms.renewal != Renewal::Manual && terms.hold_ns_max.is_none();
+        let renewal = renews.then_some(terms.renewal);
         if self.is_mutated(SimMutation::RenewalForgotten) {
             terms.renewal = Renewal::Manual;
         }
         let id = LeaseId(self.next_serial());
-        let lease = Lease::new(task, name, self.now, due, renews);
+        let lease = Lease::new(task, name, self.now, due, renewal);
         self.hosts[host].leases.insert(id, lease);
         self.hosts[host].tasks[task].stage = Stage::Ask { lease: id };
         let busy = &mut self.busy[name];
@@ -210,17 +216,22 @@ impl World<'_> {
         } else {
             Ttl::Fixed { ms: u32::try_from(this.dice.between(low.into(), high.into())).unwrap_or(high) }
         };
+        let plain = LeaseTerms {
+            name,
+            ttl,
+            wait_ns,
+            waited_ns: 0,
+            renewal: Renewal::Auto,
+            hold_ns_min: 0,
+            hold_ns_max: None,
+            outlives_revocation: false,
+        };
         if this.is_probe {
-            return LeaseTerms {
-                name,
-                ttl,
-                wait_ns,
-                waited_ns: 0,
-                renewal: Renewal::Auto,
-                hold_ns_min: 0,
-                hold_ns_max: None,
-                outlives_revocation: false,
-            };
+            return plain;
+        }
+        if let Some(crowd) = self.plan.crowd_of(host, task) {
+            let renewal = if crowd.beat_ms.is_some() { Renewal::OnHeartbeat } else { Renewal::Auto };
+            return LeaseTerms { ttl: Ttl::Fixed { ms: crowd.ttl_ms }, renewal, ..plain };
         }
         let renewal = if this.dice.percent(work.manual_percent) {
             Renewal::Manual
@@ -231,16 +242,8 @@ impl World<'_> {
         };
         let ttl_ms = u64::from(low).max(2);
         let hold_ms_max = this.dice.percent(work.bounded_percent).then(|| this.dice.spread(1, ttl_ms * 3));
-        LeaseTerms {
-            name,
-            ttl,
-            wait_ns,
-            waited_ns: 0,
-            renewal,
-            hold_ns_min: 0,
-            hold_ns_max: hold_ms_max.map(|ms| ms * NS_PER_MS),
-            outlives_revocation: task % 2 == 1,
-        }
+        let hold_ns_max = hold_ms_max.map(|ms| ms * NS_PER_MS);
+        LeaseTerms { renewal, hold_ns_max, outlives_revocation: task % 2 == 1, ..plain }
     }
 
     fn look_at_outcome(&mut self, host: usize, task: usize, id: LeaseId) {
@@ -283,6 +286,8 @@ impl World<'_> {
         let this = &mut self.hosts[host].tasks[task];
         let hold_ns = if this.is_probe {
             NS_PER_MS
+        } else if self.plan.crowd_of(host, task).is_some() {
+            self.plan.length.ns_since(self.now)
         } else if this.dice.percent(work.long_percent) {
             this.dice.between(1, ttl_ms * 5 / 2) * NS_PER_MS
         } else {
@@ -313,7 +318,12 @@ impl World<'_> {
         let this = &mut self.hosts[host].tasks[task];
         this.stage = Stage::Work { lease, grant, until };
         let left_ns = until.ns_since(self.now);
-        let after_ns = if this.dice.percent(50) { left_ns } else { this.dice.between(0, left_ns) };
+        let beat_ms = self.plan.crowd_of(host, task).map(|crowd| crowd.beat_ms);
+        let after_ns = match beat_ms {
+            Some(Some(ms)) => left_ns.min(ms * NS_PER_MS - self.now.0 % (ms * NS_PER_MS)),
+            None if !this.dice.percent(50) => this.dice.between(0, left_ns),
+            _ => left_ns,
+        };
         self.plan_task(host, task, after_ns);
     }
 
@@ -329,7 +339,11 @@ impl World<'_> {
             self.finish_work(host, task, id, grant);
             return;
         }
-        let by_hand = self.hosts[host].tasks[task].dice.percent(30);
+        let by_hand =
+            self.plan.crowd_of(host, task).is_none() && self.hosts[host].tasks[task].dice.percent(30);
+        if let Some(term) = self.hosts[host].leases.get_mut(&id).and_then(|lease| lease.term.as_mut()) {
+            term.beat_at.get_or_insert(self.now);
+        }
         self.drive(host, |engine, now| {
             if by_hand {
                 engine.handle_command(now, Command::Renew(id));

@@ -11,7 +11,7 @@ impl World<'_> {
     /// renewals, whoever waits.
     pub(super) fn judge_locks(&mut self, host: usize, id: LeaseId) {
         let Some(lease) = self.hosts[host].leases.get(&id) else { return };
-        let Some(owner) = lease.owner.filter(|_| lease.renews) else { return };
+        let Some(owner) = lease.owner.filter(|_| lease.renews()) else { return };
         let name = lease.name;
         let terms = self.plan.terms;
         let Some(granted) = lease.granted else { return };

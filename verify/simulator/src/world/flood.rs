@@ -1,0 +1,42 @@
+//! A flood: thousands of acquisitions of one host at one moment. Each has a name of its own, and is released at once.
+
+use leasehold_proto::engine::{Command, LeaseId, LeaseTerms};
+use leasehold_proto::round_times::Ttl;
+use leasehold_proto::{LeaseName, Renewal};
+
+use super::{Event, World};
+
+impl World<'_> {
+    /// Requests `count` leases, each of which waits for `wait_ns`.
+    pub(super) fn flood(&mut self, host: usize, count: u64, wait_ns: u64) {
+        if !self.hosts[host].runs() {
+            return;
+        }
+        let ids: Vec<LeaseId> = (0..count).map(|_| LeaseId(self.next_serial())).collect();
+        self.hosts[host].flood.extend(&ids);
+        let ttl = Ttl::Fixed { ms: self.plan.terms.ttl_ms_high };
+        self.drive(host, |engine, now| {
+            for id in ids {
+                let terms = LeaseTerms {
+                    name: LeaseName::new(&format!("flood:{}", id.0))
+                        .unwrap_or_else(|error| unreachable!("{error}")),
+                    ttl,
+                    wait_ns,
+                    waited_ns: 0,
+                    renewal: Renewal::Auto,
+                    hold_ns_min: 0,
+                    hold_ns_max: None,
+                    outlives_revocation: false,
+                };
+                engine.handle_command(now, Command::Acquire(id, Box::new(terms)));
+            }
+        });
+    }
+
+    /// Handles the outcome of an acquisition, if it is part of a flood.
+    pub(super) fn end_flood_request(&mut self, host: usize, lease: LeaseId) {
+        if self.hosts[host].flood.remove(&lease) {
+            self.queue.plan(self.now, Event::Release { host, lease });
+        }
+    }
+}
