@@ -52,7 +52,7 @@ pub(super) enum ServiceFault {
     StopPastTtl,
     /// the service is stopped for 1.4 s, again and again
     StopOften,
-    /// two Redis servers hang for 3 s, every 13 s
+    /// two Redis servers hang for 3 s in every 8 s
     HangTwoOften,
     /// the bank does not answer, and cannot tell the outcome of a charge
     SilenceBank,
@@ -163,8 +163,8 @@ impl Scene {
                     self.inject_into(&[0, 1], &Fault::Hung)?;
                     sleep(HANG).await;
                     self.servers.servers()[..2].iter().try_for_each(Server::resume)?;
-                    // Let the token bucket catch up. A renewal that it still delays may not outlast the next hang.
-                    sleep(TTL).await;
+                    // The renewals that have waited are due again just as the next hang begins, so it needs grace locks too.
+                    sleep(TTL / 2).await;
                 }
                 Ok(())
             }
