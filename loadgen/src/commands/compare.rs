@@ -24,11 +24,11 @@ Examples:
   loadgen compare before.hlog after.hgrm --unit us,ms        HdrHistogram files of any tool
 
 A change that is smaller than the spread of the runs is noise, and fails nothing. Status 4 means that a rule about a \
-measured figure found no valid run. For violations, a whole number is a count: 'exclusion_violations > 0'.
+measured figure found no valid run. For violations and lost leases, a whole number is a count: 'lost > 0'.
 
-Figures: granted exclusion_violations stale_holder_overlaps stale_writes stale_writes_accepted done_twice contention p50 p90 \
-p99 p999 perfect_p99 rate retries handoff_p50 client_cpu server_cpu grant_cpu round_trip, and any percentile, such as \
-p95 or p99.99
+Figures: granted exclusion_violations stale_holder_overlaps stale_writes stale_writes_accepted done_twice lost renewed \
+contention p50 p90 p99 p999 perfect_p99 rate retries handoff_p50 renewal_peak renewal_burst client_cpu server_cpu \
+grant_cpu round_trip, and any percentile, such as p95 or p99.99
 ")]
 pub(crate) struct CompareArgs {
     /// Runs, .hlog or .hgrm files, or folders to search for them

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 
 use super::options::exit_status;
-use crate::checker::{Checker, Event, Findings, HistoryReader, Machines, Violations};
+use crate::checker::{Checker, Count, Event, Findings, HistoryReader, Machines, Violations};
 use crate::measure::{Delays, Phase, RenewalRate, Timeline};
 use crate::report::comparison::workload_differences;
 use crate::report::{
@@ -313,8 +313,14 @@ fn sum(
             succeeded: renewed,
             slack_us: timeline.slack(),
             grace: total(|run| run.renewals.grace),
-            rate: RenewalRate::of(timeline, ttl, length, delays),
+            rate: RenewalRate::of(timeline, total(|run| run.kept), ttl, length, delays),
+            peak_per_100ms: None,
         },
+        kept: total(|run| run.kept),
+        leases_lost: runs()
+            .map(|run| run.leases_lost.clone())
+            .collect::<Option<Vec<_>>>()
+            .map(|lost| Count::sum(&lost)),
         unconfirmed_releases: total(|run| run.unconfirmed_releases),
         safety: findings.safety.clone(),
         usage: Usage {

@@ -98,6 +98,9 @@ pub(crate) struct LoadArgs {
     /// Popularity of the names: uniform, zipf:S, or hot:SHARE for one popular name
     #[arg(long, value_name = "LAW")]
     pub(crate) skew: Option<Skew>,
+    /// How many leases each node takes when the run starts, and keeps until its end, beside its other acquisitions
+    #[arg(long, value_name = "N")]
+    pub(crate) kept: Option<u32>,
     /// How long each lease is held
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) hold: Option<Duration>,
@@ -193,6 +196,7 @@ impl LoadArgs {
             arrivals: self.arrivals.unwrap_or(scenario.arrivals),
             keys: self.keys.unwrap_or(scenario.keys),
             skew: self.skew.unwrap_or(scenario.skew),
+            kept: self.kept.unwrap_or(scenario.kept),
             hold: self.hold.unwrap_or(scenario.hold),
             ttl: self.ttl.unwrap_or(scenario.ttl),
             wait: self.wait.unwrap_or(scenario.wait),

@@ -64,6 +64,8 @@ length = "50ms"
 Examples:
   loadgen suite --scenario gc-pause                                    five locks, then leasehold with broken rules
   loadgen suite --scenario calm --locks leasehold,rslock --repeats 5   five runs of each of two locks
+  loadgen suite --scenario deployment --locks leasehold-no-smoothing,leasehold-no-bucket,leasehold --no-mutations
+                                                                       what the limiter of renewals does for you
 
 With --endpoints the locks use those servers. leasehold with broken rules always runs on servers that loadgen starts.
 
@@ -124,6 +126,9 @@ pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
     fs::write(folder.join("suite.txt"), &text)?;
     let page = folder.join("suite.html");
     write_comparison(&folders, &groups, &page)?;
+    if runs.iter().any(|run| run.parameters.kept > 0) {
+        report::write_renewal_chart(&folders, &groups, &folder.join("renewals.svg"))?;
+    }
     eprintln!("results: {}\nreport:  {}", folder.display(), page.display());
     let interrupted = was_interrupted(outcome)?.then_some(Exit::Invalid);
     let missed = mutated.iter().any(|(_, found)| found.is_empty()).then_some(Exit::Invalid);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
+use tokio_util::sync::CancellationToken;
 
 use super::{Cause, NotGranted};
 use crate::checker::ReleaseOutcome;
@@ -20,6 +21,8 @@ pub(crate) struct Job {
     pub(crate) wait: Duration,
     /// How long the work takes.
     pub(crate) hold: Duration,
+    /// Ends the work early. A program does not learn of it.
+    pub(crate) stop: Option<CancellationToken>,
 }
 
 /// What happened under a lease. All times are on the machine-wide clock.
@@ -39,6 +42,14 @@ pub(crate) struct Holding {
     /// When the release returned.
     pub(crate) released_ns: u64,
     pub(crate) release: ReleaseOutcome,
+}
+
+impl Holding {
+    /// Whether the lease ended before its release: the lock said so, or its deadline had passed.
+    pub(crate) fn is_lost(&self) -> bool {
+        let is_over = |at_ns: u64| at_ns <= self.release_ns;
+        self.lost_ns.is_some_and(is_over) || self.valid_until_ns.is_some_and(is_over)
+    }
 }
 
 /// Gets the time of a grant.
@@ -132,7 +143,7 @@ impl<L: Lock> Client for L {
             };
             let granted_ns = now_ns();
             granted(granted_ns);
-            Ok(hold(held, granted_ns, job.hold).await)
+            Ok(hold(held, granted_ns, job).await)
         }
         .boxed()
     }
@@ -147,12 +158,17 @@ impl<L: Lock> Client for L {
 }
 
 /// Uses a lease: writes, works if the lease is still valid, writes again, and releases the lease.
-async fn hold(held: Box<dyn Held>, granted_ns: u64, length: Duration) -> Holding {
+async fn hold(held: Box<dyn Held>, granted_ns: u64, job: &Job) -> Holding {
     let (token, second_token) = (held.token(), held.second_token());
     // A write takes effect when the clock is read, so no pause can separate the two.
     let mut writes_ns = vec![now_ns()];
     let mut lost_ns = None;
-    if held.is_valid() && work(&*held, length, &mut lost_ns).await {
+    let is_done = match &job.stop {
+        _ if !held.is_valid() => false,
+        Some(stop) => stop.run_until_cancelled(work(&*held, job.hold, &mut lost_ns)).await.unwrap_or(false),
+        None => work(&*held, job.hold, &mut lost_ns).await,
+    };
+    if is_done {
         writes_ns.push(now_ns());
     }
     let valid_until_ns = held.valid_until_ns();

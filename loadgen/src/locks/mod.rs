@@ -53,6 +53,8 @@ const BUILTIN: &[Driver] = &[
     #[cfg(feature = "peers")]
     etcd::ETCD,
     NONE,
+    leasehold::NO_BUCKET,
+    leasehold::NO_SMOOTHING,
 ];
 
 /// The mean pause between two attempts of a lock that polls, unless the user sets another.
@@ -162,9 +164,9 @@ pub(crate) fn title(id: &str) -> &str {
     BUILTIN.iter().find(|lock| lock.id == id).map_or(id, |lock| lock.title)
 }
 
-/// Whether the lock with this id is there for comparison: it is built in, and not leasehold.
+/// Whether the lock with this id is there for comparison: it is built in, and no variant of leasehold.
 pub(crate) fn is_peer(id: &str) -> bool {
-    builtin(id).is_some_and(|lock| lock != LEASEHOLD)
+    builtin(id).is_some_and(|lock| leasehold::VARIANTS.iter().all(|(variant, _)| *variant != lock))
 }
 
 /// What `--lock` takes, each with a description.

@@ -11,4 +11,4 @@ mod tests;
 pub(crate) use histogram::{CodecError, Interval, LONGEST_US, Latency, Slack, Timeline, new_histogram};
 pub(crate) use phase::Phase;
 pub(crate) use probe::{Counts, Probe};
-pub(crate) use renewals::{Delays, RenewalRate};
+pub(crate) use renewals::{Delays, RenewalRate, RenewalTimes};

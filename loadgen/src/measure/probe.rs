@@ -8,7 +8,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-use super::{CodecError, Delays, Interval, Phase, new_histogram};
+use super::{CodecError, Delays, Interval, Phase, RenewalTimes, new_histogram};
 use crate::system::clock::{duration_ns, now_ns};
 use crate::system::locked;
 
@@ -22,6 +22,7 @@ struct Inner {
     /// Keyed by the second of the measured part.
     histograms: BTreeMap<(u32, Phase), Histogram<u64>>,
     counts: Counts,
+    renewals: RenewalTimes,
     delays: Delays,
     /// Whether faults pause the worker. Its late arrivals then say nothing about the machine.
     paused: bool,
@@ -40,6 +41,11 @@ pub(crate) struct Counts {
     pub(crate) renewed_by_grace: u64,
     /// Releases that no majority confirmed in time, in the whole run.
     pub(crate) unconfirmed_releases: u64,
+    /// Leases that have ended, and those among them that were lost, in the whole run.
+    pub(crate) ended: u64,
+    pub(crate) lost: u64,
+    /// Leases that a node was to keep, and did not get.
+    pub(crate) not_kept: u64,
 }
 
 impl Probe {
@@ -48,6 +54,7 @@ impl Probe {
             measured_ns: 0..0,
             histograms: BTreeMap::new(),
             counts: Counts::default(),
+            renewals: RenewalTimes::default(),
             delays: Delays::default(),
             paused,
         })))
@@ -107,11 +114,30 @@ impl Probe {
     /// Records a renewal.
     pub(crate) fn renewal(&self, succeeded: bool, grace: bool) {
         let mut inner = self.inner();
-        if inner.measured_ns.contains(&now_ns()) {
+        let (now_ns, start_ns) = (now_ns(), inner.measured_ns.start);
+        if inner.measured_ns.contains(&now_ns) {
+            inner.renewals.record(now_ns - start_ns);
             inner.counts.renewals += 1;
             inner.counts.renewed += u64::from(succeeded);
             inner.counts.renewed_by_grace += u64::from(succeeded && grace);
         }
+    }
+
+    /// Records the end of a lease.
+    pub(crate) fn ended(&self, is_lost: bool) {
+        let counts = &mut self.inner().counts;
+        counts.ended += 1;
+        counts.lost += u64::from(is_lost);
+    }
+
+    /// Records whether a node got a lease that it was to keep.
+    pub(crate) fn kept(&self, is_granted: bool) {
+        self.inner().counts.not_kept += u64::from(!is_granted);
+    }
+
+    /// The renewals since the last call.
+    pub(crate) fn take_renewals(&self) -> RenewalTimes {
+        std::mem::take(&mut self.inner().renewals)
     }
 
     /// Adds the releases that no majority confirmed in time, as a lock's client has counted them.

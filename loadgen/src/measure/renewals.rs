@@ -1,5 +1,6 @@
 //! How evenly a lock renews its leases.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -16,6 +17,26 @@ pub(crate) struct Delays {
     pub(crate) total_us: u64,
 }
 
+/// How many renewals ended in each tenth of a second of the measured part. A whole second would hide a short burst.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RenewalTimes(BTreeMap<u64, u64>);
+
+impl RenewalTimes {
+    pub(crate) fn record(&mut self, after_ns: u64) {
+        *self.0.entry(after_ns / 100_000_000).or_default() += 1;
+    }
+
+    /// Adds those of a worker.
+    pub(crate) fn add(&mut self, other: Self) {
+        other.0.into_iter().for_each(|(tenth, count)| *self.0.entry(tenth).or_default() += count);
+    }
+
+    /// The most in one tenth. `None` if there were none.
+    pub(crate) fn peak(&self) -> Option<u64> {
+        self.0.values().copied().max()
+    }
+}
+
 /// The peak of renewals, against the rate that the leases need.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct RenewalRate {
@@ -27,19 +48,27 @@ pub(crate) struct RenewalRate {
 }
 
 impl RenewalRate {
-    /// `None` unless leases needed renewals, and got some. `length` is that of the measured part.
-    pub(crate) fn of(timeline: &Timeline, ttl: Duration, length: Duration, delayed: Delays) -> Option<Self> {
+    /// `None` unless leases needed renewals, and got some. `length` is that of the measured part, through which the nodes
+    /// held `kept` more leases.
+    pub(crate) fn of(
+        timeline: &Timeline,
+        kept: u64,
+        ttl: Duration,
+        length: Duration,
+        delayed: Delays,
+    ) -> Option<Self> {
         let every_ns = duration_ns(ttl / 2).max(1);
         let holds = timeline.total(Phase::Hold);
         let needed: u64 = holds
             .iter_recorded()
             .map(|hold| hold.value_iterated_to() / every_ns * hold.count_at_value())
             .sum();
-        if needed == 0 || length.is_zero() {
+        if needed + kept == 0 || length.is_zero() {
             return None;
         }
+        let needed_per_s = needed as f64 / length.as_secs_f64() + kept as f64 * 1e9 / every_ns as f64;
         let peak_per_s = timeline.most_in_a_second(Phase::Renew)?;
-        Some(Self { peak_per_s, needed_per_s: needed as f64 / length.as_secs_f64(), delayed })
+        Some(Self { peak_per_s, needed_per_s, delayed })
     }
 }
 
@@ -74,7 +103,7 @@ mod tests {
         add(0, Phase::Hold, hold_ms, 100);
         renewals.iter().for_each(|&(second, count)| add(second, Phase::Renew, 1, count));
         let delayed = Delays { count: 4, total_us: 10_000 };
-        RenewalRate::of(&timeline, Duration::from_secs(1), Duration::from_secs(2), delayed)
+        RenewalRate::of(&timeline, 0, Duration::from_secs(1), Duration::from_secs(2), delayed)
     }
 
     #[test]

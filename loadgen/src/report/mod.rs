@@ -14,6 +14,7 @@ mod page;
 mod run;
 mod search;
 mod summary;
+mod svg;
 mod sweep;
 pub(crate) mod table;
 #[cfg(test)]
@@ -24,7 +25,9 @@ pub(crate) use folder::{
     ExtraFiles, FaultLine, Record, check_writable, compact_utc, from_rfc3339, is_run, read_run, rfc3339,
 };
 pub(crate) use hdr::{HdrFile, TimeUnit, read_files, read_percentiles};
-pub(crate) use page::{Act, save_run, write_comparison, write_demo, write_percentiles, write_report};
+pub(crate) use page::{
+    Act, save_run, write_comparison, write_demo, write_percentiles, write_renewal_chart, write_report,
+};
 pub(crate) use run::{
     Bounds, Environment, FailureCause, Failures, FaultParameters, LatencyTable, Machine, Merged, Outage,
     OutageKind, Parameters, Renewals, Run, SCHEMA, Server, ServerInfo, Usage, shareable_command,

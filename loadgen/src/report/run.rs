@@ -85,6 +85,12 @@ pub(crate) struct Run {
     pub(crate) round_trip_us: Option<f64>,
     pub(crate) contention: Contention,
     pub(crate) renewals: Renewals,
+    /// How many of the leases that nodes were to keep were granted.
+    #[serde(default)]
+    pub(crate) kept: u64,
+    /// Leases that ended before their release, out of all grants, including warm-up and cool-down. Missing in older runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) leases_lost: Option<Count>,
     /// Releases that no majority confirmed in time, including warm-up and cool-down. Missing in older runs.
     #[serde(default)]
     pub(crate) unconfirmed_releases: u64,
@@ -214,6 +220,9 @@ pub(crate) struct Parameters {
     pub(crate) skew: String,
     /// The distribution of arrivals: `poisson` or `constant`.
     pub(crate) arrivals: String,
+    /// How many leases each node keeps through the whole run. Older runs kept none.
+    #[serde(default)]
+    pub(crate) kept: u32,
     /// How long a lease is held, in microseconds.
     pub(crate) hold_us: u64,
     /// How long an acquisition waits for a held lease.
@@ -370,6 +379,9 @@ pub(crate) struct Renewals {
     /// How evenly they were spread. `None` unless leases needed renewals and got some.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rate: Option<RenewalRate>,
+    /// The most that ended within a tenth of a second. Missing in older runs, in merged ones, and if there were none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) peak_per_100ms: Option<u64>,
 }
 
 /// The resources that the run used.
@@ -401,6 +413,17 @@ impl Run {
     /// Granted acquisitions, out of all that were sent.
     pub(crate) fn granted_count(&self) -> Count {
         Count::new(self.granted.min(self.attempted), self.attempted)
+    }
+
+    /// Renewals that succeeded, out of all that ended. `None` if there were none.
+    pub(crate) fn renewed_count(&self) -> Option<Count> {
+        let Renewals { succeeded, attempted, .. } = self.renewals;
+        (attempted > 0).then(|| Count::new(succeeded.min(attempted), attempted))
+    }
+
+    /// The number of leases that are known to be lost.
+    pub(crate) fn lost(&self) -> u64 {
+        self.leases_lost.as_ref().map_or(0, |lost| lost.count)
     }
 
     /// A percentile of all acquisitions that were sent, in microseconds. It is infinite if it falls on one that was

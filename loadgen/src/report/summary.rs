@@ -80,11 +80,22 @@ pub(crate) fn remarks(run: &Run) -> Vec<String> {
             length(run.parameters.ttl_ms)
         ));
     }
+    remarks.extend(not_kept(run));
     remarks.extend(unused_endpoints(run));
     remarks.extend(outages(run));
     remarks.extend(left_out(run));
     remarks.extend(sharing(run));
     remarks
+}
+
+/// Says if nodes did not get all the leases that they were to keep.
+pub(crate) fn not_kept(run: &Run) -> Option<String> {
+    let nodes = run.shard.map_or(run.nodes as usize, |shard| shard.nodes(run.nodes).len());
+    let wanted = u64::from(run.parameters.kept) * nodes as u64;
+    (run.kept < wanted).then(|| {
+        let (lock, kept, wanted) = (title(&run.lock), whole(run.kept), whole(wanted));
+        format!("The lock {lock} granted only {kept} of the {wanted} leases to keep. Raise --wait, or lower --kept.")
+    })
 }
 
 /// Says if the program was built without optimisation.
@@ -148,6 +159,7 @@ pub(crate) fn workload(run: &Run) -> String {
         pairs,
         poll_us,
         latency_us,
+        kept,
         ..
     } = &run.parameters;
     let profile = if profile == "constant" { String::new() } else { format!(" ({profile})") };
@@ -156,17 +168,19 @@ pub(crate) fn workload(run: &Run) -> String {
         run.servers.as_ref().map(|servers| format!(", {}", counted(servers.len() as u64, "server")));
     let latency = (*latency_us > 0).then(|| format!(", {} ms of added latency", *latency_us as f64 / 1e3));
     let pairs = pairs.filter(|share| *share > 0.0).map(|share| format!(", {} pairs", percent(Some(share))));
+    let kept = (*kept > 0).then(|| format!(" that keep {} each", counted((*kept).into(), "lease")));
     let faults = match run.servers_with_outages().count() {
         out @ 1.. if faults.is_empty() => format!("unplanned outages of {}", counted(out as u64, "server")),
         _ => fault_kinds(faults),
     };
     format!(
-        "{} lock{}, scenario {}: {} nodes{}{}, {} ({skew}){}, {} {arrivals}{profile} for {}, held for {} ms, TTL {}, \
+        "{} lock{}, scenario {}: {} nodes{}{}{}, {} ({skew}){}, {} {arrivals}{profile} for {}, held for {} ms, TTL {}, \
          {faults}, seed {}",
         title(&run.lock),
         poll.unwrap_or_default(),
         run.scenario,
         run.nodes,
+        kept.unwrap_or_default(),
         servers.unwrap_or_default(),
         latency.unwrap_or_default(),
         counted(u64::from(*keys), "name"),
@@ -324,19 +338,25 @@ pub(crate) fn facts(run: &Run) -> Vec<(&'static str, String)> {
         run.round_trip_us.map(|us| ("round trip", format!("{} ms, the measured median", ms(Some(us))))),
     );
     facts.extend(against_perfect_queue(run).map(|text| ("perfect queue", text)));
-    if renewals.attempted > 0 {
+    facts.extend(run.leases_lost.as_ref().map(|Count { count, of, .. }| {
+        (
+            "leases lost",
+            format!("{} of {} ended before their release, warm-up included", whole(*count), whole(*of)),
+        )
+    }));
+    if let Some(Count { count, of, rate, .. }) = run.renewed_count() {
+        let slack =
+            renewals.slack_us.min.map(|us| format!(", at least {} ms before the deadline", ms(Some(us))));
+        let (count, of, grace) = (whole(count), whole(of), whole(renewals.grace));
+        let slack = slack.unwrap_or_default();
         facts.push((
             "renewals",
-            format!(
-                "{} of {} succeeded, {} by grace locks, at least {} ms before the deadline",
-                whole(renewals.succeeded),
-                whole(renewals.attempted),
-                whole(renewals.grace),
-                ms(renewals.slack_us.min)
-            ),
+            format!("{count} of {of} succeeded ({}), {grace} by grace locks{slack}", percent(rate)),
         ));
     }
-    facts.extend(renewals.rate.map(|rate| ("spread of renewals", rate.to_string())));
+    let burst = renewals.peak_per_100ms.map(|peak| format!("At most {} ended within 100 ms.", whole(peak)));
+    let spread: Vec<String> = renewals.rate.map(|rate| rate.to_string()).into_iter().chain(burst).collect();
+    facts.extend((!spread.is_empty()).then(|| ("spread of renewals", spread.join(" "))));
     if run.unconfirmed_releases > 0 {
         facts.push((
             "releases",

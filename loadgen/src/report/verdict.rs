@@ -55,8 +55,10 @@ pub(crate) fn verdicts(run: &Run) -> [Verdict; 3] {
 fn served(run: &Run) -> Verdict {
     let granted = run.granted_count();
     let share = granted.rate.unwrap_or(0.0);
+    let lost =
+        if run.lost() > 0 { format!(", but {} lost", counted(run.lost(), "lease")) } else { String::new() };
     let reason = format!(
-        "{} of {} acquisitions granted ({}; at least {})",
+        "{} of {} acquisitions granted ({}; at least {}){lost}",
         whole(granted.count),
         whole(granted.of),
         percent(granted.rate),

@@ -19,6 +19,9 @@ const POLL_MIN: Duration = Duration::from_millis(1);
 /// More than between any two regions. A login takes several round trips, and the peers give it two seconds.
 const LATENCY_MAX: Duration = Duration::from_millis(400);
 const DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// The most leases that all nodes keep together, and for how long. The checker stores all other grants until they end.
+const KEPT_MAX: u64 = 1_000_000;
+const KEPT_FOR_MAX: Duration = Duration::from_secs(15 * 60);
 /// Each paused node needs its own process.
 const PAUSED_NODES_MAX: usize = 64;
 /// Files that a process opens apart from its connections to endpoints.
@@ -93,7 +96,24 @@ fn check_load(load: &Load) -> Result<(), Error> {
     within("duration", load.duration, Duration::from_secs(1), DURATION_MAX)?;
     within("warm-up", load.warm_up, Duration::ZERO, hour)?;
     within("cool-down", load.cool_down, Duration::ZERO, hour)?;
+    check_kept(load)?;
     check_think(load)
+}
+
+fn check_kept(load: &Load) -> Result<(), Error> {
+    let kept = u64::from(load.kept) * u64::from(load.nodes);
+    if kept > KEPT_MAX {
+        return Err(
+            format!("the nodes would keep {kept} leases, and the limit is {KEPT_MAX}; lower --kept").into()
+        );
+    }
+    if kept > 0 && Duration::from_nanos(load.length_ns()) > KEPT_FOR_MAX {
+        let minutes = KEPT_FOR_MAX.as_secs() / 60;
+        return Err(
+            format!("a run with kept leases lasts {minutes} minutes at most; shorten --duration").into()
+        );
+    }
+    Ok(())
 }
 
 /// A node that pauses after each release makes one acquisition at a time, so it cannot keep up with any rate.

@@ -11,7 +11,7 @@ use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
 use crate::checker::Event;
 use crate::locks::{Cause, NotGranted};
-use crate::measure::{Counts, Delays, Interval};
+use crate::measure::{Counts, Delays, Interval, RenewalTimes};
 use crate::run::Plan;
 
 /// More than the histograms of all phases ever need.
@@ -58,6 +58,8 @@ pub(crate) enum Report {
 pub(crate) struct WorkerProgress {
     /// The samples since the last report.
     pub(crate) intervals: Vec<Interval>,
+    /// The renewals since the last report.
+    pub(crate) renewals: RenewalTimes,
     pub(crate) counts: Counts,
     /// Known only in the last report.
     pub(crate) delays: Delays,

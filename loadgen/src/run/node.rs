@@ -1,24 +1,28 @@
-//! One node: acquires, holds and releases a lease for each of its arrivals.
+//! One node: acquires, holds and releases a lease for each of its arrivals, and those that it keeps throughout.
 
 use std::sync::Arc;
 
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use crate::checker::{Event, FailedAcquisition, GrantRecord, grant_id};
 use crate::locks::{Client, Failure, Holding, Job};
 use crate::measure::{Phase, Probe};
 use crate::run::Plan;
 use crate::run::link::Report;
-use crate::run::outbox::{Gone, Outbox};
+use crate::run::outbox::{Call, Gone, Outbox};
 use crate::run::schedule::Arrival;
 use crate::scenario::Load;
-use crate::system::clock::{duration_ns, now_ns, sleep_until};
+use crate::system::clock::{duration_ns, now_ns, sleep_until, time_until};
 
 /// The most concurrent acquisitions of a node. Further arrivals are queued, and count as sent late.
 const UNDER_WAY_MAX: usize = 1_024;
 /// The most queued arrivals. Further ones are counted, but not sent.
 pub(crate) const QUEUE_MAX: usize = 4_096;
+
+/// The due time of what counts as no acquisition of the load. It lies outside the measured part of any run.
+const UNMEASURED_NS: u64 = u64::MAX;
 
 pub(crate) struct Node {
     pub(crate) id: u32,
@@ -37,7 +41,11 @@ impl Node {
         // A node that pauses after each release makes one acquisition at a time.
         let slots = Arc::new(Semaphore::new(if think.is_zero() { UNDER_WAY_MAX } else { 1 }));
         let mut under_way = JoinSet::new();
-        let mut grants = 0_u32;
+        let (mut grants, stop) = (node.plan.load.kept, CancellationToken::new());
+        for number in 0..grants {
+            let (node, stop) = (Arc::clone(&node), stop.child_token());
+            under_way.spawn(async move { node.keep(number, stop).await.unwrap_or_default() });
+        }
         while let Some(arrival) = arrivals.recv().await {
             let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { return };
             // Arrivals that are due while a node pauses must wait, and do not count as late.
@@ -53,7 +61,21 @@ impl Node {
             });
             while under_way.try_join_next().is_some() {}
         }
+        stop.cancel();
         while under_way.join_next().await.is_some() {}
+    }
+
+    /// Takes one of the node's kept leases when the run starts, and holds it until the run ends or is stopped.
+    async fn keep(&self, number: u32, stop: CancellationToken) -> Result<(), Gone> {
+        let Load { keys, kept, wait, .. } = self.plan.load;
+        let key = keys + self.id * kept + number;
+        sleep_until(self.start_ns).await;
+        let hold = time_until(self.start_ns + self.plan.load.length_ns());
+        let job = Job { name: self.plan.name(key), second_name: None, wait, hold, stop: Some(stop) };
+        let is_granted =
+            self.work(&job, self.outbox.call(), key, None, grant_id(self.id, number), UNMEASURED_NS).await?;
+        self.probe.kept(is_granted);
+        Ok(())
     }
 
     /// Serves an arrival. `ready_ns` is the earliest time at which the node could serve it.
@@ -68,22 +90,37 @@ impl Node {
             u32::try_from(grant_id / 2 * 37 % 100).is_ok_and(|turn| f64::from(turn) < pairs * 100.0);
         let second = second.filter(|&key| is_pair && key != arrival.key && self.plan.lock.takes_pairs);
         let name = |key| self.plan.name(key);
-        let job = Job { name: name(arrival.key), second_name: second.map(name), wait, hold };
+        let job = Job { name: name(arrival.key), second_name: second.map(name), wait, hold, stop: None };
+        self.work(&job, call, arrival.key, second, grant_id, due_ns).await.map(drop)
+    }
+
+    /// Does a job on one key or two, and reports it. Returns whether its lease was granted.
+    async fn work(
+        &self,
+        job: &Job,
+        call: Call<'_>,
+        key: u32,
+        second: Option<u32>,
+        grant_id: u64,
+        due_ns: u64,
+    ) -> Result<bool, Gone> {
         let granted = |granted_ns: u64| {
             call.answered();
             self.probe.record_for(due_ns, Phase::Acquire, granted_ns.saturating_sub(due_ns));
         };
-        let (node, key, call_ns) = (self.id, arrival.key, call.ns());
-        let holding = match self.lock.serve(&job, &granted).await {
+        let (node, call_ns) = (self.id, call.ns());
+        let holding = match self.lock.serve(job, &granted).await {
             Ok(holding) => holding,
             Err(refusal) => {
                 call.answered();
                 let unknown = refusal.failure == Failure::Unknown;
                 let event =
                     Event::Failure(FailedAcquisition { node, key, call_ns, end_ns: now_ns(), unknown });
-                return self.outbox.report(Report::Ended { event, due_ns, refusal: Some(refusal) }).await;
+                self.outbox.report(Report::Ended { event, due_ns, refusal: Some(refusal) }).await?;
+                return Ok(false);
             }
         };
+        self.probe.ended(holding.is_lost());
         let Holding { granted_ns, release_ns, released_ns, writes_ns, .. } = holding;
         self.probe.record_for(due_ns, Phase::Hold, release_ns.saturating_sub(granted_ns));
         self.probe.record_for(due_ns, Phase::Release, released_ns.saturating_sub(release_ns));
@@ -104,10 +141,10 @@ impl Node {
         if let Some((key, token)) = second.zip(holding.second_token) {
             let record = GrantRecord { grant_id: grant_id + 1, key, token: Some(token), ..record };
             let event = Event::Grant { record, writes_ns: writes_ns.clone() };
-            // It counts as no acquisition of its own, so it is reported like one of the warm-up.
-            self.outbox.report(Report::Ended { event, due_ns: self.start_ns, refusal: None }).await?;
+            self.outbox.report(Report::Ended { event, due_ns: UNMEASURED_NS, refusal: None }).await?;
         }
         let event = Event::Grant { record, writes_ns };
-        self.outbox.report(Report::Ended { event, due_ns, refusal: None }).await
+        self.outbox.report(Report::Ended { event, due_ns, refusal: None }).await?;
+        Ok(true)
     }
 }

@@ -84,7 +84,8 @@ impl Plan {
 
     /// How long a program may be silent while it owes an answer. A library without timeouts sits out each fault.
     pub(crate) fn patience(&self) -> Duration {
-        self.load.wait + self.load.hold + self.longest_fault + SILENCE_MAX
+        let kept_ns = if self.load.kept > 0 { self.load.length_ns() } else { 0 };
+        self.load.wait + self.load.hold.max(Duration::from_nanos(kept_ns)) + self.longest_fault + SILENCE_MAX
     }
 
     /// Keeps the run's leases apart from those of the servers' other users.

@@ -29,7 +29,7 @@ use crate::run::node::{Node, QUEUE_MAX};
 use crate::run::outbox::{Outbox, post};
 use crate::run::pacer::release;
 use crate::run::schedule::{Arrival, Schedule};
-use crate::system::clock::{cpu_ns, duration_ns, now_ns, time_until};
+use crate::system::clock::{cpu_ns, duration_ns, now_ns, sleep_until, time_until};
 use crate::system::process::{raise_priority, rss_kib_max, usage_of_group};
 
 /// The fewest threads of a worker. One may be busy with an acquisition for most of a millisecond, and another
@@ -168,10 +168,12 @@ impl WorkerRun {
         let (mut nodes, queues) = self.start_nodes(&outbox);
         let schedule = Schedule::new(&self.plan).map_err(io::Error::other)?;
         let (start_ns, probe) = (self.start_ns, self.probe.clone());
+        let kept_until_ns = if self.plan.load.kept > 0 { start_ns + self.plan.load.length_ns() } else { 0 };
         // When this task ends, it closes the queues, and the nodes end.
         let pacing = tokio::spawn(async move {
             let not_sent = |arrival: Arrival| probe.not_sent(start_ns.saturating_add(arrival.due_ns));
             release(schedule, start_ns, &queues, not_sent).await;
+            sleep_until(kept_until_ns).await;
         });
         let Some(not_voting) = self.wait(&mut nodes, orders, &outbox, &pacing).await? else { return Ok(()) };
         // The system forgets what a program has used when it ends.
@@ -256,7 +258,9 @@ impl WorkerRun {
         let (waiting, held) = outbox.waiting_and_held();
         let (intervals, counts) = self.probe.take().map_err(io::Error::other)?;
         let delays = self.probe.delays();
-        let progress = WorkerProgress { intervals, counts, delays, low_ns, waiting, held, not_voting };
+        let renewals = self.probe.take_renewals();
+        let progress =
+            WorkerProgress { intervals, renewals, counts, delays, low_ns, waiting, held, not_voting };
         outbox.report(Report::Progress(progress)).await.map_err(io::Error::other)
     }
 }

@@ -26,6 +26,8 @@ pub(crate) struct Load {
     /// The share of acquisitions that take a second key at the same time.
     #[serde(with = "text::percent")]
     pub(crate) pairs: f64,
+    /// How many leases each node takes when the run starts, and keeps until its end. Each has a name of its own.
+    pub(crate) kept: u32,
     #[serde(with = "text::time")]
     pub(crate) hold: Duration,
     #[serde(with = "text::time")]
@@ -73,6 +75,7 @@ impl Default for Load {
             keys: 200,
             skew: Skew::Uniform,
             pairs: 0.0,
+            kept: 0,
             hold: Duration::from_millis(2),
             ttl: Duration::from_secs(5),
             wait: Duration::from_secs(2),

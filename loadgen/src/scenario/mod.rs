@@ -66,7 +66,7 @@ macro_rules! builtin {
     };
 }
 
-pub(crate) const BUILTIN: [Builtin; 15] = builtin![
+pub(crate) const BUILTIN: [Builtin; 16] = builtin![
     "calm",
     "gc-pause",
     "partition",
@@ -76,6 +76,7 @@ pub(crate) const BUILTIN: [Builtin; 15] = builtin![
     "hung-endpoint",
     "clock-drift",
     "renewal-storm",
+    "deployment",
     "hot-key",
     "failover",
     "maintenance",

@@ -79,6 +79,16 @@ fn an_interrupt_ends_everything_and_leaves_an_incomplete_run() {
 }
 
 #[test]
+fn an_interrupt_releases_the_leases_that_nodes_keep() {
+    let _machine = crate::machine();
+    let mut running = Running::of("run --nodes 4 --kept 10 --rate 20 --ttl 20s --warm-up 0s --duration 10m");
+    running.signal(Signal::INT);
+    running.child.wait().unwrap();
+    let run = running.json();
+    assert_eq!((crate::count(&run["kept"]), crate::count(&run["leases_lost"]["count"])), (40, 0));
+}
+
+#[test]
 fn leases_that_outlast_an_interrupt_are_measured_with_the_latency() {
     let _machine = crate::machine();
     let load = "--nodes 4 --rate 100 --keys 1000000 --hold 5s --ttl 20s --warm-up 0s --duration 60s";

@@ -67,6 +67,9 @@ fn complaint(scenario: &Scenario) -> Option<&'static str> {
     if load.log != LogReader::None {
         return Some("simulated nodes log nothing; leave \"log\" out");
     }
+    if load.kept > 0 {
+        return Some("the simulator draws clients with many leases from the seed; leave \"kept\" out");
+    }
     if load.pairs > 0.0 {
         return Some("simulated nodes take one name at a time; leave \"pairs\" out");
     }
@@ -280,7 +283,8 @@ mod tests {
     #[test]
     fn every_scenario_that_ships_breaks_nothing_in_virtual_time() {
         for builtin in BUILTIN.iter().filter(|builtin| {
-            !builtin.name.starts_with("chaos") && !["failover", "maintenance"].contains(&builtin.name)
+            !builtin.name.starts_with("chaos")
+                && !["failover", "maintenance", "deployment"].contains(&builtin.name)
         }) {
             let mut scenario = builtin.scenario().unwrap();
             // Use a tenth of the load, because the faults already take most of the test's time.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use leasehold::protocol::engine::Smoothing;
 use leasehold::{
     AcquireError, AttemptReport, Client, ClientBuilder, EndpointState, Lease, LeaseRequest, LossReport,
     Observer, ReleaseError, RenewalReport, Tls,
@@ -35,6 +36,24 @@ pub(crate) const LEASEHOLD: Driver = Driver {
     prepare: |setup| votes::prepare(setup).boxed(),
     connect: |setup| async { Ok(Arc::new(Quorum::connect(setup).await?) as _) }.boxed(),
 };
+
+pub(super) const NO_BUCKET: Driver = Driver {
+    id: "leasehold-no-bucket",
+    title: "leasehold-no-bucket",
+    about: "leasehold without its token bucket; renewals are still due at random moments",
+    ..LEASEHOLD
+};
+
+pub(super) const NO_SMOOTHING: Driver = Driver {
+    id: "leasehold-no-smoothing",
+    title: "leasehold-no-smoothing",
+    about: "leasehold without its token bucket, and with every renewal at half of the TTL",
+    ..LEASEHOLD
+};
+
+/// leasehold, and the variants that show what its smoothing of renewals buys.
+pub(super) const VARIANTS: [(Driver, Smoothing); 3] =
+    [(LEASEHOLD, Smoothing::Full), (NO_BUCKET, Smoothing::NoBucket), (NO_SMOOTHING, Smoothing::None)];
 
 /// The library's default. The library limits it to 40 % of the TTL.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
@@ -101,6 +120,9 @@ fn with_other_names(endpoints: &[String], node: u32) -> Vec<String> {
 fn builder(setup: &Setup, endpoints: &[String]) -> Result<ClientBuilder, ConnectError> {
     let mut builder =
         Client::builder().ttl(setup.ttl).request_timeout(REQUEST_TIMEOUT.min(setup.ttl * 2 / 5));
+    if let Some((_, smoothing)) = VARIANTS.into_iter().find(|(lock, _)| *lock == setup.lock) {
+        builder = builder.smoothing(smoothing);
+    }
     if let Some(namespace) = &setup.namespace {
         builder = builder.namespace(namespace);
     }

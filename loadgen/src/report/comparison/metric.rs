@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use crate::checker::Count;
 use crate::report::run::Run;
-use crate::report::table::{decimal, ms, per_second, percent};
+use crate::report::table::{decimal, ms, per_second, percent, whole};
 
 /// A metric of a run.
 #[derive(Clone, Copy)]
@@ -26,6 +26,8 @@ pub(crate) enum Unit {
     Share,
     /// Seconds of processor time.
     Processor,
+    /// A whole number.
+    Count,
     Plain,
 }
 
@@ -37,7 +39,7 @@ impl Unit {
             Self::PerSecond => "1/s",
             Self::Share => "share",
             Self::Processor => "s",
-            Self::Plain => "",
+            Self::Count | Self::Plain => "",
         }
     }
 }
@@ -86,7 +88,7 @@ impl Metric {
     pub(crate) const RETRIES: Self =
         Self::measured("retries", "retries per grant", Unit::Plain, |run| run.contention.retries_per_grant);
 
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 23] = [
         Self::GRANTED,
         Self::counted("exclusion_violations", "double acquisitions", |run| {
             Some(run.safety.exclusion_violations.clone())
@@ -99,6 +101,8 @@ impl Metric {
             Some(run.safety.stale_writes_accepted.clone())
         }),
         Self::counted("done_twice", "work done twice", |run| run.safety.done_twice.clone()),
+        Self::counted("lost", "leases lost", |run| run.leases_lost.clone()),
+        Self::counted("renewed", "renewals that succeeded", Run::renewed_count),
         Self::counted("contention", "contention: met a holder", |run| run.contention.met_a_holder.clone()),
         Self::percentile("p50", "acquire p50", 0.5),
         Self::percentile("p90", "acquire p90", 0.9),
@@ -108,6 +112,12 @@ impl Metric {
         Self::measured("rate", "grants per second", Unit::PerSecond, |run| Some(run.achieved_per_s)),
         Self::RETRIES,
         Self::measured("handoff_p50", "hand-over p50", Unit::Time, |run| run.contention.handoff_us.p50),
+        Self::measured("renewal_peak", "most renewals in 1 s", Unit::Count, |run| {
+            Some(run.renewals.rate?.peak_per_s as f64)
+        }),
+        Self::measured("renewal_burst", "most renewals in 100 ms", Unit::Count, |run| {
+            Some(run.renewals.peak_per_100ms? as f64)
+        }),
         Self::measured("client_cpu", "processor time of nodes", Unit::Processor, |run| {
             Some(run.usage.client_cpu_s)
         }),
@@ -166,7 +176,12 @@ impl Metric {
         matches!(self.name, "exclusion_violations" | "stale_writes_accepted" | "done_twice")
     }
 
-    /// Whether this counts violations, of which people think in numbers rather than shares.
+    /// Whether people think of this count in numbers rather than shares.
+    pub(crate) fn is_number(&self) -> bool {
+        self.is_violation() || self.name == "lost"
+    }
+
+    /// Whether this counts violations.
     pub(crate) fn is_violation(&self) -> bool {
         self.must_be_zero() || matches!(self.name, "stale_holder_overlaps" | "stale_writes")
     }
@@ -184,6 +199,12 @@ impl Metric {
             Unit::PerSecond => per_second(value),
             Unit::Share => percent(Some(value)),
             Unit::Processor => format!("{} s", decimal(value)),
+            #[expect(
+                clippy::cast_possible_truncation,
+                clippy::cast_sign_loss,
+                reason = "saturates; never negative"
+            )]
+            Unit::Count => whole(value.round() as u64),
             Unit::Plain => decimal(value),
         }
     }

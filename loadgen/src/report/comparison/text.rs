@@ -10,7 +10,7 @@ use super::{
 use crate::checker::Count;
 use crate::report::doubt::Doubt;
 use crate::report::run::Run;
-use crate::report::summary::{debug_build, left_out};
+use crate::report::summary::{debug_build, left_out, not_kept};
 use crate::report::table::{
     DOUBT, INVALID, MARK, MAY_BE_OFF, NOTHING, Table, counted, percent, seconds, whole,
 };
@@ -46,7 +46,16 @@ pub(crate) fn verdict_lines(groups: &[Group<'_>]) -> Vec<String> {
             (None, Some(us), _) => format!(", p99 {} ({MAY_BE_OFF})", Metric::P99.show(us)),
             (None, None, _) => String::new(),
         };
-        format!("{} {}, granted {}{p99}", group.name, safety(group), percent(group.value(&Metric::GRANTED)))
+        let lost = match group.runs.iter().map(|run| run.lost()).sum() {
+            0 => String::new(),
+            lost => format!(", lost {}", counted(lost, "lease")),
+        };
+        format!(
+            "{} {}, granted {}{lost}{p99}",
+            group.name,
+            safety(group),
+            percent(group.value(&Metric::GRANTED))
+        )
     });
     described.collect()
 }
@@ -190,7 +199,7 @@ pub(crate) fn notes(groups: &[Group<'_>]) -> Vec<String> {
             if let Some(crowding) = run.crowding() {
                 add(format!("The times of {}, seed {}, {MAY_BE_OFF}: {crowding}.", group.name, run.seed));
             }
-            left_out(run).into_iter().chain(debug_build(run)).for_each(&mut add);
+            left_out(run).into_iter().chain(not_kept(run)).chain(debug_build(run)).for_each(&mut add);
             if let Some(program) = &run.program {
                 add(format!("{} is {program}.", group.name));
             }

@@ -23,7 +23,7 @@ enum Bound {
     Change(f64),
     /// The group's own value, in the metric's unit.
     Value(f64),
-    /// The number of violations in all runs of the group.
+    /// The number of violations or losses in all runs of the group.
     Count(f64),
 }
 
@@ -79,11 +79,13 @@ impl FromStr for Threshold {
                 return Err(ThresholdError::Form);
             }
             Bound::Change(number / 100.0)
-        } else if metric.is_violation() && unit.is_empty() && number.fract() == 0.0 {
+        } else if metric.is_number() && unit.is_empty() && number.fract() == 0.0 {
             Bound::Count(number)
         } else {
             let factor = match (metric.unit, unit) {
-                (Unit::Time, "us") | (Unit::PerSecond, "" | "/s") | (Unit::Plain | Unit::Share, "") => 1.0,
+                (Unit::Time, "us")
+                | (Unit::PerSecond, "" | "/s")
+                | (Unit::Count | Unit::Plain | Unit::Share, "") => 1.0,
                 (Unit::Processor, "" | "s") => 1.0,
                 (Unit::Time, "ms") => 1e3,
                 (Unit::Time, "s") => 1e6,

@@ -8,13 +8,14 @@ use crate::report::run::Run;
 use crate::report::table::{counted, percent};
 
 /// The parameters in which runs may differ on request, by the names of their options.
-const VARIABLE: [&str; 16] = [
+const VARIABLE: [&str; 17] = [
     "nodes",
     "rate",
     "profile",
     "arrivals",
     "keys",
     "skew",
+    "kept",
     "hold",
     "ttl",
     "wait",

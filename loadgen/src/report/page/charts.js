@@ -12,6 +12,7 @@ const kinds = {
   percentiles: { x: percentile, incrs: [1, 2, 3], y: time, log: true, title: "latency by percentile" },
   time: { x: (s) => s + " s", y: time, log: true, title: "latency over time", lanes: true },
   rate: { x: (s) => s + " s", y: rate, log: false, title: "acquisitions per second", lanes: true },
+  renewals: { x: (s) => s + " s", y: rate, log: false, title: "renewals per second", lanes: true },
 };
 
 // Each kind of fault or violation has a lane above the plot, so that many short ones leave the lines readable.

@@ -1,6 +1,7 @@
 //! The data of the charts, as JSON. `charts.js` draws a chart for each key.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
@@ -110,6 +111,7 @@ pub(super) fn run_charts(record: &Record) -> Value {
         "percentiles": percentiles(&curves.collect::<Vec<_>>()),
         "time": chart(axis.seconds(), times),
         "rate": chart(axis.seconds(), rates),
+        "renewals": chart(axis.seconds(), columns.renewal_lines("", [Style::Solid(0), Style::Solid(1)])),
         "lanes": lanes,
     })
 }
@@ -117,7 +119,7 @@ pub(super) fn run_charts(record: &Record) -> Value {
 /// A line for the valid runs of each group together, and one for its invalid runs. `records` has those of each group.
 pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Value {
     let axis = TimeAxis::of(&records.concat());
-    let (mut curves, mut times, mut rates) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut curves, mut times, mut rates, mut renewals) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (colour, (group, records)) in groups.iter().zip(records).enumerate() {
         let (valid, invalid): (Vec<&Record>, Vec<&Record>) =
             records.iter().partition(|record| record.run.unusable_because().is_none());
@@ -135,6 +137,10 @@ pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) 
         rates.push(series(&format!("granted, {}", group.name), Style::Solid(colour), granted));
         let refused = columns.rates(|column| column.refused);
         rates.push(series(&format!("refused, {}", group.name), Style::Refused(colour), refused));
+        renewals.extend(
+            columns
+                .renewal_lines(&format!(", {}", group.name), [Style::Solid(colour), Style::Refused(colour)]),
+        );
     }
     // With other loads, each group would have a perfect queue of its own.
     let same_load =
@@ -149,6 +155,7 @@ pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) 
         "percentiles": percentiles(&curves),
         "time": chart(axis.seconds(), times),
         "rate": chart(axis.seconds(), rates),
+        "renewals": chart(axis.seconds(), renewals),
         "lanes": comparison_lanes(groups, records),
     })
 }
@@ -161,6 +168,14 @@ pub(super) fn file_chart(groups: &[FileGroup<'_>]) -> Value {
         })
     });
     percentiles(&curves.collect::<Vec<_>>())
+}
+
+/// The mean rate of renewals in these runs, for each part of the time.
+pub(super) fn renewals_per_second(records: &[&Record]) -> Vec<(Range<u32>, f64)> {
+    let axis = TimeAxis::of(records);
+    let columns = axis.columns(records, |record| &record.timeline);
+    let seconds = axis.seconds().map(|second| second..second + axis.width_s);
+    seconds.zip(columns.rates(|column| column.renewals as f64)).collect()
 }
 
 fn perfect_p99(axis: &TimeAxis, records: &[&Record]) -> Value {
@@ -268,6 +283,9 @@ fn refused_per_s(run: &Run, second: u32, is_reason: impl Fn(&str) -> bool) -> f6
 struct Column {
     acquire: Histogram<u64>,
     sent: u64,
+    renewals: u64,
+    /// Losses that the lock reported.
+    lost: u64,
     refused: f64,
     /// The column's length, times the number of runs.
     run_s: f64,
@@ -297,7 +315,14 @@ impl TimeAxis {
             let refused = records.iter().map(|record| refused_per_s(&record.run, second, |_| true));
             let length_s = f64::from(self.width_s.min(own_s - second));
             let run_s = length_s * records.len() as f64;
-            Column { acquire: new_histogram(), sent: 0, refused: refused.sum::<f64>() * length_s, run_s }
+            Column {
+                acquire: new_histogram(),
+                sent: 0,
+                renewals: 0,
+                lost: 0,
+                refused: refused.sum::<f64>() * length_s,
+                run_s,
+            }
         };
         let mut columns: Vec<Column> = self.seconds().filter(|second| *second < own_s).map(column).collect();
         let seconds = records.iter().flat_map(|record| timeline(record).seconds());
@@ -307,6 +332,8 @@ impl TimeAxis {
             match phase {
                 Phase::Acquire => column.acquire.add(histogram).unwrap_or_default(),
                 Phase::DueToSent => column.sent += histogram.len(),
+                Phase::Renew => column.renewals += histogram.len(),
+                Phase::LossNotice => column.lost += histogram.len(),
                 _ => {}
             }
         }
@@ -333,6 +360,16 @@ impl Columns {
             let ns = (among_granted <= 1.0).then(|| acquire.value_at_quantile(among_granted));
             ns.filter(|ns| *ns >= acquire.low()).map(ms)
         })
+    }
+
+    /// The lines of renewals and of lost leases, unless there are none. `suffix` ends their names.
+    fn renewal_lines(&self, suffix: &str, [renewals, lost]: [Style; 2]) -> Vec<Value> {
+        let line = |name: &str, style, count: fn(&Column) -> f64| {
+            let is_any = self.rates(count).any(|rate| rate > 0.0);
+            is_any.then(|| series(&format!("{name}{suffix}"), style, self.rates(count)))
+        };
+        let renewals = line("renewals", renewals, |column| column.renewals as f64);
+        renewals.into_iter().chain(line("leases lost", lost, |column| column.lost as f64)).collect()
     }
 
     /// A count of each column, per second and run.

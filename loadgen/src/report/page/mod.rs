@@ -6,6 +6,7 @@
 mod charts;
 mod demo;
 mod lifelines;
+mod renewal_chart;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,6 +27,7 @@ use crate::system::Error;
 use charts::{comparison_charts, file_chart, run_charts};
 pub(crate) use demo::{Act, write_demo};
 use lifelines::lifelines;
+use renewal_chart::renewal_chart;
 
 const STYLE: &str = concat!(include_str!("uplot.min.css"), include_str!("style.css"));
 const SCRIPTS: &str = concat!(include_str!("uplot.min.js"), "\n", include_str!("charts.js"));
@@ -61,6 +63,7 @@ pub(super) fn run_page(record: &Record) -> String {
         h2 { "Over time" }
         div.chart data-chart="time" {}
         div.chart data-chart="rate" {}
+        @if run.renewals.attempted > 0 { div.chart data-chart="renewals" {} }
         p.note { (GAP) }
         @if !failures.rows.is_empty() { h2 { "Not granted" } (failures.html()) }
         @if !names.rows.is_empty() { h2 { "Names in demand" } (names.html()) }
@@ -191,6 +194,10 @@ pub(crate) fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: 
         @if invalid > 0 { (times_may_be_off(&format!("{invalid} of {} runs are invalid. {DASHED}", records.len()))) }
         h2 { "Granted and refused" }
         div.chart data-chart="rate" {}
+        @if records.iter().any(|record| record.run.renewals.attempted > 0) {
+            h2 { "Renewals" }
+            div.chart data-chart="renewals" {}
+        }
         h2 { "Figures" }
         (figures(groups).html())
         ul { @for sentence in sentences(groups).into_iter().chain(notes(groups)) { li { (sentence) } } }
@@ -207,6 +214,18 @@ pub(crate) fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: 
         } }
     };
     write(file, &page(&title, &body, &saved.charts(groups)))
+}
+
+/// Writes a chart of these groups' renewals over time, if they have any. `folders` are the folders of their runs.
+pub(crate) fn write_renewal_chart(
+    folders: &[PathBuf],
+    groups: &[Group<'_>],
+    file: &Path,
+) -> Result<(), Error> {
+    let saved = Saved::read(folders)?;
+    let locks =
+        groups.iter().map(|group| (group.name.as_str(), saved.of(group).map(|(_, record)| record).collect()));
+    renewal_chart(&locks.collect::<Vec<_>>()).map_or(Ok(()), |svg| write(file, &svg))
 }
 
 /// Writes a page with the percentiles of HDR files: their table, its notes, and a chart for each tag that is compared.

@@ -1,23 +1,19 @@
-//! The chart of a sweep, as SVG. It needs no script or font, so GitHub shows it.
+//! The chart of a sweep, as SVG.
 
 use maud::{Markup, html};
 
 use super::{Axis, PERFECT_QUEUE, Point, Source, Sweep};
 use crate::report::comparison::{Group, Metric, ends};
+use crate::report::svg::{COLOURS, GRID, INK, MUTED, Scale, WIDTH};
 use crate::report::table::{counted, whole};
 
-const WIDTH: f64 = 900.0;
 const PLOT_HEIGHT: f64 = 330.0;
 /// The height of a line of text.
 const LINE: f64 = 22.0;
 /// How far above a plot levels are marked that a lock did not serve.
 const UNSERVED: f64 = 16.0;
-/// Distinguishable for colour-blind readers, and on white and dark pages.
-const COLOURS: [&str; 6] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#8a6d00", "#56788f"];
 /// For the polling intervals of one lock.
 const DASHES: [&str; 3] = ["none", "8 5", "12 4 2 4"];
-const INK: &str = "#17212b";
-const MUTED: &str = "#5a6773";
 const BAD: &str = "#b3261e";
 
 /// A line of the chart.
@@ -28,31 +24,6 @@ struct Line {
     is_unsafe: bool,
     /// One for each level.
     points: Vec<Option<Point>>,
-}
-
-/// Maps values to positions.
-struct Scale {
-    /// Whether equal factors have equal distances.
-    is_logarithmic: bool,
-    values: (f64, f64),
-    positions: (f64, f64),
-}
-
-impl Scale {
-    fn at(&self, value: f64) -> f64 {
-        let [value, first, last] = [value, self.values.0, self.values.1]
-            .map(|value| if self.is_logarithmic { value.ln() } else { value });
-        let share = if last > first { ((value - first) / (last - first)).clamp(0.0, 1.0) } else { 0.5 };
-        let position = self.positions.0 + share * (self.positions.1 - self.positions.0);
-        (position * 10.0).round() / 10.0
-    }
-
-    /// Round values within a logarithmic scale.
-    fn ticks(&self) -> impl Iterator<Item = f64> {
-        let (first, last) = self.values;
-        let round = (0..12).flat_map(|decade| [1.0, 2.0, 5.0].map(|digit| digit * 10_f64.powi(decade) / 1e3));
-        round.filter(move |value| (first..=last).contains(value))
-    }
 }
 
 impl Sweep<'_> {
@@ -162,7 +133,7 @@ impl Sweep<'_> {
         let bottom = y.positions.0;
         html! {
             @for tick in y.ticks() {
-                line x1=(left) x2=(right) y1=(y.at(tick)) y2=(y.at(tick)) stroke="#dde3e8" {}
+                line x1=(left) x2=(right) y1=(y.at(tick)) y2=(y.at(tick)) stroke=(GRID) {}
                 text x=(left - 8.0) y=(y.at(tick) + 5.0) text-anchor="end" fill=(MUTED) { (show(tick)) }
             }
             g fill=(MUTED) text-anchor="middle" {

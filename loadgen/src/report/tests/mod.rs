@@ -100,6 +100,7 @@ fn run() -> Run {
             keys: 200,
             skew: "zipf:1.0".to_owned(),
             arrivals: "poisson".to_owned(),
+            kept: 0,
             hold_us: 2_000,
             wait_ms: 2_000,
             ttl_ms: 5_000,
@@ -162,7 +163,10 @@ fn run() -> Run {
             slack_us: Slack { min: Some(2_400_000.0), count: 6, ..Slack::default() },
             grace: 0,
             rate: None,
+            peak_per_100ms: None,
         },
+        kept: 0,
+        leases_lost: None,
         unconfirmed_releases: 0,
         safety: safety(Some(100)),
         usage: Usage {

@@ -15,7 +15,7 @@ use tempfile::TempPath;
 
 use crate::checker::{Checker, Event, HistoryWriter, Machines, Safety, Watermarks};
 use crate::locks::{Cause, Failure, Needs, NotGranted};
-use crate::measure::{CodecError, Counts, Timeline};
+use crate::measure::{CodecError, Counts, RenewalTimes, Timeline};
 use crate::report::{FailureCause, Failures, FaultLine, OutageKind, Server};
 use crate::run::Plan;
 use crate::run::link::{Report, WorkerProgress, WorkerUsage};
@@ -45,6 +45,7 @@ pub(crate) struct RunRecorder {
     /// One for each server that the lock uses.
     outages: Vec<OutageLog>,
     pub(crate) timeline: Timeline,
+    pub(super) renewals: RenewalTimes,
     /// The last report of each worker.
     workers: BTreeMap<usize, WorkerProgress>,
     /// Acquisitions of the measured part that were granted, even if later.
@@ -101,6 +102,7 @@ impl RunRecorder {
             history,
             faults: Vec::new(),
             timeline: Timeline::default(),
+            renewals: RenewalTimes::default(),
             workers: BTreeMap::new(),
             granted: 0,
             granted_in_time: 0,
@@ -132,6 +134,7 @@ impl RunRecorder {
                 let intervals = std::mem::take(&mut progress.intervals).into_iter();
                 let added = intervals.map(|interval| self.timeline.add(interval));
                 added.collect::<Result<(), CodecError>>().map_err(io::Error::other)?;
+                self.renewals.add(std::mem::take(&mut progress.renewals));
                 for (at_ns, causes) in std::mem::take(&mut progress.not_voting) {
                     self.votes_changed(&causes, at_ns);
                 }
@@ -258,6 +261,9 @@ impl RunRecorder {
             renewed: self.sum(|worker| worker.counts.renewed),
             renewed_by_grace: self.sum(|worker| worker.counts.renewed_by_grace),
             unconfirmed_releases: self.sum(|worker| worker.counts.unconfirmed_releases),
+            ended: self.sum(|worker| worker.counts.ended),
+            lost: self.sum(|worker| worker.counts.lost),
+            not_kept: self.sum(|worker| worker.counts.not_kept),
         }
     }
 

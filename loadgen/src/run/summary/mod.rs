@@ -4,7 +4,7 @@ mod perfect_queue;
 
 use std::time::{Duration, SystemTime};
 
-use crate::checker::Violations;
+use crate::checker::{Count, Violations};
 use crate::measure::{Delays, Phase, RenewalRate};
 use crate::report::{
     Bounds, Conditions, Environment, ExtraFiles, FaultParameters, LatencyTable, Parameters, Record, Renewals,
@@ -57,6 +57,7 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
         count: recorder.sum(|worker| worker.delays.count),
         total_us: recorder.sum(|worker| worker.delays.total_us),
     };
+    let kept = (u64::from(plan.load.kept) * plan.nodes().len() as u64).saturating_sub(counts.not_kept);
     let findings = recorder.checker.finish();
     let attempts = timeline.latency(Phase::Attempt).count;
     let conditions = Conditions {
@@ -107,8 +108,11 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
             succeeded: counts.renewed,
             slack_us: timeline.slack(),
             grace: counts.renewed_by_grace,
-            rate: RenewalRate::of(timeline, plan.load.ttl, length, delays),
+            rate: RenewalRate::of(timeline, kept, plan.load.ttl, length, delays),
+            peak_per_100ms: recorder.renewals.peak(),
         },
+        kept,
+        leases_lost: Some(Count::new(counts.lost, counts.ended)),
         unconfirmed_releases: counts.unconfirmed_releases,
         safety: findings.safety,
         usage,
@@ -161,6 +165,7 @@ fn parameters(plan: &Plan, in_memory: bool) -> Parameters {
         keys: plan.load.keys,
         skew: plan.load.skew.to_string(),
         arrivals: plan.load.arrivals.to_string(),
+        kept: plan.load.kept,
         hold_us: duration_ns(plan.load.hold) / 1_000,
         wait_ms: ms(plan.load.wait),
         ttl_ms: ms(plan.load.ttl),

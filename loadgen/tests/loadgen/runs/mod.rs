@@ -4,6 +4,7 @@ mod comparisons;
 mod conditions;
 mod latency;
 mod pages;
+mod renewals;
 mod sweeps;
 
 use std::fs;
