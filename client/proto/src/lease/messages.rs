@@ -13,7 +13,7 @@ use crate::time::Moment;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Renewal {
-    /// In the background, at about half of the TTL.
+    /// In the background, at about half of the TTL. The first renewal may come after a quarter of it.
     #[default]
     Auto,
     /// Only when the holder calls `LeaseHandle::renew`.

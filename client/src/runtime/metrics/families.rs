@@ -135,7 +135,7 @@ const FAMILIES: &[Family] = &[
     Family {
         kind: Kind::Gauge,
         name: "renewals_due",
-        help: "Renewals that wait for the token bucket, for their batch, or for the end of an outage.",
+        help: "Renewals that wait for the token bucket, for their batch, for a link, or for the end of an outage.",
         write: |out, of| out.number(read(&of.figures.renewals_due)),
     },
     Family {
