@@ -200,6 +200,18 @@ async fn an_error_names_the_clients_own_queues_only_if_they_cost_the_lease() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_error_names_a_backlog_that_follows_an_outage() {
+    let scene = Scene::new(Duration::ZERO).await;
+    let leases = scene.hold(3_000, 2 * SECOND, Renewal::Auto).await;
+    set_round_trip(&scene.endpoints, ms(40));
+    sleep(ms(400)).await;
+    scene.hang_two(ms(1_250)).await;
+    let texts = losses(leases).await;
+    let blaming = texts.iter().filter(|text| text.contains("this client's own queues")).count();
+    assert!(texts.len() > 1_000 && blaming == texts.len(), "{blaming} of {}", texts.len());
+}
+
+#[tokio::test(start_paused = true)]
 async fn hangs_raise_the_default_ttl_for_a_minute() {
     let scene = Scene::new(ms(2)).await;
     let request = |number| scene.client.lease(format!("job:{number}")).acquire();

@@ -91,6 +91,14 @@ impl ActiveLease {
         }
     }
 
+    /// When to look for a backlog once more after the warning, which an outage may have covered. The holder must know the
+    /// result before its deadline.
+    fn backlog_check_at(&self, now: Moment) -> Option<Moment> {
+        let (warn_at, notice_at) = (self.machine.warn_at(), self.machine.notice_at());
+        let at = notice_at.minus_ns(notice_at.ns_since(warn_at) / 8);
+        (self.awaited.is_some() && (warn_at..at).contains(&now)).then_some(at)
+    }
+
     fn status(&self) -> LeaseStatus {
         LeaseStatus {
             deadline: self.machine.deadline(),
@@ -213,7 +221,10 @@ impl Engine {
         if demand != held.demand {
             self.limiter.handle_demand(now, std::mem::replace(&mut held.demand, demand), demand);
         }
-        let at = [held.machine.poll_timeout(), held.take_by, held.release_at].into_iter().flatten().min();
+        let at = [held.machine.poll_timeout(), held.take_by, held.release_at, held.backlog_check_at(now)]
+            .into_iter()
+            .flatten()
+            .min();
         self.timers.set(Timer::Lease(id), &mut held.timer, at);
         if let Some(request) = held.machine.poll_request() {
             let subject = held.subject.clone();

@@ -142,8 +142,13 @@ impl RequestQueue {
         Some(request)
     }
 
+    /// A kept release of the same name goes first, or the renewal would find the lock of that earlier owner.
     fn pop_renewal(&mut self) -> Option<QueuedRequest> {
-        self.renewals.pop_first().map(|(_, request)| request)
+        let first = self.renewals.first_entry()?;
+        match self.late.iter().position(|release| release.operation.name == first.get().operation.name) {
+            Some(place) => self.late.remove(place),
+            None => Some(first.remove()),
+        }
     }
 
     /// Releases that were kept during an outage come first, unless they have expired.
@@ -255,6 +260,15 @@ mod tests {
     fn an_acquisition_never_overtakes_an_earlier_release() {
         let lanes = [vec![Lane::Holder; 8], vec![Lane::Acquisition]].concat();
         assert_eq!(owners(&mut queue_of(lanes)).last(), Some(&8));
+    }
+
+    #[test]
+    fn a_renewal_overtakes_kept_releases_except_those_of_its_name() {
+        let mut queue = queue_of([renewal(10)]);
+        let mut other = request(1, Lane::Holder);
+        other.operation.name = LeaseName::new("other").expect("a name");
+        [other, request(2, Lane::Holder)].into_iter().for_each(|release| queue.keep(NOW, release));
+        assert_eq!(owners(&mut queue), [2, 0, 1]);
     }
 
     #[test]

@@ -60,6 +60,8 @@ pub struct HeldLease {
     shortfall: Shortfall,
     round: Round,
     rounds: VecDeque<ActiveRound>,
+    /// When the first renewal began that no majority has confirmed. Its round may be forgotten.
+    unconfirmed_since: Option<Moment>,
     renewal: RenewalTimer,
     /// When to set the lock on endpoints that have not voted for it. `None` if this is done or not needed.
     grow_at: Option<Moment>,
@@ -102,6 +104,7 @@ impl HeldLease {
             shortfall: Shortfall::default(),
             round: Round::default(),
             rounds: VecDeque::new(),
+            unconfirmed_since: None,
             renewal: RenewalTimer::new(&params, is_provisional),
             grow_at,
             warned: false,
@@ -276,6 +279,7 @@ impl HeldLease {
                 self.begin(Purpose::Grace, now, ttl_ms.saturating_mul(10).min(self.ttl_ms_max));
             } else {
                 self.begin(Purpose::Renew, now, ttl_ms);
+                self.unconfirmed_since.get_or_insert(now);
             }
             self.renewal.schedule_retry(now, ttl_ms, self.round);
         }
@@ -395,8 +399,7 @@ impl HeldLease {
         let is_in_maintenance = self.failovers && self.rounds.iter().any(ActiveRound::is_held_up);
         let is_late = self.deadline.minus_ns(self.part_ns(4)) <= now;
         // The holder may ask for several renewals at once. Give the first one time for its replies.
-        let began = self.rounds.iter().find(|active| active.is_unconfirmed()).map(|active| active.t0);
-        let is_overdue = began.is_some_and(|t0| t0.plus_ns(self.part_ns(10)) <= now);
+        let is_overdue = self.unconfirmed_since.is_some_and(|t0| t0.plus_ns(self.part_ns(10)) <= now);
         is_late && is_overdue && !is_tried && !is_contested && !is_in_maintenance && !self.degraded
     }
 
@@ -409,7 +412,7 @@ impl HeldLease {
     /// When to warn the holder: a fifth of the TTL before the deadline.
     #[must_use]
     pub fn warn_at(&self) -> Moment {
-        self.deadline.minus_ns(self.part_ns(5))
+        self.deadline.minus_ns(self.renewal.term_ns(self.ttl_ms) / 5)
     }
 
     /// A part of the TTL.
@@ -495,7 +498,7 @@ impl HeldLease {
                 {
                     self.renewal.bring_forward(active.t0);
                 } else {
-                    self.renewal.handle_failure(active.t0, self.ttl_ms, round);
+                    self.renewal.handle_failure(active.t0, self.deadline, self.ttl_ms, round);
                 }
             }
             (Progress::Open, Purpose::Renew) if active.has_majority() => self.voters = active.voters(),
@@ -536,6 +539,8 @@ impl HeldLease {
         self.warned = false;
         self.is_backlogged = false;
         self.forget_rounds_before(active.round);
+        self.unconfirmed_since =
+            self.rounds.iter().find(|later| later.is_unconfirmed()).map(|later| later.t0);
         self.events.push_back(LeaseEvent::Renewed { t0: active.t0, old_deadline, grace });
     }
 

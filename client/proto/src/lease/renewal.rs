@@ -107,15 +107,23 @@ impl RenewalTimer {
         self.at = now.plus_ns(self.pause_ns(ttl_ms, round).max(self.round_ns.saturating_mul(3) / 2));
     }
 
-    /// Handles a round that began at `t0`, and has failed. There are no more replies to wait for.
-    pub(super) fn handle_failure(&mut self, t0: Moment, ttl_ms: u32, round: Round) {
-        self.bring_forward(t0.plus_ns(self.pause_ns(ttl_ms, round)));
+    /// Handles a round that began at `t0`, and has failed. There are no more replies to wait for. Nothing tells the client
+    /// when endpoints stop refusing, so the last attempts come closer together.
+    pub(super) fn handle_failure(&mut self, t0: Moment, deadline: Moment, ttl_ms: u32, round: Round) {
+        let pause_ns = self.pause_ns(ttl_ms, round);
+        self.bring_forward(t0.plus_ns((deadline.ns_since(t0) / 2).clamp(pause_ns / 5, pause_ns)));
     }
 
-    /// The time between two attempts on a fast network. A TTL that has grown gives no more time until it is confirmed.
+    /// The time between two attempts on a fast network.
     fn pause_ns(&self, ttl_ms: u32, round: Round) -> u64 {
-        let ttl_ns = ns(ttl_ms.min(self.granted_ttl_ms));
+        let ttl_ns = self.term_ns(ttl_ms);
         self.draw(ttl_ns / 10, ttl_ns / 7, round)
+    }
+
+    /// The TTL that counts for the current deadline, if the lease requests `ttl_ms`. A TTL that has grown gives no more
+    /// time until it is confirmed.
+    pub(super) fn term_ns(&self, ttl_ms: u32) -> u64 {
+        ns(ttl_ms.min(self.granted_ttl_ms))
     }
 
     fn draw(&self, low_ns: u64, high_ns: u64, round: Round) -> u64 {

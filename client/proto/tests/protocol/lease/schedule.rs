@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use leasehold_proto::validity::deadline;
-use leasehold_proto::{Grant, HeldLease, LeaseEvent, LeaseParams, Moment, Renewal};
+use leasehold_proto::{Action, Grant, HeldLease, LeaseEvent, LeaseParams, Moment, Renewal, Reply};
 
 use super::{EXTEND, Played, REPLY_TIMEOUT_MS, TOKEN, TTL_MS, all_voted};
 use crate::support::{T0, granted, id, unknown};
@@ -138,4 +138,41 @@ fn retries_and_renewals_follow_the_ttl_that_was_confirmed() {
     (0..2).for_each(|index| lease.handle_reply(second, id(index), round, &granted(TOKEN)));
     lease.handle_timeout(first.plus_ms(6_000));
     assert_eq!(std::iter::from_fn(|| lease.poll_event()).last(), Some(LeaseEvent::RenewalDue));
+}
+
+#[test]
+fn a_ttl_that_grows_does_not_bring_the_warning_forward() {
+    let mut lease = HeldLease::new(all_voted());
+    lease.start_renewal(T0.plus_ms(5_000), 3 * TTL_MS, 0);
+    assert_eq!(lease.deadline().ns_since(lease.warn_at()), 2_000 * MS);
+}
+
+#[test]
+fn refused_renewals_are_repeated_until_shortly_before_the_deadline() {
+    for jitter_seed in 0..50 {
+        let mut played = Played::of(LeaseParams { jitter_seed, ..all_voted() });
+        let mut last = T0;
+        while played.machine.loss().is_none() {
+            let asked = played.asked.len();
+            played.wake();
+            if played.asked.len() > asked && played.machine.loss().is_none() {
+                last = played.now;
+                (0..2).for_each(|index| played.answer(index, &Reply::Refused("BUSY".into())));
+            }
+        }
+        assert!(played.machine.deadline().ns_since(last) < 300 * MS && played.count(EXTEND) <= 3 * 12);
+    }
+}
+
+/// The lease remembers only its last four rounds, which span less than a tenth of this TTL.
+#[test]
+fn rounds_that_time_out_in_quick_succession_lead_to_grace_locks() {
+    let mut played = Played::of(LeaseParams { reply_timeout_ms: 100, ..all_voted() });
+    played.renewal();
+    while played.count(Action::Grace { ttl_ms: 30_000 }) == 0 {
+        played.now = played.now.plus_ms(100);
+        (0..3).for_each(|index| played.answer(index, &unknown()));
+        assert_eq!(played.machine.loss(), None);
+        played.wake();
+    }
 }
