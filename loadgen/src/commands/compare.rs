@@ -26,7 +26,7 @@ Examples:
 A change that is smaller than the spread of the runs is noise, and fails nothing. Status 4 means that a rule about a \
 measured figure found no valid run. For violations and lost leases, a whole number is a count: 'lost > 0'.
 
-Figures: granted exclusion_violations stale_holder_overlaps stale_writes stale_writes_accepted done_twice lost renewed \
+Figures: granted exclusion_violations stale_holder_overlaps stale_writes stale_writes_accepted done_twice lost kept_lost renewed \
 contention p50 p90 p99 p999 perfect_p99 rate retries handoff_p50 renewal_peak renewal_burst client_cpu server_cpu \
 grant_cpu round_trip, and any percentile, such as p95 or p99.99
 ")]
@@ -47,7 +47,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, conflicts_with = "json")]
     csv: bool,
     /// Exit with 2 if this is true of any group but the first, which is the baseline. 'p99 > +10%' compares with the
-    /// baseline, 'p99 > 12ms' with a value
+    /// baseline, 'p99 > 12ms' with a value. A value also judges a single group
     #[arg(long, value_name = "RULE")]
     pub(super) fail_if: Vec<Threshold>,
     /// Compare runs that differ in these options of the load, such as nodes or rate
@@ -85,11 +85,12 @@ fn compare_runs(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<E
         (all, []) => Group::by_lock_and_load(all),
         (a, b) => Group::sides(a, b)?,
     };
-    if groups.len() < 2 {
+    let is_only_group = groups.len() < 2;
+    if is_only_group && (args.fail_if.is_empty() || args.fail_if.iter().any(Threshold::needs_baseline)) {
         return Err("there is only one group of runs; name the runs to compare it with after --".into());
     }
     // The first group of a lock that has several is their baseline.
-    let checks = args.checks(&groups, |at| at == 0 || !is_alone(&groups, &groups[at]));
+    let checks = args.checks(&groups, |at| !is_only_group && (at == 0 || !is_alone(&groups, &groups[at])));
     let metrics = [&Metric::ALL[..], &further].concat();
     let findings = args.print(&groups, &checks, &metrics, &notes(&groups), &compare(&groups));
     if let Some(html) = &args.html {

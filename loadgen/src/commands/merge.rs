@@ -317,6 +317,7 @@ fn sum(
             peak_per_100ms: None,
         },
         kept: total(|run| run.kept),
+        kept_lost: total(|run| run.kept_lost),
         leases_lost: runs()
             .map(|run| run.leases_lost.clone())
             .collect::<Option<Vec<_>>>()

@@ -126,10 +126,12 @@ pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
     fs::write(folder.join("suite.txt"), &text)?;
     let page = folder.join("suite.html");
     write_comparison(&folders, &groups, &page)?;
-    if runs.iter().any(|run| run.parameters.kept > 0) {
-        report::write_renewal_chart(&folders, &groups, &folder.join("renewals.svg"))?;
-    }
     eprintln!("results: {}\nreport:  {}", folder.display(), page.display());
+    if runs.iter().any(|run| run.kept > 0 && run.renewals.attempted > 0) {
+        let chart = folder.join("renewals.svg");
+        report::write_renewal_chart(&folders, &groups, &chart)?;
+        eprintln!("chart:   {}", chart.display());
+    }
     let interrupted = was_interrupted(outcome)?.then_some(Exit::Invalid);
     let missed = mutated.iter().any(|(_, found)| found.is_empty()).then_some(Exit::Invalid);
     let exits = runs.iter().map(exit_of);

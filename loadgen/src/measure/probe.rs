@@ -44,8 +44,9 @@ pub(crate) struct Counts {
     /// Leases that have ended, and those among them that were lost, in the whole run.
     pub(crate) ended: u64,
     pub(crate) lost: u64,
-    /// Leases that a node was to keep, and did not get.
-    pub(crate) not_kept: u64,
+    /// The same for the leases that nodes keep throughout.
+    pub(crate) kept: u64,
+    pub(crate) kept_lost: u64,
 }
 
 impl Probe {
@@ -124,15 +125,12 @@ impl Probe {
     }
 
     /// Records the end of a lease.
-    pub(crate) fn ended(&self, is_lost: bool) {
+    pub(crate) fn ended(&self, is_kept: bool, is_lost: bool) {
         let counts = &mut self.inner().counts;
         counts.ended += 1;
         counts.lost += u64::from(is_lost);
-    }
-
-    /// Records whether a node got a lease that it was to keep.
-    pub(crate) fn kept(&self, is_granted: bool) {
-        self.inner().counts.not_kept += u64::from(!is_granted);
+        counts.kept += u64::from(is_kept);
+        counts.kept_lost += u64::from(is_kept && is_lost);
     }
 
     /// The renewals since the last call.

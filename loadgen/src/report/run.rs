@@ -88,6 +88,9 @@ pub(crate) struct Run {
     /// How many of the leases that nodes were to keep were granted.
     #[serde(default)]
     pub(crate) kept: u64,
+    /// How many of those ended before their release.
+    #[serde(default)]
+    pub(crate) kept_lost: u64,
     /// Leases that ended before their release, out of all grants, including warm-up and cool-down. Missing in older runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leases_lost: Option<Count>,
@@ -419,6 +422,11 @@ impl Run {
     pub(crate) fn renewed_count(&self) -> Option<Count> {
         let Renewals { succeeded, attempted, .. } = self.renewals;
         (attempted > 0).then(|| Count::new(succeeded.min(attempted), attempted))
+    }
+
+    /// Kept leases that were lost, out of all that were kept. `None` if there were none.
+    pub(crate) fn kept_lost_count(&self) -> Option<Count> {
+        (self.kept > 0).then(|| Count::new(self.kept_lost.min(self.kept), self.kept))
     }
 
     /// The number of leases that are known to be lost.

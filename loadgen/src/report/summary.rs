@@ -80,12 +80,27 @@ pub(crate) fn remarks(run: &Run) -> Vec<String> {
             length(run.parameters.ttl_ms)
         ));
     }
+    remarks.extend(losses(run));
     remarks.extend(not_kept(run));
     remarks.extend(unused_endpoints(run));
     remarks.extend(outages(run));
     remarks.extend(left_out(run));
     remarks.extend(sharing(run));
     remarks
+}
+
+/// Says if leases were lost. No verdict depends on that.
+fn losses(run: &Run) -> Option<String> {
+    let kept = run
+        .kept_lost_count()
+        .map(|lost| format!(", among them {} of the {} kept ones", whole(lost.count), whole(lost.of)));
+    (run.lost() > 0).then(|| {
+        format!(
+            "The lock lost {} before the work was done{}. That fails no run; `loadgen compare FOLDER --fail-if 'lost > 0'` does.",
+            counted(run.lost(), "lease"),
+            kept.unwrap_or_default()
+        )
+    })
 }
 
 /// Says if nodes did not get all the leases that they were to keep.
@@ -345,8 +360,7 @@ pub(crate) fn facts(run: &Run) -> Vec<(&'static str, String)> {
         )
     }));
     if let Some(Count { count, of, rate, .. }) = run.renewed_count() {
-        let slack =
-            renewals.slack_us.min.map(|us| format!(", at least {} ms before the deadline", ms(Some(us))));
+        let slack = renewals.slack_us.min.map(|us| format!("; the closest had {} ms left", ms(Some(us))));
         let (count, of, grace) = (whole(count), whole(of), whole(renewals.grace));
         let slack = slack.unwrap_or_default();
         facts.push((

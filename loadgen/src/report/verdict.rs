@@ -56,7 +56,7 @@ fn served(run: &Run) -> Verdict {
     let granted = run.granted_count();
     let share = granted.rate.unwrap_or(0.0);
     let lost =
-        if run.lost() > 0 { format!(", but {} lost", counted(run.lost(), "lease")) } else { String::new() };
+        if run.lost() > 0 { format!("; {} lost", counted(run.lost(), "lease")) } else { String::new() };
     let reason = format!(
         "{} of {} acquisitions granted ({}; at least {}){lost}",
         whole(granted.count),

@@ -155,7 +155,7 @@ fn check_faults(plan: &Plan, servers: &Source) -> Result<(), Error> {
             FaultKind::Link(..) => {}
             _ if matches!(servers, Source::Given(_)) => {
                 return Err(format!(
-                    "the fault {fault} needs servers that loadgen starts; omit --endpoints and --shard"
+                    "the fault {fault} needs servers that loadgen starts; omit --endpoints and --shard, or choose a scenario without it, such as calm"
                 )
                 .into());
             }

@@ -72,10 +72,7 @@ impl Node {
         sleep_until(self.start_ns).await;
         let hold = time_until(self.start_ns + self.plan.load.length_ns());
         let job = Job { name: self.plan.name(key), second_name: None, wait, hold, stop: Some(stop) };
-        let is_granted =
-            self.work(&job, self.outbox.call(), key, None, grant_id(self.id, number), UNMEASURED_NS).await?;
-        self.probe.kept(is_granted);
-        Ok(())
+        self.work(&job, self.outbox.call(), key, None, grant_id(self.id, number), UNMEASURED_NS).await
     }
 
     /// Serves an arrival. `ready_ns` is the earliest time at which the node could serve it.
@@ -91,10 +88,10 @@ impl Node {
         let second = second.filter(|&key| is_pair && key != arrival.key && self.plan.lock.takes_pairs);
         let name = |key| self.plan.name(key);
         let job = Job { name: name(arrival.key), second_name: second.map(name), wait, hold, stop: None };
-        self.work(&job, call, arrival.key, second, grant_id, due_ns).await.map(drop)
+        self.work(&job, call, arrival.key, second, grant_id, due_ns).await
     }
 
-    /// Does a job on one key or two, and reports it. Returns whether its lease was granted.
+    /// Does a job on one key or two, and reports it.
     async fn work(
         &self,
         job: &Job,
@@ -103,7 +100,7 @@ impl Node {
         second: Option<u32>,
         grant_id: u64,
         due_ns: u64,
-    ) -> Result<bool, Gone> {
+    ) -> Result<(), Gone> {
         let granted = |granted_ns: u64| {
             call.answered();
             self.probe.record_for(due_ns, Phase::Acquire, granted_ns.saturating_sub(due_ns));
@@ -116,11 +113,10 @@ impl Node {
                 let unknown = refusal.failure == Failure::Unknown;
                 let event =
                     Event::Failure(FailedAcquisition { node, key, call_ns, end_ns: now_ns(), unknown });
-                self.outbox.report(Report::Ended { event, due_ns, refusal: Some(refusal) }).await?;
-                return Ok(false);
+                return self.outbox.report(Report::Ended { event, due_ns, refusal: Some(refusal) }).await;
             }
         };
-        self.probe.ended(holding.is_lost());
+        self.probe.ended(key >= self.plan.load.keys, holding.is_lost());
         let Holding { granted_ns, release_ns, released_ns, writes_ns, .. } = holding;
         self.probe.record_for(due_ns, Phase::Hold, release_ns.saturating_sub(granted_ns));
         self.probe.record_for(due_ns, Phase::Release, released_ns.saturating_sub(release_ns));
@@ -144,7 +140,6 @@ impl Node {
             self.outbox.report(Report::Ended { event, due_ns: UNMEASURED_NS, refusal: None }).await?;
         }
         let event = Event::Grant { record, writes_ns };
-        self.outbox.report(Report::Ended { event, due_ns, refusal: None }).await?;
-        Ok(true)
+        self.outbox.report(Report::Ended { event, due_ns, refusal: None }).await
     }
 }

@@ -50,7 +50,7 @@ pub(crate) enum Figure {
     Percentile(f64),
     /// Another measured value. `None` if a run has too few samples.
     Measured(fn(&Run) -> Option<f64>),
-    /// A value that follows from the load, so that a busy machine does not change it.
+    /// A value that needs no punctual arrivals, so that invalid runs count too.
     Computed(fn(&Run) -> Option<f64>),
     /// A count. `None` if it does not apply to the lock. For several runs, the sum counts.
     Counted(fn(&Run) -> Option<Count>),
@@ -85,10 +85,16 @@ impl Metric {
         unit: Unit::Time,
         figure: Figure::Computed(|run| run.latency_us.perfect_queue.as_ref()?.p99),
     };
+    pub(crate) const RENEWAL_PEAK: Self = Self {
+        name: "renewal_peak",
+        label: "most renewals in 1 s",
+        unit: Unit::PerSecond,
+        figure: Figure::Computed(|run| Some(run.renewals.rate?.peak_per_s as f64)),
+    };
     pub(crate) const RETRIES: Self =
         Self::measured("retries", "retries per grant", Unit::Plain, |run| run.contention.retries_per_grant);
 
-    pub(crate) const ALL: [Self; 23] = [
+    pub(crate) const ALL: [Self; 24] = [
         Self::GRANTED,
         Self::counted("exclusion_violations", "double acquisitions", |run| {
             Some(run.safety.exclusion_violations.clone())
@@ -102,6 +108,14 @@ impl Metric {
         }),
         Self::counted("done_twice", "work done twice", |run| run.safety.done_twice.clone()),
         Self::counted("lost", "leases lost", |run| run.leases_lost.clone()),
+        Self::counted("kept_lost", "kept leases lost", Run::kept_lost_count),
+        Self::RENEWAL_PEAK,
+        Self {
+            name: "renewal_burst",
+            label: "most renewals in 100 ms",
+            unit: Unit::Count,
+            figure: Figure::Computed(|run| Some(run.renewals.peak_per_100ms? as f64)),
+        },
         Self::counted("renewed", "renewals that succeeded", Run::renewed_count),
         Self::counted("contention", "contention: met a holder", |run| run.contention.met_a_holder.clone()),
         Self::percentile("p50", "acquire p50", 0.5),
@@ -112,12 +126,6 @@ impl Metric {
         Self::measured("rate", "grants per second", Unit::PerSecond, |run| Some(run.achieved_per_s)),
         Self::RETRIES,
         Self::measured("handoff_p50", "hand-over p50", Unit::Time, |run| run.contention.handoff_us.p50),
-        Self::measured("renewal_peak", "most renewals in 1 s", Unit::Count, |run| {
-            Some(run.renewals.rate?.peak_per_s as f64)
-        }),
-        Self::measured("renewal_burst", "most renewals in 100 ms", Unit::Count, |run| {
-            Some(run.renewals.peak_per_100ms? as f64)
-        }),
         Self::measured("client_cpu", "processor time of nodes", Unit::Processor, |run| {
             Some(run.usage.client_cpu_s)
         }),
@@ -178,7 +186,7 @@ impl Metric {
 
     /// Whether people think of this count in numbers rather than shares.
     pub(crate) fn is_number(&self) -> bool {
-        self.is_violation() || self.name == "lost"
+        self.is_violation() || matches!(self.name, "lost" | "kept_lost")
     }
 
     /// Whether this counts violations.

@@ -46,12 +46,16 @@ pub(crate) fn verdict_lines(groups: &[Group<'_>]) -> Vec<String> {
             (None, Some(us), _) => format!(", p99 {} ({MAY_BE_OFF})", Metric::P99.show(us)),
             (None, None, _) => String::new(),
         };
+        let peak = group.value(&Metric::RENEWAL_PEAK).filter(|_| group.runs.iter().any(|run| run.kept > 0));
+        let peak = peak
+            .map(|peak| format!(", renewals peaked at {}", Metric::RENEWAL_PEAK.show(peak)))
+            .unwrap_or_default();
         let lost = match group.runs.iter().map(|run| run.lost()).sum() {
             0 => String::new(),
             lost => format!(", lost {}", counted(lost, "lease")),
         };
         format!(
-            "{} {}, granted {}{lost}{p99}",
+            "{} {}, granted {}{lost}{peak}{p99}",
             group.name,
             safety(group),
             percent(group.value(&Metric::GRANTED))

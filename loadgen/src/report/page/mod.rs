@@ -33,7 +33,7 @@ const STYLE: &str = concat!(include_str!("uplot.min.css"), include_str!("style.c
 const SCRIPTS: &str = concat!(include_str!("uplot.min.js"), "\n", include_str!("charts.js"));
 
 /// Explains the charts over time.
-const GAP: &str = "A line for p99 has a gap where more than 1 % were not granted.";
+const GAP: &str = "A line for p99 has a gap where nothing was granted, or more than 1 % were refused.";
 const DASHED: &str = "Their times stand apart, as dashed lines, and support no claim";
 const PERFECT_QUEUE: &str = "A perfect queue serves the same arrivals first come, first served, and hands over in no \
     time, or in one round trip if the run adds latency. Its line shows what the load causes, and begins where \
@@ -63,8 +63,8 @@ pub(super) fn run_page(record: &Record) -> String {
         h2 { "Over time" }
         div.chart data-chart="time" {}
         div.chart data-chart="rate" {}
-        @if run.renewals.attempted > 0 { div.chart data-chart="renewals" {} }
         p.note { (GAP) }
+        @if run.renewals.attempted > 0 { div.chart data-chart="renewals" {} }
         @if !failures.rows.is_empty() { h2 { "Not granted" } (failures.html()) }
         @if !names.rows.is_empty() { h2 { "Names in demand" } (names.html()) }
         h2 { "Latency" }

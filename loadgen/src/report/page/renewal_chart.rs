@@ -24,7 +24,7 @@ pub(super) fn renewal_chart(locks: &[(&str, Vec<&Record>)]) -> Option<String> {
     let end = TOP + (HEAD + PLOT_HEIGHT) * plots.len() as f64;
     let (run, height) = (&first.run, end + 64.0);
     let load = format!(
-        "Mean of {}. {} nodes keep {} each, with a TTL of {} s. Faults are grey.",
+        "Mean of {} of each lock. {} nodes keep {} each, with a TTL of {} s. Faults are grey.",
         counted(plots[0].1.len() as u64, "run"),
         run.nodes,
         counted(run.parameters.kept.into(), "lease"),
@@ -40,7 +40,9 @@ pub(super) fn renewal_chart(locks: &[(&str, Vec<&Record>)]) -> Option<String> {
                 @let bottom = TOP + (HEAD + PLOT_HEIGHT) * (at + 1) as f64;
                 @let y = Scale { is_logarithmic: false, values: (0.0, most), positions: (bottom, bottom - PLOT_HEIGHT) };
                 @let colour = COLOURS[at % COLOURS.len()];
-                text x=(LEFT) y=(bottom - PLOT_HEIGHT - 10.0) font-weight="600" fill=(colour) { (name) }
+                text x=(LEFT) y=(bottom - PLOT_HEIGHT - 10.0) font-weight="600" fill=(colour) {
+                    (name) tspan fill=(INK) font-weight="400" { ": " (counted(records.iter().map(|record| record.run.lost()).sum(), "lease")) " lost" }
+                }
                 @for (from_ms, to_ms) in records.iter().take(1).flat_map(|record| &record.faults).map(|fault| fault.span_ms()) {
                     @let left = x.at(from_ms / 1e3);
                     rect x=(left) y=(bottom - PLOT_HEIGHT) width=((x.at(to_ms / 1e3) - left).round().max(1.0)) height=(PLOT_HEIGHT) fill=(GRID) {}

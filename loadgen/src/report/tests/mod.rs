@@ -166,6 +166,7 @@ fn run() -> Run {
             peak_per_100ms: None,
         },
         kept: 0,
+        kept_lost: 0,
         leases_lost: None,
         unconfirmed_releases: 0,
         safety: safety(Some(100)),

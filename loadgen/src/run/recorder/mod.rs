@@ -263,7 +263,8 @@ impl RunRecorder {
             unconfirmed_releases: self.sum(|worker| worker.counts.unconfirmed_releases),
             ended: self.sum(|worker| worker.counts.ended),
             lost: self.sum(|worker| worker.counts.lost),
-            not_kept: self.sum(|worker| worker.counts.not_kept),
+            kept: self.sum(|worker| worker.counts.kept),
+            kept_lost: self.sum(|worker| worker.counts.kept_lost),
         }
     }
 

@@ -57,7 +57,6 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
         count: recorder.sum(|worker| worker.delays.count),
         total_us: recorder.sum(|worker| worker.delays.total_us),
     };
-    let kept = (u64::from(plan.load.kept) * plan.nodes().len() as u64).saturating_sub(counts.not_kept);
     let findings = recorder.checker.finish();
     let attempts = timeline.latency(Phase::Attempt).count;
     let conditions = Conditions {
@@ -108,10 +107,11 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
             succeeded: counts.renewed,
             slack_us: timeline.slack(),
             grace: counts.renewed_by_grace,
-            rate: RenewalRate::of(timeline, kept, plan.load.ttl, length, delays),
+            rate: RenewalRate::of(timeline, counts.kept, plan.load.ttl, length, delays),
             peak_per_100ms: recorder.renewals.peak(),
         },
-        kept,
+        kept: counts.kept,
+        kept_lost: counts.kept_lost,
         leases_lost: Some(Count::new(counts.lost, counts.ended)),
         unconfirmed_releases: counts.unconfirmed_releases,
         safety: findings.safety,

@@ -15,7 +15,8 @@ fn leases_that_end_before_their_release_are_named_and_can_fail_a_pipeline() {
     let load = format!("{KEPT} --duration 2s --min-granted 1%");
     let [short, long] = ["1s", "30s"].map(|ttl| Run::of(&format!("--lock setnx {load} --ttl {ttl}")));
     assert_eq!([&short, &long].map(|run| count(&run.json["kept"])), [400, 400]);
-    assert!(count(&short.json["leases_lost"]["count"]) >= 400, "it renews nothing");
+    assert_eq!(short.json["kept_lost"], 400, "it renews nothing");
+    assert!(count(&short.json["leases_lost"]["count"]) >= 400);
     assert_eq!(long.json["leases_lost"]["count"], 0);
     assert!(count(&long.json["attempted"]) < 100, "kept leases are no part of the rate");
     assert_eq!(long.json["granted"], long.json["attempted"]);
@@ -30,7 +31,7 @@ fn leases_that_end_before_their_release_are_named_and_can_fail_a_pipeline() {
     );
     assert_eq!(loadgen_in(here.path(), "compare a b --vary ttl --fail-if lost>400").0, 0);
     let page = fs::read_to_string(short.folder().join("report.html")).unwrap();
-    assert!(page.contains("served: yes") && page.contains(" leases lost"));
+    assert!(page.contains("served: yes") && page.contains("400 of the 400 kept ones"));
 }
 
 #[test]
@@ -62,12 +63,11 @@ fn a_suite_shows_what_the_smoothing_of_renewals_buys() {
 }
 
 #[test]
-fn rules_judge_the_share_and_the_peak_of_renewals() {
+fn rules_judge_the_share_and_the_peak_of_renewals_of_one_run_on_a_busy_machine() {
     let run = Run::of(&format!("{KEPT} --ttl 4s --duration 2s"));
     let here = tempfile::tempdir().unwrap();
-    copy_run(&run, &here.path().join("a"), |_| {});
-    copy_run(&run, &here.path().join("b"), |json| {
-        set_valid(json, true);
+    copy_run(&run, &here.path().join("a"), |json| {
+        set_valid(json, false);
         json["renewals"]["attempted"] = 1_000.into();
         json["renewals"]["succeeded"] = 990.into();
         json["renewals"]["rate"]["peak_per_s"] = 300.into();
@@ -75,12 +75,13 @@ fn rules_judge_the_share_and_the_peak_of_renewals() {
     });
     for (passes, fails) in [
         ("renewed<99%", "renewed<99.1%"),
-        ("renewal_peak>300", "renewal_peak>299"),
+        ("renewal_peak>300", "renewal_peak>299/s"),
         ("renewal_burst>50", "renewal_burst>49"),
     ] {
-        let status = |rule: &str| loadgen_in(here.path(), &format!("compare a b --fail-if {rule}")).0;
+        let status = |rule: &str| loadgen_in(here.path(), &format!("compare a --fail-if {rule}")).0;
         assert_eq!([passes, fails].map(status), [0, 2], "{fails}");
     }
+    assert_eq!(loadgen_in(here.path(), "compare a --fail-if renewal_peak>+10%").0, 1, "there is no baseline");
 }
 
 #[test]
