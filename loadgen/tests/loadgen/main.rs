@@ -1,7 +1,6 @@
 //! Tests the built program `loadgen` and its results.
 #![allow(clippy::unwrap_used, reason = "these are tests, helpers included")]
 
-mod demo;
 #[cfg(target_os = "linux")]
 mod ending;
 mod endpoints;

@@ -1,6 +1,22 @@
 //! `loadgen demo`, the first command that a new user runs.
+//!
+//! This is a test program of its own, which `scripts/run-tests` runs alone. Without optimisation, the demo's 40
+//! nodes need most of a processor. With less, requests pile up, and the table no longer compares the locks.
+#![allow(clippy::unwrap_used, reason = "these are tests, helpers included")]
 
-use crate::{command, only_folder, text};
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// Runs `loadgen` with these arguments, and a path as the last one. It must succeed. Returns what it printed.
+fn loadgen(args: &str, path: &Path) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_loadgen"));
+    command.args(args.split_whitespace()).arg(path).stdin(Stdio::null());
+    let output = command.output().unwrap();
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert_eq!(output.status.code(), Some(0), "{args}: {stdout}{stderr}");
+    stdout.trim().to_owned()
+}
 
 /// The cells in the row with this name, for `SET NX PX` and for leasehold.
 fn row(table: &str, name: &str) -> [String; 2] {
@@ -12,11 +28,8 @@ fn row(table: &str, name: &str) -> [String; 2] {
 
 #[test]
 fn paused_holders_book_twice_with_the_naive_lock_and_never_with_leasehold() {
-    let _machine = crate::machine();
     let results = tempfile::tempdir().unwrap();
-    let output = command("demo --quiet --duration 10s").arg("--out").arg(results.path()).output().unwrap();
-    let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
-    assert_eq!(output.status.code(), Some(0), "{stdout}{stderr}");
+    let stdout = loadgen("demo --quiet --duration 10s --out", results.path());
     let [naive, ours] = row(&stdout, "payments booked twice");
     assert!(naive.parse::<u32>().unwrap() > 0, "{stdout}");
     assert_eq!(ours, "0");
@@ -30,13 +43,14 @@ fn paused_holders_book_twice_with_the_naive_lock_and_never_with_leasehold() {
     assert_ne!(row(&stdout, "p99 of an acquisition"), ["-", "-"]);
     let (said, path) = stdout.rsplit_once('\n').unwrap();
     assert!(said.lines().all(|line| line.chars().count() <= 80), "{stdout}");
-    let folder = only_folder(results.path());
+    let folders: Vec<_> = fs::read_dir(results.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let [folder] = &folders[..] else { panic!("one folder, and nothing left beside it: {folders:?}") };
     assert!(path.ends_with(&folder.join("demo.html").display().to_string()), "{stdout}");
-    let page = std::fs::read_to_string(folder.join("demo.html")).unwrap();
+    let page = fs::read_to_string(folder.join("demo.html")).unwrap();
     assert!(page.contains("payments booked twice") && page.contains("p99 of a perfect queue"));
     assert!(!page.contains("INVALID") && !page.contains(r#"class="banner""#), "on any machine");
-    let compared = command("compare").arg(&folder).output().unwrap();
-    assert!(compared.status.success(), "the folder stands for its first act: {}", text(&compared.stderr));
+    // The folder stands for its first act.
+    loadgen("compare", folder);
 }
 
 /// The cost at 50.00 for each payment.
