@@ -188,8 +188,8 @@ impl SimMutation {
             | Self::RosterUnannounced
             | Self::VoteTakenBack => Bias::NetworkSplits,
             Self::NoReset => Bias::NetworkAway,
-            Self::LimiterDrained => Bias::AllAway,
-            Self::LongLeasesStarved
+            Self::LimiterDrained
+            | Self::LongLeasesStarved
             | Self::NoCatchingUp
             | Self::MarginSpent
             | Self::RenewalsBehindAcquisitions => Bias::Crowds,
