@@ -9,7 +9,21 @@
 set -eu
 space="${SPACE:-lh@0}"
 
-ask() { "${CLI:-redis-cli}" "$@" 2>&1 | tr -d '\r'; }
+# With --askpass, each call of redis-cli reads the password. So read it once, and repeat it.
+password=
+for option; do
+    [ "$option" = --askpass ] || continue
+    if [ -t 0 ]; then
+        trap 'stty echo' EXIT
+        trap 'exit 1' INT TERM
+        stty -echo
+        echo "Password:" >&2
+    fi
+    IFS= read -r password || true # the last line may lack its end
+    break
+done
+
+ask() { printf '%s\n' "$password" 2>/dev/null | "${CLI:-redis-cli}" --no-auth-warning "$@" 2>&1 | tr -d '\r'; }
 field() { echo "$info" | sed -n "s/^$1://p"; }
 fail() {
     echo "$1"
@@ -21,6 +35,10 @@ expect_ready() {
 }
 
 info="$(ask "$@" INFO replication cluster)"
+case "$info" in
+    # These errors repeat an argument, or a part of a URL, which may be a password.
+    *"Unrecognized option"* | *"unknown command"* | *@*) fail "redis-cli failed: check its options, and how they are quoted" ;;
+esac
 case "$(field role):$(field master_link_status)" in
     master:) ;;
     slave:up) set -- "$@" -h "$(field master_host)" -p "$(field master_port)" ;;
