@@ -32,6 +32,16 @@ fn replicas_follow_and_a_sentinel_replaces_their_primary_as_their_own_users() {
     assert!(command(&primary, "ACL LOG") == "[]" && command(&replica, "ACL LOG") == "[]");
 }
 
+/// Only Valkey 9 has such failovers, but every server can tell whether it would allow their commands.
+#[test]
+fn a_sentinel_may_pause_clients_for_a_coordinated_failover() {
+    let server = common::lone_server();
+    create_users(&server, LIST);
+    for call in ["CLIENT PAUSE 1000 WRITE", "CLIENT UNPAUSE"] {
+        assert_eq!(command(&server, &format!("ACL DRYRUN sentinel {call}")), "OK");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hand_over_stays_on_its_node_if_both_users_may_use_shard_channels() {
     for (holders, waiters, stays) in
