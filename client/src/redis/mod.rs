@@ -365,7 +365,7 @@ impl Endpoint for RedisEndpoint {
             let full_coverage = self.setting("cluster-require-full-coverage", timeout_ms).await;
             let open = self.wait_for_connection(deadline(timeout_ms)).await?;
             Ok(Some(ServerFacts {
-                sentinels: Finder::check_sentinels(&self.dialer, open.location()).await,
+                sentinels: Finder::check_sentinels(&self.dialer, &open).await,
                 notifications: notifications::find_trouble(&open, &self.space).await,
                 info,
                 save,

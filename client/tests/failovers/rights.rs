@@ -1,12 +1,13 @@
 //! Tests the access control list that we ship on replicas, Sentinels and a cluster.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use leasehold::admin;
+use leasehold::ClientBuilder;
+use leasehold::admin::{self, Finding};
 use leasehold_test_servers::{Sentinel, Server};
 
 use crate::common;
-use crate::support::{self, Contest, LIST, builder, command, create_users, start_cluster};
+use crate::support::{self, Contest, LIST, PATIENCE, builder, command, create_users, start_cluster};
 
 const RELEASED_LIST: &str = include_str!("../../../verify/released/b795f8ed/data/leasehold.acl");
 
@@ -39,6 +40,124 @@ fn a_sentinel_may_pause_clients_for_a_coordinated_failover() {
     create_users(&server, LIST);
     for call in ["CLIENT PAUSE 1000 WRITE", "CLIENT UNPAUSE"] {
         assert_eq!(command(&server, &format!("ACL DRYRUN sentinel {call}")), "OK");
+    }
+}
+
+/// Three Sentinels that know the password of their primary, which refuses everybody without one.
+struct GuardedPrimary {
+    primary: Server,
+    sentinels: [Sentinel; 3],
+}
+
+impl GuardedPrimary {
+    /// At the Sentinels, `doctor` has the rights that clients need, and these.
+    async fn start(more_rights: &str) -> Self {
+        let primary = Server::start(support::options()).unwrap();
+        create_users(&primary, LIST);
+        let sentinels =
+            [(); 3].map(|()| Sentinel::start(&[("a", &primary)], Duration::from_secs(600)).unwrap());
+        let user =
+            format!("ACL SETUSER doctor on >word +ping +sentinel|get-master-addr-by-name {more_rights}");
+        for sentinel in &sentinels {
+            sentinel.command(&user.split_whitespace().collect::<Vec<_>>()).unwrap();
+            log_in_with(sentinel, "sentinel", "word");
+        }
+        let have_logged_in = || {
+            let clients = command(&primary, "CLIENT LIST");
+            clients.lines().filter(|client| client.contains("user=sentinel")).count() == 6
+        };
+        common::eventually("the Sentinels have logged in", have_logged_in).await;
+        command(&primary, "ACL SETUSER default off");
+        let this = Self { primary, sentinels };
+        admin::declare_new_for_failovers(this.builder()).await.unwrap();
+        this
+    }
+
+    fn builder(&self) -> ClientBuilder {
+        let [first, second, third] = self.sentinels.each_ref().map(Sentinel::port);
+        builder([format!(
+            "redis-sentinel://leasehold-operator:word@127.0.0.1:{first}?sentinelServiceName=a\
+             &node=127.0.0.1:{second}&node=127.0.0.1:{third}&sentinelUsername=doctor&sentinelPassword=word"
+        )])
+    }
+
+    /// What `doctor` says about Sentinels.
+    async fn findings(&self) -> Vec<Finding> {
+        let mut findings = admin::diagnose(&self.builder()).await.unwrap();
+        assert!(findings.iter().all(|found| !found.is_fault), "{findings:?}");
+        findings.retain(|found| found.finding.contains("Sentinel"));
+        findings
+    }
+
+    /// Repeats `doctor` until it has this many findings about Sentinels, which take a moment to reconnect.
+    async fn await_findings(&self, count: usize) -> Vec<Finding> {
+        let begun = Instant::now();
+        loop {
+            let findings = self.findings().await;
+            if findings.len() == count {
+                return findings;
+            }
+            assert!(begun.elapsed() < PATIENCE, "{findings:?}");
+        }
+    }
+}
+
+/// Makes a Sentinel reconnect to its primary with this login. Empty texts mean none.
+fn log_in_with(sentinel: &Sentinel, user: &str, password: &str) {
+    sentinel.command(&["SENTINEL", "SET", "a", "auth-user", user, "auth-pass", password]).unwrap();
+}
+
+fn is_named(sentinel: &Sentinel, found: &Finding) -> bool {
+    found.finding.starts_with(&format!("Sentinel 127.0.0.1:{}: it cannot log in", sentinel.port()))
+        && found.remedy.contains("sentinel auth-pass a ")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_a_sentinel_that_cannot_log_in_to_its_primary() {
+    let set = GuardedPrimary::start("+sentinel|master").await;
+    assert_eq!(set.findings().await, []);
+    for (sentinel, (user, password)) in
+        set.sentinels.iter().zip([("sentinel", "wrong"), ("", "word"), ("", "")])
+    {
+        log_in_with(sentinel, user, password);
+        let findings = set.await_findings(1).await;
+        assert!(is_named(sentinel, &findings[0]), "{findings:?}");
+        log_in_with(sentinel, "sentinel", "word");
+        set.await_findings(0).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_the_rights_of_a_client_doctor_learns_from_the_primary_that_sentinels_cannot_log_in() {
+    let set = GuardedPrimary::start("").await;
+    assert_eq!(set.findings().await, []);
+
+    log_in_with(&set.sentinels[1], "sentinel", "wrong");
+    let findings = set.await_findings(1).await;
+    let Finding { finding, remedy, .. } = &findings[0];
+    assert!(
+        finding.contains("probably") && finding.contains(&set.sentinels[1].port().to_string()),
+        "{finding}"
+    );
+    assert!(remedy.contains("sentinel auth-pass a ") && remedy.contains("+sentinel|master"), "{remedy}");
+
+    set.sentinels.iter().for_each(|sentinel| log_in_with(sentinel, "", ""));
+    let findings = set.await_findings(3).await;
+    assert!(set.sentinels.iter().zip(&findings).all(|(one, found)| is_named(one, found)), "{findings:?}");
+
+    // Neither past refusals nor a health check without a password are an alarm.
+    set.sentinels.iter().for_each(|sentinel| log_in_with(sentinel, "sentinel", "word"));
+    set.await_findings(0).await;
+    let health_check = async {
+        let mut ticks = tokio::time::interval(Duration::from_millis(100));
+        loop {
+            ticks.tick().await;
+            assert!(set.primary.ask("PING").is_err());
+        }
+    };
+    tokio::select! {
+        findings = set.findings() => assert_eq!(findings, []),
+        () = health_check => {}
     }
 }
 

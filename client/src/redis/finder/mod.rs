@@ -1,10 +1,11 @@
 //! Connects to a member's primary, which the nodes of its `cluster` or its `sentinels` name. `poll` asks several of
-//! them. `slot_map`: the answer of a node.
+//! them. `slot_map`: the answer of a node. `logins`: whether Sentinels can log in to their primary.
 //!
 //! Rosters decide which process of a set votes, so an outdated answer costs a set of three only time. They cannot help
 //! if the answer leads to another set, or if the set has a single member. So no server decides alone while others answer.
 
 mod cluster;
+mod logins;
 mod poll;
 mod sentinels;
 mod slot_map;
@@ -61,10 +62,10 @@ impl Finder {
         }
     }
 
-    /// Problems with the member's Sentinels, if it has any. `server` is the primary in use.
-    pub(super) async fn check_sentinels(dialer: &Dialer, server: &Location) -> Vec<Trouble> {
+    /// Problems with the member's Sentinels, if it has any. `primary` leads to the primary in use.
+    pub(super) async fn check_sentinels(dialer: &Dialer, primary: &CommandConnection) -> Vec<Trouble> {
         match Self::new(dialer, &mut None) {
-            Self::Service(mut sentinels) => sentinels.check(server).await,
+            Self::Service(mut sentinels) => sentinels.check(primary).await,
             Self::Fixed | Self::Slot(_) => Vec::new(),
         }
     }

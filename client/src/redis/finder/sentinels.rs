@@ -9,6 +9,7 @@ use futures::future::join_all;
 use leasehold_proto::trouble::{Remedy, Trouble};
 use tokio::time::sleep;
 
+use super::logins;
 use super::poll::{gather, majority, verdict};
 use super::{PLAIN, at, call, location};
 use crate::config::Location;
@@ -75,8 +76,9 @@ impl Sentinels {
         }
     }
 
-    /// What an operator should know: Sentinels that are too few, do not answer, or name another server than this one.
-    pub(super) async fn check(&mut self, server: &Location) -> Vec<Trouble> {
+    /// What an operator should know: Sentinels that are too few, do not answer, name another server than this one, or
+    /// cannot log in to it.
+    pub(super) async fn check(&mut self, primary: &CommandConnection) -> Vec<Trouble> {
         let Self { dialer, service, sentinels, .. } = self;
         let mut troubles = Vec::new();
         if sentinels.len() < 3 {
@@ -86,7 +88,7 @@ impl Sentinels {
             ));
         }
         let check = async |sentinel: &mut Sentinel| match sentinel.ask(dialer, service).await {
-            Ok(named) if named == *server => None,
+            Ok(named) if named == *primary.location() => None,
             Ok(named) => {
                 let problem = format!("it names another primary, {}", named.label());
                 let advice = "during a failover, wait; otherwise let it reach the other Sentinels";
@@ -94,7 +96,16 @@ impl Sentinels {
             }
             Err(trouble) => Some(trouble),
         };
-        troubles.extend(join_all(sentinels.iter_mut().map(check)).await.into_iter().flatten());
+        let outcomes = join_all(sentinels.iter_mut().map(check)).await;
+        let mut agreeing = Vec::new();
+        for (sentinel, outcome) in sentinels.iter().zip(outcomes) {
+            match outcome {
+                Some(trouble) => troubles.push(trouble),
+                None => agreeing
+                    .extend(sentinel.connection.as_ref().map(|open| (&sentinel.location, &open.client))),
+            }
+        }
+        troubles.extend(logins::check(&agreeing, service, &primary.client).await);
         troubles
     }
 
