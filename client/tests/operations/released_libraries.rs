@@ -87,3 +87,26 @@ async fn a_client_that_may_not_load_functions_works_with_a_released_library() {
         assert_all_vote_with(&servers, version);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_the_member_that_keeps_an_older_library_in_every_kind_of_set() {
+    let older = VERSIONS.into_iter().filter(|version| *version < LIBRARY_VERSION);
+    let newest = older.clone().max().unwrap();
+    for (version, failovers) in older.map(|version| (version, false)).chain([(newest, true)]) {
+        let servers = RedisServers::start().unwrap();
+        let old = common::builder(&servers).function_library(library::released(version));
+        match failovers {
+            true => admin::declare_new_for_failovers(old).await.map(drop).unwrap(),
+            false => admin::declare_new(old).await.map(drop).unwrap(),
+        }
+        let keeping = &servers.servers()[1];
+        keeping.command(&["ACL", "SETUSER", "default", "-function|load"]).unwrap();
+
+        let mut findings = admin::diagnose(&common::builder(&servers)).await.unwrap();
+        findings.retain(|found| found.finding.contains("function library"));
+        let [found] = &findings[..] else { panic!("version {version}: {findings:?}") };
+        assert_eq!(found.endpoint, Some(format!("127.0.0.1:{}", keeping.port())));
+        let versions = format!("has version {version}, this command has {LIBRARY_VERSION}");
+        assert!(found.finding.contains(&versions) && found.remedy.contains("+function|load"), "{found:?}");
+    }
+}
