@@ -28,7 +28,7 @@
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 9
+local LIBRARY_VERSION = 10
 
 -- Defines everything below, once, on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
 local function make_library()
@@ -277,8 +277,13 @@ local inspected_us = -1
 local replication = false -- why this server may vote only in a set that is made for failovers, and what to change
 local trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
+local is_promoted = false -- whether its data came from a replica, or may have
 local is_cluster = false
 local CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
+local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
+  .. 'or run `leasehold members failovers on`'
+local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
+  .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
 local may_evict, evicted_keys = false, '0'
 local INSPECTION_US = 100000
 
@@ -301,13 +306,14 @@ local function find_replication(info)
   for number = 0, tonumber(info_field(info, 'connected_slaves') or 0) - 1 do
     -- A backup by `redis-cli --rdb` looks like a replica without a port, and disappears when it is done.
     local port = match(info_field(info, 'slave' .. number) or '', 'port=(%d+),state=online')
-    if port and port ~= '0' then
-      return 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), or run '
-        .. '`leasehold members failovers on`, or on new servers `leasehold members new --failovers`. '
-        .. 'If all servers lost their data, set LEASEHOLD_FAILOVERS=on instead: a client then makes the set, which waits 31 s'
-    end
+    if port and port ~= '0' then return REPLICA end
   end
   return false
+end
+
+-- Returns `replication` with all remedies that apply to the current space. A client's consent changes no set that exists.
+local function replication_text()
+  return replication == REPLICA and space.set == '-' and REPLICA .. WITHOUT_SET or replication
 end
 
 -- Counts the clients subscribed to every channel (PSUBSCRIBE *). Nobody else listens to the channel used here.
@@ -372,7 +378,8 @@ local function inspect()
   -- A replica refuses these functions, so this server may have been one unnoticed, while another voted in its place. A first
   -- replica or a backup sets the field to zeros.
   local previous_id = info_field(info, 'master_replid2')
-  if previous_id ~= promotion and match(previous_id or '', '[^0]') then spaces, callers = {}, {} end
+  is_promoted = match(previous_id or '', '[^0]') ~= nil
+  if previous_id ~= promotion and is_promoted then spaces, callers = {}, {} end
   promotion = previous_id
   for _, of in pairs(spaces) do
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
@@ -461,7 +468,7 @@ local function settle(name)
   if not found or found ~= space.record then
     -- In a set for failovers, another process may have written the record, and knows better.
     if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
-    local is_precaution, is_successor = not (space.record or found), false
+    local is_precaution, is_successor, is_doubtful = not (space.record or found), false, false
     if space.record then
       -- The record in memory wins.
       reason = found and 'older data returned' or 'its data was deleted'
@@ -472,9 +479,13 @@ local function settle(name)
       if space.set == '-' then space.id = random_id() end
       space.process = space.process or random_id()
       is_successor = space.started == '1' and is_for_failovers(space.members)
+      -- A replica may have missed any number of later sets, also the one that is made for failovers.
+      is_doubtful = is_promoted
     end
+    -- A record of a set that had not started does not tell in which set the server has voted since.
+    local ttl_ms = space.started == '1' and not is_doubtful and space.ttl_ms or TTL_MS_MAX
     -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
-    if not is_successor then start_quarantine(space, space.ttl_ms > 0 and space.ttl_ms or TTL_MS_MAX, reason, is_precaution) end
+    if not is_successor then start_quarantine(space, ttl_ms, reason, is_precaution) end
     update_plain(space)
     space.is_unknown = space.set == '-'
     space.witness = random_id()
@@ -1115,14 +1126,15 @@ local function votes_left_ms()
   return max(quarantine_left_ms(), locks_ms > 0 and outlasting_ms(locks_ms) or 0)
 end
 
--- `wait` is the longest time that the other members have named. Without it, the process waits for the set's longest TTL.
+-- `wait` is the longest time that the other members have named. Without it, the process waits for the longest TTL of any set. Its own
+-- record limits neither: a replica may have missed a set with a longer TTL, and a set may wait for the leases of an earlier one.
 local function confirm(process, epoch, wait)
   local roster = space.roster
   if space.process ~= process or not roster or roster.epoch ~= epoch or roster.is_confirmed then return end
   roster.is_confirmed = true
   -- The first roster of the processes that accepted the set has no predecessors.
   if space.is_founder and epoch == '1' then return end
-  local wait_ms = min(tonumber(wait or '') or math.huge, outlasting_ms(space.ttl_ms))
+  local wait_ms = min(tonumber(wait or '') or math.huge, QUARANTINE_MS_MAX)
   hold_votes(space, max(wait_ms, QUARANTINE_MS_MIN), 'it is a new primary, and the old one may have granted leases')
 end
 
@@ -1137,7 +1149,8 @@ end
 -- lh_join SPACE, then one of:
 --   look                                       only reply
 --   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it
---   return NOW SET ID TTL MEMBERS FROM         become this member again after a loss of data; starts a quarantine
+--   return NOW SET ID TTL MEMBERS FROM [MS]    become this member again after a loss of data; starts a quarantine. MS is the longest
+--                                              quarantine of the members that have this record, if they are a majority
 --   start SET MS                               start voting after a quarantine, because every member has accepted. In a first set, MS is the
 --                                              longest quarantine that any member reports; otherwise, the longest TTL of the set and
 --                                              of those in FROM
@@ -1145,7 +1158,7 @@ end
 --   distrust SET                               go into quarantine, because the clock is off
 --   introduce SET ID PROCESS ADDRESS ...       record which processes vote as other members of this set: see peers.lua
 --   hold PROCESS MS                            do not vote for MS, because others may still count this member's previous process
---   leave PROCESS                              leave a set whose record came with another member's data, or from before a move;
+--   leave PROCESS                              leave a set whose record came with another member's data, or from an earlier set;
 --                                              starts a quarantine
 --   propose EPOCH ENTRY ...                    accept a roster, in a set for failovers: see roster.lua
 --   confirm PROCESS EPOCH [MS]                 vote after a quarantine, because every member has accepted this roster
@@ -1161,11 +1174,22 @@ local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
 end
 
+-- Call this before a server gives up its record. Its set's TTL limits only the votes in that set. A move that has not ended, and an
+-- unconfirmed process, have not waited for earlier votes yet, and do not know their TTL.
+local function doubt_record()
+  if not space.voter and space.from ~= '-' then
+    start_quarantine(space, TTL_MS_MAX, 'its move to another set was interrupted')
+  elseif space.voter and space.failovers and not (space.roster and space.roster.is_confirmed) then
+    start_quarantine(space, TTL_MS_MAX, 'it is a new primary, and may have missed a later set')
+  end
+end
+
 local function read_set(started, set, id, ttl, members, from)
   local ttl_ms = tonumber(ttl)
   local is_valid = is_id(set) and is_id(id) and ttl_ms and ttl_ms >= 1 and ttl_ms <= TTL_MS_MAX
     and match(members or '', '^%S+$') and match(from or '', '^[%x,-]+$')
   if not is_valid then error({err = 'ERR expected SET ID TTL MEMBERS FROM'}) end
+  doubt_record()
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.roster, space.is_founder = {}, nil, started == '0'
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
@@ -1173,6 +1197,7 @@ local function read_set(started, set, id, ttl, members, from)
 end
 
 local function leave_set(reason)
+  doubt_record()
   if reason then start_quarantine(space, space.ttl_ms, reason) end
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = random_id(), '-', '0', 0, '-', '-'
   space.peers, space.roster = {}, nil
@@ -1189,13 +1214,17 @@ local requests = {
     write_record()
   end,
 
-  ['return'] = function(now, ...)
+  ['return'] = function(now, set, id, ttl, members, from, wait)
     if space.id ~= now or space.set ~= '-' then return end
-    read_set('1', ...)
-    -- The set's TTL now limits how long the forgotten votes last, unless they were for an earlier set.
-    if space.is_unknown and space.from == '-' then space.quarantine_until_us = 0 end
-    -- The member may have voted until just before it lost its data. In a set for failovers, it waits when it is confirmed.
-    if not is_for_failovers(space.members) then start_quarantine(space, space.ttl_ms, 'it lost its data') end
+    read_set('1', set, id, ttl, members, from)
+    -- Only the others' time ends the long wait of a blank server. In a set for failovers, it waits when it is confirmed.
+    local wait_ms = tonumber(wait or '')
+    if wait_ms and space.is_unknown then space.quarantine_until_us = 0 end
+    if not is_for_failovers(members) then
+      -- Its forgotten votes end within the set's TTL, or with the others' quarantines if they were for an earlier set.
+      start_quarantine(space, space.ttl_ms, 'it lost its data')
+      hold_votes(space, min(wait_ms or 0, QUARANTINE_MS_MAX), 'it lost its data')
+    end
     space.is_unknown = false
     update_plain(space)
     write_record()
@@ -1245,10 +1274,7 @@ local requests = {
   end,
 
   leave = function(process)
-    if space.process ~= process or space.set == '-' then return end
-    -- A replica may have missed any number of moves, so its predecessor may have voted in a set with any TTL.
-    if space.failovers then start_quarantine(space, TTL_MS_MAX, 'it had the data of another member, or of an earlier set') end
-    leave_set('it had the data of another member')
+    if space.process == process and space.set ~= '-' then leave_set('it had the data of another member, or of an earlier set') end
   end,
 
   propose = propose,
@@ -1277,7 +1303,7 @@ local function join(arguments)
   request(unpack(arguments, 3))
   local left_ms = quarantine_left_ms()
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
-    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
+    left_ms > 0 and space.quarantine_reason or '', replication_text() or '', space.process, peers_text(true), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms()}
 end
 
@@ -1289,7 +1315,7 @@ local function ready(arguments, is_new)
   settle(name)
   check_some_keys()
   if is_new then requests.new() end
-  if replication and not space.failovers then return redis.error_reply('NOTREADY ' .. replication) end
+  if replication and not space.failovers then return redis.error_reply('NOTREADY ' .. replication_text()) end
   if space.failovers and not (is_new or space.roster and space.roster.is_confirmed) then
     return redis.error_reply('NOTREADY the other members do not count this process yet; the next client that reaches all of them, or `leasehold doctor`, sees to it')
   end
@@ -1341,7 +1367,7 @@ local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'mem
 local function depart(arguments)
   read_clock()
   inspect()
-  local leaving = {nonce = arguments[2], spaces = {}}
+  local leaving = {version = LIBRARY_VERSION, nonce = arguments[2], spaces = {}}
   -- This user may lack the right to read the keys of every space, so `settle` compares the records later.
   for name, of in pairs(spaces) do
     leaving.spaces[name] = {}
@@ -1378,6 +1404,10 @@ local function arrive(arguments)
       of.locks_until_us = state.locks_until_us or now_us + of.ttl_ms * 1000
       -- Up to version 8, only the reason tells.
       if state.is_precaution == nil then of.is_precaution = find(of.quarantine_reason, 'has no record of earlier votes$') ~= nil end
+      -- A replica may have missed the upgrade too. Up to version 9, it began a wait by its own record's TTL.
+      if is_promoted and now_us < of.quarantine_until_us and not arriving.version then
+        start_quarantine(of, TTL_MS_MAX, 'it is a new primary, and may have missed a later set')
+      end
       spaces[name] = of
       count = count + 1
     end

@@ -25,6 +25,10 @@ pub enum Remedy {
 pub const UNANSWERED: &str = "restart the server if it does not answer on its own machine either; if it does, correct its address or the \
      network";
 
+/// Follows the advice to make a set for failovers, for a server without a set. A client's consent changes no set that exists.
+pub(crate) const WITHOUT_SET: &str = ", or on new servers `leasehold members new --failovers`. While no server has a set, a \
+     client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s";
+
 impl Trouble {
     /// A problem with advice.
     #[must_use]

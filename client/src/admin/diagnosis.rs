@@ -20,8 +20,8 @@ use crate::system::clock;
 /// The highest acceptable memory usage, in percent.
 const MEMORY_PERCENT_MAX: u64 = 90;
 
-/// The first version of the function library that never takes back the vote of a hand-over.
-const VOTES_KEPT_SINCE: u32 = 9;
+/// The first version of the function library that shortens no wait by a record that may be out of date.
+const RECORDS_DOUBTED_SINCE: u32 = 10;
 
 /// A problem with a set, or a risk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -316,8 +316,8 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
     let Ok(reply) = &checkup.reply else { return };
     let failovers = reply.record.as_ref().is_some_and(|record| record.failovers);
     if reply.library_version < LIBRARY_VERSION {
-        let risk = match failovers && reply.library_version < VOTES_KEPT_SINCE {
-            true => "; with it, a failover can give one lease to two clients older than 0.1.4",
+        let risk = match reply.library_version < RECORDS_DOUBTED_SINCE {
+            true => "; with it, a loss of data or a failover can give one lease to two holders",
             false => "",
         };
         findings.push(Finding::advice(

@@ -28,7 +28,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use leasehold_proto::NameError;
 use leasehold_proto::membership::address::{is_found, is_same};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetId};
@@ -302,8 +302,8 @@ impl Servers {
 /// endpoints, or changes the longest TTL. Endpoints may be in both lists. `gone` names members of the old set
 /// that will never answer again, as [`members`] shows them.
 ///
-/// All leases end. No lease is granted until the longest TTL of both sets has passed, and this function
-/// returns that time. Clients need the new list only if their old one does not contain a majority of the new
+/// All leases end. No lease is granted until the longest TTL of both sets has passed, or 30 s unless a majority of the old
+/// set answers. This function returns that time. Clients need the new list only if their old one does not contain a majority of the new
 /// members.
 ///
 /// # Errors
@@ -430,9 +430,23 @@ async fn run_move(servers: &Servers, members: usize, mut command: SetMove) -> Re
 ///
 /// Only safe if no other member of the set is alive: it would keep voting in the old set.
 ///
+/// The members of an ordinary set save their data. A restart would otherwise bring back that set, and its longest TTL.
+///
 /// # Errors
-/// [`AdminError::Endpoint`] for the first endpoint that does not answer. The endpoints before it have
-/// forgotten their set.
+/// [`AdminError::Endpoint`] if an endpoint does not answer, or cannot save its data. Both are tried before anything is
+/// changed. Run the command again after any error.
 pub async fn forget(builder: &ClientBuilder) -> Result<(), AdminError> {
-    Servers::connect(builder)?.tell_all(&JoinRequest::Forget).await.map(drop)
+    let servers = Servers::connect(builder)?;
+    let replies = servers.tell_all(&JoinRequest::Look).await?;
+    let save = async |(endpoint, reply): (&Arc<dyn Endpoint>, &JoinReply)| {
+        // A new process does not trust the record of a set for failovers, and managed services may not offer to save.
+        if reply.record.as_ref().is_some_and(|record| record.failovers) {
+            return Ok(());
+        }
+        endpoint.save(servers.timeout_ms).await.map_err(|error| failed(endpoint, &error))
+    };
+    let save_all = || try_join_all(servers.endpoints.iter().zip(&replies).map(&save));
+    save_all().await?;
+    let forgotten = servers.tell_all(&JoinRequest::Forget).await;
+    save_all().await.and(forgotten).map(drop)
 }

@@ -4,7 +4,9 @@ use leasehold::{Client, EndpointState, admin};
 use leasehold_test_servers::{LinkDirection, LinkFault, Proxy, RedisServers, Server};
 
 use crate::common;
-use crate::support::{self, Contest, TTL, await_state, await_successor, builder, command, replica_of};
+use crate::support::{
+    self, Contest, PATIENCE, TTL, await_state, await_successor, builder, command, replica_of,
+};
 
 struct Fixture {
     primaries: RedisServers,
@@ -126,11 +128,11 @@ async fn a_single_primary_that_was_a_replica_unnoticed_does_not_grant_its_succes
     let nowhere = leasehold_test_servers::ReservedPort::free().unwrap();
     command(&first, &format!("REPLICAOF 127.0.0.1 {}", nowhere.number()));
     let holder = builder([second.url()]).connect().await.unwrap();
-    let held = holder.lease("job").wait(5 * TTL).acquire().await.unwrap();
+    let held = holder.lease("job").wait(PATIENCE).acquire().await.unwrap();
     second.kill().unwrap();
     command(&first, "REPLICAOF NO ONE");
 
     let rival = builder([first.url()]).connect().await.unwrap();
-    let next = rival.lease("job").wait(5 * TTL).acquire().await.unwrap();
+    let next = rival.lease("job").wait(PATIENCE).acquire().await.unwrap();
     assert!(!held.is_valid() && next.fencing_token() > held.fencing_token(), "{held:?} {next:?}");
 }

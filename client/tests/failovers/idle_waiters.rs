@@ -66,7 +66,7 @@ async fn doctor_names_a_member_with_such_a_library() {
     admin::declare_new_for_failovers(builder.clone().function_library(library::released(8))).await.unwrap();
     let warned = async || {
         let findings = admin::diagnose(&builder).await.unwrap();
-        findings.into_iter().find(|found| found.finding.contains("one lease to two clients"))?.endpoint
+        findings.into_iter().find(|found| found.finding.contains("one lease to two holders"))?.endpoint
     };
     command(&server, "ACL SETUSER default -function");
     assert_eq!(warned().await, Some(format!("127.0.0.1:{}", server.port())));

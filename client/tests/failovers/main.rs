@@ -15,6 +15,7 @@ mod idle_waiters;
 mod looking_again;
 mod maintenance;
 mod migrations;
+mod outdated_replicas;
 mod recovery;
 mod rights;
 mod sentinel;

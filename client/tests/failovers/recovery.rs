@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{ClientBuilder, EndpointState, admin};
-use leasehold_test_servers::{Data, RedisServers, Server};
+use leasehold_test_servers::{Data, Server};
 
 use crate::common;
 use crate::support::{self, await_state, builder, command, replica_of, start_cluster};
@@ -31,22 +31,21 @@ async fn with_consent_a_client_makes_a_set_of_an_empty_primary_that_waits_for_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_from_before_a_move_gets_its_place_in_the_present_set() {
-    let servers = RedisServers::start_with(support::options()).unwrap();
-    let replica = replica_of(&servers.servers()[0]);
-    let address = leasehold_test_servers::Proxy::start(servers.servers()[0].port()).unwrap();
-    let [_, second, third] = servers.urls();
-    let builder = builder([address.url(), second, third]);
-    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
-    common::eventually("it has the set", || command(&replica, "GET lh:member").contains("started=1")).await;
-    command(&replica, "REPLICAOF NO ONE");
-    admin::move_set(&builder, &builder, &[]).await.unwrap();
-    address.set_target(replica.port());
+async fn consent_is_not_advised_once_a_client_has_made_an_ordinary_set() {
+    let primary = Server::start(support::options()).unwrap();
+    let builder = builder([primary.url()]);
+    admin::declare_new(builder.clone()).await.unwrap();
+    let _replica = replica_of(&primary);
 
-    let client = builder.connect().await.unwrap();
-    await_state(&client, 0, |state| state.to_string().contains("of an earlier set")).await;
-    let set = |server| command(server, "GET lh:member").split(' ').nth(3).unwrap().to_owned();
-    assert_eq!(set(&replica), set(&servers.servers()[1]));
+    let consenting = builder.clone().failovers(true);
+    let is_refused = || primary.command(&["FCALL", "lh_ready", "0"]).is_err();
+    common::eventually("it has seen its replica", is_refused).await;
+    let refused = consenting.connect().await.unwrap_err().to_string();
+    assert!(refused.contains("`leasehold members failovers on`"), "{refused}");
+    assert!(!refused.contains("LEASEHOLD_FAILOVERS") && !refused.contains("members new"), "{refused}");
+    admin::set_failovers(&builder, true).await.unwrap();
+    let client = common::connect(builder).await;
+    drop(client.lease("job").wait(support::PATIENCE).acquire().await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,7 @@ use leasehold::{Client, ClientBuilder, EndpointState, Lease};
 use leasehold_test_servers::{ClusterShape, RedisCluster, Server, ServerOptions};
 use tokio::task::JoinHandle;
 
-/// The set's longest TTL, which every lease uses. The quarantine is 5 s.
+/// The set's longest TTL, which every lease uses. One new primary waits 5 s. Two at once, or the only one, wait 31 s.
 pub(crate) const TTL: Duration = Duration::from_millis(3_900);
 /// Longer than a failover and a few quarantines on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);

@@ -71,7 +71,7 @@ fn a_new_server_that_takes_a_members_place_waits_all_the_same() {
     let blank = library::join(&server, &JoinRequest::DeclareNew).unwrap();
     assert_eq!(blank.quarantine, None);
     let lost = MemberId::new(7);
-    let back = JoinRequest::Return { now: blank.id, id: lost, record: set_of(lost) };
+    let back = JoinRequest::Return { now: blank.id, id: lost, record: set_of(lost), wait_ms: Some(0) };
     let returned = library::join(&server, &back).unwrap();
     assert_eq!(returned.id, lost);
     let quarantine = returned.quarantine.unwrap();

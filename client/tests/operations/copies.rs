@@ -125,7 +125,8 @@ async fn a_former_replica_and_its_master_both_come_back() {
     // The master loses its data before any client has seen the copy.
     servers.server(1).restart(Data::Discard).unwrap();
     let client = builder(servers.urls()).connect().await.unwrap();
-    common::ready(&client, 3).await;
+    // A promoted replica waits for the longest TTL of any set.
+    client.wait_until_all_vote(Duration::from_secs(90)).await.unwrap();
     // All three vote again, so the next failure is not an outage.
     servers.server(2).kill().unwrap();
     drop(client.lease("job").wait(Duration::from_secs(5)).acquire().await.unwrap());

@@ -4,10 +4,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use leasehold::admin;
+use leasehold_proto::JoinRequest;
 use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions};
 
-use crate::common;
 use crate::grants::Grants;
+use crate::{common, library};
 
 /// The set's longest TTL. The quarantine is 1 % and a second longer.
 const TTL_MAX: Duration = Duration::from_secs(6);
@@ -77,4 +78,35 @@ async fn all_at_once_cost_the_sets_longest_ttl_and_a_second() {
     assert!(pause > QUARANTINE, "votes may have been forgotten: {pause:?}");
     assert!(pause < QUARANTINE + LATE_MAX, "{pause:?}");
     next.release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_lose_their_data_again_keep_waiting_for_the_leases_of_the_lost_set() {
+    let mut servers = servers(Persistence::None).await;
+    let builder = common::builder(&servers).max_ttl(TTL_MAX);
+    let lost_at = Instant::now();
+    for lost in [0..3, 0..1, 1..2] {
+        lost.for_each(|index| servers.server(index).restart(Data::Discard).unwrap());
+        let _client = builder.clone().connect().await.unwrap();
+        let look =
+            |server| library::join(server, &JoinRequest::Look).ok().filter(|reply| reply.voter.is_some());
+        common::eventually("all have their places", || {
+            servers.servers().iter().all(|one| look(one).is_some())
+        })
+        .await;
+        for server in servers.servers() {
+            let left =
+                Duration::from_millis(look(server).unwrap().quarantine.map_or(0, |found| found.left_ms));
+            assert!(lost_at.elapsed() + left > Duration::from_secs(31), "{left:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forgotten_set_does_not_come_back_from_disk() {
+    let mut servers = servers(Persistence::None).await;
+    servers.servers()[0].command(&["SAVE"]).unwrap();
+    admin::forget(&common::builder(&servers)).await.unwrap();
+    servers.server(0).restart(Data::Keep).unwrap();
+    assert_eq!(library::join(&servers.servers()[0], &JoinRequest::Look).unwrap().record, None);
 }

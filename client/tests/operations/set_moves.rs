@@ -119,7 +119,30 @@ async fn a_set_that_lost_two_of_three_heals_while_all_answer() {
     for index in 0..2 {
         old.server(index).restart(Data::Discard).unwrap();
     }
-    grants(&client, "job").await;
+    // One member's record may be out of date, so the two wait for the longest TTL of any set.
+    drop(client.lease("job").wait(Duration::from_secs(60)).acquire().await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_that_reaches_no_old_member_needs_the_operators_word_and_waits_for_any_ttl() {
+    let (mut old, _new, urls) = six().await;
+    let gone = old.servers().each_ref().map(|server| format!("127.0.0.1:{}", server.port()));
+    (0..3).for_each(|index| old.server(index).kill().unwrap());
+    let quick = |urls: &[String]| builder(urls).connect_timeout(Duration::from_secs(3));
+    let error = admin::move_set(&quick(&urls[..3]), &quick(&urls[3..]), &[]).await.unwrap_err();
+    assert!(error.to_string().contains("--gone"), "{error}");
+    let pause = admin::move_set(&quick(&urls[..3]), &quick(&urls[3..]), &gone).await.unwrap();
+    assert_eq!(pause, Duration::from_secs(30));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_cannot_save_does_not_forget_its_set() {
+    let (old, _new, urls) = six().await;
+    old.servers()[0].command(&["SAVE"]).unwrap();
+    old.servers()[0].command(&["ACL", "SETUSER", "default", "-bgsave"]).unwrap();
+    let error = admin::forget(&builder(&urls[..3])).await.unwrap_err();
+    assert!(error.to_string().contains("a restart could bring back older data"), "{error}");
+    assert!(admin::members(&builder(&urls[..3])).await.unwrap().iter().all(|report| report.votes));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -30,6 +30,8 @@ pub enum MembershipError {
         /// The members of the set that votes.
         members: Arc<str>,
     },
+    /// The members of a set for failovers have the records of different sets, and clients cannot tell which is the latest.
+    TwoRecords,
     /// The endpoint votes, but the client's list is too short for a majority of its set.
     ShortList {
         /// The number of endpoints in the list.
@@ -129,6 +131,11 @@ impl MembershipError {
                 format!("it belongs to another set than the other endpoints, whose members are {members}"),
                 "correct this client's list, or move the set with `leasehold members move`".to_owned(),
             ),
+            Self::TwoRecords => (
+                "the members name different sets, as when replicas that have missed a new set are promoted".to_owned(),
+                "if this lasts, run `leasehold members move --to URL,...` with the URLs of the present members, and your --max-ttl"
+                    .to_owned(),
+            ),
             Self::ShortList { listed, members } => (
                 format!("this client's list of {listed} leads to no majority of the members"),
                 format!("name more of them: {members}"),
@@ -189,7 +196,7 @@ impl MembershipError {
             ),
             Self::Unfinished { members } => (
                 format!("a move to the members {members} has not ended"),
-                "run `leasehold members move` again with these endpoints".to_owned(),
+                "run `leasehold members move` again, from all endpoints of the old set to these".to_owned(),
             ),
         };
         Trouble::new(problem, remedy)
@@ -208,6 +215,7 @@ impl MembershipError {
                 | Self::Copy { .. }
                 | Self::UnknownAddress { .. }
                 | Self::Unconfirmed { .. }
+                | Self::TwoRecords
                 | Self::Unnamed
                 | Self::Unlisted { .. }
         )

@@ -6,6 +6,7 @@
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
 
+use super::address::is_same;
 pub use super::ids::{MemberId, ProcessId, SetId};
 use super::roster::{AcceptedRoster, Roster};
 use crate::trouble::Trouble;
@@ -66,8 +67,11 @@ pub enum JoinRequest {
         now: MemberId,
         /// The id of the member that it was.
         id: MemberId,
-        /// The record of its set, as reported by a majority of members.
+        /// The record of its set, as reported by the other members.
         record: SetRecord,
+        /// The longest quarantine of those members, if they are a majority. The endpoint then waits that long, or for the
+        /// set's longest TTL if that is longer. Without it, a blank endpoint keeps waiting for the longest TTL of any set.
+        wait_ms: Option<u64>,
     },
     /// Start voting, because every member has accepted the set. Only accepted by a member of this set.
     Start {
@@ -104,7 +108,7 @@ pub enum JoinRequest {
         /// The length of the quarantine.
         quarantine_ms: u32,
     },
-    /// Leave the set, because its record was copied from another member with the data, or is from before a move. Only
+    /// Leave the set, because its record was copied from another member with the data, or is that of an earlier set. Only
     /// accepted by this process.
     Leave {
         /// The process id.
@@ -119,7 +123,7 @@ pub enum JoinRequest {
         /// The roster's epoch.
         epoch: u32,
         /// The longest [`votes_left_ms`](AcceptedRoster::votes_left_ms) of the other members, if each has named one. The
-        /// process waits that long, within 5 s and the set's longest TTL; without it, for that TTL.
+        /// process waits that long, and at least 5 s; without it, for the longest TTL of any set.
         wait_ms: Option<u64>,
     },
     /// From an operator: this endpoint has never voted, so it need not wait. Only counts if no record on the
@@ -298,6 +302,14 @@ impl SetRecord {
     #[must_use]
     pub const fn first(set: SetId, ttl_ms: u32, members: Vec<Member>) -> Self {
         Self { set, ttl_ms, members, from: Vec::new(), failovers: false }
+    }
+
+    /// Whether the members of both sets have the same addresses.
+    #[must_use]
+    pub fn has_addresses_of(&self, other: &Self) -> bool {
+        let is_listed =
+            |own: &Member| other.members.iter().any(|member| is_same(&member.address, &own.address));
+        self.members.len() == other.members.len() && self.members.iter().all(is_listed)
     }
 
     /// The members in the format of a record, separated by commas.

@@ -27,7 +27,7 @@ use self::succession::Succession;
 use crate::clocks::ClockOffset;
 use crate::quorum::{EndpointId, Quorum};
 use crate::time::Moment;
-use crate::trouble::Trouble;
+use crate::trouble::{Trouble, WITHOUT_SET};
 use crate::validity::VOTE_MS_MAX;
 
 /// The pause between calls that change nothing. It doubles after every eight such calls, at most four times.
@@ -85,7 +85,7 @@ struct KnownEndpoint {
     answered_at: Moment,
     /// The endpoint's clock, when it answered last.
     clock: ClockOffset,
-    /// The endpoint's last known voter text, over any connection, and when it changed.
+    /// The endpoint's last known voter text, over any connection, and when it changed or began to name another set.
     voter: Option<Arc<str>>,
     changed_at: Moment,
     /// When the endpoint was first seen without a set.
@@ -246,7 +246,10 @@ impl Membership {
         known.clock = ClockOffset::new(received, reply.server_time_us, received.ns_since(sent) / 1_000);
         known.blank_since = known.blank_since.or(Some(received)).filter(|_| reply.record.is_none());
         known.asked_at = sent;
-        if known.voter.is_some() && known.voter != reply.voter {
+        let names_other_set =
+            reply.record.is_some() && self.set.as_ref().is_some_and(|set| !is_in(&reply, set.set));
+        let is_first = known.reply.is_none() || moved_on;
+        if known.voter.is_some() && known.voter != reply.voter || is_first && names_other_set {
             known.changed_at = received;
         }
         known.voter.clone_from(&reply.voter);
@@ -409,13 +412,17 @@ impl Membership {
         let Some(reply) = self.reply(endpoint) else {
             return Ok(Next::Join(JoinRequest::Look));
         };
+        // First, because the obstacle may be that its set was not made for failovers yet.
+        if let Some(leave) = self.outdated(endpoint, reply) {
+            return Ok(Next::Join(leave));
+        }
         if let Some(trouble) = self.obstacle(endpoint, reply) {
             return Err(MembershipError::Trouble(trouble));
         }
         if !reply.is_named && !self.succession.vouches_for(endpoint) {
             return Err(MembershipError::Unnamed);
         }
-        if let Some(leave) = self.leave(now, endpoint, reply) {
+        if let Some(leave) = reply.record.as_ref().and_then(|own| self.misplaced(now, endpoint, reply, own)) {
             return Ok(Next::Join(leave));
         }
         if let Some(error) = self.duplicate_of(now, endpoint, reply.id).or_else(|| self.clock_error(endpoint))
@@ -430,6 +437,9 @@ impl Membership {
         }
         let rival = reply.record.as_ref().and_then(|record| self.rival_of(record));
         match (&reply.record, &reply.voter, rival) {
+            (Some(own), Some(_), Some(rival)) if rival.failovers && own.has_addresses_of(rival) => {
+                Err(MembershipError::TwoRecords)
+            }
             (Some(_), Some(_), Some(rival)) => {
                 Err(MembershipError::OtherSet { members: addresses(&rival.members) })
             }
@@ -446,7 +456,7 @@ impl Membership {
             (Some(record), Some(voter), _) => self.next_of_member(now, endpoint, reply, record, voter),
             (Some(record), None, _) => self.start(now, record).map(Next::Join),
             (None, ..) => match self.set_of_others(endpoint) {
-                Some(record) => self.place_in(endpoint, reply.id, record),
+                Some(record) => self.place_in(now, endpoint, reply.id, record),
                 None => self.first_set(endpoint, reply.id),
             }
             .map(Next::Join),
@@ -460,10 +470,10 @@ impl Membership {
         if !failovers && address::is_found(&self.addresses[endpoint.index()]) {
             let problem =
                 "its set is not made for failovers, which a cluster or a Sentinel may begin at any time";
+            let other_remedies = if record.is_none() { WITHOUT_SET } else { "" };
             return Some(Trouble::new(
                 problem,
-                "run `leasehold members failovers on`, or on new servers `leasehold members new --failovers`. \
-                 If all servers lost their data, set LEASEHOLD_FAILOVERS=on instead: a client then makes the set, which waits 31 s",
+                format!("run `leasehold members failovers on`{other_remedies}"),
             ));
         }
         reply.obstacle(failovers)

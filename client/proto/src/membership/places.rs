@@ -57,13 +57,8 @@ impl Membership {
     pub(super) fn start(&self, now: Moment, record: &SetRecord) -> Result<JoinRequest, MembershipError> {
         // Use the longest quarantine of all members: any of them could grant a lock again that one has
         // forgotten.
-        let members = self
-            .endpoints
-            .iter()
-            .filter(|known| known.reply.as_ref().is_some_and(|reply| is_in(reply, record.set)));
-        let longest = members.map(|known| known.quarantined_until.ns_since(now)).max().unwrap_or_default();
         let quarantine_ms = if record.from.is_empty() {
-            u32::try_from(longest.div_ceil(NS_PER_MS)).unwrap_or(VOTE_MS_MAX)
+            u32::try_from(self.longest_quarantine_ms(now, record)).unwrap_or(VOTE_MS_MAX)
         } else {
             VOTE_MS_MAX
         };
@@ -89,6 +84,13 @@ impl Membership {
         })
     }
 
+    /// The longest quarantine that is left on the endpoints with this record.
+    fn longest_quarantine_ms(&self, now: Moment, record: &SetRecord) -> u64 {
+        let members = self.replies().filter(|(_, reply)| is_in(reply, record.set));
+        let longest = members.map(|(place, _)| self.endpoints[place].quarantined_until.ns_since(now)).max();
+        longest.unwrap_or_default().div_ceil(NS_PER_MS)
+    }
+
     /// Whether another endpoint answers at this member's address. The member has then lost its data, and
     /// never gets this id back.
     fn is_replaced(&self, member: &Member) -> bool {
@@ -111,12 +113,13 @@ impl Membership {
     /// yet, or it lost its data.
     pub(super) fn place_in(
         &self,
+        now: Moment,
         endpoint: EndpointId,
-        now: MemberId,
+        id: MemberId,
         record: &SetRecord,
     ) -> Result<JoinRequest, MembershipError> {
-        if record.members.iter().any(|member| member.id == now) {
-            return self.accept(now, record.clone());
+        if record.members.iter().any(|member| member.id == id) {
+            return self.accept(id, record.clone());
         }
         let address = &self.addresses[endpoint.index()];
         let twin = |member: &Member| self.replies().find(|(_, reply)| reply.id == member.id);
@@ -147,7 +150,9 @@ impl Membership {
         if intact == 0 || !has_majority && record.members.iter().any(is_elsewhere) {
             return Err(MembershipError::MajorityLost { intact, members: record.members.len() });
         }
-        Ok(JoinRequest::Return { now, id: member.id, record: record.clone() })
+        // The set may still wait for the leases of an earlier one. A minority may have missed a later one.
+        let wait_ms = has_majority.then(|| self.longest_quarantine_ms(now, record));
+        Ok(JoinRequest::Return { now: id, id: member.id, record: record.clone(), wait_ms })
     }
 
     /// Whether this member reports that it votes in the set, or that it lost its data too. Only replies to

@@ -2,7 +2,7 @@
 //!
 //! The endpoints stop voting in the old set before the new one starts, and the new set starts in quarantine.
 //! So held leases end, and none is granted for the longest TTL. An interrupted command is run again, with the
-//! same endpoints or others.
+//! same old endpoints, and the same new ones or others.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,6 +11,9 @@ use super::address::{is_found, is_same};
 use super::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
 use crate::validity::TTL_MS_MAX;
 
+/// Stands for a replaced set of which no endpoint may have told.
+const UNKNOWN_SET: SetId = SetId::new(0);
+
 /// The next step of the command. Endpoints are given by their index in [`SetMove::new`]. Ask them all at
 /// once.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,8 +21,8 @@ pub enum Step {
     /// Make these calls, then pass the replies to [`SetMove::handle_replies`].
     Ask(Vec<(usize, JoinRequest)>),
     /// Make these endpoints write their data to disk, so that a restart does not restore the old set. Then
-    /// call [`SetMove::handle_saved`]. This step occurs twice: the first one checks whether they can, before
-    /// anything is changed.
+    /// call [`SetMove::handle_saved`]. The first such step checks whether they can, before anything is
+    /// changed.
     Save(Vec<usize>),
     /// The new set has started.
     Done(SetRecord),
@@ -120,6 +123,10 @@ enum MovePhase {
     Look,
     TrySave,
     LookAgain,
+    /// The endpoints that are no members of the new set accept it first. The next command may list only the members, and
+    /// a record does not name the members of the sets that it replaces.
+    Leave,
+    SaveLeft,
     Accept,
     Save,
     Check,
@@ -177,10 +184,18 @@ impl SetMove {
             Step::Ask(calls.filter_map(|(place, endpoint)| Some((place, request(endpoint)?))).collect())
         };
         match (self.phase, &self.record) {
-            (MovePhase::Accept, Some(record)) => ask(&|endpoint| {
+            (MovePhase::Leave | MovePhase::Accept, Some(record)) => ask(&|endpoint| {
                 let reply = endpoint.reply.as_ref()?;
-                Some(JoinRequest::Accept { id: reply.id, record: record.clone() })
+                let member = record.members.iter().find(|member| member.address == endpoint.address);
+                Some(match member {
+                    Some(_) if self.phase == MovePhase::Leave => JoinRequest::Look,
+                    _ => JoinRequest::Accept {
+                        id: member.map_or(reply.id, |member| member.id),
+                        record: record.clone(),
+                    },
+                })
             }),
+            (MovePhase::SaveLeft, _) => Step::Save(self.leaving().collect()),
             (MovePhase::TrySave | MovePhase::Save, _) => {
                 Step::Save(self.answering().map(|(place, _)| place).collect())
             }
@@ -212,7 +227,15 @@ impl SetMove {
             MovePhase::Look | MovePhase::LookAgain => {
                 self.plan();
                 self.check_old()?;
-                if self.phase == MovePhase::Look { MovePhase::TrySave } else { MovePhase::Accept }
+                match (self.phase, self.leaving().next()) {
+                    (MovePhase::Look, _) => MovePhase::TrySave,
+                    (_, Some(_)) => MovePhase::Leave,
+                    (_, None) => MovePhase::Accept,
+                }
+            }
+            MovePhase::Leave => {
+                self.check_moved()?;
+                MovePhase::SaveLeft
             }
             MovePhase::Accept => {
                 self.check_moved()?;
@@ -226,7 +249,7 @@ impl SetMove {
                 self.check_moved()?;
                 MovePhase::Done
             }
-            phase @ (MovePhase::TrySave | MovePhase::Save | MovePhase::Done) => phase,
+            phase @ (MovePhase::TrySave | MovePhase::SaveLeft | MovePhase::Save | MovePhase::Done) => phase,
         };
         Ok(())
     }
@@ -235,13 +258,14 @@ impl SetMove {
     pub fn handle_saved(&mut self) {
         self.phase = match self.phase {
             MovePhase::TrySave => MovePhase::LookAgain,
+            MovePhase::SaveLeft => MovePhase::Accept,
             MovePhase::Save => MovePhase::Check,
             phase => phase,
         };
     }
 
     /// How long the new set does not vote: the longest TTL of any old set, or the longest quarantine of any
-    /// member if that is longer. An interrupted command may have left no record of a set that it replaced.
+    /// member if that is longer. If a replaced set has left no record, as after an interrupted command, it may have had any TTL.
     #[must_use]
     pub fn quarantine_ms(&self) -> u32 {
         let left_ms = |reply: &JoinReply| reply.quarantine.as_ref().map_or(0, |found| found.left_ms);
@@ -265,6 +289,11 @@ impl SetMove {
             .iter()
             .enumerate()
             .filter_map(|(place, endpoint)| Some((place, endpoint.reply.as_ref()?)))
+    }
+
+    /// The endpoints that answer, and are no members of the new set.
+    fn leaving(&self) -> impl Iterator<Item = usize> {
+        self.answering().map(|(place, _)| place).filter(|&place| !self.endpoints[place].is_member)
     }
 
     /// Checks that every endpoint of the new set answers and may vote, and that no two are the same server.
@@ -309,9 +338,10 @@ impl SetMove {
         // A set that has started has already replaced the sets in its own record.
         let mut from: Vec<SetId> = old.iter().map(|set| set.set).collect();
         let (started, others): (Vec<&SetRecord>, Vec<&SetRecord>) =
-            old.iter().partition(|set| self.is_voting(set));
+            old.iter().partition(|set| self.voters_in(set) > 0);
         self.started.extend(started.iter().map(|set| set.set));
         from.extend(others.iter().flat_map(|set| &set.from));
+        from.extend((!self.knows_latest(&old)).then_some(UNKNOWN_SET));
         from.sort_unstable();
         from.dedup();
         self.record = Some(SetRecord {
@@ -324,19 +354,30 @@ impl SetMove {
         self.old = old;
     }
 
-    /// Whether any endpoint votes in this set.
-    fn is_voting(&self, set: &SetRecord) -> bool {
+    /// Whether a majority names an old set, and such sets account for every server that is silent or gone. If not, the
+    /// latest set may be another, with any TTL and other members.
+    fn knows_latest(&self, old: &[SetRecord]) -> bool {
+        let sure = || old.iter().filter(|set| self.voters_in(set) > set.members.len() / 2);
+        let is_member = |address: &Arc<str>| {
+            sure().flat_map(|set| &set.members).any(|member| is_same(&member.address, address))
+        };
+        let silent = self.endpoints.iter().filter(|endpoint| endpoint.reply.is_none());
+        sure().next().is_some() && silent.map(|endpoint| &endpoint.address).chain(&self.gone).all(is_member)
+    }
+
+    /// How many endpoints vote in this set.
+    fn voters_in(&self, set: &SetRecord) -> usize {
         let is_in = |reply: &JoinReply| reply.record.as_ref().is_some_and(|record| record.set == set.set);
-        self.answering().any(|(_, reply)| reply.voter.is_some() && is_in(reply))
+        self.answering().filter(|(_, reply)| reply.voter.is_some() && is_in(reply)).count()
     }
 
     /// Checks that no old set can still vote.
     fn check_old(&self) -> Result<(), MoveError> {
         let is_gone = |address: &Arc<str>| self.gone.iter().any(|gone| is_same(gone, address));
         for set in &self.old {
-            // A server that lost its data has left the set too, and answers with a new id.
+            // A server that lost its data has left the set too. It answers with a new id, and may have joined another set.
             let is_elsewhere =
-                |reply: &JoinReply| reply.record.as_ref().is_none_or(|record| record.set == self.set);
+                |reply: &JoinReply| reply.record.as_ref().is_none_or(|record| record.set != set.set);
             let has_left = |member: &Member| {
                 self.answering().any(|(place, reply)| {
                     reply.id == member.id
@@ -352,8 +393,7 @@ impl SetMove {
                 return Err(MoveError::Silent { endpoint: Arc::clone(&member.address) });
             }
         }
-        // If a replaced set is on no endpoint any more, an interrupted command moved it. Endpoints that do
-        // not answer may still belong to it.
+        // Endpoints that do not answer may belong to a replaced set of which the others have no record.
         let silent = |endpoint: &&Listed| endpoint.reply.is_none() && !is_gone(&endpoint.address);
         match self.endpoints.iter().find(silent) {
             Some(silent) if !self.replaced().all(|set| self.knows(set)) => {
@@ -367,7 +407,8 @@ impl SetMove {
     fn check_moved(&self) -> Result<(), MoveError> {
         let in_new = |reply: &JoinReply| reply.record.as_ref().is_some_and(|record| record.set == self.set);
         let changed = |endpoint: &&Listed| {
-            let is_wanted = endpoint.is_member || endpoint.reply.is_some();
+            let is_wanted =
+                if endpoint.is_member { self.phase != MovePhase::Leave } else { endpoint.reply.is_some() };
             is_wanted && self.phase != MovePhase::Start && !endpoint.reply.as_ref().is_some_and(in_new)
         };
         if let Some(endpoint) = self.endpoints.iter().find(changed) {

@@ -8,8 +8,13 @@ local inspected_us = -1
 local replication = false -- why this server may vote only in a set that is made for failovers, and what to change
 local trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
+local is_promoted = false -- whether its data came from a replica, or may have
 local is_cluster = false
 local CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
+local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
+  .. 'or run `leasehold members failovers on`'
+local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
+  .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
 local may_evict, evicted_keys = false, '0'
 local INSPECTION_US = 100000
 
@@ -32,13 +37,14 @@ local function find_replication(info)
   for number = 0, tonumber(info_field(info, 'connected_slaves') or 0) - 1 do
     -- A backup by `redis-cli --rdb` looks like a replica without a port, and disappears when it is done.
     local port = match(info_field(info, 'slave' .. number) or '', 'port=(%d+),state=online')
-    if port and port ~= '0' then
-      return 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), or run '
-        .. '`leasehold members failovers on`, or on new servers `leasehold members new --failovers`. '
-        .. 'If all servers lost their data, set LEASEHOLD_FAILOVERS=on instead: a client then makes the set, which waits 31 s'
-    end
+    if port and port ~= '0' then return REPLICA end
   end
   return false
+end
+
+-- Returns `replication` with all remedies that apply to the current space. A client's consent changes no set that exists.
+local function replication_text()
+  return replication == REPLICA and space.set == '-' and REPLICA .. WITHOUT_SET or replication
 end
 
 -- Counts the clients subscribed to every channel (PSUBSCRIBE *). Nobody else listens to the channel used here.
@@ -103,7 +109,8 @@ local function inspect()
   -- A replica refuses these functions, so this server may have been one unnoticed, while another voted in its place. A first
   -- replica or a backup sets the field to zeros.
   local previous_id = info_field(info, 'master_replid2')
-  if previous_id ~= promotion and match(previous_id or '', '[^0]') then spaces, callers = {}, {} end
+  is_promoted = match(previous_id or '', '[^0]') ~= nil
+  if previous_id ~= promotion and is_promoted then spaces, callers = {}, {} end
   promotion = previous_id
   for _, of in pairs(spaces) do
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end

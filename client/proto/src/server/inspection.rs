@@ -9,6 +9,10 @@ use crate::membership::join::MemberId;
 /// How long the last inspection of the server's state remains valid.
 pub(super) const INSPECTION_US: u64 = 100_000;
 
+/// The trouble of a server with a replica, and the remedy.
+const REPLICA: &str = "it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on \
+     the replica), or run `leasehold members failovers on`";
+
 /// A server's role in replication.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -88,14 +92,7 @@ impl LibraryMemory {
             }
         }
         self.seen = server;
-        self.trouble = match server.role {
-            Role::MasterWithReplicas => Some(
-                "it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the \
-                 replica), or run `leasehold members failovers on`, or on new servers `leasehold members new --failovers`. \
-                 If all servers lost their data, set LEASEHOLD_FAILOVERS=on instead: a client then makes the set, which waits 31 s",
-            ),
-            _ => None,
-        };
+        self.trouble = (server.role == Role::MasterWithReplicas).then_some(REPLICA);
         for admission in self.spaces.values_mut() {
             if now_us >= admission.queue_until_us {
                 admission.queued.clear();

@@ -2,7 +2,8 @@
 -- lh_join SPACE, then one of:
 --   look                                       only reply
 --   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it
---   return NOW SET ID TTL MEMBERS FROM         become this member again after a loss of data; starts a quarantine
+--   return NOW SET ID TTL MEMBERS FROM [MS]    become this member again after a loss of data; starts a quarantine. MS is the longest
+--                                              quarantine of the members that have this record, if they are a majority
 --   start SET MS                               start voting after a quarantine, because every member has accepted. In a first set, MS is the
 --                                              longest quarantine that any member reports; otherwise, the longest TTL of the set and
 --                                              of those in FROM
@@ -10,7 +11,7 @@
 --   distrust SET                               go into quarantine, because the clock is off
 --   introduce SET ID PROCESS ADDRESS ...       record which processes vote as other members of this set: see peers.lua
 --   hold PROCESS MS                            do not vote for MS, because others may still count this member's previous process
---   leave PROCESS                              leave a set whose record came with another member's data, or from before a move;
+--   leave PROCESS                              leave a set whose record came with another member's data, or from an earlier set;
 --                                              starts a quarantine
 --   propose EPOCH ENTRY ...                    accept a roster, in a set for failovers: see roster.lua
 --   confirm PROCESS EPOCH [MS]                 vote after a quarantine, because every member has accepted this roster
@@ -26,11 +27,22 @@ local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
 end
 
+-- Call this before a server gives up its record. Its set's TTL limits only the votes in that set. A move that has not ended, and an
+-- unconfirmed process, have not waited for earlier votes yet, and do not know their TTL.
+local function doubt_record()
+  if not space.voter and space.from ~= '-' then
+    start_quarantine(space, TTL_MS_MAX, 'its move to another set was interrupted')
+  elseif space.voter and space.failovers and not (space.roster and space.roster.is_confirmed) then
+    start_quarantine(space, TTL_MS_MAX, 'it is a new primary, and may have missed a later set')
+  end
+end
+
 local function read_set(started, set, id, ttl, members, from)
   local ttl_ms = tonumber(ttl)
   local is_valid = is_id(set) and is_id(id) and ttl_ms and ttl_ms >= 1 and ttl_ms <= TTL_MS_MAX
     and match(members or '', '^%S+$') and match(from or '', '^[%x,-]+$')
   if not is_valid then error({err = 'ERR expected SET ID TTL MEMBERS FROM'}) end
+  doubt_record()
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.roster, space.is_founder = {}, nil, started == '0'
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
@@ -38,6 +50,7 @@ local function read_set(started, set, id, ttl, members, from)
 end
 
 local function leave_set(reason)
+  doubt_record()
   if reason then start_quarantine(space, space.ttl_ms, reason) end
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = random_id(), '-', '0', 0, '-', '-'
   space.peers, space.roster = {}, nil
@@ -54,13 +67,17 @@ local requests = {
     write_record()
   end,
 
-  ['return'] = function(now, ...)
+  ['return'] = function(now, set, id, ttl, members, from, wait)
     if space.id ~= now or space.set ~= '-' then return end
-    read_set('1', ...)
-    -- The set's TTL now limits how long the forgotten votes last, unless they were for an earlier set.
-    if space.is_unknown and space.from == '-' then space.quarantine_until_us = 0 end
-    -- The member may have voted until just before it lost its data. In a set for failovers, it waits when it is confirmed.
-    if not is_for_failovers(space.members) then start_quarantine(space, space.ttl_ms, 'it lost its data') end
+    read_set('1', set, id, ttl, members, from)
+    -- Only the others' time ends the long wait of a blank server. In a set for failovers, it waits when it is confirmed.
+    local wait_ms = tonumber(wait or '')
+    if wait_ms and space.is_unknown then space.quarantine_until_us = 0 end
+    if not is_for_failovers(members) then
+      -- Its forgotten votes end within the set's TTL, or with the others' quarantines if they were for an earlier set.
+      start_quarantine(space, space.ttl_ms, 'it lost its data')
+      hold_votes(space, min(wait_ms or 0, QUARANTINE_MS_MAX), 'it lost its data')
+    end
     space.is_unknown = false
     update_plain(space)
     write_record()
@@ -110,10 +127,7 @@ local requests = {
   end,
 
   leave = function(process)
-    if space.process ~= process or space.set == '-' then return end
-    -- A replica may have missed any number of moves, so its predecessor may have voted in a set with any TTL.
-    if space.failovers then start_quarantine(space, TTL_MS_MAX, 'it had the data of another member, or of an earlier set') end
-    leave_set('it had the data of another member')
+    if space.process == process and space.set ~= '-' then leave_set('it had the data of another member, or of an earlier set') end
   end,
 
   propose = propose,
@@ -142,7 +156,7 @@ local function join(arguments)
   request(unpack(arguments, 3))
   local left_ms = quarantine_left_ms()
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
-    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
+    left_ms > 0 and space.quarantine_reason or '', replication_text() or '', space.process, peers_text(true), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms()}
 end
 
@@ -154,7 +168,7 @@ local function ready(arguments, is_new)
   settle(name)
   check_some_keys()
   if is_new then requests.new() end
-  if replication and not space.failovers then return redis.error_reply('NOTREADY ' .. replication) end
+  if replication and not space.failovers then return redis.error_reply('NOTREADY ' .. replication_text()) end
   if space.failovers and not (is_new or space.roster and space.roster.is_confirmed) then
     return redis.error_reply('NOTREADY the other members do not count this process yet; the next client that reaches all of them, or `leasehold doctor`, sees to it')
   end

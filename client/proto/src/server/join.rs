@@ -3,12 +3,28 @@
 use super::inspection::LibraryMemory;
 use super::keyspace::Keyspace;
 use super::library::LIBRARY_VERSION;
-use super::record::QUARANTINE_MS_MAX;
+use super::record::{AdmissionRecord, QUARANTINE_MS_MAX};
 use crate::Space;
 use crate::membership::join::{JoinReply, JoinRequest, MemberId, ProcessId, Quarantine};
 use crate::membership::roster::AcceptedRoster;
-use crate::trouble::Trouble;
+use crate::trouble::{Trouble, WITHOUT_SET};
 use crate::validity::TTL_MS_MAX;
+
+impl AdmissionRecord {
+    /// Starts the longest quarantine if a server gives up a record whose TTL may not limit its earlier votes.
+    fn doubt_record(&mut self, now_us: u64) {
+        let Some(record) = &self.set else { return };
+        let is_confirmed = self.roster.as_ref().is_some_and(|(accepted, _)| accepted.is_confirmed);
+        let reason = match self.voter {
+            None if !record.from.is_empty() => "its move to another set was interrupted",
+            Some(_) if record.failovers && !is_confirmed => {
+                "it is a new primary, and may have missed a later set"
+            }
+            _ => return,
+        };
+        self.start_quarantine(now_us, TTL_MS_MAX, reason);
+    }
+}
 
 impl LibraryMemory {
     /// Handles a membership request. A request that does not apply to this endpoint changes nothing.
@@ -36,20 +52,23 @@ impl LibraryMemory {
             JoinRequest::Accept { id, record } => {
                 let may_leave = set.is_none_or(|set| record.from.contains(&set));
                 if admission.id == *id && set != Some(record.set) && may_leave {
+                    admission.doubt_record(now_us);
                     admission.enter(record, successor, true);
                     admission.voter = None;
                     admission.write(keys, space, now_us);
                 }
             }
-            JoinRequest::Return { now, id, record } if admission.id == *now && set.is_none() => {
+            JoinRequest::Return { now, id, record, wait_ms } if admission.id == *now && set.is_none() => {
                 admission.id = *id;
                 admission.enter(record, successor, false);
-                if admission.is_unknown && record.from.is_empty() {
+                if admission.is_unknown && wait_ms.is_some() {
                     admission.quarantine_until_us = 0;
                 }
                 // In a set for failovers, it waits when it is confirmed.
                 if !record.failovers {
-                    admission.start_quarantine(now_us, record.ttl_ms, "it lost its data");
+                    let reason = "it lost its data";
+                    admission.start_quarantine(now_us, record.ttl_ms, reason);
+                    admission.hold_votes(now_us, wait_ms.unwrap_or(0).min(QUARANTINE_MS_MAX), reason);
                 }
                 admission.is_unknown = false;
                 admission.update_plain();
@@ -89,12 +108,8 @@ impl LibraryMemory {
                 admission.write(keys, space, now_us);
             }
             JoinRequest::Leave { process } if admission.process == *process && set.is_some() => {
-                // A replica may have missed any number of moves, so its predecessor may have voted in a set with any TTL.
-                if admission.is_for_failovers() {
-                    let reason = "it had the data of another member, or of an earlier set";
-                    admission.start_quarantine(now_us, TTL_MS_MAX, reason);
-                }
-                let reason = "it had the data of another member";
+                admission.doubt_record(now_us);
+                let reason = "it had the data of another member, or of an earlier set";
                 admission.start_quarantine(now_us, admission.ttl_ms(), reason);
                 admission.leave(keys, space, now_us, blank);
             }
@@ -118,6 +133,7 @@ impl LibraryMemory {
                 }
             }
             JoinRequest::Forget if set.is_some() => {
+                admission.doubt_record(now_us);
                 let reason = "an operator made it forget its set";
                 admission.start_quarantine(now_us, admission.ttl_ms(), reason);
                 admission.leave(keys, space, now_us, blank);
@@ -126,6 +142,7 @@ impl LibraryMemory {
         }
         let left_ms = admission.quarantine_left_ms(now_us);
         let (reason, is_precaution) = (admission.quarantine_reason.into(), admission.is_precaution);
+        let other_remedies = if admission.set.is_none() { WITHOUT_SET } else { "" };
         JoinReply {
             server_time_us: now_us,
             library_version: LIBRARY_VERSION,
@@ -133,7 +150,7 @@ impl LibraryMemory {
             id: admission.id,
             record: admission.set.clone(),
             quarantine: (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution }),
-            trouble: trouble.map(Trouble::from_library),
+            trouble: trouble.map(|trouble| Trouble::from_library(&[trouble, other_remedies].concat())),
             process: Some(admission.process),
             peers: admission.peers.list(now_us),
             roster: admission.roster.clone().map(|(accepted, at_us)| {

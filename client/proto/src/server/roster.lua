@@ -39,14 +39,15 @@ local function votes_left_ms()
   return max(quarantine_left_ms(), locks_ms > 0 and outlasting_ms(locks_ms) or 0)
 end
 
--- `wait` is the longest time that the other members have named. Without it, the process waits for the set's longest TTL.
+-- `wait` is the longest time that the other members have named. Without it, the process waits for the longest TTL of any set. Its own
+-- record limits neither: a replica may have missed a set with a longer TTL, and a set may wait for the leases of an earlier one.
 local function confirm(process, epoch, wait)
   local roster = space.roster
   if space.process ~= process or not roster or roster.epoch ~= epoch or roster.is_confirmed then return end
   roster.is_confirmed = true
   -- The first roster of the processes that accepted the set has no predecessors.
   if space.is_founder and epoch == '1' then return end
-  local wait_ms = min(tonumber(wait or '') or math.huge, outlasting_ms(space.ttl_ms))
+  local wait_ms = min(tonumber(wait or '') or math.huge, QUARANTINE_MS_MAX)
   hold_votes(space, max(wait_ms, QUARANTINE_MS_MIN), 'it is a new primary, and the old one may have granted leases')
 end
 

@@ -1,6 +1,6 @@
 //! Accepts and confirms the rosters of a set for failovers: `roster.lua` in Rust.
 
-use super::record::{AdmissionRecord, QUARANTINE_MS_MIN, outlasting_ms};
+use super::record::{AdmissionRecord, QUARANTINE_MS_MAX, QUARANTINE_MS_MIN, outlasting_ms};
 use crate::membership::roster::{AcceptedRoster, Roster};
 
 impl AdmissionRecord {
@@ -31,7 +31,7 @@ impl AdmissionRecord {
         };
         let was_confirmed = std::mem::replace(&mut accepted.is_confirmed, true);
         if !(was_confirmed || self.is_founder && epoch == 1) {
-            let wait_ms = wait_ms.unwrap_or(u64::MAX).min(outlasting_ms(self.ttl_ms().into()));
+            let wait_ms = wait_ms.unwrap_or(u64::MAX).min(QUARANTINE_MS_MAX);
             let reason = "it is a new primary, and the old one may have granted leases";
             self.hold_votes(now_us, wait_ms.max(QUARANTINE_MS_MIN), reason);
         }

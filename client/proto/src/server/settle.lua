@@ -21,7 +21,7 @@ local function settle(name)
   if not found or found ~= space.record then
     -- In a set for failovers, another process may have written the record, and knows better.
     if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
-    local is_precaution, is_successor = not (space.record or found), false
+    local is_precaution, is_successor, is_doubtful = not (space.record or found), false, false
     if space.record then
       -- The record in memory wins.
       reason = found and 'older data returned' or 'its data was deleted'
@@ -32,9 +32,13 @@ local function settle(name)
       if space.set == '-' then space.id = random_id() end
       space.process = space.process or random_id()
       is_successor = space.started == '1' and is_for_failovers(space.members)
+      -- A replica may have missed any number of later sets, also the one that is made for failovers.
+      is_doubtful = is_promoted
     end
+    -- A record of a set that had not started does not tell in which set the server has voted since.
+    local ttl_ms = space.started == '1' and not is_doubtful and space.ttl_ms or TTL_MS_MAX
     -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
-    if not is_successor then start_quarantine(space, space.ttl_ms > 0 and space.ttl_ms or TTL_MS_MAX, reason, is_precaution) end
+    if not is_successor then start_quarantine(space, ttl_ms, reason, is_precaution) end
     update_plain(space)
     space.is_unknown = space.set == '-'
     space.witness = random_id()

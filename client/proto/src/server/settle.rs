@@ -63,12 +63,13 @@ impl LibraryMemory {
                     read
                 }
             };
-            let ttl_ms = admission.ttl_ms();
+            // A replica may have missed any number of later sets, also the one that is made for failovers. A record of a set
+            // that had not started does not tell in which set the server has voted since.
+            let is_doubtful = is_new && server.promotions > 0 || admission.voter.is_none();
+            let ttl_ms = if is_doubtful { TTL_MS_MAX } else { admission.ttl_ms() };
             // A new process in a set for failovers votes only when it is confirmed, and waits from then.
             let is_successor = is_new && admission.voter.is_some() && admission.is_for_failovers();
-            if !is_successor
-                && admission.start_quarantine(now_us, if ttl_ms > 0 { ttl_ms } else { TTL_MS_MAX }, why)
-            {
+            if !is_successor && admission.start_quarantine(now_us, ttl_ms, why) {
                 admission.is_precaution = is_precaution;
             }
             admission.update_plain();

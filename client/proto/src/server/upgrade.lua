@@ -13,7 +13,7 @@ local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'mem
 local function depart(arguments)
   read_clock()
   inspect()
-  local leaving = {nonce = arguments[2], spaces = {}}
+  local leaving = {version = LIBRARY_VERSION, nonce = arguments[2], spaces = {}}
   -- This user may lack the right to read the keys of every space, so `settle` compares the records later.
   for name, of in pairs(spaces) do
     leaving.spaces[name] = {}
@@ -50,6 +50,10 @@ local function arrive(arguments)
       of.locks_until_us = state.locks_until_us or now_us + of.ttl_ms * 1000
       -- Up to version 8, only the reason tells.
       if state.is_precaution == nil then of.is_precaution = find(of.quarantine_reason, 'has no record of earlier votes$') ~= nil end
+      -- A replica may have missed the upgrade too. Up to version 9, it began a wait by its own record's TTL.
+      if is_promoted and now_us < of.quarantine_until_us and not arriving.version then
+        start_quarantine(of, TTL_MS_MAX, 'it is a new primary, and may have missed a later set')
+      end
       spaces[name] = of
       count = count + 1
     end

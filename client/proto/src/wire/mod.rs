@@ -109,10 +109,13 @@ impl Arguments {
                 arguments.push(b"accept");
                 arguments.push_record(*id, record);
             }
-            JoinRequest::Return { now, id, record } => {
+            JoinRequest::Return { now, id, record, wait_ms } => {
                 arguments.push(b"return");
                 arguments.push(now.to_string().as_bytes());
                 arguments.push_record(*id, record);
+                if let Some(wait_ms) = *wait_ms {
+                    arguments.push_numbers([wait_ms]);
+                }
             }
             JoinRequest::Start { set, quarantine_ms } => {
                 arguments.push(b"start");

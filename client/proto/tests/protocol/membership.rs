@@ -52,7 +52,7 @@ impl Servers {
             JoinRequest::Accept { id, record } if server.record.is_none() && server.id == *id => {
                 server.record = Some(record.clone());
             }
-            JoinRequest::Return { now, id, record } if server.record.is_none() && server.id == *now => {
+            JoinRequest::Return { now, id, record, .. } if server.record.is_none() && server.id == *now => {
                 server.id = *id;
                 server.record = Some(record.clone());
                 server.voter = votes(server, record);

@@ -117,7 +117,7 @@ fn an_endpoint_is_replaced() {
 #[test]
 fn a_command_that_died_is_run_again_whatever_its_new_target() {
     let others = [("a", true), ("b", false), ("c", false), ("d", true), ("e", true)];
-    for steps in 1..8 {
+    for steps in 1..10 {
         for next in [&REPLACE_C[..], &others] {
             let mut servers = servers();
             play(&mut command(9, &REPLACE_C), &REPLACE_C, &mut servers, &[], steps).unwrap();
@@ -125,7 +125,7 @@ fn a_command_that_died_is_run_again_whatever_its_new_target() {
             let record = play(&mut command, next, &mut servers, &[], 10).unwrap().unwrap();
             assert_eq!(record.set, SetId::new(10));
             // Once the set in between has started, its members report how long they do not vote.
-            let may_be_held = steps < 7;
+            let may_be_held = steps < 9;
             assert!(!may_be_held || command.quarantine_ms() >= 20_000, "the first set's leases last so long");
             let voting = |address: &&str| servers[*address].voter.is_some();
             let members = next.iter().filter(|(_, is_member)| *is_member).map(|(address, _)| *address);
@@ -159,9 +159,9 @@ fn a_member_that_falls_silent_before_it_has_left_the_old_set_stops_the_command()
 fn a_member_that_returned_to_the_old_set_meanwhile_stops_the_command() {
     let mut servers = servers();
     let mut command = command(9, &REPLACE_C);
-    // After five steps (look, try to save, look again, accept, save), a loses its data, and a client restores
-    // its place in the old set.
-    play(&mut command, &REPLACE_C, &mut servers, &[], 5).unwrap();
+    // After seven steps (look, try to save, look again, leave, save, accept, save), a loses its data, and a client
+    // restores its place in the old set.
+    play(&mut command, &REPLACE_C, &mut servers, &[], 7).unwrap();
     servers.get_mut("a").unwrap().record = Some(record(1, &[("a", 1), ("b", 2), ("c", 3)], &[]));
     let outcome = play(&mut command, &REPLACE_C, &mut servers, &[], 10);
     assert_eq!(outcome, Err(MoveError::Changed { endpoint: "a".into() }));
@@ -208,4 +208,32 @@ fn an_old_member_that_lost_its_data_has_left() {
     c.record = None;
     c.voter = None;
     play(&mut command(9, &REPLACE_C), &REPLACE_C, &mut servers, &[], 10).unwrap().unwrap();
+}
+
+const TO_D: [(&str, bool); 4] = [("a", false), ("b", false), ("c", false), ("d", true)];
+
+#[test]
+fn the_set_of_the_new_servers_says_nothing_of_old_ones_that_are_silent() {
+    let old = ["a", "b", "c"];
+    for has_own_set in [false, true] {
+        let mut servers = servers();
+        let new = servers.get_mut("d").unwrap();
+        new.record = has_own_set.then(|| record(2, &[("d", 4)], &[]));
+        new.voter = has_own_set.then(|| "voter".into());
+        let refused = play(&mut command(9, &TO_D), &TO_D, &mut servers, &old, 10);
+        assert_eq!(refused, Err(MoveError::Silent { endpoint: "a".into() }));
+        let mut command = command_without(9, &TO_D, &old);
+        assert!(play(&mut command, &TO_D, &mut servers, &old, 10).unwrap().is_some());
+        assert_eq!(command.quarantine_ms(), 30_000);
+    }
+}
+
+#[test]
+fn no_new_member_accepts_before_the_endpoints_that_leave() {
+    let mut servers = servers();
+    let mut command = command(9, &TO_D);
+    play(&mut command, &TO_D, &mut servers, &[], 3).unwrap();
+    let cut_off = play(&mut command, &TO_D, &mut servers, &["a", "b"], 10);
+    assert_eq!(cut_off, Err(MoveError::Silent { endpoint: "a".into() }));
+    assert_eq!(servers["d"].record, None);
 }

@@ -52,6 +52,7 @@ pub(super) enum Join {
     },
     Return {
         record: Record,
+        wait_ms: Option<u64>,
         late: bool,
     },
     Start {
@@ -122,8 +123,8 @@ impl Join {
         match self {
             Self::Look => JoinRequest::Look,
             Self::Accept { record, late } => JoinRequest::Accept { id: now(late), record: record.whole() },
-            Self::Return { record, late } => {
-                JoinRequest::Return { now: now(late), id: MemberId::new(1), record: record.whole() }
+            Self::Return { record, wait_ms, late } => {
+                JoinRequest::Return { now: now(late), id: MemberId::new(1), record: record.whole(), wait_ms }
             }
             Self::Start { set, quarantine_ms } => JoinRequest::Start { set: SetId::new(set), quarantine_ms },
             Self::Abandon { set } => JoinRequest::Abandon { set: SetId::new(set) },
@@ -232,11 +233,12 @@ fn join() -> impl Strategy<Value = Join> {
     let record = (set(), prop::option::weighted(0.3, set()), ttl_ms, any::<bool>())
         .prop_map(|(set, from, ttl_ms, failovers)| Record { set, from, ttl_ms, failovers });
     let epoch = || prop::sample::select(vec![1, 1, 2, 3]);
+    let wait_ms = || prop::option::of(0..40_000_u64);
     let late = || prop::bool::weighted(0.1);
     prop_oneof![
         3 => Just(Join::Look),
         4 => (record.clone(), late()).prop_map(|(record, late)| Join::Accept { record, late }),
-        3 => (record, late()).prop_map(|(record, late)| Join::Return { record, late }),
+        3 => (record, wait_ms(), late()).prop_map(|(record, wait_ms, late)| Join::Return { record, wait_ms, late }),
         6 => (set(), prop::sample::select(vec![0, 0, 0, 20_000]))
             .prop_map(|(set, quarantine_ms)| Join::Start { set, quarantine_ms }),
         1 => set().prop_map(|set| Join::Abandon { set }),
@@ -248,7 +250,7 @@ fn join() -> impl Strategy<Value = Join> {
             .prop_map(|(quarantine_ms, late)| Join::Hold { quarantine_ms, late }),
         1 => late().prop_map(|late| Join::Leave { late }),
         8 => (epoch(), [epoch(), epoch()], late()).prop_map(|(epoch, since, late)| Join::Propose { epoch, since, late }),
-        4 => (epoch(), proptest::option::of(0..40_000_u64), late())
+        4 => (epoch(), wait_ms(), late())
             .prop_map(|(epoch, wait_ms, late)| Join::Confirm { epoch, wait_ms, late }),
         3 => Just(Join::DeclareNew),
         1 => Just(Join::Forget),

@@ -96,7 +96,7 @@ impl Pair {
             _ if found.voter.is_some() => {}
             Some(record) => {
                 let (id, record) = (record.members[0].id, record.clone());
-                found = join(JoinRequest::Return { now: found.id, id, record });
+                found = join(JoinRequest::Return { now: found.id, id, record, wait_ms: Some(0) });
             }
             None => {
                 let id = found.id;

@@ -196,7 +196,7 @@ impl Pair {
         if found.record.is_none() {
             let id = self.record.members[0].id;
             let record = SetRecord::clone(&self.record);
-            found = self.join(JoinRequest::Return { now: found.id, id, record });
+            found = self.join(JoinRequest::Return { now: found.id, id, record, wait_ms: Some(0) });
         }
         self.voter = found.voter.expect("a member");
         OWNERS.into_iter().for_each(|owner| self.server.listen(client_id(owner.client)));

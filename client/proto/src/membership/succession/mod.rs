@@ -63,12 +63,12 @@ impl Membership {
         }
     }
 
-    /// The request that makes a server leave a set whose record it should not have.
-    pub(super) fn leave(&self, now: Moment, endpoint: EndpointId, reply: &JoinReply) -> Option<JoinRequest> {
-        self.misplaced(now, endpoint, reply, reply.record.as_ref()?).or_else(|| match &self.succession {
+    /// The request that makes a promoted replica leave an earlier set, so that it gets its place in the present one.
+    pub(super) fn outdated(&self, endpoint: EndpointId, reply: &JoinReply) -> Option<JoinRequest> {
+        match &self.succession {
             Succession::Peers => None,
-            Succession::Rosters(rosters) => self.outdated(rosters, endpoint, reply),
-        })
+            Succession::Rosters(rosters) => self.outdated_by_rosters(rosters, endpoint, reply),
+        }
     }
 
     /// The endpoints whose votes in a pending round may be those of a process that this endpoint does not count. Call
@@ -86,7 +86,7 @@ impl Membership {
     pub fn roster_error(&self, endpoint: EndpointId) -> Option<MembershipError> {
         match &self.succession {
             Succession::Peers => None,
-            Succession::Rosters(rosters) => rosters.error(self.set.as_ref()?, endpoint),
+            Succession::Rosters(rosters) => self.error_by_rosters(rosters, endpoint),
         }
     }
 }

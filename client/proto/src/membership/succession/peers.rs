@@ -262,7 +262,7 @@ impl Membership {
 
     /// Detects a server that has another member's data because it was that member's replica. It leaves, and
     /// then gets its own place back.
-    pub(super) fn misplaced(
+    pub(in crate::membership) fn misplaced(
         &self,
         now: Moment,
         endpoint: EndpointId,

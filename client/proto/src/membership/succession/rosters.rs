@@ -39,20 +39,6 @@ pub(in crate::membership) struct Rosters {
     incomplete_since: Option<Moment>,
 }
 
-impl Rosters {
-    /// The error if the other members do not count this endpoint's process.
-    pub(super) fn error(&self, record: &SetRecord, endpoint: EndpointId) -> Option<MembershipError> {
-        let missing = match self.progress {
-            Progress::Missing(missing) | Progress::Checking { missing, .. } => Some(missing),
-            Progress::Proposing { missing, .. } => missing,
-            Progress::Rest => None,
-        };
-        (!self.agreeing.contains(endpoint)).then(|| MembershipError::Unconfirmed {
-            missing: missing.map(|member| Arc::clone(&record.members[member].address)),
-        })
-    }
-}
-
 /// A process whose entry is confirmed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Confirmed {
@@ -85,6 +71,17 @@ enum Progress {
     Checking { since: Moment, missing: usize },
     /// Every member must accept this roster. `missing` is the first that has not.
     Proposing { roster: Roster, missing: Option<usize> },
+}
+
+impl Progress {
+    /// The member that the others wait for.
+    const fn missing(&self) -> Option<usize> {
+        match *self {
+            Self::Missing(missing) | Self::Checking { missing, .. } => Some(missing),
+            Self::Proposing { missing, .. } => missing,
+            Self::Rest => None,
+        }
+    }
 }
 
 /// The process that answers as a member.
@@ -135,7 +132,7 @@ impl Membership {
         if let Some(request) = request.filter(|request| self.asked_until(now, endpoint, request).is_none()) {
             return Ok(Next::Join(request));
         }
-        match self.set.as_ref().and_then(|record| rosters.error(record, endpoint)) {
+        match self.error_by_rosters(rosters, endpoint) {
             Some(_) if rosters.incomplete_since.is_some_and(|since| now < since.plus_ms(CHANGE_MS)) => {
                 Err(MembershipError::Unknown)
             }
@@ -156,27 +153,52 @@ impl Membership {
         others.map(named).collect::<Option<Vec<u64>>>()?.into_iter().max()
     }
 
-    /// Detects a process whose record is from before a move, because it was a replica that lagged. It leaves, and then
-    /// gets its place in the present set. A stale majority has no confirmed roster, and so draws nobody back.
-    pub(super) fn outdated(
+    /// Detects a process whose record is that of an earlier set, because it was a replica that lagged.
+    ///
+    /// The majority itself may consist of such replicas. It must not draw a member away from a set with other addresses,
+    /// which would keep granting beside it. So it must be confirmed, name the process's set as replaced, or have the same
+    /// addresses.
+    pub(super) fn outdated_by_rosters(
         &self,
         rosters: &Rosters,
         endpoint: EndpointId,
         reply: &JoinReply,
     ) -> Option<JoinRequest> {
         let (own, present) = (reply.record.as_ref()?, self.set.as_ref()?);
-        let address = &self.addresses[endpoint.index()];
-        let is_listed = |member: &Member| member.id == reply.id && self.is_address_of(address, member);
-        let is_behind =
-            own.set != present.set && !present.from.is_empty() && !own.from.contains(&present.set);
         let is_unconfirmed = reply.roster.as_ref().is_none_or(|accepted| !accepted.is_confirmed);
-        let may_leave = own.failovers
-            && is_behind
-            && is_unconfirmed
-            && reply.library_version >= LONG_LEAVE_SINCE
-            && present.members.iter().any(is_listed)
-            && rosters.agreeing.len() as usize > present.members.len() / 2;
+        let may_be_behind = own.set != present.set && !own.from.contains(&present.set) && is_unconfirmed;
+        if !(may_be_behind && reply.is_named && reply.library_version >= LONG_LEAVE_SINCE) {
+            return None;
+        }
+        let is_majority = |count: usize| count > present.members.len() / 2;
+        let is_trusted = is_majority(rosters.agreeing.len() as usize)
+            || present.from.contains(&own.set)
+            || own.failovers && own.has_addresses_of(present);
+        // Replies from before the process appeared may name a set that is gone.
+        let may_leave = is_trusted
+            && is_majority(self.started_since(self.known(endpoint).changed_at, present))
+            && self.members_at(&self.addresses[endpoint.index()], present).next().is_some();
         may_leave.then_some(JoinRequest::Leave { process: reply.process? })
+    }
+
+    /// The error if the other members do not count this endpoint's process.
+    pub(super) fn error_by_rosters(
+        &self,
+        rosters: &Rosters,
+        endpoint: EndpointId,
+    ) -> Option<MembershipError> {
+        let record = self.set.as_ref().filter(|_| !rosters.agreeing.contains(endpoint))?;
+        let missing = rosters.progress.missing().map(|member| &record.members[member]);
+        let has_other_record = |member: &Member| {
+            self.replies().any(|(place, reply)| {
+                let is_other = reply.voter.is_some() && !is_in(reply, record.set);
+                is_other && self.is_address_of(&self.addresses[place], member)
+            })
+        };
+        Some(match missing {
+            Some(member) if has_other_record(member) => MembershipError::TwoRecords,
+            _ => MembershipError::Unconfirmed { missing: missing.map(|member| Arc::clone(&member.address)) },
+        })
     }
 
     /// Draws conclusions after an endpoint's reply has arrived, or was forgotten.

@@ -1,0 +1,174 @@
+//! Endpoints in memory that form a set, and new clients that admit them.
+
+use std::sync::Arc;
+
+use leasehold_proto::membership::join::{SetId, SetRecord};
+use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
+use leasehold_proto::membership::{Membership, MembershipError, NextStep};
+use leasehold_proto::server::store::{Role, Store};
+use leasehold_proto::{Action, JoinReply, JoinRequest, LeaseName, Operation, OwnerId, Space};
+
+use crate::support::{at_ms, id};
+
+/// The servers' time at the start.
+const BEGIN_US: u64 = 1_800_000_000_000_000;
+/// The wait for the longest TTL of any set.
+pub(crate) const FULL_MS: u64 = 31_300;
+
+fn space() -> Space {
+    Space { namespace: "lh".to_owned(), database: 0 }
+}
+
+/// The primaries of a set, on one clock.
+pub(crate) struct Set {
+    pub(crate) stores: Vec<Store>,
+    /// The servers that clients list.
+    pub(crate) listed: Vec<usize>,
+    /// The longest TTL and the kind of a set that a client or a move creates.
+    pub(crate) ttl_ms: u32,
+    pub(crate) failovers: bool,
+    pub(crate) now_ms: u64,
+    serial: u64,
+}
+
+impl Set {
+    /// A set for failovers that allows any TTL.
+    pub(crate) fn new(members: u64) -> Self {
+        Self::of(members, 30_000, true)
+    }
+
+    pub(crate) fn of(members: u64, ttl_ms: u32, failovers: bool) -> Self {
+        let stores: Vec<Store> = (1..=members).map(|number| Store::new(number << 48)).collect();
+        let listed = (0..stores.len()).collect();
+        let mut set = Self { stores, listed, ttl_ms, failovers, now_ms: 0, serial: 100 };
+        (0..set.stores.len()).for_each(|place| drop(set.join(place, &JoinRequest::DeclareNew)));
+        set.settle();
+        set
+    }
+
+    const fn now_us(&self) -> u64 {
+        BEGIN_US + self.now_ms * 1_000
+    }
+
+    pub(crate) fn join(&mut self, place: usize, request: &JoinRequest) -> JoinReply {
+        let now_us = self.now_us();
+        self.stores[place].join(&space(), request, now_us).unwrap()
+    }
+
+    pub(crate) fn record(&mut self, place: usize) -> Option<SetRecord> {
+        self.join(place, &JoinRequest::Look).record
+    }
+
+    pub(crate) fn client(&self) -> Membership {
+        Membership::new(self.listed.iter().copied().map(address).collect(), self.ttl_ms)
+            .for_failovers(self.failovers)
+    }
+
+    /// Lets a new client make its calls while no time passes. Returns each reason why an endpoint did not vote meanwhile.
+    pub(crate) fn admit(&mut self) -> Vec<MembershipError> {
+        let mut client = self.client();
+        let mut errors = Vec::new();
+        for call in 0..600 {
+            // The client's own clock runs, so that it repeats its requests.
+            let (place, now) = (call % self.listed.len(), at_ms(self.now_ms + 5 * call as u64));
+            client.handle_wall_clock(now, self.now_us());
+            match client.next_step(now, id(place)) {
+                NextStep::Join(request) => {
+                    let reply = self.join(self.listed[place], &request);
+                    client.handle_join(now, now, id(place), request, reply);
+                }
+                NextStep::Blocked(_, error) => errors.push(error),
+                NextStep::Votes(_) => {}
+            }
+        }
+        errors
+    }
+
+    /// Admits the servers, and lets all quarantines end.
+    pub(crate) fn settle(&mut self) {
+        self.admit();
+        self.now_ms += 60_000;
+    }
+
+    pub(crate) fn run(&mut self, place: usize, action: Action) {
+        let (voter, now_us) = (self.join(place, &JoinRequest::Look).voter.unwrap(), self.now_us());
+        let operation = Operation { name: LeaseName::new("job").unwrap(), owner: OwnerId::new(1), action };
+        self.stores[place].run(&space(), &voter, &[operation], now_us).unwrap();
+    }
+
+    pub(crate) fn lock(&mut self, place: usize, ttl_ms: u32) {
+        self.run(place, Action::Acquire { ttl_ms, proposal: self.now_us() });
+    }
+
+    /// Restarts a server with this data.
+    pub(crate) fn restart(&mut self, place: usize, data: &Store) {
+        self.serial += 1;
+        self.stores[place].restart_from(data, self.serial << 48);
+    }
+
+    /// Replaces a primary by a replica with this data.
+    pub(crate) fn promote(&mut self, place: usize, data: &Store) {
+        self.restart(place, data);
+        self.stores[place].set_role(Role::Replica);
+        self.stores[place].set_role(Role::Master);
+    }
+
+    pub(crate) fn fail_over(&mut self, place: usize) {
+        self.promote(place, &self.stores[place].clone());
+    }
+
+    pub(crate) fn lose_data(&mut self, place: usize) {
+        self.restart(place, &Store::new(0));
+    }
+
+    /// How long a server waits once a client has given it its place.
+    pub(crate) fn wait_ms(&mut self, place: usize) -> u64 {
+        self.admit();
+        let reply = self.join(place, &JoinRequest::Look);
+        let is_confirmed = reply.roster.is_some_and(|accepted| accepted.is_confirmed);
+        assert!(
+            reply.voter.is_some() && (is_confirmed || !reply.record.unwrap().failovers),
+            "it has no place"
+        );
+        reply.quarantine.map_or(0, |quarantine| quarantine.left_ms)
+    }
+
+    /// Runs an operator's move to the listed servers. Returns how long the new set waits, without the margin.
+    pub(crate) fn try_move(&mut self) -> Result<u32, MoveError> {
+        self.serial += 1;
+        let endpoints = (0..self.stores.len()).map(|place| (address(place), self.listed.contains(&place)));
+        let command = SetMove::new(SetId::new(self.serial), self.ttl_ms, endpoints.collect(), Vec::new())?;
+        let mut command = command.with_failovers(self.failovers);
+        loop {
+            match command.poll_step() {
+                Step::Ask(calls) => {
+                    let mut replies = vec![None; self.stores.len()];
+                    for (place, request) in calls {
+                        replies[place] = Some(self.join(place, &request));
+                    }
+                    command.handle_replies(replies)?;
+                }
+                Step::Save(_) => command.handle_saved(),
+                Step::Done(_) => return Ok(command.quarantine_ms()),
+            }
+        }
+    }
+
+    /// Moves the set to the listed servers, and lets its quarantine end.
+    pub(crate) fn move_set(&mut self) -> Option<SetRecord> {
+        self.try_move().unwrap();
+        self.settle();
+        self.record(self.listed[0])
+    }
+
+    /// Lets all servers lose their data, a client create a new set, and its quarantine end.
+    pub(crate) fn lose_set(&mut self) -> Option<SetRecord> {
+        (0..self.stores.len()).for_each(|place| self.lose_data(place));
+        self.settle();
+        self.record(self.listed[0])
+    }
+}
+
+fn address(place: usize) -> Arc<str> {
+    format!("redis{place}:6379").into()
+}
