@@ -13,6 +13,7 @@ use crate::properties::{
     ACTING_OVERLAP, CLAIMED, DEGRADED, EXCLUSION, GIVEN_TO_STALE_HOLDER, GRANTED, HANDED_OVER, LATCHED,
     ORDER, PROGRESS, RENEWED, RETRIED, Sometimes, TOKENS, UNHEARD,
 };
+use crate::records::{self, Records};
 use crate::rules::{ModelMutation, Rules, Tokens};
 use crate::state::{Op, State};
 use crate::world::World;
@@ -39,6 +40,7 @@ pub enum Subject {
     Membership(Membership),
     Processes(Processes),
     Failovers(Failovers),
+    Records(Records),
 }
 
 /// A mutation, and where it must be found.
@@ -114,6 +116,7 @@ impl ModelConfig {
             Subject::Failovers(failovers) => {
                 explore(Failovers { mutation, ..*failovers }, self.depth, threads)
             }
+            Subject::Records(records) => explore(Records { mutation, ..*records }, self.depth, threads),
             Subject::Processes(processes) => {
                 explore(Processes { mutation, ..*processes }, self.depth, threads)
             }
@@ -159,7 +162,13 @@ pub fn configurations() -> Vec<ModelConfig> {
     let membership = membership::configurations::all().into_iter().map(|(name, quick, membership)| {
         ModelConfig { name, depth: None, quick, subject: Subject::Membership(membership) }
     });
-    [asking(), waiting(), membership.collect()].concat()
+    let records = records::configurations::all().into_iter().map(|(name, quick, records)| ModelConfig {
+        name,
+        depth: None,
+        quick,
+        subject: Subject::Records(records),
+    });
+    [asking(), waiting(), membership.chain(records).collect()].concat()
 }
 
 /// Configurations with a wait queue. They begin with an earlier holder's lock and its pending release.
@@ -349,8 +358,9 @@ fn asking() -> Vec<ModelConfig> {
 pub fn mutation_tests() -> Vec<MutationTest> {
     use ModelMutation as C;
     let test = |mutation, configuration, property| MutationTest { mutation, configuration, property };
-    let membership = membership::configurations::mutations()
+    let of_sets = membership::configurations::mutations()
         .into_iter()
+        .chain(records::configurations::mutations())
         .map(|(mutation, configuration, property)| test(mutation, configuration, property));
     let processes =
         |mutation| MutationTest { mutation, configuration: "processes, one round", property: EXCLUSION };
@@ -430,6 +440,6 @@ pub fn mutation_tests() -> Vec<MutationTest> {
         processes(C::RoundOfTwoProcesses),
         processes(C::OldRepliesOfOthers),
     ];
-    mutation_tests.extend(membership);
+    mutation_tests.extend(of_sets);
     mutation_tests
 }

@@ -23,6 +23,7 @@
 //! * [`membership`]: which endpoints belong to a set, and how that changes.
 //! * [`processes`]: two servers with the same member's data.
 //! * [`failovers`]: the same in a set that is made for failovers.
+//! * [`records`]: servers whose record is out of date, because they have missed a later set.
 //! * [`configurations`]: what to explore, and where each mutation must be found.
 
 pub mod attempt;
@@ -34,6 +35,7 @@ pub mod lease;
 pub mod membership;
 pub mod processes;
 pub mod properties;
+pub mod records;
 pub mod rules;
 pub mod state;
 pub mod wait_queue;

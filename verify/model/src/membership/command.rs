@@ -204,20 +204,22 @@ impl Membership {
         }
         back.set = record.set;
         back.members |= bit(endpoint);
+        back.quarantine = back.quarantine.max(state.endpoints[endpoint].waits());
         Some(())
     }
 
     /// Returns the endpoint to its set, if a majority votes in that set, or if each other member votes or has
     /// no data.
     pub fn give_back(&self, state: &mut MembershipState, place: usize) -> Option<()> {
-        let Return { endpoint, set, members, blank } = state.returns[place];
+        let Return { endpoint, set, members, blank, quarantine } = state.returns[place];
         let endpoint = usize::from(endpoint?);
         let all = members | blank | bit(self.member(endpoint));
-        let known = self.majority(usize::from(set), members) || self.members(usize::from(set)) & !all == 0;
+        let has_majority = self.majority(usize::from(set), members);
+        let known = has_majority || self.members(usize::from(set)) & !all == 0;
         if set == 0 || !(known || self.breaks(ModelMutation::ReturnByOneMember)) {
             return None;
         }
-        state.endpoints[endpoint].give_back(self, set);
+        state.endpoints[endpoint].give_back(self, set, has_majority.then_some(quarantine));
         state.returns[place] = Return::default();
         Some(())
     }

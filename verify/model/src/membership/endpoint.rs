@@ -32,15 +32,17 @@ impl MembershipEndpoint {
         self.record.set == set
     }
 
-    /// Restores the record of a former member. Its quarantine continues, even if the endpoint was declared
-    /// new.
-    pub fn give_back(&mut self, model: &Membership, set: u8) {
-        if self.record.set == 0 {
-            self.record = Record { set, started: true };
-            if model.breaks(ModelMutation::ReturnShortens) {
-                self.quarantine = self.quarantine.min(model.ttls[usize::from(set)]);
-            }
-            self.declared_new &= model.breaks(ModelMutation::ReturnedAsNew);
+    /// Restores the record of a former member, as `return` in `join.lua` does. `time` replaces the quarantine of a blank
+    /// endpoint. It waits for the set's TTL in any case, even if it was declared new.
+    pub fn give_back(&mut self, model: &Membership, set: u8, time: Option<u8>) {
+        if self.record.set != 0 {
+            return;
+        }
+        self.record = Record { set, started: true };
+        if !(self.declared_new && model.breaks(ModelMutation::ReturnedAsNew)) {
+            let time = if model.breaks(ModelMutation::ReturnShortens) { Some(0) } else { time };
+            self.quarantine = time.unwrap_or_else(|| self.waits()).max(model.ttls[usize::from(set)]);
+            self.declared_new = false;
         }
     }
 

@@ -99,6 +99,7 @@ impl Membership {
     pub fn tick(&self, state: &mut MembershipState) {
         state.endpoints.iter_mut().for_each(MembershipEndpoint::tick);
         state.leases.iter_mut().for_each(|lease| self.tick_lease(lease));
+        state.returns.iter_mut().for_each(|back| back.quarantine = back.quarantine.saturating_sub(1));
     }
 }
 

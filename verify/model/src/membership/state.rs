@@ -74,6 +74,8 @@ pub struct Return {
     pub members: Mask,
     /// Endpoints seen without data since then.
     pub blank: Mask,
+    /// Ticks until the last quarantine of those members ends.
+    pub quarantine: u8,
 }
 
 /// A client that acquires the lease, renews it, and holds it until it expires.
