@@ -15,6 +15,7 @@
 //! * [`mutation`]: deliberately broken rules that the checker must find. [`detection`]: how many seeds each
 //!   one needs.
 //! * [`swarm`]: runs many seeds in parallel. [`shrink`]: reduces a failing plan.
+//! * [`situation`]: rare situations, and the saved plans in which they occur.
 //! * [`time`], [`random`], [`queue`]: clocks, random numbers, and the event queue.
 
 pub mod checker;
@@ -25,6 +26,7 @@ pub mod queue;
 pub mod random;
 mod server;
 pub mod shrink;
+pub mod situation;
 pub mod swarm;
 pub mod time;
 pub mod world;

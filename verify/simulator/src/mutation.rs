@@ -111,11 +111,19 @@ pub enum SimMutation {
     VoteTakenBack,
     /// A client never resets a connection that it gives up, so its kernel keeps sending the requests in it.
     NoReset,
+    /// A blank server that returns to an ordinary set waits only for that set's TTL, like a library before version 10.
+    ReturnIgnoresQuarantines,
+    /// A new primary waits at most for the TTL in its record, like a library before version 10.
+    SuccessorTrustsRecord,
+    /// A promoted replica never leaves the set in its record.
+    OutdatedStays,
+    /// A client makes a server leave a set of which it lists no majority.
+    SetTakenApart,
 }
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 49] = [
+    pub const ALL: [Self; 53] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -165,6 +173,10 @@ impl SimMutation {
         Self::RosterUnannounced,
         Self::VoteTakenBack,
         Self::NoReset,
+        Self::ReturnIgnoresQuarantines,
+        Self::SuccessorTrustsRecord,
+        Self::OutdatedStays,
+        Self::SetTakenApart,
     ];
 
     /// The bias for this mutation's seeds, if it needs one.
@@ -188,6 +200,9 @@ impl SimMutation {
             | Self::RosterUnannounced
             | Self::VoteTakenBack => Bias::NetworkSplits,
             Self::NoReset => Bias::NetworkAway,
+            Self::ReturnIgnoresQuarantines => Bias::EmptyAgain,
+            Self::SuccessorTrustsRecord | Self::OutdatedStays => Bias::ReplicasBehind,
+            Self::SetTakenApart => Bias::ListsApart,
             Self::LimiterDrained
             | Self::LongLeasesStarved
             | Self::NoCatchingUp

@@ -44,6 +44,8 @@ pub enum Stream {
     Proxy = 17,
     /// Whether a plan has crowds of leases.
     Crowds = 18,
+    /// Whether a plan has records that are out of date.
+    Records = 19,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

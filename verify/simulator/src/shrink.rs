@@ -1,9 +1,9 @@
-//! Shrinks a failing plan: removes faults, hosts, noise and time for as long as the violation still occurs.
+//! Shrinks a plan: removes faults, hosts, noise and time for as long as a violation or a situation still occurs.
 
 use crate::checker::Rule;
 use crate::plan::Plan;
 use crate::time::At;
-use crate::world::{Options, simulate};
+use crate::world::{Options, Outcome, simulate};
 
 /// The most runs for one plan.
 const RUNS_MAX: u32 = 400;
@@ -11,7 +11,12 @@ const RUNS_MAX: u32 = 400;
 /// Removes whatever a plan does not need to violate `rule`.
 #[must_use]
 pub fn shrink(plan: &Plan, rule: Rule, options: Options) -> Plan {
-    let mut search = Search { rule, options: Options { trace: false, ..options }, runs: 0 };
+    shrink_while(plan, options, &|outcome| outcome.violations.iter().any(|violation| violation.rule == rule))
+}
+
+/// Removes whatever a plan does not need for such an outcome.
+pub(crate) fn shrink_while(plan: &Plan, options: Options, is_wanted: &dyn Fn(&Outcome) -> bool) -> Plan {
+    let mut search = Search { is_wanted, options: Options { trace: false, ..options }, runs: 0 };
     let mut least = plan.clone();
     loop {
         let before = size(&least);
@@ -25,29 +30,29 @@ pub fn shrink(plan: &Plan, rule: Rule, options: Options) -> Plan {
     }
 }
 
-struct Search {
-    rule: Rule,
+struct Search<'a> {
+    is_wanted: &'a dyn Fn(&Outcome) -> bool,
     options: Options,
     runs: u32,
 }
 
-impl Search {
-    fn fails(&mut self, plan: &Plan) -> bool {
+impl Search<'_> {
+    fn still_occurs(&mut self, plan: &Plan) -> bool {
         if self.runs >= RUNS_MAX {
             return false;
         }
         self.runs += 1;
-        simulate(plan, self.options).violations.iter().any(|violation| violation.rule == self.rule)
+        (self.is_wanted)(&simulate(plan, self.options))
     }
 
     fn try_it(&mut self, least: &mut Plan, change: impl FnOnce(&mut Plan)) -> bool {
         let mut candidate = least.clone();
         change(&mut candidate);
-        let fails = self.fails(&candidate);
-        if fails {
+        let occurs = self.still_occurs(&candidate);
+        if occurs {
             *least = candidate;
         }
-        fails
+        occurs
     }
 
     /// Shortens the run to half or three quarters, repeatedly.

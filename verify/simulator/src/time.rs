@@ -3,12 +3,13 @@
 use std::fmt;
 
 use leasehold_proto::Moment;
+use serde::{Deserialize, Serialize};
 
 /// Nanoseconds in a millisecond.
 pub const NS_PER_MS: u64 = 1_000_000;
 
 /// A moment on the checker's clock, in nanoseconds since the run began.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct At(pub u64);
 
 impl At {

@@ -1,11 +1,12 @@
-//! Runs a fixed range of seeds, and all seeds that once found a problem.
+//! Runs a fixed range of seeds, and the saved plans.
 #![allow(missing_docs, reason = "a test")]
 
-use leasehold_sim::plan::{FaultKind, Plan};
+use leasehold_sim::plan::{Assumptions, FaultKind, Plan};
+use leasehold_sim::situation::{SavedPlan, Situation};
 use leasehold_sim::swarm::Swarm;
 use leasehold_sim::world::{Options, simulate};
 
-const SEEDS: &str = include_str!("../seeds.txt");
+const PLANS: &str = include_str!("../plans.jsonl");
 
 #[test]
 fn the_same_seed_gives_the_same_trace_byte_for_byte() {
@@ -65,12 +66,30 @@ fn no_plan_lets_the_only_member_of_a_set_have_two_primaries() {
 }
 
 #[test]
-fn seeds_that_once_failed_pass() {
-    let lines = SEEDS.lines().filter(|line| !line.starts_with('#'));
-    let seeds: Vec<u64> = lines.filter_map(|line| line.split_whitespace().next()?.parse().ok()).collect();
-    assert!(seeds.len() >= 6, "the list is not read");
-    for seed in seeds {
-        let outcome = simulate(&Plan::draw(seed), Options::default());
-        assert_eq!(outcome.violations, [], "seed {seed}");
+fn each_saved_plan_meets_its_situation_and_breaks_no_rule() {
+    let saved = SavedPlan::parse_all(PLANS).unwrap();
+    assert!(saved.len() >= 10, "the list is not read");
+    for SavedPlan { situation, plan } in saved {
+        let outcome = simulate(&plan, Options::default());
+        assert_eq!(outcome.violations, [], "{situation:?}");
+        assert!(
+            outcome.situations.contains(&situation),
+            "find another plan: cargo run -p leasehold-sim --example save_plan {situation:?}"
+        );
+    }
+}
+
+#[test]
+fn bounds_count_only_the_grants_that_are_judged() {
+    let saved = SavedPlan::parse_all(PLANS).unwrap();
+    let second = saved.iter().find(|saved| saved.situation == Situation::SecondSet).unwrap();
+    let counts = simulate(&second.plan, Options::default()).counts;
+    assert!(counts.second_set_runs == 1 && counts.judged_for_fencing < counts.grants, "{counts:?}");
+
+    for assumptions in [Assumptions::Kept, Assumptions::Broken] {
+        let counts = simulate(&Plan { assumptions, ..Plan::draw(3) }, Options::default()).counts;
+        assert!(counts.grants > 0 && counts.judged_for_fencing == counts.grants, "{counts:?}");
+        let judged = if assumptions == Assumptions::Kept { counts.grants } else { 0 };
+        assert_eq!(counts.judged_for_exclusion, judged);
     }
 }

@@ -184,9 +184,18 @@ fn print_counts(counts: &Counts) {
         counts.stranded, counts.resets, counts.late_calls, counts.late_locks,
     );
     println!(
-        "exclusion violations, token regressions, accepted stale writes per grant: 95 % upper bound {} unless listed below",
-        bound(0, counts.grants)
+        "in {} seeds, a client whose servers were all empty founded a second set; later grants are not judged",
+        counts.second_set_runs
     );
+    for (violations, judged) in [
+        ("exclusion violations", counts.judged_for_exclusion),
+        ("token regressions and accepted stale writes", counts.judged_for_fencing),
+    ] {
+        let bound = bound(0, judged);
+        println!(
+            "{violations}: {judged} grants judged, 95 % upper bound {bound} per grant unless listed below"
+        );
+    }
 }
 
 /// The upper bound of the true rate, after `found` of `of`.

@@ -9,6 +9,12 @@ use crate::plan::KINDS;
 pub struct Counts {
     /// Granted leases.
     pub grants: u64,
+    /// The grants before any client founded a second set.
+    pub judged_for_fencing: u64,
+    /// Those among them in runs whose clocks keep their bounds.
+    pub judged_for_exclusion: u64,
+    /// Runs in which a client founded a second set, as one of the README's exceptions allows.
+    pub second_set_runs: u64,
     /// Runs with a set for failovers, and their grants.
     pub failover_runs: u64,
     /// See `failover_runs`.
@@ -74,6 +80,9 @@ pub struct Counts {
 impl AddAssign<&Self> for Counts {
     fn add_assign(&mut self, other: &Self) {
         self.grants += other.grants;
+        self.judged_for_fencing += other.judged_for_fencing;
+        self.judged_for_exclusion += other.judged_for_exclusion;
+        self.second_set_runs += other.second_set_runs;
         self.failover_runs += other.failover_runs;
         self.failover_grants += other.failover_grants;
         self.copy_runs += other.copy_runs;

@@ -52,6 +52,8 @@ pub enum Rule {
     RevokedButRenewed,
     /// An endpoint reported a hand-over that had not happened, or that happened in quarantine.
     FalseHandOver,
+    /// A client founded a set beside one that votes, although not all servers of its list were empty.
+    SecondSet,
 }
 
 /// A violation of a rule.
@@ -75,7 +77,16 @@ impl Rule {
     /// Whether the rule only holds under the assumptions of exclusion.
     #[must_use]
     pub const fn needs_assumptions(self) -> bool {
-        !matches!(self, Self::TokenDuplicate | Self::TokenRegression | Self::StaleWriteAccepted)
+        !matches!(
+            self,
+            Self::TokenDuplicate | Self::TokenRegression | Self::StaleWriteAccepted | Self::SecondSet
+        )
+    }
+
+    /// Whether the rule only holds while all clients use one set.
+    #[must_use]
+    pub const fn needs_one_set(self) -> bool {
+        !matches!(self, Self::GrantedWhenOver | Self::LateNotice | Self::FalseHandOver | Self::SecondSet)
     }
 }
 
@@ -227,6 +238,12 @@ impl Checker {
     pub fn time_to_renew_ns(&self, id: GrantId) -> u64 {
         let grant = &self.grants[id.0];
         grant.until.ns_since(grant.settled)
+    }
+
+    /// The number of grants.
+    #[must_use]
+    pub const fn grants(&self) -> u64 {
+        self.counts.grants
     }
 
     /// The number of grants of a name.

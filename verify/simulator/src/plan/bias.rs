@@ -70,6 +70,13 @@ pub enum Bias {
     FailoversAnywhere,
     /// One host holds hundreds of leases, with mixed TTLs, heartbeats, pauses, hangs, slow links and floods.
     Crowds,
+    /// All servers lose their data under a holder of long leases. A host with a shorter longest TTL creates the new set,
+    /// whose members lose their data again.
+    EmptyAgain,
+    /// Replicas miss a move or a new set that raises the longest TTL, and are promoted under a holder of long leases.
+    ReplicasBehind,
+    /// The lists of two hosts share one server.
+    ListsApart,
 }
 
 impl Plan {
@@ -105,6 +112,9 @@ impl Plan {
             Bias::NetworkSplits => self.draw_network_splits(&mut dice),
             Bias::FailoversAnywhere => self.draw_failovers(&mut dice),
             Bias::Crowds => self.draw_crowds(&mut dice),
+            Bias::EmptyAgain => self.draw_empty_again(&mut dice),
+            Bias::ReplicasBehind => self.draw_replicas_behind(&mut dice),
+            Bias::ListsApart => self.draw_lists_apart(&mut dice),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => network_away(self, &mut dice),
@@ -174,7 +184,7 @@ impl Plan {
     }
 
     /// The number of tasks of each host.
-    fn set_tasks(&mut self, tasks: usize) {
+    pub(super) fn set_tasks(&mut self, tasks: usize) {
         self.hosts.iter_mut().for_each(|host| host.tasks = tasks);
     }
 

@@ -1,5 +1,7 @@
 //! Plans in which one client holds hundreds of leases, so that its renewals compete for the token bucket and the links.
 
+use serde::{Deserialize, Serialize};
+
 use super::{Direction, Extra, FaultKind, Plan};
 use crate::random::Dice;
 use crate::time::At;
@@ -8,7 +10,7 @@ use crate::time::At;
 const QUIET_ROUND_TRIPS: u64 = 12;
 
 /// Leases that the first host requests at one moment, as after a deployment, and keeps. Each has its own task and name.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Crowd {
     /// The number of leases.
     pub leases: usize,

@@ -34,6 +34,9 @@ impl Plan {
         } else if !plan.keeps_leases && Dice::new(seed, Stream::Crowds, 0).below(7) == 0 {
             // A seventh of the rest is a tenth of all.
             plan.apply(Bias::Crowds);
+        } else if !plan.keeps_leases && Dice::new(seed, Stream::Records, 0).below(12) == 0 {
+            // A twelfth of the rest is a twentieth of all.
+            plan.apply(if dice.percent(40) { Bias::EmptyAgain } else { Bias::ReplicasBehind });
         }
         plan
     }
@@ -147,6 +150,7 @@ pub(super) fn draw_host(dice: &mut Dice, coarse: bool, endpoints: usize) -> Host
         endpoints: first_endpoints(endpoints),
         is_twin: false,
         names: Names::Usual,
+        ttl_ms_max: None,
     }
 }
 

@@ -2,10 +2,12 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use crate::time::At;
 
 /// A fault, which lasts for some time or happens at one moment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     /// The kind of fault.
     pub kind: FaultKind,
@@ -16,7 +18,7 @@ pub struct Fault {
 }
 
 /// The kinds of faults. `host` and `endpoint` are indexes in the plan; sets of them are bits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names of the fields describe them, and end with the unit")]
 pub enum FaultKind {
     /// The process is paused while its clock continues, as by a garbage collector, SIGSTOP or a suspended
@@ -36,6 +38,8 @@ pub enum FaultKind {
     /// A replica with older data is promoted, while the old primary keeps serving these hosts. When the fault ends, the
     /// old primary stops; or if it `returns`, the new one stops, and the old one serves everybody as if nothing had happened.
     Split { endpoint: usize, lag_ms: u64, hosts: u64, returns: bool },
+    /// A replica gets no more data, whatever an operator waits for. When the fault ends, its primary dies, and it is promoted.
+    ReplicaCutOff { endpoint: usize },
     /// Messages between these hosts and endpoints are lost, or are delayed until the fault ends.
     Partition { hosts: u64, endpoints: u32, direction: Direction, lose: bool },
     /// Messages between these hosts and the endpoint take longer.
@@ -71,7 +75,7 @@ pub enum FaultKind {
 }
 
 /// The data that a server has after a restart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names of the fields describe them, and end with the unit")]
 pub enum Data {
     /// All data.
@@ -85,7 +89,7 @@ pub enum Data {
 }
 
 /// An additional delay of messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names of the fields describe them, and begin with the unit")]
 pub enum Extra {
     /// A fixed delay.
@@ -109,7 +113,7 @@ impl Extra {
 }
 
 /// The direction of the affected messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Direction {
     /// Requests and replies.
     Both,
@@ -120,7 +124,7 @@ pub enum Direction {
 }
 
 /// The names of the kinds, for counts. Disturbed messages come last.
-pub const KINDS: [&str; 27] = [
+pub const KINDS: [&str; 28] = [
     "pause-host",
     "crash-host",
     "hang-server",
@@ -146,6 +150,7 @@ pub const KINDS: [&str; 27] = [
     "freeze",
     "silence",
     "flood",
+    "replica-cut-off",
     "quarantine",
     "message-lost",
 ];
@@ -185,6 +190,7 @@ impl FaultKind {
             Self::Freeze { .. } => 22,
             Self::Silence { .. } => 23,
             Self::Flood { .. } => 24,
+            Self::ReplicaCutOff { .. } => 25,
         }
     }
 
@@ -214,6 +220,7 @@ impl FaultKind {
                 | Self::Flush { .. }
                 | Self::Failover { .. }
                 | Self::Split { .. }
+                | Self::ReplicaCutOff { .. }
                 | Self::SwapData { .. }
                 | Self::MoveSet { .. }
         )
@@ -255,6 +262,7 @@ impl FaultKind {
             | Self::SwapData { endpoint }
             | Self::Failover { endpoint, .. }
             | Self::Split { endpoint, .. }
+            | Self::ReplicaCutOff { endpoint }
             | Self::Slow { endpoint, .. }
             | Self::StepBack { endpoint, .. }
             | Self::StepForward { endpoint, .. }
@@ -274,7 +282,10 @@ impl fmt::Display for FaultKind {
             Self::PauseHost { host } | Self::CrashHost { host } | Self::Freeze { host } => {
                 write!(f, "{name} host={host}")
             }
-            Self::HangServer { endpoint } | Self::Flush { endpoint } | Self::SwapData { endpoint } => {
+            Self::HangServer { endpoint }
+            | Self::Flush { endpoint }
+            | Self::SwapData { endpoint }
+            | Self::ReplicaCutOff { endpoint } => {
                 write!(f, "{name} endpoint={endpoint}")
             }
             Self::CrashServer { endpoint, data: Data::Older { ms } } => {

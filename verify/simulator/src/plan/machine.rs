@@ -1,8 +1,10 @@
 //! A machine that all processes share.
 
+use serde::{Deserialize, Serialize};
+
 /// One machine for all hosts and servers of a plan. Each of their steps takes processor time, so queues grow
 /// as on a real machine.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Machine {
     /// Processor cores.
     pub cores: usize,

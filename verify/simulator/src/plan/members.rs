@@ -76,7 +76,7 @@ impl Plan {
         {
             members |= 1 << dice.index(servers);
         }
-        let steps = if dice.percent(40) { u32::MAX } else { u32::try_from(dice.between(1, 5)).unwrap_or(1) };
+        let steps = if dice.percent(40) { u32::MAX } else { u32::try_from(dice.between(1, 7)).unwrap_or(1) };
         let lasts_ms = dice.spread(100, self.length_ms() / 4);
         self.draw_member_fault(dice, FaultKind::MoveSet { members, steps }, lasts_ms);
     }

@@ -10,6 +10,7 @@ mod fault;
 mod machine;
 mod members;
 mod print;
+mod records;
 mod workload;
 
 pub use bias::Bias;
@@ -17,12 +18,13 @@ pub use crowds::Crowd;
 pub use fault::{Data, Direction, Extra, Fault, FaultKind, KINDS};
 pub(crate) use fault::{MESSAGE, QUARANTINE};
 pub use machine::Machine;
+use serde::{Deserialize, Serialize};
 pub use workload::{WORKLOAD_HOSTS_MAX, WORKLOAD_TASKS_MAX, Workload};
 
 use crate::time::At;
 
 /// Everything about a run that is not drawn during the run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Plan {
     /// The seed of all random numbers.
     pub seed: u64,
@@ -59,7 +61,7 @@ pub struct Plan {
 }
 
 /// Whether the assumptions of exclusion hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Assumptions {
     /// Clocks run within 1 % of each other, no server's clock steps forward, and no host's clock stops.
     Kept,
@@ -68,7 +70,7 @@ pub enum Assumptions {
 }
 
 /// A process with a client.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct HostPlan {
     /// How many tasks request leases concurrently.
     pub tasks: usize,
@@ -85,10 +87,12 @@ pub struct HostPlan {
     pub is_twin: bool,
     /// Which names the host uses for servers.
     pub names: Names,
+    /// The longest TTL of a set that the host creates, if it is less than that of the [`Terms`].
+    pub ttl_ms_max: Option<u32>,
 }
 
 /// The names that a host's list has for servers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Names {
     /// The usual names.
     Usual,
@@ -99,7 +103,7 @@ pub enum Names {
 }
 
 /// A server.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct ServerPlan {
     /// How much faster the server's clock runs, in millionths.
     pub rate_ppm: i64,
@@ -108,14 +112,14 @@ pub struct ServerPlan {
 }
 
 /// The terms of the leases.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Terms {
     /// The TTL of each round is drawn from this range, like a varying adaptive TTL. Both are equal for a
     /// fixed TTL.
     pub ttl_ms_low: u32,
     /// See `ttl_ms_low`.
     pub ttl_ms_high: u32,
-    /// The longest TTL that the set allows. Grace locks use it.
+    /// The longest TTL that any set of the run allows. Grace locks use it.
     pub ttl_ms_max: u32,
     /// How long to wait for a reply.
     pub request_timeout_ms: u32,
@@ -136,7 +140,7 @@ impl Terms {
 }
 
 /// What holders do, as means and percentages.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Work {
     /// The time between two leases.
     pub think_us: u64,
@@ -165,7 +169,7 @@ pub struct Work {
 }
 
 /// The network without faults. Delays are one way.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct NetworkPlan {
     /// The shortest delay.
     pub delay_us_min: u64,

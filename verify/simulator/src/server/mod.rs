@@ -11,7 +11,7 @@ use std::sync::Arc;
 use hand_overs::HandOvers;
 use leasehold_proto::LeaseName;
 use leasehold_proto::engine::{Answer, Ask};
-use leasehold_proto::server::store::{Data as OtherData, Store, Value};
+use leasehold_proto::server::store::{Data as OtherData, Role, Store, Value};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::call::CallError;
 use leasehold_proto::wire::lock_record::REVOCATION_MS;
@@ -62,6 +62,8 @@ pub(crate) struct Server {
     pub(crate) successor_at: At,
     /// The old primary, while it still serves some hosts.
     old: Option<split::OldPrimary>,
+    /// The data of a replica whose link is down.
+    replica: Option<Store>,
 }
 
 impl Server {
@@ -93,6 +95,7 @@ impl Server {
             is_settled: false,
             successor_at: At(0),
             old: None,
+            replica: None,
         }
     }
 
@@ -260,6 +263,22 @@ impl Server {
         for &client in &self.listeners {
             self.store.listen(client);
         }
+    }
+
+    /// Lets a replica keep the current data.
+    pub(crate) fn cut_off_replica(&mut self) {
+        self.replica = Some(self.store.clone());
+    }
+
+    /// Ends the process, and promotes the replica that was cut off.
+    pub(crate) fn promote_replica(&mut self) {
+        let Some(replica) = self.replica.take() else { return };
+        self.die();
+        self.is_settled = false;
+        let incarnation = self.next_incarnation();
+        self.store.restart_from(&replica, incarnation);
+        self.store.set_role(Role::Replica);
+        self.store.set_role(Role::Master);
     }
 
     const fn next_incarnation(&mut self) -> u64 {

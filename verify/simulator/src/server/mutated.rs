@@ -32,6 +32,7 @@ impl Server {
     ) -> Result<JoinReply, Arc<str>> {
         self.settle_mutated(mutation, time_us)?;
         let before_us = self.store.quarantined_until_us(&self.space);
+        let request = &self.hastened(mutation, request);
         let mut reply = self.store.join(&self.space, request, time_us)?;
         if mutation == SimMutation::ProcessesUnknown {
             reply.process = None;
@@ -46,6 +47,23 @@ impl Server {
             return Ok(reply);
         }
         self.store.join(&self.space, &JoinRequest::Look, time_us)
+    }
+
+    /// The request as a server runs it that trusts its record.
+    fn hastened(&self, mutation: SimMutation, request: &JoinRequest) -> JoinRequest {
+        let mut request = request.clone();
+        match (mutation, &mut request) {
+            (SimMutation::ReturnIgnoresQuarantines, JoinRequest::Return { wait_ms, .. }) => {
+                *wait_ms = Some(0);
+            }
+            (SimMutation::SuccessorTrustsRecord, JoinRequest::Confirm { wait_ms, .. }) => {
+                let ttl_ms = self.membership().map_or(0, |(record, _)| u64::from(record.ttl_ms));
+                *wait_ms = Some(wait_ms.unwrap_or(u64::MAX).min(ttl_ms * 101 / 100 + 1_000));
+            }
+            (SimMutation::OutdatedStays, JoinRequest::Leave { .. }) => return JoinRequest::Look,
+            _ => {}
+        }
+        request
     }
 
     /// Compares the library's memory with the data before anything else, as the library does.

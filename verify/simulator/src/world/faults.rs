@@ -67,6 +67,7 @@ impl World<'_> {
                     self.lose_connections_of(!hosts, endpoint, Self::strand_subscription);
                 }
             }
+            FaultKind::ReplicaCutOff { endpoint } => self.servers[endpoint].cut_off_replica(),
             FaultKind::Break { host, endpoint, silent } => {
                 if self.hosts[host].dead == 0 {
                     self.break_link(host, endpoint, silent);
@@ -132,6 +133,10 @@ impl World<'_> {
             FaultKind::Split { endpoint, returns, .. } => {
                 let hosts = self.servers[endpoint].end_split(returns);
                 self.lose_connections_of(hosts, endpoint, Self::strand_subscription);
+            }
+            FaultKind::ReplicaCutOff { endpoint } => {
+                self.servers[endpoint].promote_replica();
+                self.lose_connections(endpoint);
             }
             FaultKind::RunOff { endpoint, .. } => self.servers[endpoint].set_rate(now, None),
             FaultKind::CopyData { copy, .. } => {
@@ -253,7 +258,10 @@ pub(super) fn touches_path(kind: FaultKind, from: usize, to: usize) -> bool {
         FaultKind::Stall { host, endpoint } | FaultKind::Break { host, endpoint, .. } => {
             host == from && endpoint == to
         }
-        FaultKind::MoveSet { .. } | FaultKind::CopyData { .. } | FaultKind::Split { .. } => true,
+        FaultKind::MoveSet { .. }
+        | FaultKind::CopyData { .. }
+        | FaultKind::Split { .. }
+        | FaultKind::ReplicaCutOff { .. } => true,
         FaultKind::StepWall { .. } | FaultKind::Revoke { .. } | FaultKind::Flood { .. } => false,
     }
 }

@@ -75,7 +75,7 @@ impl Host {
         let now = clock.moment(At(0));
         Self {
             plan: host,
-            engine: new_engine(plan, host.names, now, &list, client, 0),
+            engine: new_engine(plan, &host, now, &list, client, 0),
             list,
             client,
             clock,
@@ -108,19 +108,31 @@ impl Host {
         wall_us - wall_us % self.plan.wall_grain_us
     }
 
+    /// The addresses in the client's list.
+    pub(super) fn addresses(&self, plan: &Plan) -> Vec<Arc<str>> {
+        self.list.iter().map(|&server| listed(plan, self.plan.names, server).into()).collect()
+    }
+
     /// The client's id for this server, if its list contains the server.
     pub(super) fn endpoint_id(&self, server: usize) -> Option<EndpointId> {
         EndpointId::from_index(self.list.iter().position(|listed| *listed == server)?)
     }
 }
 
-fn new_engine(plan: &Plan, names: Names, now: Moment, list: &[usize], client: ClientId, seed: u64) -> Engine {
+fn new_engine(
+    plan: &Plan,
+    host: &HostPlan,
+    now: Moment,
+    list: &[usize],
+    client: ClientId,
+    seed: u64,
+) -> Engine {
     let params = EngineParams {
-        endpoints: list.iter().map(|&server| Arc::from(listed(plan, names, server))).collect(),
-        ttl_ms_max: plan.terms.ttl_ms_max,
+        endpoints: list.iter().map(|&server| Arc::from(listed(plan, host.names, server))).collect(),
+        ttl_ms_max: host.ttl_ms_max.unwrap_or(plan.terms.ttl_ms_max),
         request_timeout_ms: plan.terms.request_timeout_ms,
         silence_ms_max: plan.terms.silence_ms_max(),
-        failovers: false,
+        failovers: plan.failovers,
         asks_all: false,
         smoothing: Smoothing::Full,
         client,
@@ -160,7 +172,7 @@ impl World<'_> {
         let (client, seed) =
             if is_twin { (1, self.plan.seed) } else { ((host as u64 + 1) << 48 | serial, this.dice.bits()) };
         this.client = ClientId::new(client);
-        this.engine = new_engine(self.plan, this.plan.names, now, &this.list, this.client, seed);
+        this.engine = new_engine(self.plan, &this.plan, now, &this.list, this.client, seed);
         this.told = now;
         this.timer = None;
         for endpoint in this.list.clone() {

@@ -3,7 +3,7 @@
 
 use leasehold_proto::engine::{LeaseId, Refusal, SessionState};
 use leasehold_proto::wire::operation::{Operation, Reply};
-use leasehold_proto::{LossReason, OwnerId};
+use leasehold_proto::{LossReason, OwnerId, SetRecord};
 
 use super::faults::is_about_clocks;
 use super::host::{address, other_address};
@@ -12,6 +12,7 @@ use super::{Event, World};
 use crate::checker::{GrantId, Rule};
 use crate::plan::Names;
 use crate::server::Server;
+use crate::situation::Situation;
 use crate::time::{At, NS_PER_MS};
 
 /// How long before its deadline a loss may be reported, plus a millisecond for clocks.
@@ -86,7 +87,11 @@ impl World<'_> {
             // A client keeps its releases while an endpoint does not vote. A quarantine outlasts their locks.
             let votes = self.is_member(*host, endpoint) && self.voted_since(endpoint, *since);
             let could_go = votes && self.path_was_well(*host, endpoint, *since);
-            if endpoints & (1 << endpoint) != 0 && could_go && self.holds(endpoint, name, *owner) {
+            let remains = endpoints & (1 << endpoint) != 0 && self.holds(endpoint, name, *owner);
+            if remains && !votes {
+                self.meet(Situation::ReleaseKeptBack);
+            }
+            if remains && could_go {
                 let what = format!(
                     "endpoint {endpoint} still has a lock on {name} that host {host} had released by {since}"
                 );
@@ -223,6 +228,11 @@ impl World<'_> {
     pub(super) fn judge_notice(&mut self, host: usize, grant: GrantId, reason: LossReason) {
         let until = self.checker.until(grant);
         let before = until.minus_ms(u64::from(NOTICE_MS_MAX));
+        match reason {
+            LossReason::HeldTooLong if self.now > until => self.meet(Situation::AsleepPastHoldTime),
+            LossReason::ClockSuspect => self.meet(Situation::OwnClockSuspected),
+            _ => {}
+        }
         if self.now > until && self.was_well(host, before) {
             let what = format!(
                 "grant {} of host {host} expired at {until}, and its holder learned of it later: {reason:?}",
@@ -366,6 +376,7 @@ impl World<'_> {
             // An operator needed long to repair the set. Or this request has just revealed an old step of a clock, or
             // that a late message named a process that is gone. Wait for the resulting quarantine.
             self.probes_put_off += 1;
+            self.meet(Situation::QuietPhaseTooShort);
             self.queue.plan(self.now.plus_ms(QUIET_MS), Event::Calm(CalmStage::Probe { turn }));
             return;
         }
@@ -395,14 +406,18 @@ impl World<'_> {
 
     /// Whether the host's list contains a majority of the voting set, not counting members that lost their
     /// data. A client with a short list cannot restore those.
-    fn leads_to_majority(&self, host: usize) -> bool {
+    fn leads_to_majority(&mut self, host: usize) -> bool {
         let Some(set) = self.voting_set() else { return true };
         // A client that reaches two sets uses neither.
         if self.voting_sets().any(|other| other.set != set.set) {
+            self.meet(Situation::TwoSetsVote);
             return false;
         }
+        // A promoted replica with another record of the same addresses is no excuse: clients or an operator bring it back.
+        let is_same =
+            |record: &SetRecord| record.set == set.set || set.failovers && record.has_addresses_of(set);
         let votes = |server: &&usize| {
-            self.servers[**server].membership().is_some_and(|(record, votes)| votes && record.set == set.set)
+            self.servers[**server].membership().is_some_and(|(record, votes)| votes && is_same(record))
         };
         let is_named = |server: &usize| {
             let names = [address(self.plan, *server), other_address(*server)];
@@ -412,8 +427,12 @@ impl World<'_> {
         // Only a client that reaches every member can bring a new process into a set for failovers, or one at an address
         // that the set has not recorded.
         let needs_all = set.failovers || self.hosts[host].plan.names == Names::Other;
-        let needed = if needs_all { set.members.len() } else { set.members.len() / 2 + 1 };
-        voting.filter(|server| is_named(server)).count() >= needed
+        let (listed, members) = (voting.filter(|server| is_named(server)).count(), set.members.len());
+        if needs_all && (members / 2 + 1..members).contains(&listed) {
+            self.meet(Situation::ListLacksMember);
+            return false;
+        }
+        listed > members / 2
     }
 
     /// Records that a message about leases on a name was lost, duplicated or stalled.

@@ -17,11 +17,13 @@ mod operator;
 mod renewals;
 mod requests;
 mod revocation;
+mod sets;
 mod task;
 mod terms;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use host::Host;
@@ -35,6 +37,7 @@ use crate::plan::{Assumptions, Plan};
 use crate::queue::Queue;
 use crate::random::{Dice, Stream};
 use crate::server::{SNAPSHOT_MS, Server};
+use crate::situation::Situation;
 use crate::time::{At, NS_PER_MS};
 
 /// An event. `endpoint` is the index of a server in the plan.
@@ -132,6 +135,8 @@ pub struct Outcome {
     pub counts: Counts,
     /// The violations. If the plan breaks the assumptions, only of rules that must still hold.
     pub violations: Vec<Violation>,
+    /// The rare situations that occurred.
+    pub situations: BTreeSet<Situation>,
     /// The requests of each second, if the plan has a machine.
     pub seconds: Vec<Second>,
     /// The recorded events, if requested.
@@ -165,8 +170,8 @@ struct World<'a> {
     noise: bool,
     /// When a server's clock was first wrong. Clients may notice much later.
     clocks_wrong_since: Option<At>,
-    /// When a client founded a second set. Nothing is promised from then on.
-    second_set_at: Option<At>,
+    sets: sets::Sets,
+    situations: BTreeSet<Situation>,
     /// All quarantines: the endpoint, the start and the end.
     quarantines: Vec<(usize, At, At)>,
     /// The processor cores, if the plan has a machine.
@@ -234,7 +239,8 @@ impl<'a> World<'a> {
             serial: 0,
             noise: true,
             clocks_wrong_since: None,
-            second_set_at: None,
+            sets: sets::Sets::default(),
+            situations: BTreeSet::new(),
             quarantines: Vec::new(),
             cores: plan.machine.as_ref().map(|machine| machine::Cores::new(plan, machine)),
             requests: requests::Requests::new(plan),
@@ -334,11 +340,23 @@ impl<'a> World<'a> {
             counts.failover_runs = 1;
             counts.failover_grants = counts.grants;
         }
-        if self.plan.assumptions == Assumptions::Broken {
-            violations.retain(|violation| !violation.rule.needs_assumptions());
+        counts.judged_for_fencing = counts.grants;
+        if let Some(second) = self.sets.second {
+            counts.second_set_runs = 1;
+            counts.judged_for_fencing = second.grants_before;
+            violations.retain(|violation| violation.at < second.at || !violation.rule.needs_one_set());
         }
-        violations.retain(|violation| self.second_set_at.is_none_or(|at| violation.at < at));
-        Outcome { counts, violations, seconds: self.requests.seconds, trace: self.trace }
+        match self.plan.assumptions {
+            Assumptions::Kept => counts.judged_for_exclusion = counts.judged_for_fencing,
+            Assumptions::Broken => violations.retain(|violation| !violation.rule.needs_assumptions()),
+        }
+        let Self { situations, requests, trace, .. } = self;
+        Outcome { counts, violations, situations, seconds: requests.seconds, trace }
+    }
+
+    /// Records that a rare situation occurs.
+    fn meet(&mut self, situation: Situation) {
+        self.situations.insert(situation);
     }
 
     /// A number that is unique in this run.

@@ -16,6 +16,7 @@ use super::{Event, Message, World};
 use crate::mutation::SimMutation;
 use crate::plan::{Direction, Extra, FaultKind};
 use crate::random::Dice;
+use crate::situation::Situation;
 use crate::time::{At, NS_PER_MS};
 
 /// The network between one host and one endpoint.
@@ -308,14 +309,13 @@ impl World<'_> {
             self.paths[host][endpoint].disturb(self.now);
         }
         if ghost && let Some(ttl_ms) = self.lasting_take(endpoint, &message.ask) {
+            self.meet(Situation::DuplicateTakesLock);
             // The owner may have released the lock already, and will not do so again.
             self.paths[host][endpoint].disturb(self.now.plus_ms(ttl_ms.into()));
         }
-        let answer =
-            self.servers[endpoint].on_primary_of(host, |server| server.execute(self.now, &message.ask));
+        let answer = self.execute_for(host, endpoint, &message.ask);
         self.note_quarantine(endpoint, &answer);
         self.note_refusals(&message, &answer);
-        self.note_second_set(&message.ask);
         self.tell_hand_overs(endpoint);
         let how = if ghost { " (a duplicate)" } else { "" };
         self.note(|_| {

@@ -1,16 +1,17 @@
 //! Operators. They move the set to other endpoints, die at any step, and run the command again. They also
-//! repair a set that lost its majority, as the client's errors tell them to.
+//! repair a set that clients cannot, as the client's errors tell them to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leasehold_proto::engine::{Answer, Ask};
 use leasehold_proto::membership::set_move::{SetMove, Step};
-use leasehold_proto::{JoinReply, JoinRequest, SetId, SetRecord};
+use leasehold_proto::{JoinReply, JoinRequest, SetId};
 
 use super::host::address;
 use super::{Event, World};
 use crate::random::{Dice, Stream};
+use crate::situation::Situation;
 use crate::time::At;
 
 /// How often to check whether an operator is needed.
@@ -39,7 +40,7 @@ pub(super) struct Operator {
     dice: Dice,
     /// Running commands, by number.
     runs: BTreeMap<u64, Run>,
-    /// Since when no set has had a majority, although every server is healthy.
+    /// Since when the set has needed an operator, although every server is healthy.
     stuck_since: Option<At>,
     /// When an operator last asked a server for a change.
     pub(super) changed_at: At,
@@ -162,6 +163,7 @@ impl World<'_> {
         let ask = Ask::Join(request);
         let answer = self.servers[endpoint].execute(self.now, &ask);
         self.note_quarantine(endpoint, &answer);
+        self.note_set(endpoint);
         self.note(|_| format!("  server {endpoint} carries out an operator's {ask:?}: {answer:?}"));
         answer
     }
@@ -186,56 +188,29 @@ impl World<'_> {
         }
     }
 
-    /// Whether no set has a majority, although every server is healthy. The lost data will not return.
-    fn is_lost_for_good(&self) -> bool {
-        self.servers.iter().all(crate::server::Server::is_well) && self.voting_set().is_none()
-    }
-
-    /// The set in which a majority of its members votes.
-    pub(super) fn voting_set(&self) -> Option<&SetRecord> {
-        self.voting_sets().next()
-    }
-
-    /// The set of each server, if a majority of its members votes.
-    pub(super) fn voting_sets(&self) -> impl Iterator<Item = &SetRecord> {
-        let voters = |set: SetId| {
-            let votes = |server: &&crate::server::Server| {
-                server.membership().is_some_and(|(record, votes)| votes && record.set == set)
-            };
-            self.servers.iter().filter(votes).count()
-        };
-        let records = self.servers.iter().filter_map(|server| server.membership().map(|(record, _)| record));
-        records.filter(move |record| voters(record.set) > record.members.len() / 2)
-    }
-
-    /// Records that a client's call has started a first set while another set votes. All servers of that client's list
-    /// were empty, so it shares no majority with the other set: one of the README's exceptions.
-    pub(super) fn note_second_set(&mut self, ask: &Ask) {
-        let Ask::Join(JoinRequest::Start { set, .. }) = ask else { return };
-        let is_founded = self.voting_sets().any(|record| record.set == *set && record.from.is_empty());
-        let has_rival = self.voting_sets().any(|record| record.set != *set);
-        if is_founded && has_rival && self.second_set_at.is_none() {
-            self.second_set_at = Some(self.now);
-            self.note(|_| format!("set {set} is a second set: nothing is judged from here on"));
-        }
-    }
-
     /// Checks for a set that lost its majority. Its members must then forget it, so that clients or an
-    /// operator can create another.
+    /// operator can create another. A set whose majority has gone back to an earlier record needs a move.
     fn look_for_trouble(&mut self) {
         if !self.over {
             self.queue.plan(self.now.plus_ms(CHECK_MS), Event::Operator(OperatorEvent::Check));
         }
         self.servers.iter_mut().for_each(|server| server.slew(self.now));
-        let is_stuck = self.is_lost_for_good() && self.operator.runs.is_empty();
+        let is_lost = self.voting_set().is_none();
+        let is_calm =
+            self.servers.iter().all(crate::server::Server::is_well) && self.operator.runs.is_empty();
+        let is_stuck = is_calm && (is_lost || self.is_majority_behind());
         let since = self.operator.stuck_since.take().filter(|_| is_stuck);
         self.operator.stuck_since = is_stuck.then(|| since.unwrap_or(self.now));
         if since.is_none_or(|since| self.now < since.plus_ms(OPERATOR_DELAY_MS)) {
             return;
         }
         self.operator.stuck_since = None;
-        self.forget_sets();
-        if self.operator.dice.percent(50) {
+        if is_lost {
+            self.forget_sets();
+        } else {
+            self.meet(Situation::MajorityBehind);
+        }
+        if !is_lost || self.operator.dice.percent(50) {
             self.move_set(self.plan.hosts[0].endpoints, u32::MAX, 0);
         }
     }
@@ -243,7 +218,9 @@ impl World<'_> {
     fn forget_sets(&mut self) {
         for endpoint in 0..self.servers.len() {
             if self.servers[endpoint].membership().is_some() {
+                self.meet(Situation::SetForgotten);
                 self.ask_server(endpoint, JoinRequest::Forget);
+                self.servers[endpoint].save(self.now);
             }
             // The operator vouches that the set's data will not return.
             self.servers[endpoint].flush_other_data();

@@ -206,7 +206,7 @@ impl World<'_> {
         let work = self.plan.work;
         let ttls = self.plan.terms;
         let low = ttls.ttl_ms_low;
-        let high = ttls.ttl_ms_high;
+        let high = self.servable_ttl_ms();
         let name = self.names[name].clone();
         let this = &mut self.hosts[host].tasks[task];
         let ttl = if low == high {

@@ -5,6 +5,7 @@ use leasehold_proto::engine::LeaseId;
 
 use super::World;
 use crate::checker::{GrantId, Rule};
+use crate::situation::Situation;
 
 impl World<'_> {
     /// Checks a lease that has just been renewed: it has its lock on every endpoint that has been healthy for two
@@ -30,6 +31,9 @@ impl World<'_> {
             // Another client has changed what the endpoint knows of its peers, so it did not run the last renewal. The
             // lock may have expired, and gone to a waiter.
             if lease.turned_away.get(&endpoint).is_some_and(|&at| at >= since) {
+                if !self.holds(endpoint, &self.names[name], owner) {
+                    self.situations.insert(Situation::LockExpiresWhileTurnedAway);
+                }
                 continue;
             }
             let votes = self.is_member(host, endpoint) && self.voted_since(endpoint, since);

@@ -1,0 +1,69 @@
+//! Rare situations in which the client or the checker has been wrong, and a saved plan for each.
+//!
+//! A seed plays another history whenever the way to draw plans changes. A saved plan does not, and a test asserts that its
+//! situation still occurs. If a change to the client ends that, `cargo run -p leasehold-sim --example save_plan SITUATION`
+//! finds and saves another.
+
+use serde::{Deserialize, Serialize};
+
+use crate::plan::Plan;
+use crate::shrink::shrink_while;
+use crate::world::{Options, Outcome, simulate};
+
+/// A situation that few runs meet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Situation {
+    /// A duplicated request takes a lock that its owner may have released. The owner is not to blame.
+    DuplicateTakesLock,
+    /// A process sleeps past the longest time for which it may hold its lease. The engine must not spin.
+    AsleepPastHoldTime,
+    /// So many clocks seem wrong that a client blames its own.
+    OwnClockSuspected,
+    /// A client keeps a release while its endpoint does not vote. The lock is no leftover.
+    ReleaseKeptBack,
+    /// A lock expires on an endpoint that had to be admitted again, and so missed a renewal.
+    LockExpiresWhileTurnedAway,
+    /// No client can give the members their places back, so an operator makes them forget their set.
+    SetForgotten,
+    /// A quarantine outlasts the quiet phase, because its cause came to light late.
+    QuietPhaseTooShort,
+    /// A client lists a majority, but not the member without which it cannot bring in a new process.
+    ListLacksMember,
+    /// All servers of a client's list are empty, and it founds a second set.
+    SecondSet,
+    /// Two sets have a majority at the end. Clients that reach both must not change between them without a pause.
+    TwoSetsVote,
+    /// A blank server returns to an ordinary first set, and waits much longer than that set's TTL.
+    ReturnOutlastsTtl,
+    /// A promoted replica leaves the earlier set in its record.
+    ReplicaLeavesEarlierSet,
+    /// Most members have an earlier record, so an operator moves the set, as the error says.
+    MajorityBehind,
+}
+
+/// A line of `plans.jsonl`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SavedPlan {
+    /// What must occur.
+    pub situation: Situation,
+    /// A small plan in which it does.
+    pub plan: Plan,
+}
+
+impl SavedPlan {
+    /// Parses one plan from each line.
+    ///
+    /// # Errors
+    /// If a line is no saved plan.
+    pub fn parse_all(text: &str) -> serde_json::Result<Vec<Self>> {
+        text.lines().map(serde_json::from_str).collect()
+    }
+
+    /// Shrinks the plan of the first of these seeds in which the situation occurs.
+    pub fn find(situation: Situation, seeds: impl IntoIterator<Item = u64>) -> Option<Self> {
+        let occurs = |outcome: &Outcome| outcome.situations.contains(&situation);
+        let plan =
+            seeds.into_iter().map(Plan::draw).find(|plan| occurs(&simulate(plan, Options::default())))?;
+        Some(Self { situation, plan: shrink_while(&plan, Options::default(), &occurs) })
+    }
+}

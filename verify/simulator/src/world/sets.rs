@@ -1,0 +1,151 @@
+//! Follows the sets of a run, and judges a client that founds one beside another.
+
+use leasehold_proto::engine::{Answer, Ask};
+use leasehold_proto::{JoinRequest, SetId, SetRecord};
+
+use super::World;
+use crate::checker::Rule;
+use crate::mutation::SimMutation;
+use crate::server::Server;
+use crate::situation::Situation;
+use crate::time::At;
+
+/// What has happened to sets.
+#[derive(Debug, Default)]
+pub(super) struct Sets {
+    /// All sets, in the order in which a server first accepted them.
+    order: Vec<SetId>,
+    /// The servers that have no set because a client took them out of one that had started, as bits.
+    taken_out: u32,
+    /// The first sets that such a server has accepted.
+    poaching: Vec<SetId>,
+    /// When a client founded a second set as the README's exception describes it.
+    pub(super) second: Option<SecondSet>,
+}
+
+/// From here on, neither exclusion nor progress is promised.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SecondSet {
+    pub(super) at: At,
+    pub(super) grants_before: u64,
+}
+
+impl World<'_> {
+    /// The set in which a majority of its members votes.
+    pub(super) fn voting_set(&self) -> Option<&SetRecord> {
+        self.voting_sets().next()
+    }
+
+    /// The set of each server, if a majority of its members votes.
+    pub(super) fn voting_sets(&self) -> impl Iterator<Item = &SetRecord> {
+        let voters = |set: SetId| self.servers.iter().filter(|server| started(server) == Some(set)).count();
+        let records = self.servers.iter().filter_map(|server| server.membership().map(|(record, _)| record));
+        records.filter(move |record| voters(record.set) > record.members.len() / 2)
+    }
+
+    /// The longest TTL that tasks request: the plan's, unless a server's set allows less.
+    pub(super) fn servable_ttl_ms(&self) -> u32 {
+        let allowed = self.servers.iter().filter_map(|server| Some(server.membership()?.0.ttl_ms));
+        allowed.fold(self.plan.terms.ttl_ms_high, u32::min)
+    }
+
+    /// Whether most members of a set for failovers have the record of an earlier set with the same addresses.
+    pub(super) fn is_majority_behind(&self) -> bool {
+        let Some(voting) = self.voting_set() else { return false };
+        let age = |record: &SetRecord| self.sets.order.iter().position(|set| *set == record.set);
+        self.servers.iter().filter_map(Server::membership).any(|(record, votes)| {
+            votes && record.failovers && record.has_addresses_of(voting) && age(record) > age(voting)
+        })
+    }
+
+    /// Records the set that a server has accepted.
+    pub(super) fn note_set(&mut self, endpoint: usize) {
+        let Some((record, _)) = self.servers[endpoint].membership() else { return };
+        let was_taken_out = self.sets.taken_out & (1 << endpoint) != 0;
+        self.sets.taken_out &= !(1 << endpoint);
+        if was_taken_out && started(&self.servers[endpoint]).is_none() {
+            self.sets.poaching.push(record.set);
+        }
+        if !self.sets.order.contains(&record.set) {
+            self.sets.order.push(record.set);
+        }
+    }
+
+    /// Runs a host's call on the primary that it reaches, and follows what that does to sets.
+    pub(super) fn execute_for(&mut self, host: usize, endpoint: usize, ask: &Ask) -> Answer {
+        let now = self.now;
+        let Ask::Join(request) = ask else {
+            return self.servers[endpoint].on_primary_of(host, |server| server.execute(now, ask));
+        };
+        let before = started(&self.servers[endpoint]);
+        if self.is_mutated(SimMutation::SetTakenApart)
+            && before.is_some_and(|set| !self.lists_most(host, set))
+        {
+            self.servers[endpoint].execute(now, &Ask::Join(JoinRequest::Forget));
+        }
+        let answer = self.servers[endpoint].on_primary_of(host, |server| server.execute(now, ask));
+        let after = started(&self.servers[endpoint]);
+        if before.is_some() && after != before {
+            self.sets.taken_out |= 1 << endpoint;
+        }
+        self.note_set(endpoint);
+        match request {
+            JoinRequest::Start { set, .. } if before.is_none() && after == Some(*set) => {
+                self.judge_start(*set);
+            }
+            JoinRequest::Leave { .. } if self.plan.failovers && before.is_some() && after.is_none() => {
+                self.meet(Situation::ReplicaLeavesEarlierSet);
+            }
+            JoinRequest::Return { record, .. } if before.is_none() && after.is_some() => {
+                let waits_longer =
+                    self.servers[endpoint].quarantine_ms(now) > 2 * u64::from(record.ttl_ms) + 5_000;
+                if waits_longer && !record.failovers && record.from.is_empty() {
+                    self.meet(Situation::ReturnOutlastsTtl);
+                }
+            }
+            _ => {}
+        }
+        answer
+    }
+
+    /// The servers of a host's list that have this set in their record.
+    fn listed_in(&self, host: usize, set: SetId) -> usize {
+        let is_in =
+            |server: &&usize| self.servers[**server].membership().is_some_and(|(own, _)| own.set == set);
+        self.hosts[host].list.iter().filter(is_in).count()
+    }
+
+    fn lists_most(&self, host: usize, set: SetId) -> bool {
+        let voting = self.voting_sets().find(|record| record.set == set);
+        voting.is_none_or(|record| self.listed_in(host, set) > record.members.len() / 2)
+    }
+
+    /// Checks a first set that has just got its majority while another set votes. The README's exception covers it only if
+    /// its members are the whole list of a client, and were all empty: none was taken out of a set for it.
+    fn judge_start(&mut self, set: SetId) {
+        let founded = self.voting_sets().find(|record| record.set == set && record.from.is_empty());
+        let has_rival = self.voting_sets().any(|record| record.set != set);
+        let Some(founded) = founded.filter(|_| has_rival) else { return };
+        let is_list = |host: usize| {
+            let names = self.hosts[host].addresses(self.plan);
+            names.len() == founded.members.len()
+                && founded.members.iter().all(|member| names.contains(&member.address))
+        };
+        if !(0..self.hosts.len()).any(is_list) || self.sets.poaching.contains(&set) {
+            let what =
+                format!("set {set} votes beside another, and is not made of one client's empty servers");
+            self.checker.violation(Rule::SecondSet, self.now, what);
+        } else if self.sets.second.is_none() {
+            self.meet(Situation::SecondSet);
+            self.sets.second = Some(SecondSet { at: self.now, grants_before: self.checker.grants() });
+            self.note(|_| {
+                format!("set {set} is a second set: rules that need one set are not judged from here on")
+            });
+        }
+    }
+}
+
+/// The set in which a server has started to vote.
+fn started(server: &Server) -> Option<SetId> {
+    server.membership().filter(|(_, votes)| *votes).map(|(record, _)| record.set)
+}
