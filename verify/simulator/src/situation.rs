@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::plan::Plan;
+use crate::plan::{Bias, Plan};
 use crate::shrink::shrink_while;
 use crate::world::{Options, Outcome, simulate};
 
@@ -39,6 +39,20 @@ pub enum Situation {
     ReplicaLeavesEarlierSet,
     /// Most members have an earlier record, so an operator moves the set, as the error says.
     MajorityBehind,
+    /// An old primary returns that has missed a move, and leaves its set although it is confirmed.
+    OldPrimaryLeavesEarlierSet,
+    /// An old primary returns with a set that the others do not know, so an operator moves the set.
+    OldPrimaryOfUnknownSet,
+}
+
+impl Situation {
+    /// The bias under which to look for it, if ordinary seeds hardly ever meet it.
+    const fn bias(self) -> Option<Bias> {
+        match self {
+            Self::SecondSet | Self::TwoSetsVote => Some(Bias::SharedServerEmptied),
+            _ => None,
+        }
+    }
 }
 
 /// A line of `plans.jsonl`.
@@ -62,8 +76,8 @@ impl SavedPlan {
     /// Shrinks the plan of the first of these seeds in which the situation occurs.
     pub fn find(situation: Situation, seeds: impl IntoIterator<Item = u64>) -> Option<Self> {
         let occurs = |outcome: &Outcome| outcome.situations.contains(&situation);
-        let plan =
-            seeds.into_iter().map(Plan::draw).find(|plan| occurs(&simulate(plan, Options::default())))?;
+        let mut plans = seeds.into_iter().map(|seed| Plan::draw_from(situation.bias(), seed));
+        let plan = plans.find(|plan| occurs(&simulate(plan, Options::default())))?;
         Some(Self { situation, plan: shrink_while(&plan, Options::default(), &occurs) })
     }
 }

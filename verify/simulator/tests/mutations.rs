@@ -61,7 +61,7 @@ fn mutations_that_matter_in_few_histories_are_found_with_their_bias() {
 #[test]
 fn without_a_mutation_no_bias_finds_a_violation() {
     let mut biases: Vec<_> = SimMutation::ALL.into_iter().filter_map(SimMutation::bias).collect();
-    biases.extend([Bias::NamedOtherwise, Bias::AllAway]);
+    biases.extend([Bias::NamedOtherwise, Bias::AllAway, Bias::SharedServerEmptied]);
     // Mutations with the same bias are adjacent.
     biases.dedup();
     // Ordinary seeds draw these too.

@@ -1,8 +1,8 @@
 //! Runs a fixed range of seeds, and the saved plans.
 #![allow(missing_docs, reason = "a test")]
 
-use leasehold_sim::plan::{Assumptions, FaultKind, Plan};
-use leasehold_sim::situation::{SavedPlan, Situation};
+use leasehold_sim::plan::{Assumptions, Bias, FaultKind, Plan};
+use leasehold_sim::situation::SavedPlan;
 use leasehold_sim::swarm::Swarm;
 use leasehold_sim::world::{Options, simulate};
 
@@ -81,9 +81,7 @@ fn each_saved_plan_meets_its_situation_and_breaks_no_rule() {
 
 #[test]
 fn bounds_count_only_the_grants_that_are_judged() {
-    let saved = SavedPlan::parse_all(PLANS).unwrap();
-    let second = saved.iter().find(|saved| saved.situation == Situation::SecondSet).unwrap();
-    let counts = simulate(&second.plan, Options::default()).counts;
+    let counts = simulate(&Plan::draw_from(Some(Bias::SharedServerEmptied), 0), Options::default()).counts;
     assert!(counts.second_set_runs == 1 && counts.judged_for_fencing < counts.grants, "{counts:?}");
 
     for assumptions in [Assumptions::Kept, Assumptions::Broken] {

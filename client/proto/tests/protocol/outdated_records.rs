@@ -131,6 +131,18 @@ fn a_replica_that_missed_later_sets_joins_the_present_one_after_the_longest_wait
 }
 
 #[test]
+fn an_old_primary_that_missed_a_move_joins_the_present_set() {
+    let mut set = Set::of(3, SHORT_MS, true);
+    let old = set.stores[0].clone();
+    set.fail_over(0);
+    let present = set.move_set();
+    set.stores[0] = old;
+    set.fail_over(1);
+    assert_eq!(set.wait_ms(0), FULL_MS);
+    assert_eq!(set.record(0), present);
+}
+
+#[test]
 fn replies_from_before_a_later_set_make_no_member_leave_it() {
     let mut set = Set::of(3, SHORT_MS, true);
     let mut client = set.client();

@@ -104,10 +104,12 @@ impl Records {
     }
 
     /// Whether grants resume without an operator, if a majority of servers names the latest set. That is promised if the
-    /// set has the addresses and the kind of all earlier ones, and no address leads to an old primary of those.
+    /// set has the addresses and the kind of all earlier ones, and no address leads to an old primary of a lost set.
     fn recovers(&self, state: &RecordsState) -> bool {
         let latest = self.set(state.latest);
-        let old_primaries = state.servers_where(|process| process.set != state.latest && process.roster != 0);
+        let known = state.from[usize::from(state.latest)] | bit(state.latest.into());
+        let old_primaries =
+            state.servers_where(|process| process.roster != 0 && known & bit(process.set.into()) == 0);
         let is_promised =
             self.sets.iter().all(|set| *set == latest) && old_primaries == 0 && !self.moves_badly;
         if !is_promised || !self.is_majority(state.latest, state.naming(state.latest)) {

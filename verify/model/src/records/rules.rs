@@ -187,7 +187,6 @@ impl Records {
         let process = state.servers[server].primary;
         let replaces = |set: u8, other: u8| state.from[usize::from(set)] & bit(other.into()) != 0;
         let may_be_behind = ![0, present].contains(&process.set)
-            && process.roster == 0
             && !replaces(process.set, present)
             && self.is_for_failovers(present)
             && self.set(present).members & bit(server) != 0;
@@ -196,17 +195,18 @@ impl Records {
         }
         let agreeing = |roster| state.servers_where(|one| one.set == present && one.roster == roster);
         let is_confirmed = (1..=2).any(|roster| self.is_majority(present, agreeing(roster)));
+        let is_harmless = is_confirmed || self.set(process.set) == self.set(present);
         let follows = match self.mutation {
-            Some(ModelMutation::FollowsAnyMajority) => true,
-            Some(ModelMutation::FollowsOnlyConfirmed) => is_confirmed,
+            Some(ModelMutation::FollowsAnyMajority) if process.roster == 0 => true,
+            Some(ModelMutation::FollowsOnlyConfirmed) if !is_confirmed => false,
             Some(ModelMutation::FollowsOnlyMoves) if state.from[usize::from(present)] == 0 => false,
-            _ => is_confirmed || replaces(present, process.set) || self.set(process.set) == self.set(present),
+            _ => replaces(present, process.set) || process.roster == 0 && is_harmless,
         };
         follows.then(|| {
             let process = &mut state.servers[server].primary;
             self.doubt_record(process);
             process.wait(state.ttls[usize::from(process.set)]);
-            *process = Process { set: 0, is_pending: false, is_founder: false, ..*process };
+            *process = Process { set: 0, is_pending: false, roster: 0, is_founder: false, ..*process };
         })
     }
 

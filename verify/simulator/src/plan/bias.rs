@@ -77,6 +77,8 @@ pub enum Bias {
     ReplicasBehind,
     /// The lists of two hosts share one server.
     ListsApart,
+    /// The same, and that server loses its data while only the second host reaches it.
+    SharedServerEmptied,
 }
 
 impl Plan {
@@ -115,6 +117,7 @@ impl Plan {
             Bias::EmptyAgain => self.draw_empty_again(&mut dice),
             Bias::ReplicasBehind => self.draw_replicas_behind(&mut dice),
             Bias::ListsApart => self.draw_lists_apart(&mut dice),
+            Bias::SharedServerEmptied => self.draw_shared_server_emptied(&mut dice),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => network_away(self, &mut dice),

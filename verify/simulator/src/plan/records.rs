@@ -97,4 +97,13 @@ impl Plan {
         self.hosts[1].endpoints = 0b11100;
         self.add_fault(FaultKind::CrashHost { host: 1 }, 0, dice.between(S, 5 * S));
     }
+
+    /// The second host then finds all of its servers empty.
+    pub(super) fn draw_shared_server_emptied(&mut self, dice: &mut Dice) {
+        self.draw_lists_apart(dice);
+        self.length = At::from_ms(60_000);
+        let at_us = dice.between(6 * S, 10 * S);
+        self.cut(0b01, 0b100, Direction::Both, at_us, dice.between(2 * S, 10 * S));
+        self.lose_data(dice, 0b100, at_us);
+    }
 }

@@ -123,6 +123,12 @@ impl Server {
         self.store.membership(&self.space).map(|(record, voter)| (record, voter.is_some()))
     }
 
+    /// Whether its process is confirmed in a roster. A copy is asked, because a look could start a quarantine.
+    pub(crate) fn is_confirmed(&self, now: At) -> bool {
+        let reply = self.store.clone().join(&self.space, &JoinRequest::Look, self.time_us(now));
+        reply.is_ok_and(|reply| reply.roster.is_some_and(|accepted| accepted.is_confirmed))
+    }
+
     /// The text that batches must name.
     pub(crate) fn voter(&self) -> Option<&str> {
         self.store.membership(&self.space).and_then(|(_, voter)| voter)

@@ -189,26 +189,25 @@ impl World<'_> {
     }
 
     /// Checks for a set that lost its majority. Its members must then forget it, so that clients or an
-    /// operator can create another. A set whose majority has gone back to an earlier record needs a move.
+    /// operator can create another. A set whose members name different sets may need a move.
     fn look_for_trouble(&mut self) {
         if !self.over {
             self.queue.plan(self.now.plus_ms(CHECK_MS), Event::Operator(OperatorEvent::Check));
         }
         self.servers.iter_mut().for_each(|server| server.slew(self.now));
-        let is_lost = self.voting_set().is_none();
+        let (is_lost, undecidable) = (self.voting_set().is_none(), self.undecidable_records());
         let is_calm =
             self.servers.iter().all(crate::server::Server::is_well) && self.operator.runs.is_empty();
-        let is_stuck = is_calm && (is_lost || self.is_majority_behind());
+        let is_stuck = is_calm && (is_lost || undecidable.is_some());
         let since = self.operator.stuck_since.take().filter(|_| is_stuck);
         self.operator.stuck_since = is_stuck.then(|| since.unwrap_or(self.now));
         if since.is_none_or(|since| self.now < since.plus_ms(OPERATOR_DELAY_MS)) {
             return;
         }
         self.operator.stuck_since = None;
-        if is_lost {
-            self.forget_sets();
-        } else {
-            self.meet(Situation::MajorityBehind);
+        match undecidable {
+            Some(situation) => self.meet(situation),
+            None => self.forget_sets(),
         }
         if !is_lost || self.operator.dice.percent(50) {
             self.move_set(self.plan.hosts[0].endpoints, u32::MAX, 0);

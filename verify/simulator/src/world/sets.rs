@@ -49,12 +49,21 @@ impl World<'_> {
         allowed.fold(self.plan.terms.ttl_ms_high, u32::min)
     }
 
-    /// Whether most members of a set for failovers have the record of an earlier set with the same addresses.
-    pub(super) fn is_majority_behind(&self) -> bool {
-        let Some(voting) = self.voting_set() else { return false };
+    /// Why the members of a set for failovers name different sets, if clients cannot mend that. They must if the majority
+    /// names the later set, unless the other member is confirmed in a set that the majority does not know as replaced.
+    pub(super) fn undecidable_records(&self) -> Option<Situation> {
+        let voting = self.voting_set()?;
         let age = |record: &SetRecord| self.sets.order.iter().position(|set| *set == record.set);
-        self.servers.iter().filter_map(Server::membership).any(|(record, votes)| {
-            votes && record.failovers && record.has_addresses_of(voting) && age(record) > age(voting)
+        self.servers.iter().find_map(|server| {
+            let (own, votes) = server.membership()?;
+            if !votes || !own.failovers || own.set == voting.set || !own.has_addresses_of(voting) {
+                return None;
+            }
+            if age(own) > age(voting) {
+                return Some(Situation::MajorityBehind);
+            }
+            let is_unknown = !voting.from.contains(&own.set);
+            (is_unknown && server.is_confirmed(self.now)).then_some(Situation::OldPrimaryOfUnknownSet)
         })
     }
 
@@ -83,6 +92,14 @@ impl World<'_> {
         {
             self.servers[endpoint].execute(now, &Ask::Join(JoinRequest::Forget));
         }
+        if matches!(request, JoinRequest::Leave { .. }) && self.plan.failovers {
+            let is_old = self.servers[endpoint].on_primary_of(host, |server| server.is_confirmed(now));
+            self.meet(if is_old {
+                Situation::OldPrimaryLeavesEarlierSet
+            } else {
+                Situation::ReplicaLeavesEarlierSet
+            });
+        }
         let answer = self.servers[endpoint].on_primary_of(host, |server| server.execute(now, ask));
         let after = started(&self.servers[endpoint]);
         if before.is_some() && after != before {
@@ -92,9 +109,6 @@ impl World<'_> {
         match request {
             JoinRequest::Start { set, .. } if before.is_none() && after == Some(*set) => {
                 self.judge_start(*set);
-            }
-            JoinRequest::Leave { .. } if self.plan.failovers && before.is_some() && after.is_none() => {
-                self.meet(Situation::ReplicaLeavesEarlierSet);
             }
             JoinRequest::Return { record, .. } if before.is_none() && after.is_some() => {
                 let waits_longer =

@@ -153,11 +153,11 @@ impl Membership {
         others.map(named).collect::<Option<Vec<u64>>>()?.into_iter().max()
     }
 
-    /// Detects a process whose record is that of an earlier set, because it was a replica that lagged.
+    /// Detects a process whose record is that of an earlier set: a replica that lagged, or an old primary.
     ///
     /// The majority itself may consist of such replicas. It must not draw a member away from a set with other addresses,
-    /// which would keep granting beside it. So it must be confirmed, name the process's set as replaced, or have the same
-    /// addresses.
+    /// which would keep granting beside it. So it must name the process's set as replaced. For an unconfirmed process, it
+    /// is enough that the majority is confirmed, or has the same addresses.
     pub(super) fn outdated_by_rosters(
         &self,
         rosters: &Rosters,
@@ -166,14 +166,14 @@ impl Membership {
     ) -> Option<JoinRequest> {
         let (own, present) = (reply.record.as_ref()?, self.set.as_ref()?);
         let is_unconfirmed = reply.roster.as_ref().is_none_or(|accepted| !accepted.is_confirmed);
-        let may_be_behind = own.set != present.set && !own.from.contains(&present.set) && is_unconfirmed;
+        let may_be_behind = own.set != present.set && !own.from.contains(&present.set);
         if !(may_be_behind && reply.is_named && reply.library_version >= LONG_LEAVE_SINCE) {
             return None;
         }
         let is_majority = |count: usize| count > present.members.len() / 2;
-        let is_trusted = is_majority(rosters.agreeing.len() as usize)
-            || present.from.contains(&own.set)
-            || own.failovers && own.has_addresses_of(present);
+        let is_harmless =
+            is_majority(rosters.agreeing.len() as usize) || own.failovers && own.has_addresses_of(present);
+        let is_trusted = present.from.contains(&own.set) || is_unconfirmed && is_harmless;
         // Replies from before the process appeared may name a set that is gone.
         let may_leave = is_trusted
             && is_majority(self.started_since(self.known(endpoint).changed_at, present))
