@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use leasehold::memory::MemoryEndpoints;
-use leasehold_once::{DatabaseWork, Failure, Key, Leases, Once, Outcome, RunError, Tx};
+use leasehold_once::{DatabaseWork, Failure, Key, Leases, Once, Outcome, RunError, Settings, Tx};
 
 use crate::databases::on_both_databases;
 use crate::payments::{Bank, Mood, Order, Payments, order, written};
@@ -106,7 +106,10 @@ on_both_databases! {
     }
 
     async fn scopes_keep_callers_apart(pool) {
-        let once = Once::new(pool.clone(), Leases::database(), Ledger);
+        // In the background, the reconciler could complete the last request before the call below does.
+        let mut settings = Settings::default();
+        settings.reconcile_every = Duration::from_secs(3_600);
+        let once = Once::with_settings(pool.clone(), Leases::database(), Ledger, settings);
         let nasty = ["", "a", "a\u{0}", "sha256:a", "ü:/_", &"x".repeat(5_000)];
         for scope in nasty {
             for id in nasty {
