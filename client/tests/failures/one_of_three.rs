@@ -166,7 +166,8 @@ async fn read_only() {
     fixture.goes_on().await;
     assert!(fixture.state().to_string().contains("replica"), "{:?}", fixture.client);
     fixture.server().command(&["REPLICAOF", "NO", "ONE"]).unwrap();
-    // The server never replicated anything, so it lost nothing.
+    // The server cannot tell what it has missed as a replica, so it waits for the longest TTL of any set.
+    fixture.client.wait_until_all_vote(Duration::from_secs(60)).await.unwrap();
     votes_again(&mut fixture).await;
     fixture.strike(&Fault::ReadOnly);
     fixture.says(&["replica"]).await;

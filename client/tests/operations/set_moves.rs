@@ -132,7 +132,7 @@ async fn a_move_that_reaches_no_old_member_needs_the_operators_word_and_waits_fo
     let error = admin::move_set(&quick(&urls[..3]), &quick(&urls[3..]), &[]).await.unwrap_err();
     assert!(error.to_string().contains("--gone"), "{error}");
     let pause = admin::move_set(&quick(&urls[..3]), &quick(&urls[3..]), &gone).await.unwrap();
-    assert_eq!(pause, Duration::from_secs(30));
+    assert!(pause >= Duration::from_secs(30), "{pause:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

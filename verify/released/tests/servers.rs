@@ -12,6 +12,8 @@ use leasehold_test_servers::{Server, ServerOptions};
 
 /// Expiries lie so long after the start of a test that locks outlast the quarantine of servers that restarted.
 const LEFT_MS: u64 = 8_000;
+/// The same in a set for failovers, whose members wait 31 s if all are new at once.
+const FAILOVERS_LEFT_MS: u64 = 35_000;
 
 /// The last token of the name `free`: of the year 2100, as from a server whose clock was wrong. Only the record makes the next one larger.
 const TOKEN_OF_FREE: u64 = 4_102_444_800_000_000;
@@ -115,9 +117,11 @@ async fn assert_kept(set: Set, release: &str, folder: &str, prepare: fn(&Server)
     let read = |file: &str| std::fs::read_to_string(data.join(folder).join(file)).unwrap();
     let written = read("servers.txt");
     let failovers = !folder.is_empty();
+    let left_ms = if failovers { FAILOVERS_LEFT_MS } else { LEFT_MS };
+    let patience = Duration::from_millis(2 * left_ms);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let later_ms =
-        u64::try_from(now.as_millis()).unwrap() - value(&written, "at").parse::<u64>().unwrap() + LEFT_MS;
+        u64::try_from(now.as_millis()).unwrap() - value(&written, "at").parse::<u64>().unwrap() + left_ms;
     for (index, server) in set.servers().iter().enumerate() {
         // In the data of e3ac7e3, each file has the library.
         if let Ok(library) = std::fs::read_to_string(data.join("library.lua")) {
@@ -159,9 +163,9 @@ async fn assert_kept(set: Set, release: &str, folder: &str, prepare: fn(&Server)
     assert_eq!(lease(&builder, "degraded").await.standing, LeaseStanding::Degraded);
     assert_eq!(lease(&builder, "revoked").await.revocation.as_deref(), Some("maintenance"));
 
-    // After a restart, a client waits for the quarantine of 5 s. Real grace locks do not outlast it.
+    // After a restart, a client waits for the quarantine. Real grace locks do not outlast it.
     let locks = logged_in("leasehold").connect().await.unwrap();
-    let free = locks.lease("free").wait(Duration::from_secs(15)).acquire().await.unwrap();
+    let free = locks.lease("free").wait(patience).acquire().await.unwrap();
     assert!(free.fencing_token().get() > TOKEN_OF_FREE, "tokens grow, whatever the clocks say");
     for name in ["held", "revoked"].into_iter().chain(failovers.then(|| value(&written, "text"))) {
         let refused = locks.lease(name).try_acquire().await;
@@ -172,5 +176,5 @@ async fn assert_kept(set: Set, release: &str, folder: &str, prepare: fn(&Server)
     assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "{refused:?}");
     locks.wait_until_all_vote(Duration::from_secs(15)).await.unwrap();
     // They end when their TTL is over.
-    drop(locks.lease("held").wait(Duration::from_millis(2 * LEFT_MS)).acquire().await.unwrap());
+    drop(locks.lease("held").wait(patience).acquire().await.unwrap());
 }

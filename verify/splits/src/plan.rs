@@ -93,10 +93,10 @@ fn round(fault: Fault, random: &mut Xoshiro256PlusPlus) -> Round {
     let mut waking: Vec<usize> = (ACTIVE..CLIENTS).collect();
     waking.shuffle(random);
     waking.truncate(random.random_range(usize::from(fault == Fault::Planned)..=CLIENTS - ACTIVE));
-    // A split must outlast the new primary's quarantine of 5 s, which would hide everything else.
+    // A split must outlast the new primary's quarantine, which would hide everything else: 5 s, or 31 s for two at once.
     let length_ms = match fault {
         Fault::Split => 8_000..14_000,
-        Fault::SplitTwo => 18_000..20_000,
+        Fault::SplitTwo => 42_000..44_000,
         Fault::Clients => 2_000..14_000,
         _ => 0..6_000,
     };

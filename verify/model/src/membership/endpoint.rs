@@ -39,7 +39,8 @@ impl MembershipEndpoint {
             return;
         }
         self.record = Record { set, started: true };
-        if !(self.declared_new && model.breaks(ModelMutation::ReturnedAsNew)) {
+        let is_new = self.declared_new && model.breaks(ModelMutation::ReturnedAsNew);
+        if !is_new && !model.breaks(ModelMutation::NoQuarantine) {
             let time = if model.breaks(ModelMutation::ReturnShortens) { Some(0) } else { time };
             self.quarantine = time.unwrap_or_else(|| self.waits()).max(model.ttls[usize::from(set)]);
             self.declared_new = false;

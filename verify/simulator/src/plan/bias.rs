@@ -43,7 +43,7 @@ pub enum Bias {
     /// The data of all endpoints is swapped with another database within a short time, and then swapped back.
     DataReturns,
     /// An endpoint freezes while an operator moves the set to two new endpoints and an old one. Clients have
-    /// the old list or the new one.
+    /// the old list or the new one. Or the set grows to five while a client with the old list sleeps.
     SetMoves,
     /// A server starts with a copy of an endpoint's data. The last host's list contains the copy, under its
     /// own name or the endpoint's.
@@ -454,10 +454,17 @@ fn set_moves(plan: &mut Plan, dice: &mut Dice) {
     let [shared, left, away] = shuffled(dice);
     let new = 0b11 << 3;
     let members = 1 << shared | new;
+    let at_us = dice.between(2_000_000, 6_000_000);
+    if dice.percent(30) {
+        // The set grows to five while the first host sleeps. Two of its three endpoints are then no majority.
+        plan.hosts.iter_mut().skip(1).for_each(|host| host.endpoints = members);
+        plan.add_fault(FaultKind::PauseHost { host: 0 }, at_us - 500_000, 10_000_000);
+        plan.add_fault(FaultKind::MoveSet { members: first_endpoints(5), steps: u32::MAX }, at_us, 100_000);
+        return;
+    }
     for host in plan.hosts.iter_mut().skip(1) {
         host.endpoints = if dice.percent(70) { members } else { 1 << shared | 1 << left | 1 << 3 };
     }
-    let at_us = dice.between(2_000_000, 6_000_000);
     plan.add_fault(FaultKind::HangServer { endpoint: away }, at_us, dice.between(200_000, 2_000_000));
     plan.add_fault(FaultKind::MoveSet { members, steps: u32::MAX }, at_us + 10_000, 100_000);
 }
