@@ -63,7 +63,7 @@ pub(crate) enum MembersCommand {
     },
     /// Make these endpoints forget their set, when its other members are gone for good
     ///
-    /// If another member is still alive, it keeps voting in the old set, and two processes could hold the
+    /// List only the survivors. All leases end. If another member is still alive, it keeps voting in the old set, and two processes could hold the
     /// same lease. The exception is a single endpoint with a copy of another one's data: it gives up that
     /// endpoint's place, and clients restore its own.
     Forget(Endpoints),
@@ -105,7 +105,11 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
                 0 => say!("no reachable endpoint belongs to a set"),
                 _ => say!(
                     "{votes} of {members} members vote: {}",
-                    if has_majority { "a majority" } else { "no majority" }
+                    if has_majority {
+                        "a majority"
+                    } else {
+                        "no majority; `leasehold doctor` says what to do"
+                    }
                 ),
             }
             Ok(if has_majority { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -113,18 +117,25 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
         MembersCommand::New { endpoints, ttl, force, failovers } => {
             let builder = endpoints.builder()?.max_ttl(ttl.get());
             if force {
-                let longest = admin::force_new(builder).await?;
+                let longest = admin::force_new(builder.clone()).await?;
                 if longest != ttl.get() {
                     say!(
                         "the set keeps the longest TTL that its first client chose, {longest:?}; `members move` changes it"
                     );
                 }
             } else if failovers {
-                admin::declare_new_for_failovers(builder).await?;
+                admin::declare_new_for_failovers(builder.clone()).await?;
             } else {
-                admin::declare_new(builder).await?;
+                admin::declare_new(builder.clone()).await?;
             }
-            say!("the set is new, so clients can acquire leases at once");
+            // A server that has forgotten a set keeps its quarantine, and all members share the longest.
+            if admin::members(&builder).await?.iter().any(|report| report.votes) {
+                say!("the set is new, so clients can acquire leases at once");
+            } else {
+                say!(
+                    "the set is made, but a server has voted before; `leasehold doctor --wait` returns when it grants leases"
+                );
+            }
             Ok(ExitCode::SUCCESS)
         }
         MembersCommand::Failovers { state, endpoints } => {
@@ -140,11 +151,13 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
             let old = old.builder()?.max_ttl(ttl.get());
             let pause = admin::move_set(&old, &old.clone().endpoints(&to), &gone).await?;
             say!("moved to the new endpoints; they grant leases in {} s", pause.as_secs() + 2);
+            say!("the longest TTL is {} s", ttl.max_ttl);
             Ok(ExitCode::SUCCESS)
         }
         MembersCommand::Forget(args) => {
             admin::forget(&args.builder()?).await?;
             say!("the endpoints forgot their set; the next client adds them to one");
+            say!("a new set gets that client's longest TTL, and is made for failovers only with its consent");
             Ok(ExitCode::SUCCESS)
         }
     }

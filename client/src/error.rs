@@ -192,7 +192,7 @@ pub enum AcquireError {
     /// The endpoints do not grant a TTL this long. Waiting does not help.
     #[error(
         "lease {name:?} was requested with a TTL of {ttl:?}, but its endpoints allow at most {max:?}; request less, or raise the \
-         limit with `leasehold members move --max-ttl`"
+         limit with `leasehold members move --max-ttl SECONDS --to URL,...` and the present URLs, which ends all leases"
     )]
     TtlTooLong {
         /// The name.

@@ -26,6 +26,16 @@ fn a_new_set_is_declared_once_and_shown() {
 }
 
 #[test]
+fn a_new_set_of_servers_that_have_voted_promises_no_lease_at_once() {
+    let servers = RedisServers::start().unwrap();
+    let urls = servers.urls().join(",");
+    assert!(text(&leasehold(&["members", "new"], &urls)).contains("at once"));
+    assert!(leasehold(&["members", "forget"], &urls).status.success());
+    let again = text(&leasehold(&["members", "new"], &urls));
+    assert!(again.contains("has voted before") && !again.contains("at once"), "{again}");
+}
+
+#[test]
 fn a_job_makes_a_set_for_failovers_of_an_empty_primary_only_if_the_variable_consents() {
     let options = ServerOptions::default().setting("repl-diskless-sync-delay", "0");
     let [primary, replica] = [(); 2].map(|()| Server::start(options.clone()).unwrap());
