@@ -3,7 +3,7 @@
 use std::{
     fmt,
     io::{self, Read as _, Write as _},
-    net::{Ipv4Addr, SocketAddr, TcpStream},
+    net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream},
     time::Duration,
 };
 
@@ -93,6 +93,14 @@ pub(crate) struct Connection {
     timeout: Duration,
 }
 
+/// A process that another thread is starting has a copy of the socket until its `exec`. If this one were merely closed,
+/// the server would still count the client and its buffers during the next command.
+impl Drop for Connection {
+    fn drop(&mut self) {
+        drop(self.stream.shutdown(Shutdown::Both));
+    }
+}
+
 impl Connection {
     /// Connects. `timeout` applies to the connection, and to each later read or write.
     pub(crate) fn open(login: Login<'_>, timeout: Duration) -> Result<Self, CommandError> {
@@ -139,9 +147,12 @@ impl Connection {
             if let Some((frame, _)) = decode(&bytes).map_err(io::Error::other)? {
                 return Ok(frame);
             }
-            match self.stream.read(&mut chunk)? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                read => bytes.extend_from_slice(&chunk[..read]),
+            match self.stream.read(&mut chunk) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(read) => bytes.extend_from_slice(&chunk[..read]),
+                // The system does not resume a read with a timeout, as after the end of another thread's child.
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
             }
         }
     }
