@@ -292,7 +292,10 @@ impl Endpoint for RedisEndpoint {
         operations: &'a [Operation],
         timeout_ms: u32,
     ) -> BoxFuture<'a, Result<BatchReply, CallError>> {
-        self.run_batch(voter, operations, timeout_ms).boxed()
+        // With fred's state, this future has 6 KiB. If the memory comes first, it is built there instead of being copied.
+        let memory = Box::new_uninit();
+        let call = Box::write(memory, self.run_batch(voter, operations, timeout_ms));
+        Box::into_pin(call)
     }
 
     fn join<'a>(

@@ -2,6 +2,7 @@
 //! holds no protocol state. A caller that has gone needs no reply, so failed sends are ignored.
 
 use std::collections::{BTreeSet, HashMap};
+use std::future::pending;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -96,7 +97,9 @@ impl Driver {
             inbox,
             inputs: Vec::new(),
             endpoints,
-            calls: FuturesUnordered::new(),
+            // The set wakes its task again whenever one poll has reached all of its futures, as after each new
+            // request. One that never ends prevents that.
+            calls: FuturesUnordered::from_iter([pending().boxed()]),
             leases,
             watchdog,
             validations: HashMap::new(),
