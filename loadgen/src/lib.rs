@@ -43,7 +43,7 @@ pub fn execute(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let exit = match Cli::read(arguments) {
         Ok(cli) => cli.command.execute().unwrap_or_else(|error| {
             eprintln!("loadgen: {error}");
-            if error.is::<Interrupted>() { Exit::Invalid } else { Exit::Usage }
+            if error.is::<Interrupted>() { Exit::Undecided } else { Exit::Usage }
         }),
         Err(error) => {
             note_output(error.print());

@@ -79,12 +79,19 @@ struct Name {
 }
 
 impl Name {
-    fn check_token(&mut self, grant: &Arc<GrantRecord>, machines: Machines) -> Option<TokenFault> {
+    fn check_token(
+        &mut self,
+        grant: &Arc<GrantRecord>,
+        machines: Machines,
+        low_ns: u64,
+    ) -> Option<TokenFault> {
+        self.tokens.forget(low_ns.saturating_sub(machines.margin_max_ns()));
         let among_all = self.tokens.check(grant, machines.margin_max_ns());
         if machines.is_one() {
             return among_all;
         }
         let own = self.own_tokens.entry(machines.running(grant.node)).or_default();
+        own.forget(low_ns);
         own.check(grant, 0).or(among_all)
     }
 }
@@ -187,12 +194,11 @@ impl Checker {
 
     fn advance(&mut self, horizon_ns: u64) {
         self.horizon_ns = self.horizon_ns.max(horizon_ns);
-        let later = self.pending.split_off(&(self.horizon_ns, 0));
-        let ready = std::mem::replace(&mut self.pending, later);
         let low_ns = self.pending.values().map(|grant| grant.call_ns).fold(self.horizon_ns, u64::min);
-        for grant in ready.into_values() {
+        let later = self.pending.split_off(&(self.horizon_ns, 0));
+        for grant in std::mem::replace(&mut self.pending, later).into_values() {
             self.judge_failures(grant.granted_ns);
-            self.judge(grant);
+            self.judge(grant, low_ns);
         }
         self.judge_failures(self.horizon_ns);
         let writes_later = self.writes.split_off(&(self.horizon_ns, 0, 0));
@@ -203,11 +209,6 @@ impl Checker {
         let oldest = self.writes.values().map(|write| (write.granted_ns, 0)).min();
         self.remembered = oldest.map_or_else(BTreeMap::new, |oldest| self.remembered.split_off(&oldest));
         self.faults.forget(self.horizon_ns);
-        let margin_ns = self.machines.margin_max_ns();
-        for name in self.names.values_mut() {
-            name.tokens.forget(low_ns.saturating_sub(margin_ns));
-            name.own_tokens.values_mut().for_each(|tokens| tokens.forget(low_ns));
-        }
     }
 
     #[cfg(test)]
@@ -270,7 +271,8 @@ impl Checker {
         self.violations.add(violation, &grants);
     }
 
-    fn judge(&mut self, grant: GrantRecord) {
+    /// No grant that remains to be checked was called before `low_ns`.
+    fn judge(&mut self, grant: GrantRecord, low_ns: u64) {
         self.count(&grant);
         self.remembered.insert((grant.granted_ns, grant.grant_id), grant);
         let grant = Arc::new(grant);
@@ -302,7 +304,7 @@ impl Checker {
                 self.violations.add(violation, &[&grant, &overlap.other]);
             }
         }
-        if let Some(fault) = name.check_token(&grant, self.machines) {
+        if let Some(fault) = name.check_token(&grant, self.machines, low_ns) {
             let (kind, count, other) = match fault {
                 TokenFault::Regression(other) => {
                     (ViolationKind::TokenRegression, &mut self.tally.regressions, other)

@@ -1,6 +1,5 @@
 //! Finds simultaneous holders of a name, by a sweep over the ranges in which they held it, ordered by start.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -11,8 +10,8 @@ use super::history::{GrantRecord, Machines};
 /// depends only on the number of simultaneous holders.
 #[derive(Debug, Default)]
 pub(crate) struct OpenRanges {
-    /// Keyed by `(end_ns, grant_id)`.
-    open: BTreeMap<(u64, u64), Arc<GrantRecord>>,
+    /// Each with its end, ordered by that and by its id. There is seldom more than one.
+    open: Vec<(u64, Arc<GrantRecord>)>,
 }
 
 /// Two ranges that overlap.
@@ -44,11 +43,9 @@ impl OpenRanges {
         }
         let margin_max_ns = machines.margin_max_ns();
         let is_over = |end_ns: u64| end_ns.saturating_add(margin_max_ns) <= range.start;
-        while self.open.first_key_value().is_some_and(|(&(end_ns, _), _)| is_over(end_ns)) {
-            self.open.pop_first();
-        }
+        self.open.retain(|(end_ns, _)| !is_over(*end_ns));
         let mut found = Overlaps::default();
-        for (&(end_ns, _), other) in &self.open {
+        for &(end_ns, ref other) in &self.open {
             let margin_ns = machines.margin_ns(grant.node, other.node);
             let length_ns = end_ns.min(range.end).saturating_sub(range.start);
             if length_ns > margin_ns {
@@ -58,7 +55,11 @@ impl OpenRanges {
             }
         }
         found.undecided &= found.longest.is_none();
-        self.open.insert((range.end, grant.grant_id), Arc::clone(grant));
+        let at = self
+            .open
+            .partition_point(|(end_ns, other)| (*end_ns, other.grant_id) < (range.end, grant.grant_id));
+        self.open.reserve_exact(1);
+        self.open.insert(at, (range.end, Arc::clone(grant)));
         found
     }
 

@@ -1,14 +1,16 @@
 //! `loadgen compare`: prints runs or HDR files side by side, and checks them against rules.
 
-use std::path::PathBuf;
+use std::io::{stderr, stdout};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
 use super::report::FileArgs;
 use crate::report::comparison::{
-    FileGroup, Group, Metric, Missed, Side, Threshold, Varied, baseline, check_same_workload, compare, csv,
-    file_notes, json, notes, percentile_table, sentences,
+    FileGroup, Group, Metric, Missed, Side, Threshold, Varied, answers, baseline, check_same_workload,
+    compare, csv, file_notes, json, notes, percentile_table, sentences,
 };
+use crate::report::table::Layout;
 use crate::report::{
     Exit, HdrFile, Run, is_run, read_percentiles, read_run, search, write_comparison, write_percentiles,
 };
@@ -23,8 +25,8 @@ Examples:
   loadgen compare small large --vary nodes
   loadgen compare before.hlog after.hgrm --unit us,ms        HdrHistogram files of any tool
 
-A change that is smaller than the spread of the runs is noise, and fails nothing. Status 4 means that a rule about a \
-measured figure found no valid run. For violations and lost leases, a whole number is a count: 'lost > 0'.
+A change that is smaller than the spread of the runs is noise, and fails nothing. Status 4 means that a rule is \
+undecided, because the runs were disturbed. For violations and lost leases, a whole number is a count: 'lost > 0'.
 
 Figures: granted exclusion_violations stale_holder_overlaps stale_writes stale_writes_accepted done_twice lost kept_lost renewed \
 contention p50 p90 p99 p999 perfect_p99 rate retries handoff_p50 renewal_peak renewal_burst client_cpu server_cpu \
@@ -62,17 +64,38 @@ pub(super) fn run(args: &CompareArgs) -> Result<Exit, Error> {
         ([_, _], []) => args.runs.split_at(1),
         both => both,
     };
+    // Programs find their groups by the names A and B.
+    let names = side_names(a, b).filter(|_| !args.json && !args.csv);
     let (a, b) = (search(a)?, search(b)?);
     let paths = [a.as_slice(), &b].concat();
     if paths.iter().all(|path| is_run(path)) && !args.files.wants_histograms() {
-        compare_runs(args, &paths, a.len())
+        compare_runs(args, &paths, a.len(), names.as_ref())
     } else {
         compare_files(args, &paths, a.len())
     }
 }
 
+/// The shortest ends of the sides' folders that tell them apart. `None` if there are no such folders.
+fn side_names(a: &[PathBuf], b: &[PathBuf]) -> Option<[String; 2]> {
+    let folder = |paths: &[PathBuf]| {
+        let paths: Vec<PathBuf> = paths.iter().map(std::path::absolute).collect::<Result<_, _>>().ok()?;
+        let is_shared = |folder: &&Path| folder.is_dir() && paths.iter().all(|path| path.starts_with(folder));
+        let parts = paths.first()?.ancestors().find(is_shared)?.iter().skip(1);
+        Some(parts.map(|part| part.to_string_lossy().replace(char::is_control, "?")).collect::<Vec<_>>())
+    };
+    let folders = [folder(a)?, folder(b)?];
+    let end =
+        |count: usize| folders.each_ref().map(|parts| parts[parts.len().saturating_sub(count)..].join("/"));
+    (1..=folders[0].len().min(folders[1].len())).map(end).find(|[a, b]| a != b)
+}
+
 /// The paths from `split` on are the second side. Without any, each lock and load is a side.
-fn compare_runs(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<Exit, Error> {
+fn compare_runs(
+    args: &CompareArgs,
+    paths: &[PathBuf],
+    split: usize,
+    names: Option<&[String; 2]>,
+) -> Result<Exit, Error> {
     let further = args.further_percentiles();
     let quantiles: Vec<f64> = further.iter().filter_map(Metric::quantile).collect();
     let mut runs = paths.iter().map(|path| read_run(path)).collect::<Result<Vec<Run>, _>>()?;
@@ -81,9 +104,9 @@ fn compare_runs(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<E
         read_percentiles(path, run, &quantiles)?;
     }
     let groups = match runs.split_at(split) {
-        ([first, second], []) => Group::sides([first], [second])?,
+        ([first, second], []) => Group::sides([first], [second], None)?,
         (all, []) => Group::by_lock_and_load(all),
-        (a, b) => Group::sides(a, b)?,
+        (a, b) => Group::sides(a, b, names)?,
     };
     let is_only_group = groups.len() < 2;
     if is_only_group && (args.fail_if.is_empty() || args.fail_if.iter().any(Threshold::needs_baseline)) {
@@ -92,7 +115,10 @@ fn compare_runs(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<E
     // The first group of a lock that has several is their baseline.
     let checks = args.checks(&groups, |at| !is_only_group && (at == 0 || !is_alone(&groups, &groups[at])));
     let metrics = [&Metric::ALL[..], &further].concat();
-    let findings = args.print(&groups, &checks, &metrics, &notes(&groups), &compare(&groups));
+    let layout = Layout::of(&stdout());
+    let answers = if is_only_group { String::new() } else { layout.lines(answers(&groups)) + "\n" };
+    let text = answers + &compare(&groups, layout);
+    let findings = args.print(&groups, &checks, &metrics, &notes(&groups), &text);
     if let Some(html) = &args.html {
         write_comparison(paths, &groups, html)?;
     }
@@ -130,7 +156,8 @@ fn compare_files(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<
         notes.push(format!("Not compared, because no other side has the tag: {}.", alone.join(", ")));
     }
     let remarks = [sentences(&groups), notes.clone()].concat();
-    let text = format!("{table}\n{}\n", remarks.join("\n"));
+    let layout = Layout::of(&stdout());
+    let text = format!("{}\n{}", layout.table(&table), layout.lines(remarks.clone()));
     let findings = args.print(&groups, &checks, &metrics, &notes, &text);
     if let Some(html) = &args.html {
         write_percentiles(&groups, &table, &remarks, html)?;
@@ -230,13 +257,14 @@ impl CompareArgs {
     /// Ends with what the rules found.
     fn conclude(&self, Findings { missed, doubts }: Findings) -> Exit {
         self.html.iter().for_each(|html| eprintln!("charts: {}", html.display()));
-        doubts.iter().for_each(|doubt| eprintln!("{doubt}"));
-        missed.iter().for_each(|sentence| eprintln!("{sentence}"));
+        for sentence in doubts.into_iter().chain(missed.iter().map(Missed::to_string)) {
+            eprintln!("{}", Layout::of(&stderr()).line(&sentence));
+        }
         // A rule that has failed is certain, whatever is unknown about the others.
         match missed.iter().min() {
             None => Exit::Fine,
             Some(Missed::Failed(_)) => Exit::Missed,
-            Some(Missed::Unknown(_)) => Exit::Invalid,
+            Some(Missed::Unknown(_)) => Exit::Undecided,
         }
     }
 }

@@ -50,8 +50,8 @@ pub(crate) fn run(args: &DemoArgs) -> Result<Exit, Error> {
     runtime.block_on(async {
         let mut stage = Stage { watch, interrupts: Interrupts::new()?, seed: args.seed };
         let interrupted = || {
-            eprintln!("interrupted before the end; what was measured is in {}", folder.display());
-            Ok(Exit::Invalid)
+            eprintln!("interrupted before the end; what was measured is in\n{}", folder.display());
+            Ok(Exit::Undecided)
         };
         let Some(first) = stage.play(&PAUSES, args.duration, &folder).await? else { return interrupted() };
         let (length, below) = (args.duration.min(HOT_NAME_LENGTH), folder.join(SECOND_ACT));
@@ -62,7 +62,7 @@ pub(crate) fn run(args: &DemoArgs) -> Result<Exit, Error> {
         let (pauses, hot_name, page) = (first.act(), second.act(), folder.join(DEMO_PAGE));
         write_demo(&pauses, &hot_name, &page)?;
         println!("{}{}", wrapped(&pauses.conclusion, 0), wrapped(&hot_name.conclusion, 0));
-        println!("For a browser: {}", page.display());
+        println!("For a browser:\n{}", page.display());
         // A busy machine affects latencies, but not whether leasehold is safe.
         let is_safe = [&first, &second].iter().all(|played| Exit::of(&played.runs[1]) != Exit::Unsafe);
         Ok(if is_safe { Exit::Fine } else { Exit::Unsafe })

@@ -13,8 +13,8 @@ use crate::checker::{Checker, Count, Event, Findings, HistoryReader, Machines, V
 use crate::measure::{Delays, Phase, RenewalRate, Timeline};
 use crate::report::comparison::workload_differences;
 use crate::report::{
-    self, Exit, ExtraFiles, FailureCause, FaultLine, LatencyTable, Machine, Merged, Record, Renewals, Run,
-    Server, Usage, save_run, summary,
+    self, Exit, ExtraFiles, FailureCause, FaultLine, LatencyTable, Machine, Merged, Objection, Record,
+    Renewals, Run, Server, Usage, save_run, summary,
 };
 use crate::shards::{Clock, HISTORY_FILE, SHARD_FILE, ShardFile};
 use crate::system::Error;
@@ -264,8 +264,9 @@ fn sum(
     let (attempted, granted) = (total(|run| run.attempted), total(|run| run.granted));
     let (renewals, renewed) = (total(|run| run.renewals.attempted), total(|run| run.renewals.succeeded));
     let attempts = timeline.latency(Phase::Attempt).count;
-    let invalid = runs().flat_map(|run| run.invalid_because.iter().cloned());
-    let invalid_because: Vec<String> = invalid.chain(troubles).collect();
+    let objections = runs().flat_map(Run::objections).map(|(code, sentence)| (code, sentence.to_owned()));
+    let troubles = troubles.into_iter().map(|trouble| (Objection::Trouble, trouble));
+    let (invalid_codes, invalid_because) = objections.chain(troubles).unzip();
     let mut failed: BTreeMap<String, u64> = BTreeMap::new();
     let mut failures = first.failures.clone();
     for run in runs() {
@@ -297,6 +298,8 @@ fn sum(
         started: runs().map(|run| run.started.clone()).min()?,
         servers: servers(parts),
         invalid_because,
+        invalid_codes: Some(invalid_codes),
+        intervals_by_due_time: runs().all(|run| run.intervals_by_due_time),
         complete: runs().all(|run| run.complete),
         offered_per_s: summed(|run| run.offered_per_s),
         achieved_per_s: summed(|run| run.achieved_per_s),
@@ -331,6 +334,7 @@ fn sum(
             other_cpu_s: None,
             others_share: runs().filter_map(|run| run.usage.others_share).reduce(f64::max),
             steal_share: runs().filter_map(|run| run.usage.steal_share).reduce(f64::max),
+            machine_share: runs().filter_map(|run| run.usage.machine_share).reduce(f64::max),
             client_rss_mib: summed(|run| run.usage.client_rss_mib),
             request_bytes: runs()
                 .map(|run| run.usage.request_bytes.clone())

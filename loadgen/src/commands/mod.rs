@@ -18,6 +18,7 @@ mod suite;
 mod sweep;
 
 use std::ffi::OsString;
+use std::num::NonZero;
 
 use clap::{Parser, Subcommand};
 
@@ -64,7 +65,7 @@ pub(crate) enum Command {
     Adapter(adapter::AdapterArgs),
     /// Runs nodes; started by `run`
     #[command(hide = true)]
-    Worker,
+    Worker { threads: NonZero<usize> },
 }
 
 impl Cli {
@@ -97,7 +98,7 @@ impl Command {
             Self::Scenarios(args) => scenarios::run(args),
             Self::Report(args) => report::run(args),
             Self::Adapter(args) => adapter::run(args),
-            Self::Worker => Ok(crate::run::worker::main().map(|()| Exit::Fine)?),
+            Self::Worker { threads } => Ok(crate::run::worker::main(*threads).map(|()| Exit::Fine)?),
         }
     }
 }

@@ -23,7 +23,7 @@ Exit status:
   1  wrong usage, or nothing could run
   2  too few granted, too slow, servers never used, or clocks too coarse
   3  not safe: two holders at once, a stale write accepted, or work done twice
-  4  invalid or incomplete: the figures may not be used"
+  4  undecided: interrupted, or the machine was too busy to tell"
     };
 }
 pub(crate) use exit_status;

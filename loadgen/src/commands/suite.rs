@@ -1,7 +1,7 @@
 //! `loadgen suite`: runs several locks under the same load and faults, and leasehold with mutations.
 
-use std::fmt::Write as _;
 use std::fs;
+use std::io::stdout;
 use std::time::SystemTime;
 
 use clap::Args;
@@ -10,6 +10,7 @@ use leasehold_test_servers::ServerProgram;
 use super::options::{CommonArgs, LockParser, ServerArgs, exit_status};
 use crate::locks::{Driver, Mutation, is_peer};
 use crate::report::comparison::{Group, compare};
+use crate::report::table::Layout;
 use crate::report::{self, Exit, Run, compact_utc, write_comparison};
 use crate::run::{Plan, Watch, execute, in_turn, run_all};
 use crate::scenario::Scenario;
@@ -121,9 +122,12 @@ pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
     }
     let groups = Group::by_lock(&runs);
     let workload = runs.first().map_or_else(String::new, report::workload);
-    let text = format!("{}\nThe first run: {workload}\n\n{}", compare(&groups), mutation_summary(&mutated));
-    println!("{text}");
-    fs::write(folder.join("suite.txt"), &text)?;
+    let text = |layout: Layout| {
+        let first = layout.line(&format!("The first run: {workload}"));
+        format!("{}\n{first}\n\n{}", compare(&groups, layout), layout.lines(mutation_summary(&mutated)))
+    };
+    println!("{}", text(Layout::of(&stdout())));
+    fs::write(folder.join("suite.txt"), text(Layout::File))?;
     let page = folder.join("suite.html");
     write_comparison(&folders, &groups, &page)?;
     eprintln!("results: {}\nreport:  {}", folder.display(), page.display());
@@ -132,8 +136,8 @@ pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
         report::write_renewal_chart(&folders, &groups, &chart)?;
         eprintln!("chart:   {}", chart.display());
     }
-    let interrupted = was_interrupted(outcome)?.then_some(Exit::Invalid);
-    let missed = mutated.iter().any(|(_, found)| found.is_empty()).then_some(Exit::Invalid);
+    let interrupted = was_interrupted(outcome)?.then_some(Exit::Undecided);
+    let missed = mutated.iter().any(|(_, found)| found.is_empty()).then_some(Exit::Undecided);
     let exits = runs.iter().map(exit_of);
     Ok(exits.chain(missed).chain(interrupted).max().unwrap_or(Exit::Fine))
 }
@@ -160,7 +164,7 @@ fn exit_of(run: &Run) -> Exit {
     if !is_peer(&run.lock) {
         Exit::of(run)
     } else if !run.complete {
-        Exit::Invalid
+        Exit::Undecided
     } else if run.granted == 0 {
         Exit::Missed
     } else {
@@ -173,9 +177,7 @@ fn exit_of(run: &Run) -> Exit {
 fn can_start(servers: &ServerArgs) -> bool {
     let can_start = servers.endpoints.is_empty() || ServerProgram::find().is_ok();
     if !can_start {
-        eprintln!(
-            "skipping leasehold with broken rules: loadgen must start its servers, and no redis-server is installed"
-        );
+        eprintln!("skipping leasehold with broken rules: no redis-server is installed");
     }
     can_start
 }
@@ -202,15 +204,12 @@ async fn run_mutations(
     Ok(())
 }
 
-fn mutation_summary(mutated: &[(Mutation, Vec<String>)]) -> String {
-    if mutated.is_empty() {
-        return String::new();
-    }
+fn mutation_summary(mutated: &[(Mutation, Vec<String>)]) -> Vec<String> {
     let found = mutated.iter().filter(|(_, found)| !found.is_empty()).count();
-    let mut text = format!("leasehold with a broken rule: the checker found {found} of {}\n", mutated.len());
-    for (mutation, found) in mutated {
+    let head = format!("leasehold with a broken rule: the checker found {found} of {}", mutated.len());
+    let lines = mutated.iter().map(|(mutation, found)| {
         let found = if found.is_empty() { "NOT FOUND".to_owned() } else { found.join("; ") };
-        writeln!(text, "  {:<26} {found}", mutation.name()).unwrap_or_default();
-    }
-    text
+        format!("  {:<26} {found}", mutation.name())
+    });
+    (!mutated.is_empty()).then_some(head).into_iter().chain(lines).collect()
 }

@@ -8,7 +8,8 @@ use clap::Args;
 use super::options::{CommonArgs, LoadArgs, LockParser};
 use super::suite::distinct;
 use crate::locks::{Driver, Needs};
-use crate::report::{Axis, Exit, Run, Sweep, check_writable, compact_utc, left_out};
+use crate::report::table::{DOUBT, MAY_BE_OFF};
+use crate::report::{Axis, Exit, Run, Sweep, check_writable, compact_utc, disturbances, left_out};
 use crate::run::{Plan, in_turn, long_enough, run_all};
 use crate::scenario::Scenario;
 use crate::servers::Backend;
@@ -26,7 +27,7 @@ pub(super) struct SweepArgs {
     /// Runs of each lock at each point of the chart
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     repeats: u32,
-    /// How often to make a run that a busy machine makes invalid
+    /// How often to make a run that a busy machine leaves undecided
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=10))]
     attempts: u8,
     #[command(flatten)]
@@ -95,7 +96,7 @@ impl SweepArgs {
         Ok(if let Some(exit) = Exit::about_safety(&runs) {
             exit
         } else if interrupted || gap.is_some() {
-            Exit::Invalid
+            Exit::Undecided
         } else if self.locks.iter().any(grants_nothing) {
             Exit::Missed
         } else {
@@ -107,6 +108,12 @@ impl SweepArgs {
 /// The tables, and what the runs did not have.
 fn text(sweep: &Sweep<'_>, runs: &[Run]) -> String {
     let mut parts: Vec<String> = sweep.tables().iter().map(ToString::to_string).collect();
+    if parts.iter().any(|table| table.contains(DOUBT)) {
+        parts.push(format!(
+            "A figure with {DOUBT} {MAY_BE_OFF}: {}.\n",
+            disturbances(runs).unwrap_or_default()
+        ));
+    }
     for note in runs.iter().flat_map(left_out).map(|note| note + "\n") {
         if !parts.contains(&note) {
             parts.push(note);

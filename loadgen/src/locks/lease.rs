@@ -38,6 +38,7 @@ pub(super) const LEASE: Driver = Driver {
     runs_in_memory: false,
     takes_pairs: false,
     polls: false,
+    needs_runtime: true,
     prepare: |setup| preflight::redis(setup).boxed(),
     connect: |setup| async { Ok(Arc::new(LeaseLock::connect(setup).await?) as _) }.boxed(),
 };

@@ -82,6 +82,8 @@ pub(crate) struct Driver {
     pub(crate) takes_pairs: bool,
     /// Whether it asks again after a pause of [`Setup::poll`] while a name is held.
     pub(crate) polls: bool,
+    /// Whether its work runs on the caller's runtime, and not on a thread of its own.
+    pub(crate) needs_runtime: bool,
     /// Waits until the servers can grant leases. Called once before a run, unless there are no servers.
     pub(crate) prepare: fn(&Setup) -> Connecting<'_, ()>,
     /// Connects one node.

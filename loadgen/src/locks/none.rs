@@ -20,6 +20,7 @@ pub(crate) const NONE: Driver = Driver {
     runs_in_memory: true,
     takes_pairs: false,
     polls: false,
+    needs_runtime: false,
     prepare: |_| ready(Ok(())).boxed(),
     connect: |_| ready(Ok(Arc::new(NoLock) as _)).boxed(),
 };

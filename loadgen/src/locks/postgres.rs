@@ -32,6 +32,7 @@ pub(super) const POSTGRES: Driver = Driver {
     runs_in_memory: false,
     takes_pairs: false,
     polls: true,
+    needs_runtime: true,
     prepare: |setup| async { preflight::enough(setup, vec![look(setup.first_endpoint()?).await]) }.boxed(),
     connect: |setup| async { Ok(Arc::new(Postgres::connect(setup).await?) as _) }.boxed(),
 };

@@ -27,6 +27,7 @@ pub(super) const RSLOCK: Driver = Driver {
     runs_in_memory: false,
     takes_pairs: false,
     polls: true,
+    needs_runtime: true,
     prepare: |setup| preflight::redis(setup).boxed(),
     connect: |setup| async { Ok(Arc::new(Redlock::connect(setup).await?) as _) }.boxed(),
 };

@@ -27,6 +27,7 @@ pub(crate) const SETNX: Driver = Driver {
     runs_in_memory: true,
     takes_pairs: false,
     polls: true,
+    needs_runtime: true,
     prepare: |setup| preflight::redis(setup).boxed(),
     connect: |setup| async { Ok(Arc::new(Setnx::connect(setup).await?) as _) }.boxed(),
 };

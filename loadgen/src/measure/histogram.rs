@@ -7,6 +7,7 @@ use hdrhistogram::serialization::{Deserializer, Serializer, V2Serializer};
 use serde::{Deserialize, Serialize};
 
 use super::Phase;
+use super::spool::{Place, Spool};
 
 const LOW_NS: u64 = 1_000;
 /// Longer times are recorded as this value, which therefore means "at least".
@@ -59,12 +60,12 @@ impl Interval {
     }
 }
 
-/// All samples of a run. Seconds are kept encoded, at about 1 KiB per worker, so that a run of an hour fits
-/// into memory.
+/// All samples of a run. Seconds are kept encoded in a temporary file, so that a long run takes no more memory.
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     totals: BTreeMap<Phase, Histogram<u64>>,
-    seconds: BTreeMap<(u32, Phase), Vec<Vec<u8>>>,
+    seconds: BTreeMap<(u32, Phase), Vec<Place>>,
+    spool: Spool,
 }
 
 impl Timeline {
@@ -76,16 +77,15 @@ impl Timeline {
             .or_insert_with(new_histogram)
             .add(decode(&histogram)?)
             .map_err(CodecError::new)?;
-        self.seconds.entry((second, phase)).or_default().push(histogram);
+        let places = self.seconds.entry((second, phase)).or_insert_with(|| Vec::with_capacity(2));
+        places.push(self.spool.push(&histogram));
         Ok(())
     }
 
     /// Adds the timeline of another machine.
     pub(crate) fn add_all(&mut self, other: &Self) -> Result<(), CodecError> {
-        for (&(second, phase), histograms) in &other.seconds {
-            for histogram in histograms {
-                self.add(Interval { second, phase, histogram: histogram.clone() })?;
-            }
+        for (second, phase, histogram) in other.seconds() {
+            self.add(Interval::new(second, phase, &histogram?)?)?;
         }
         Ok(())
     }
@@ -113,21 +113,21 @@ impl Timeline {
     pub(crate) fn most_in_a_second(&self, phase: Phase) -> Option<u64> {
         let seconds = self.seconds.iter().filter(|((_, of), _)| *of == phase);
         // `add` has decoded each of them before.
-        seconds
-            .map(|(_, parts)| parts.iter().flat_map(|part| decode(part)).map(|part| part.len()).sum())
-            .max()
+        seconds.flat_map(|(_, places)| self.sum(places)).map(|sum| sum.len()).max()
     }
 
     /// Every second of every phase, in chronological order.
     pub(crate) fn seconds(&self) -> impl Iterator<Item = (u32, Phase, Result<Histogram<u64>, CodecError>)> {
-        let sum = |histograms: &Vec<Vec<u8>>| {
-            let mut sum = new_histogram();
-            for histogram in histograms {
-                sum.add(decode(histogram)?).map_err(CodecError::new)?;
-            }
-            Ok(sum)
-        };
-        self.seconds.iter().map(move |(&(second, phase), histograms)| (second, phase, sum(histograms)))
+        self.seconds.iter().map(|(&(second, phase), places)| (second, phase, self.sum(places)))
+    }
+
+    fn sum(&self, places: &[Place]) -> Result<Histogram<u64>, CodecError> {
+        let mut sum = new_histogram();
+        for place in places {
+            let encoded = self.spool.get(*place).map_err(CodecError::new)?;
+            sum.add(decode(&encoded)?).map_err(CodecError::new)?;
+        }
+        Ok(sum)
     }
 }
 

@@ -5,6 +5,7 @@ mod histogram;
 mod phase;
 mod probe;
 mod renewals;
+mod spool;
 #[cfg(test)]
 mod tests;
 

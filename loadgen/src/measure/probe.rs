@@ -19,7 +19,8 @@ pub(crate) struct Probe(Arc<Mutex<Inner>>);
 struct Inner {
     /// The measured part of the run, on the machine-wide clock.
     measured_ns: Range<u64>,
-    /// Keyed by the second of the measured part.
+    /// Keyed by the second of the measured part. All phases of an acquisition belong to the second in which it was due,
+    /// so that they can be compared with each other, and with a perfect queue.
     histograms: BTreeMap<(u32, Phase), Histogram<u64>>,
     counts: Counts,
     renewals: RenewalTimes,
@@ -35,6 +36,8 @@ pub(crate) struct Counts {
     pub(crate) sent: u64,
     /// Arrivals that their node had no room for.
     pub(crate) not_sent: u64,
+    /// Grants of arrivals, in the whole run.
+    pub(crate) grants: u64,
     pub(crate) renewals: u64,
     pub(crate) renewed: u64,
     /// Renewals that needed a grace lock.
@@ -79,10 +82,14 @@ impl Probe {
 
     /// Records a phase of an acquisition that was due at `due_ns`, if that is in the measured part.
     pub(crate) fn record_for(&self, due_ns: u64, phase: Phase, length_ns: u64) {
+        self.inner().record(due_ns, phase, length_ns);
+    }
+
+    /// Records a grant. A lease that a node keeps throughout is never due.
+    pub(crate) fn granted(&self, due_ns: u64, granted_ns: u64) {
         let mut inner = self.inner();
-        if inner.measured_ns.contains(&due_ns) {
-            inner.record(phase, length_ns);
-        }
+        inner.counts.grants += u64::from(due_ns <= granted_ns);
+        inner.record(due_ns, Phase::Acquire, granted_ns.saturating_sub(due_ns));
     }
 
     /// Records that an acquisition due at `due_ns` was called. Its node was busy until `ready_ns`.
@@ -92,9 +99,9 @@ impl Probe {
             return;
         }
         inner.counts.sent += 1;
-        inner.record(Phase::DueToSent, call_ns.saturating_sub(due_ns));
+        inner.record(due_ns, Phase::DueToSent, call_ns.saturating_sub(due_ns));
         if !inner.paused {
-            inner.record(Phase::SendLag, call_ns.saturating_sub(due_ns.max(ready_ns)));
+            inner.record(due_ns, Phase::SendLag, call_ns.saturating_sub(due_ns.max(ready_ns)));
         }
     }
 
@@ -171,8 +178,11 @@ impl Probe {
 }
 
 impl Inner {
-    fn record(&mut self, phase: Phase, length_ns: u64) {
-        let second = now_ns().saturating_sub(self.measured_ns.start) / 1_000_000_000;
+    fn record(&mut self, due_ns: u64, phase: Phase, length_ns: u64) {
+        if !self.measured_ns.contains(&due_ns) {
+            return;
+        }
+        let second = (due_ns - self.measured_ns.start) / 1_000_000_000;
         let key = (u32::try_from(second).unwrap_or(u32::MAX), phase);
         self.histograms.entry(key).or_insert_with(new_histogram).saturating_record(length_ns);
     }

@@ -114,3 +114,17 @@ fn an_attempt_is_measured_if_it_began_in_the_measured_part() {
     assert!(is_measured(SECOND_NS / 2));
     assert!(!is_measured(30 * SECOND_NS));
 }
+
+#[test]
+fn a_late_grant_belongs_to_the_second_in_which_it_was_due() {
+    const SECOND_NS: u64 = 1_000_000_000;
+    let probe = Probe::new(false);
+    probe.measure(SECOND_NS..9 * SECOND_NS);
+    // In the warm-up, and in the measured part.
+    for due_ns in [0, 3 * SECOND_NS] {
+        probe.granted(due_ns, 20 * SECOND_NS);
+    }
+    let (intervals, counts) = probe.take().unwrap();
+    assert_eq!(intervals.iter().map(|interval| interval.second).collect::<Vec<_>>(), [2]);
+    assert_eq!(counts.grants, 2);
+}

@@ -21,7 +21,13 @@ impl Doubt {
         let passing = |reason| Self { reason, fails: false };
         let blind = |why| passing(format!("this run could not have found two holders, because {why}"));
         // The verdict `served` fails such a run.
-        let idle = (run.granted == 0).then(|| passing("no acquisition was granted".to_owned()));
+        let idle = match (run.granted, run.safety.exposure.of) {
+            (0, _) if run.ended_in_warm_up() => Some("the run ended in its warm-up"),
+            (0, 0) => Some("no acquisition was granted"),
+            (0, _) => Some("no acquisition of the measured part was granted"),
+            _ => None,
+        };
+        let idle = idle.map(|reason| passing(reason.to_owned()));
         let failing =
             || unused_servers(run).or_else(|| coarse_clocks(run)).map(|reason| Self { reason, fails: true });
         idle.or_else(failing)

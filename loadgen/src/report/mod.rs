@@ -2,6 +2,7 @@
 //!
 //! - `run`: the contents of `run.json`. `folder`: the results folder. `hdr`: histogram files. `search`: finds both.
 //! - `verdict`: whether a run was served, fast and safe. `doubt`: why it may not have shown the last.
+//! - `validity`: whether its times may be the machine's doing.
 //! - `summary`: the tables for the terminal and the page.
 //! - `comparison`: groups of runs or files. `sweep`: latency against the rate or contention.
 //! - `page`: HTML. `table`: tables and figures in text.
@@ -19,6 +20,7 @@ mod sweep;
 pub(crate) mod table;
 #[cfg(test)]
 mod tests;
+mod validity;
 mod verdict;
 
 pub(crate) use folder::{
@@ -33,6 +35,7 @@ pub(crate) use run::{
     OutageKind, Parameters, Renewals, Run, SCHEMA, Server, ServerInfo, Usage, shareable_command,
 };
 pub(crate) use search::{DEMO_PAGE, SECOND_ACT, search};
-pub(crate) use summary::{left_out, percentile_cell, summary, why_times_may_be_off, workload};
+pub(crate) use summary::{debug_build, left_out, percentile_cell, summary, why_times_may_be_off, workload};
 pub(crate) use sweep::{Axis, Sweep};
-pub(crate) use verdict::{Conditions, Exit, OTHERS_SHARE_MAX};
+pub(crate) use validity::{Conditions, OTHERS_SHARE_MAX, Objection, disturbances};
+pub(crate) use verdict::Exit;

@@ -6,6 +6,7 @@ use std::thread;
 
 use serde::{Deserialize, Serialize};
 
+use super::validity::Objection;
 use crate::checker::{Contention, Count, Safety};
 use crate::measure::{Latency, Phase, RenewalRate, Slack, Timeline};
 use crate::servers::without_password;
@@ -52,6 +53,9 @@ pub(crate) struct Run {
     pub(crate) valid: bool,
     /// The reasons why not, as sentences. Empty for a valid run.
     pub(crate) invalid_because: Vec<String>,
+    /// A code for each of those. Missing in older runs, so read [`Run::objections`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) invalid_codes: Option<Vec<Objection>>,
     /// The percentiles of acquisitions that may be used, such as `p99`, even if the run is invalid. This is for
     /// other programs, and missing in older runs.
     #[serde(default)]
@@ -61,6 +65,10 @@ pub(crate) struct Run {
     pub(crate) safe: Option<bool>,
     /// `false` if the run was interrupted.
     pub(crate) complete: bool,
+    /// Whether the interval log has each acquisition in the second in which it was due. Older runs have each phase in
+    /// the second in which it ended.
+    #[serde(default)]
+    pub(crate) intervals_by_due_time: bool,
     /// Acquisitions due per second.
     pub(crate) offered_per_s: f64,
     /// Grants per second of the measured part.
@@ -405,6 +413,9 @@ pub(crate) struct Usage {
     /// The share of the time for which a hypervisor kept those processors waiting, if known. Missing in older runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) steal_share: Option<f64>,
+    /// The share of the time for which anybody used this program's processors, if known. Missing in older runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) machine_share: Option<f64>,
     /// The most memory that the nodes used, summed over their processes.
     pub(crate) client_rss_mib: f64,
     /// What the nodes sent to each endpoint, if it went through fault proxies. Missing in older runs.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::run::{Environment, FaultParameters, PERCENTILES, Parameters, Run, ServerInfo};
 use super::table::{
-    DOUBT, INVALID, MAY_BE_OFF, NOTHING, Table, counted, decimal, length, ms, per_second, percent, seconds,
+    DOUBT, MAY_BE_OFF, NOTHING, Table, UNDECIDED, counted, decimal, length, ms, per_second, percent, seconds,
     whole, wrapped,
 };
-use super::verdict::{overload, verdicts};
+use super::verdict::{Exit, overload, verdicts};
 use crate::checker::Count;
 use crate::locks::title;
 use crate::measure::Latency;
@@ -36,13 +36,24 @@ pub(super) const INTERRUPTED: &str = "The run ended early. The figures cover wha
 
 /// Why the times may not be used, for a terminal.
 fn warnings(run: &Run) -> Vec<String> {
-    let invalid = run.invalid_because.iter().map(|reason| format!("{INVALID}: {reason}"));
-    let crowding = run.crowding().map(|crowding| format!("Warning: {crowding}"));
+    let reasons = run.invalid_because.iter().cloned().chain(run.crowding());
     let is_marked = PERCENTILES.into_iter().any(|(_, quantile)| run.may_be_off_at(quantile));
     let legend =
         is_marked.then(|| format!("A time with {DOUBT} {MAY_BE_OFF} for that. Counts hold on any machine."));
-    let interrupted = (!run.complete).then(|| format!("INCOMPLETE: {INTERRUPTED}"));
-    invalid.chain(crowding).chain(legend).chain(interrupted).collect()
+    let interrupted = (!run.complete).then(|| INTERRUPTED.to_owned());
+    let is_excused = run.complete && Exit::of(run) == Exit::Undecided && !run.is_close_to_bound();
+    let status = is_excused.then(|| match run.bounds.max_p99_us {
+        None if run.has_whole_load() && run.was_served() => {
+            format!("So the run is {UNDECIDED} (status 4). With --max-p99, one within that bound passes.")
+        }
+        _ => format!("So the run is {UNDECIDED} (status 4)."),
+    });
+    reasons
+        .map(|reason| format!("Warning: {reason}"))
+        .chain(legend)
+        .chain(status)
+        .chain(interrupted)
+        .collect()
 }
 
 /// Why the times of a run may be the machine's doing. `None` if nothing disturbed it.
@@ -248,7 +259,7 @@ fn sharing(run: &Run) -> Vec<String> {
     }
     if let Some(undecided) = &run.safety.undecided {
         sentences.push(format!(
-            "Undecided: {} of {} grants came within {} ms of another machine's lease. Their overlaps are not counted.",
+            "{} of {} grants came within {} ms of another machine's lease. Whether they overlap is not shown.",
             whole(undecided.exclusion_violations.count),
             whole(undecided.exclusion_violations.of),
             ms(undecided.margin_us)

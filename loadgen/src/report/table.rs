@@ -1,6 +1,7 @@
 //! Tables for the terminal and for pages, and the format of their numbers.
 
 use std::fmt;
+use std::io::IsTerminal;
 
 use comfy_table::{CellAlignment, ColumnConstraint, ContentArrangement, presets};
 use maud::{Markup, html};
@@ -20,13 +21,56 @@ pub(crate) const DOUBT: char = '*';
 /// Those words.
 pub(crate) const MAY_BE_OFF: &str = "may be off";
 
-/// Begins a line about an invalid run.
-pub(crate) const INVALID: &str = "INVALID";
+/// Of a bound or a difference that the runs cannot judge. With those words and "not shown", which is for safety, these
+/// are all the doubts that a reader meets.
+pub(crate) const UNDECIDED: &str = "undecided";
 
 /// The columns of a terminal.
 const TERMINAL_WIDTH: u16 = 80;
+/// A longer head of a column may get several lines.
+const HEAD_CHARS_MAX: usize = 16;
 /// How many characters of a table fit across a phone, with two between columns.
 const PHONE_CHARS: usize = 50;
+
+/// Where a text goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Layout {
+    /// Lines have at most 80 columns.
+    Terminal,
+    /// Each sentence and each row has one line, for programs that search them.
+    File,
+}
+
+impl Layout {
+    pub(crate) fn of(stream: &impl IsTerminal) -> Self {
+        if stream.is_terminal() { Self::Terminal } else { Self::File }
+    }
+
+    /// A text without its last line break.
+    pub(crate) fn line(self, text: &str) -> String {
+        match self {
+            Self::Terminal => {
+                text.lines().map(|line| wrapped(line, 2)).collect::<String>().trim_end().to_owned()
+            }
+            Self::File => text.to_owned(),
+        }
+    }
+
+    /// Sentences, each with its line break.
+    pub(crate) fn lines(self, sentences: impl IntoIterator<Item = String>) -> String {
+        sentences.into_iter().map(|sentence| self.line(&sentence) + "\n").collect()
+    }
+
+    pub(crate) fn table(self, table: &Table) -> String {
+        let wide = table.to_string();
+        if self == Self::File || wide.lines().all(|line| line.chars().count() <= TERMINAL_WIDTH.into()) {
+            return wide;
+        }
+        // A remark in parentheses gets a line of its own, so that the figures stay whole.
+        let broken = |cells: &Vec<String>| cells.iter().map(|cell| cell.replace(" (", "\n(")).collect();
+        Table { head: broken(&table.head), rows: table.rows.iter().map(broken).collect() }.narrow()
+    }
+}
 
 /// A table. Its first column contains the names of the rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +117,8 @@ impl Table {
         let mut table = self.markdown();
         table.set_content_arrangement(ContentArrangement::Dynamic).set_width(TERMINAL_WIDTH);
         for (at, column) in table.column_iter_mut().enumerate().skip(1) {
-            if !self.rows.iter().any(|row| row.get(at).is_some_and(|cell| cell.contains(' '))) {
+            let is_short = self.head.get(at).is_some_and(|head| head.len() <= HEAD_CHARS_MAX);
+            if is_short && !self.rows.iter().any(|row| row.get(at).is_some_and(|cell| cell.contains(' '))) {
                 column.set_constraint(ColumnConstraint::ContentWidth);
             }
         }
@@ -161,6 +206,14 @@ pub(crate) fn decimal(number: f64) -> String {
         size if size < 10.0 => format!("{number:.3}"),
         size if size < 100.0 => format!("{number:.2}"),
         _ => format!("{number:.1}"),
+    }
+}
+
+/// `a`, `a and b`, `a, b and c`.
+pub(crate) fn listed(items: &[String]) -> String {
+    match items {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => items.concat(),
     }
 }
 

@@ -3,30 +3,16 @@
 
 use std::process::ExitCode;
 
-use hdrhistogram::Histogram;
-
 use super::doubt::Doubt;
 use super::run::{PERCENTILES, Parameters, Run};
-use super::table::{MAY_BE_OFF, counted, decimal, ms, per_second, percent, whole};
+use super::table::{MAY_BE_OFF, UNDECIDED, counted, decimal, ms, per_second, percent, whole};
+use super::validity::Objection;
 use crate::measure::LONGEST_US;
 use crate::scenario::Skew;
 
-/// How late arrivals may be sent without making the run invalid.
-const LAG_TOLERATED_NS: u64 = 500_000;
-/// How many times longer than this delay a percentile must be. The median decides about the whole run.
-const ACQUIRE_PER_LAG_MIN: u64 = 10;
-/// Begins the only objection that may leave some percentiles valid.
-const SENT_LATE: &str = "acquisitions were sent late";
-/// Begins the objection to a busy machine.
-const OTHERS_USED: &str = "other processes used";
-const QUIET: &str = "repeat the run on a quiet machine";
-/// The percentage of due acquisitions that must be sent.
-const SENT_PER_CENT_MIN: u64 = 99;
-/// The largest share of all processor time that other processes may use.
-pub(crate) const OTHERS_SHARE_MAX: f64 = 0.25;
-/// The largest share of steal time without a warning. It is lower than that of other processes, because it delays
-/// every wake-up: under a quarter has been seen to triple a hand-over.
-const STEAL_SHARE_MAX: f64 = 0.1;
+/// A run without a bound on latency stands unless its send lag is over this, and over this share of its p99.
+const LAG_HARMLESS_US: f64 = 1_000.0;
+const LAG_HARMLESS_SHARE: f64 = 0.2;
 
 /// The answer to one question about a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +39,10 @@ pub(crate) fn verdicts(run: &Run) -> [Verdict; 3] {
 
 /// Whether enough acquisitions were granted, and at least one.
 fn served(run: &Run) -> Verdict {
+    if run.ended_in_warm_up() {
+        let reason = "the run ended in its warm-up, so nothing was measured".to_owned();
+        return Verdict { question: "served", passed: None, reason };
+    }
     let granted = run.granted_count();
     let share = granted.rate.unwrap_or(0.0);
     let lost =
@@ -72,7 +62,7 @@ fn fast(run: &Run) -> Verdict {
     let p99_us = run.acquire_us(0.99);
     // The longest time that is recorded may have been any longer one.
     let within = |max_us: f64| p99_us.is_some_and(|us| us <= max_us && us < LONGEST_US);
-    let passed = run.bounds.max_p99_us.map(within);
+    let passed = run.bounds.max_p99_us.filter(|_| !run.is_close_to_bound()).map(within);
     let doubt = if run.may_be_off_at(0.99) { format!(", which {MAY_BE_OFF}") } else { String::new() };
     let reason = match (p99_us, run.bounds.max_p99_us) {
         (None, _) => "too few acquisitions for a p99".to_owned(),
@@ -81,6 +71,12 @@ fn fast(run: &Run) -> Verdict {
             format!("{failed} of the acquisitions were not granted, so their p99 has no bound")
         }
         (_, None) => format!("p99 {} ms{doubt}; --max-p99 sets a bound", ms(p99_us)),
+        (_, Some(max_us)) if run.is_close_to_bound() => format!(
+            "{UNDECIDED}: p99 {} ms is over {} ms by less than the send lag of {} ms",
+            ms(p99_us),
+            decimal(max_us / 1e3),
+            ms(run.lag_us(0.99))
+        ),
         (_, Some(max_us)) => format!("p99 {} ms{doubt} (at most {} ms)", ms(p99_us), decimal(max_us / 1e3)),
     };
     Verdict { question: "fast", passed, reason }
@@ -131,7 +127,7 @@ pub(crate) fn overload(run: &Run) -> Option<String> {
         ));
     }
     let due = run.offered_per_s * *duration_ms as f64 / 1e3;
-    if run.granted as f64 >= due * run.bounds.min_granted && served(run).passed == Some(true) {
+    if run.granted as f64 >= due * run.bounds.min_granted && run.was_served() {
         return None;
     }
     let failed = |reason: &str| run.failed.get(reason).copied().unwrap_or(0);
@@ -150,7 +146,7 @@ pub(crate) fn overload(run: &Run) -> Option<String> {
     }
     let (granted, offered) = (per_second(run.achieved_per_s), per_second(run.offered_per_s));
     // A run that a busy machine has spoilt says nothing about the lock.
-    (run.valid && run.crowding().is_none()).then(|| {
+    (!run.is_undecided()).then(|| {
         format!(
             "The run offered more than this lock sustains here: {granted} of {offered} were granted. \
              `loadgen capacity` finds the highest rate."
@@ -159,51 +155,6 @@ pub(crate) fn overload(run: &Run) -> Option<String> {
 }
 
 impl Run {
-    /// Whether this percentile of the acquisitions may be used. It may in a valid run. It also may if late sending
-    /// is the only objection, and the delay is at most a tenth of this percentile.
-    pub(crate) fn is_valid_at(&self, quantile: f64) -> bool {
-        let Some(acquire_us) = self.acquire_us(quantile).filter(|_| self.complete) else { return false };
-        let only_late = !self.invalid_because.is_empty()
-            && self.invalid_because.iter().all(|reason| reason.starts_with(SENT_LATE));
-        // Older runs tell only the delay of all nodes, which is no shorter.
-        let lag = self.latency_us.send_lag.as_ref().unwrap_or(&self.latency_us.due_to_sent);
-        let lag_us = if quantile > 0.99 { lag.p999 } else { lag.p99 }.or(lag.max);
-        let is_small = lag_us.is_some_and(|lag_us| lag_us * ACQUIRE_PER_LAG_MIN as f64 <= acquire_us);
-        self.valid || (only_late && is_small)
-    }
-
-    /// Whether this percentile of the acquisitions may be the machine's doing, and not the lock's.
-    pub(crate) fn may_be_off_at(&self, quantile: f64) -> bool {
-        let has_time = self.acquire_us(quantile).is_some_and(f64::is_finite);
-        has_time && self.complete && (!self.is_valid_at(quantile) || self.crowding().is_some())
-    }
-
-    /// Says if the machine or its host was busy, beyond what the objections say.
-    pub(crate) fn crowding(&self) -> Option<String> {
-        let reasons: Vec<String> = self.busy_machine().into_iter().chain(self.busy_host()).collect();
-        (!reasons.is_empty()).then(|| reasons.join("; "))
-    }
-
-    fn busy_host(&self) -> Option<String> {
-        let share = self.usage.steal_share.filter(|share| *share > STEAL_SHARE_MAX)?;
-        Some(format!(
-            "the host of this virtual machine took {} of the processor time (steal time); repeat the run later, or on \
-             dedicated cores",
-            percent(Some(share))
-        ))
-    }
-
-    /// Says if other programs kept the machine busy, and no objection does. With the user's servers, that is no reason
-    /// for an invalid run: what such servers cause on this machine, as through a container's network, is not all theirs.
-    fn busy_machine(&self) -> Option<String> {
-        let is_told = self.invalid_because.iter().any(|reason| reason.starts_with(OTHERS_USED));
-        let share = self.usage.others_share.filter(|share| *share > OTHERS_SHARE_MAX && !is_told)?;
-        Some(format!(
-            "this machine was busy: besides the nodes and the servers, {OTHERS_USED} {} of the processor time; {QUIET}",
-            percent(Some(share))
-        ))
-    }
-
     /// The run, with its validity drawn from its objections, and its verdict on safety.
     pub(crate) fn judged(mut self) -> Self {
         self.valid = self.invalid_because.is_empty();
@@ -212,57 +163,32 @@ impl Run {
         self.valid_percentiles = valid.map(|(name, _)| name.to_owned()).collect();
         self
     }
-}
 
-/// The conditions that decide whether the results are valid.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Conditions<'a> {
-    /// The number of due arrivals, and of those that were sent.
-    pub(crate) due: u64,
-    pub(crate) sent: u64,
-    pub(crate) send_lag: &'a Histogram<u64>,
-    pub(crate) acquire: &'a Histogram<u64>,
-    /// The share of all processor time that other processes used, if known.
-    pub(crate) others_share: Option<f64>,
-    /// Whether the servers are the user's. Other processes are then no objection: see [`Run::crowding`].
-    pub(crate) given_servers: bool,
-}
-
-impl Conditions<'_> {
-    /// The reasons why the results are invalid, and what to do about them. Empty if they are valid.
-    pub(crate) fn objections(&self) -> Vec<String> {
-        let disturbed = self
-            .others_share
-            .filter(|share| *share > OTHERS_SHARE_MAX)
-            .map(|share| format!("{OTHERS_USED} {} of the processor time", percent(Some(share))));
-        // A lower rate does not help against other programs.
-        let remedy = match disturbed {
-            Some(_) => QUIET,
-            None => "lower the rate, or use more processors",
-        };
-        let objections =
-            [disturbed.filter(|_| !self.given_servers), self.late(), self.short()].into_iter().flatten();
-        objections.map(|objection| format!("{objection}; {remedy}")).collect()
+    /// Whether the run was interrupted before its measured part.
+    pub(super) const fn ended_in_warm_up(&self) -> bool {
+        !self.complete && self.attempted == 0
     }
 
-    fn late(&self) -> Option<String> {
-        let lag_ns = self.send_lag.value_at_quantile(0.99);
-        let acquire_ns = self.acquire.value_at_quantile(0.5);
-        let too_late = lag_ns > LAG_TOLERATED_NS && lag_ns.saturating_mul(ACQUIRE_PER_LAG_MIN) > acquire_ns;
-        too_late.then(|| {
-            format!(
-                "{SENT_LATE}: p99 is {:.3} ms without paused nodes, over 0.5 ms and over a tenth of the \
-                 median acquisition of {:.3} ms",
-                lag_ns as f64 / 1e6,
-                acquire_ns as f64 / 1e6,
-            )
-        })
+    /// Whether enough acquisitions were granted.
+    pub(crate) fn was_served(&self) -> bool {
+        served(self).passed == Some(true)
     }
 
-    fn short(&self) -> Option<String> {
-        let too_few = self.sent.saturating_mul(100) < self.due.saturating_mul(SENT_PER_CENT_MIN);
-        too_few
-            .then(|| format!("only {} of {} due acquisitions were sent, less than 99 %", self.sent, self.due))
+    /// Whether the run cannot tell if the lock was served and fast. Safety is another question.
+    pub(crate) fn is_undecided(&self) -> bool {
+        Exit::about_speed(self) == Exit::Undecided
+    }
+
+    /// Whether p99 is over its bound by less than the send lag. Older runs keep the verdict that they had.
+    pub(super) fn is_close_to_bound(&self) -> bool {
+        let times = self.acquire_us(0.99).zip(self.without_lag_us(0.99)).filter(|(us, _)| *us < LONGEST_US);
+        let is_between = |(max_us, (us, least_us)): (f64, (f64, f64))| (least_us..us).contains(&max_us);
+        self.invalid_codes.is_some() && self.bounds.max_p99_us.zip(times).is_some_and(is_between)
+    }
+
+    fn is_spoilt_by_lag(&self) -> bool {
+        let tolerated_us = LAG_HARMLESS_US.max(self.acquire_us(0.99).unwrap_or(0.0) * LAG_HARMLESS_SHARE);
+        self.has(Objection::SentLate) && self.lag_us(0.99).is_none_or(|lag_us| lag_us > tolerated_us)
     }
 }
 
@@ -272,8 +198,8 @@ pub(crate) enum Exit {
     Fine,
     /// Too few acquisitions were granted, or too slowly.
     Missed,
-    /// The results are invalid.
-    Invalid,
+    /// The run was interrupted, or so disturbed that it cannot tell.
+    Undecided,
     /// The run could not have found the violations that it looks for.
     NotShown,
     Unsafe,
@@ -283,15 +209,31 @@ pub(crate) enum Exit {
 
 impl Exit {
     /// Safety comes first: a violation is a fact even if the load was not kept, and so is a test that tested nothing.
-    /// The latencies of an invalid run prove nothing.
     pub(crate) fn of(run: &Run) -> Self {
-        let [served, fast, safe] = verdicts(run).map(|verdict| verdict.passed != Some(false));
-        match (safe, run.valid && run.complete, served && fast) {
-            (false, ..) => Self::Unsafe,
-            _ if run.complete && Doubt::of(run).is_some_and(|doubt| doubt.fails) => Self::NotShown,
-            (_, false, _) => Self::Invalid,
-            (.., false) => Self::Missed,
-            _ => Self::Fine,
+        if safe(run).passed == Some(false) {
+            Self::Unsafe
+        } else if run.complete && Doubt::of(run).is_some_and(|doubt| doubt.fails) {
+            Self::NotShown
+        } else {
+            Self::about_speed(run)
+        }
+    }
+
+    /// A disturbance makes a run slower, never faster. So it can put a miss in doubt, but not a bound that was met.
+    fn about_speed(run: &Run) -> Self {
+        let (is_bounded, fast) = (run.bounds.max_p99_us.is_some(), fast(run).passed);
+        if !run.has_whole_load() {
+            Self::Undecided
+        } else if !run.was_served() || fast == Some(false) {
+            // No machine is so busy that it grants nothing.
+            let is_excused = run.has(Objection::BusyMachine) || (run.was_busy() && run.granted > 0);
+            if is_excused || (!is_bounded && run.is_spoilt_by_lag()) { Self::Undecided } else { Self::Missed }
+        } else if is_bounded {
+            if fast == Some(true) { Self::Fine } else { Self::Undecided }
+        } else if run.has(Objection::BusyMachine) || run.is_spoilt_by_lag() {
+            Self::Undecided
+        } else {
+            Self::Fine
         }
     }
 
@@ -306,7 +248,7 @@ impl Exit {
             Self::Usage => 1,
             Self::Missed | Self::NotShown => 2,
             Self::Unsafe => 3,
-            Self::Invalid => 4,
+            Self::Undecided => 4,
         }
     }
 }

@@ -278,12 +278,13 @@ impl Coordinator {
             tokio::select! {
                 frame = reports.next() => {
                     let Some(frame) = frame else { return Ok(done) };
-                    let report: Report = decode(&frame?)?;
-                    done |= matches!(report, Report::Done(_));
-                    match report {
-                        Report::Failed(_) if self.failure.borrow().is_some() => {}
-                        Report::Failed(reason) => drop(self.failure.send_replace(Some(reason))),
-                        report => self.recorder.borrow_mut().take(worker, report)?,
+                    for report in decode::<Vec<Report>>(&frame?)? {
+                        done |= matches!(report, Report::Done(_));
+                        match report {
+                            Report::Failed(_) if self.failure.borrow().is_some() => {}
+                            Report::Failed(reason) => drop(self.failure.send_replace(Some(reason))),
+                            report => self.recorder.borrow_mut().take(worker, report)?,
+                        }
                     }
                 }
                 Some(order) = orders.recv() => sink.send(encode(&order)?).await?,

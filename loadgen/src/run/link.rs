@@ -28,7 +28,7 @@ pub(crate) enum Order {
     Stop,
 }
 
-/// A message from a worker to the coordinator.
+/// A message from a worker to the coordinator. Once the run has begun, each frame has a list of them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Report {
     /// All nodes are connected.
@@ -48,7 +48,9 @@ pub(crate) enum Report {
         /// Why it was not granted. `None` if it was.
         refusal: Option<NotGranted>,
     },
-    Progress(WorkerProgress),
+    /// All calls that remain to be reported were made at or after this time.
+    Horizon(u64),
+    Progress(Box<WorkerProgress>),
     /// The last report.
     Done(WorkerUsage),
 }
@@ -56,6 +58,8 @@ pub(crate) enum Report {
 /// A worker's measurements, reported every second.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct WorkerProgress {
+    /// When the report was made.
+    pub(crate) at_ns: u64,
     /// The samples since the last report.
     pub(crate) intervals: Vec<Interval>,
     /// The renewals since the last report.
@@ -63,8 +67,6 @@ pub(crate) struct WorkerProgress {
     pub(crate) counts: Counts,
     /// Known only in the last report.
     pub(crate) delays: Delays,
-    /// All calls that remain to be reported were made at or after this time.
-    pub(crate) low_ns: u64,
     /// Acquisitions without a result.
     pub(crate) waiting: u64,
     /// Leases that are held.

@@ -39,9 +39,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::checker::HistoryWriter;
+use crate::locks::Needs;
 use crate::measure::Probe;
 use crate::report::{Environment, ExtraFiles, Record, ServerInfo};
-use crate::servers::{Servers, without_password};
+use crate::servers::{Servers, Topology, without_password};
 use crate::shards::{ClockLog, ClockWatch, HISTORY_FILE, SHARD_FILE, ShardFile, StartAt};
 use crate::system::clock::{now_ns, time_until};
 use crate::system::process::Interrupts;
@@ -80,7 +81,10 @@ pub(crate) async fn execute_shared(
     let mut plan = plan.on(servers.urls());
     let links = Links::start(&mut plan, servers)?;
     let plan = Arc::new(plan);
-    watch.tell(format_args!("{} lock on {servers}", plan.lock.title));
+    let is_one_of_own =
+        plan.lock.needs == Needs::First && !servers.are_given() && plan.topology != Topology::Cluster;
+    let which = if is_one_of_own && plan.endpoints.len() > 1 { "the first of " } else { "" };
+    watch.tell(format_args!("{} lock on {which}{servers}", plan.lock.title));
     if let Some(namespace) = &plan.namespace {
         watch.tell(format_args!("leasehold's namespace is {namespace}"));
     }

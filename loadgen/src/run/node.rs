@@ -56,7 +56,9 @@ impl Node {
             under_way.spawn(async move {
                 // If the coordinator has gone, the worker is about to end.
                 node.serve(arrival, grant_id, ready_ns).await.unwrap_or_default();
-                sleep_until(now_ns().saturating_add(duration_ns(think))).await;
+                if !think.is_zero() {
+                    sleep_until(now_ns().saturating_add(duration_ns(think))).await;
+                }
                 drop(slot);
             });
             while under_way.try_join_next().is_some() {}
@@ -103,7 +105,7 @@ impl Node {
     ) -> Result<(), Gone> {
         let granted = |granted_ns: u64| {
             call.answered();
-            self.probe.record_for(due_ns, Phase::Acquire, granted_ns.saturating_sub(due_ns));
+            self.probe.granted(due_ns, granted_ns);
         };
         let (node, call_ns) = (self.id, call.ns());
         let holding = match self.lock.serve(job, &granted).await {
@@ -113,7 +115,7 @@ impl Node {
                 let unknown = refusal.failure == Failure::Unknown;
                 let event =
                     Event::Failure(FailedAcquisition { node, key, call_ns, end_ns: now_ns(), unknown });
-                return self.outbox.report(Report::Ended { event, due_ns, refusal: Some(refusal) }).await;
+                return call.end(Report::Ended { event, due_ns, refusal: Some(refusal) }).await;
             }
         };
         self.probe.ended(key >= self.plan.load.keys, holding.is_lost());
@@ -140,6 +142,6 @@ impl Node {
             self.outbox.report(Report::Ended { event, due_ns: UNMEASURED_NS, refusal: None }).await?;
         }
         let event = Event::Grant { record, writes_ns };
-        self.outbox.report(Report::Ended { event, due_ns, refusal: None }).await
+        call.end(Report::Ended { event, due_ns, refusal: None }).await
     }
 }

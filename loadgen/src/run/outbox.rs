@@ -21,6 +21,11 @@ const REPORTS_MAX: usize = 16_384;
 /// Reports are sent in batches, because each wake-up of the coordinator takes processor time away from the
 /// load.
 const POST_EVERY: Duration = Duration::from_millis(20);
+/// The most reports in a frame.
+const FRAME_LEN_MAX: usize = 256;
+/// The checker may continue after so many acquisitions. If it checked a whole second of a high rate at once, it would
+/// keep a core from the lock for long enough to show in p99.
+const HORIZON_EVERY: u64 = 128;
 
 #[derive(Debug, thiserror::Error)]
 #[error("the coordinator has gone")]
@@ -52,6 +57,12 @@ impl Call<'_> {
             *waits = false;
         }
     }
+
+    /// Sends the last report about this acquisition.
+    pub(crate) async fn end(self, report: Report) -> Result<(), Gone> {
+        self.outbox.report(report).await?;
+        if self.id.1.is_multiple_of(HORIZON_EVERY) { self.outbox.report_horizon().await } else { Ok(()) }
+    }
 }
 
 impl Drop for Call<'_> {
@@ -71,6 +82,11 @@ impl Outbox {
         self.reports.send(report).await.map_err(|_| Gone)
     }
 
+    /// Lets the checker continue. This takes the same queue as the calls' reports, so that it overtakes none.
+    pub(crate) async fn report_horizon(&self) -> Result<(), Gone> {
+        self.report(Report::Horizon(self.low_ns())).await
+    }
+
     /// Begins an acquisition.
     pub(crate) fn call(&self) -> Call<'_> {
         let mut calls = locked(&self.calls);
@@ -82,7 +98,7 @@ impl Outbox {
     }
 
     /// All calls that remain to be reported were made at or after this time.
-    pub(crate) fn low_ns(&self) -> u64 {
+    fn low_ns(&self) -> u64 {
         locked(&self.calls).first_key_value().map_or_else(now_ns, |(call, _)| call.0)
     }
 
@@ -101,9 +117,10 @@ pub(crate) async fn post(
 ) -> io::Result<()> {
     let mut reports = Vec::new();
     while queue.recv_many(&mut reports, REPORTS_MAX).await > 0 {
-        for report in reports.drain(..) {
-            stream.feed(encode(&report)?).await?;
+        for frame in reports.chunks(FRAME_LEN_MAX) {
+            stream.feed(encode(&frame)?).await?;
         }
+        reports.clear();
         stream.flush().await?;
         if !queue.is_closed() {
             sleep(POST_EVERY).await;

@@ -6,24 +6,48 @@ use tokio::sync::mpsc;
 use tokio::task::yield_now;
 
 use crate::run::schedule::Arrival;
-use crate::system::clock::{now_ns, sleep_until};
+use crate::system::clock::{merge_sleeps, now_ns, sleep_until};
 
 /// How late sleeps typically end. This last part is spent in a busy loop; a longer one would take a core away
 /// from the servers.
 const SPIN_NS: u64 = 60_000;
+/// Up to the first of these rates, every timer has a wake-up of its own. From the second on, they are merged most.
+const MERGING_PER_S: (f64, f64) = (1_000.0, 6_000.0);
+/// The most by which merging delays a timer.
+const SPACING_NS_MAX: f64 = 250_000.0;
+/// How often the merging follows the rate.
+const ADJUST_EVERY_NS: u64 = 100_000_000;
+
+/// By how much timers may be merged at this rate. A wake-up costs more than the work for an arrival, and at high rates,
+/// that time would be missing for the lock.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is clamped")]
+fn spacing_ns(rate_per_s: f64) -> u64 {
+    let (from_per_s, to_per_s) = MERGING_PER_S;
+    (((rate_per_s - from_per_s) / (to_per_s - from_per_s)).clamp(0.0, 1.0) * SPACING_NS_MAX) as u64
+}
 
 /// Passes each arrival to its node at `start_ns` plus its due time. Late arrivals are released at once, and
 /// keep their due times. If the node's queue is full, the arrival is passed to `not_sent`.
+///
+/// `rate_at` gives this machine's arrivals per second at a due time.
 pub(crate) async fn release(
     arrivals: impl Iterator<Item = Arrival>,
     start_ns: u64,
+    rate_at: impl Fn(u64) -> f64,
     nodes: &HashMap<u32, mpsc::Sender<Arrival>>,
     not_sent: impl Fn(Arrival),
 ) {
+    let (mut spin_ns, mut adjust_at_ns) = (SPIN_NS, 0);
     for arrival in arrivals {
         let Some(node) = nodes.get(&arrival.node) else { continue };
+        if arrival.due_ns >= adjust_at_ns {
+            let spacing_ns = spacing_ns(rate_at(arrival.due_ns));
+            merge_sleeps(spacing_ns);
+            spin_ns = SPIN_NS.saturating_sub(spacing_ns);
+            adjust_at_ns = arrival.due_ns + ADJUST_EVERY_NS;
+        }
         let due_ns = start_ns.saturating_add(arrival.due_ns);
-        sleep_until(due_ns.saturating_sub(SPIN_NS)).await;
+        sleep_until(due_ns.saturating_sub(spin_ns)).await;
         while now_ns() < due_ns {
             yield_now().await;
         }
@@ -45,7 +69,7 @@ mod tests {
 
     #[tokio::test]
     async fn no_arrival_is_released_before_its_time() {
-        let (queue, mut released_to) = mpsc::channel::<Arrival>(64);
+        let (queue, mut released_to) = mpsc::channel::<Arrival>(300);
         let start_ns = now_ns() + 1_000_000;
         let watcher = tokio::spawn(async move {
             let mut early = 0;
@@ -55,10 +79,20 @@ mod tests {
             early
         });
         let nodes = HashMap::from([(0, queue)]);
-        release(arrivals(50, 700_000), start_ns, &nodes, |_| panic!("there is room")).await;
-        assert!(now_ns() >= start_ns + 49 * 700_000);
+        // The second half has merged timers.
+        let rate_at = |due_ns| if due_ns < ADJUST_EVERY_NS { 500.0 } else { 12_000.0 };
+        release(arrivals(300, 700_000), start_ns, rate_at, &nodes, |_| panic!("there is room")).await;
+        assert!(now_ns() >= start_ns + 299 * 700_000);
         drop(nodes);
         assert_eq!(watcher.await.expect("the watcher lives"), 0);
+    }
+
+    #[test]
+    fn timers_are_merged_only_at_high_rates_and_by_a_quarter_of_a_millisecond_at_most() {
+        assert_eq!(
+            [500.0, 1_000.0, 3_500.0, 12_000.0, 1e6].map(spacing_ns),
+            [0, 0, 125_000, 250_000, 250_000]
+        );
     }
 
     #[tokio::test]
@@ -67,7 +101,14 @@ mod tests {
         let nodes = HashMap::from([(0, queue)]);
         let refused = Cell::new(0);
         let an_hour_ago_ns = now_ns().saturating_sub(3_600_000_000_000);
-        release(arrivals(5, 1_000_000_000), an_hour_ago_ns, &nodes, |_| refused.set(refused.get() + 1)).await;
+        release(
+            arrivals(5, 1_000_000_000),
+            an_hour_ago_ns,
+            |_| 1.0,
+            &nodes,
+            |_| refused.set(refused.get() + 1),
+        )
+        .await;
         assert_eq!(refused.get(), 2);
         let due: Vec<u64> =
             std::iter::from_fn(|| released_to.try_recv().ok()).map(|arrival| arrival.due_ns).collect();

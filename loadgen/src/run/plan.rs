@@ -127,6 +127,12 @@ impl Plan {
         self.shard.nodes(self.load.nodes)
     }
 
+    /// The acquisitions per second that are due on this machine's nodes, at a time since the start.
+    pub(crate) fn offered_per_s(&self, since_ns: u64) -> f64 {
+        let share = self.nodes().len() as f64 / f64::from(self.load.nodes);
+        share * self.load.rate_at(since_ns as f64 / 1e9)
+    }
+
     /// The faults that this machine injects. Faults of nodes and links belong to the machine that runs the
     /// node.
     pub(crate) fn planned_faults(&self) -> Vec<PlannedFault> {

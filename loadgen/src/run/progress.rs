@@ -13,7 +13,7 @@ use indicatif::{ProgressBar, ProgressState, ProgressStyle};
 use tokio::time::sleep;
 
 use crate::measure::Phase;
-use crate::report::table::{ms, per_second, whole};
+use crate::report::table::{Layout, ms, per_second, whole};
 use crate::run::Plan;
 use crate::run::metrics::{Metrics, page};
 use crate::run::recorder::RunRecorder;
@@ -60,7 +60,7 @@ impl Watch {
     /// Prints a line, unless `--quiet` is given. Not for warnings.
     pub(crate) fn tell(&self, text: Arguments<'_>) {
         if !self.quiet {
-            eprintln!("{text}");
+            eprintln!("{}", Layout::of(&stderr()).line(&text.to_string()));
         }
     }
 }
@@ -87,21 +87,24 @@ impl<'p> ProgressDisplay<'p> {
             return;
         }
         let mut next_line_ns = PLAIN_EVERY_NS;
-        let mut granted = VecDeque::from([(0, 0)]);
+        let mut grants = VecDeque::from([(self.start_ns, 0)]);
         loop {
             sleep(PERIOD).await;
             let since_ns = now_ns().saturating_sub(self.start_ns);
             let left_ns = self.plan.load.length_ns().saturating_sub(since_ns);
             let recorder = recorder.borrow();
-            granted.push_back((since_ns, recorder.granted));
-            while granted.len() > 2 && granted[0].0 + RATE_OVER_NS < since_ns {
-                granted.pop_front();
+            let (to_ns, so_far) = (recorder.reported_ns(), recorder.counts().grants);
+            if grants.back().is_some_and(|(at_ns, _)| *at_ns < to_ns) {
+                grants.push_back((to_ns, so_far));
             }
-            let (from_ns, before) = granted[0];
-            let per_s = (recorder.granted - before) as f64 * 1e9 / (since_ns - from_ns).max(1) as f64;
+            while grants.len() > 2 && grants[0].0 + RATE_OVER_NS < to_ns {
+                grants.pop_front();
+            }
+            let (from_ns, before) = grants[0];
+            let per_s = (to_ns > from_ns).then(|| (so_far - before) as f64 * 1e9 / (to_ns - from_ns) as f64);
             if let Some((bar, text)) = &self.bar {
                 bar.set_position(since_ns / 1_000_000);
-                *locked(text) = self.lines(&recorder, since_ns, per_s).join("\n");
+                *locked(text) = Layout::Terminal.line(&self.lines(&recorder, since_ns, per_s).join("\n"));
             } else if !self.quiet && since_ns >= next_line_ns {
                 next_line_ns += PLAIN_EVERY_NS;
                 let left_s = left_ns.div_ceil(1_000_000_000);
@@ -111,27 +114,23 @@ impl<'p> ProgressDisplay<'p> {
                 drop(tokio::task::spawn_blocking(move || eprintln!("{line}")));
             }
             if let Some(metrics) = self.metrics {
-                metrics.show(page(self.plan, &recorder, self.offered_per_s(since_ns), left_ns));
+                metrics.show(page(self.plan, &recorder, self.plan.offered_per_s(since_ns), left_ns));
             }
         }
     }
 
-    /// The number of acquisitions per second that are due on this machine's nodes.
-    fn offered_per_s(&self, since_ns: u64) -> f64 {
-        let share = self.plan.nodes().len() as f64 / f64::from(self.plan.load.nodes);
-        share * self.plan.load.rate_at(since_ns as f64 / 1e9)
-    }
-
     /// One line each for load, latency, faults and safety.
-    fn lines(&self, recorder: &RunRecorder, since_ns: u64, granted_per_s: f64) -> [String; 4] {
-        let offered = per_second(self.offered_per_s(since_ns));
-        let load = if since_ns < self.plan.load.measured_ns().0 {
-            format!("{offered} offered, warming up")
-        } else {
-            format!("{offered} offered, {} granted", per_second(granted_per_s))
+    fn lines(&self, recorder: &RunRecorder, since_ns: u64, granted_per_s: Option<f64>) -> [String; 4] {
+        let offered = per_second(self.plan.offered_per_s(since_ns));
+        let load = match granted_per_s {
+            _ if since_ns < self.plan.load.measured_ns().0 => format!("{offered} offered, warming up"),
+            Some(granted_per_s) => format!("{offered} offered, {} granted", per_second(granted_per_s)),
+            None => format!("{offered} offered"),
         };
-        let p99 = ms(recorder.timeline.latency(Phase::Acquire).p99);
-        let mut latency = format!("p99 {p99} ms, {} waiting", whole(recorder.sum(|worker| worker.waiting)));
+        let p99 =
+            recorder.timeline.latency(Phase::Acquire).p99.map(|us| format!("p99 {} ms, ", ms(Some(us))));
+        let mut latency =
+            format!("{}{} waiting", p99.unwrap_or_default(), whole(recorder.sum(|worker| worker.waiting)));
         for (reason, count) in recorder.failed() {
             write!(latency, ", {} {reason}", whole(count)).unwrap_or_default();
         }
@@ -165,7 +164,7 @@ fn bar(plan: &Plan) -> (ProgressBar, Arc<Mutex<String>>) {
         out.write_str(&locked(&shown)).unwrap_or_default();
     };
     let title = format!("{}, scenario {}, seed {}", plan.lock.title, plan.scenario, plan.seed);
-    let style = ProgressStyle::with_template("{prefix} [{bar:24}] {eta} left\n{lines}");
+    let style = ProgressStyle::with_template("{prefix} [{bar:20}] {eta} left\n{lines}");
     let style = style.unwrap_or_else(|_| ProgressStyle::default_bar()).with_key("lines", lines);
     let bar = ProgressBar::new(plan.load.length_ns() / 1_000_000)
         .with_style(style.progress_chars("=> "))

@@ -46,7 +46,40 @@ pub(crate) struct Schedule {
     rates: Rates,
     gaps: ChaCha8Rng,
     nodes: (ChaCha8Rng, Uniform<u32>),
-    keys: (ChaCha8Rng, WeightedIndex<f64>),
+    keys: (ChaCha8Rng, Keys),
+}
+
+/// The distribution of the keys.
+#[derive(Debug)]
+enum Keys {
+    /// Draws the same keys as equal weights would, without searching a table of them.
+    Uniform(Uniform<f64>),
+    Weighted(WeightedIndex<f64>),
+}
+
+impl Keys {
+    fn new(keys: u32, skew: Skew) -> Result<Self, String> {
+        match skew {
+            Skew::Uniform => {
+                Uniform::new(0.0, f64::from(keys)).map(Self::Uniform).map_err(|error| error.to_string())
+            }
+            _ => {
+                WeightedIndex::new(weights(keys, skew)).map(Self::Weighted).map_err(|error| error.to_string())
+            }
+        }
+    }
+
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "it is below the number of keys"
+    )]
+    fn sample(&self, random: &mut ChaCha8Rng) -> u32 {
+        match self {
+            Self::Uniform(keys) => keys.sample(random) as u32,
+            Self::Weighted(keys) => keys.sample(random) as u32,
+        }
+    }
 }
 
 /// No arrivals can be drawn from this plan.
@@ -58,7 +91,7 @@ impl Schedule {
     pub(crate) fn new(plan: &Plan) -> Result<Self, ScheduleError> {
         let nodes =
             Uniform::new(0, plan.load.nodes).map_err(|error| ScheduleError(format!("nodes: {error}")))?;
-        let keys = WeightedIndex::new(weights(plan.load.keys, plan.load.skew))
+        let keys = Keys::new(plan.load.keys, plan.load.skew)
             .map_err(|error| ScheduleError(format!("keys: {error}")))?;
         if !plan.load.rate_per_s.is_finite() || plan.load.rate_per_s <= 0.0 {
             return Err(ScheduleError(format!("a rate of {} a second", plan.load.rate_per_s)));
@@ -144,7 +177,7 @@ impl Iterator for Schedule {
             return None;
         }
         let node = self.nodes.1.sample(&mut self.nodes.0);
-        let key = u32::try_from(self.keys.1.sample(&mut self.keys.0)).ok()?;
+        let key = self.keys.1.sample(&mut self.keys.0);
         Some(Arrival { due_ns, node, key })
     }
 }
@@ -193,6 +226,11 @@ mod tests {
         assert_eq!(first, drawn(Arrivals::Poisson, Skew::Zipf(1.0), 7));
         assert_ne!(first, drawn(Arrivals::Poisson, Skew::Zipf(1.0), 8));
         assert!(first.is_sorted_by_key(|arrival| arrival.due_ns));
+    }
+
+    #[test]
+    fn uniform_keys_are_those_of_equal_weights() {
+        assert_eq!(drawn(Arrivals::Poisson, Skew::Uniform, 7), drawn(Arrivals::Poisson, Skew::Zipf(0.0), 7));
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub(crate) fn in_turn(plans: &[Plan], turn: u32) -> Vec<Plan> {
     plans.map(|plan| Plan { seed: plan.seed.wrapping_add(turn.into()), ..plan.clone() }).collect()
 }
 
-/// Runs all plans, one after another, on the servers that `start` returns. Repeats invalid runs, up to this number of
+/// Runs all plans, one after another, on the servers that `start` returns. Repeats undecided runs, up to this number of
 /// attempts. Returns the finished runs and their folders, also after an error.
 pub(crate) async fn run_all(
     plans: impl IntoIterator<Item = Plan>,
@@ -43,12 +43,12 @@ pub(crate) async fn run_all(
             for attempt in 1..=attempts {
                 let mut record = execute(&plan, &start(&plan)?, None, watch, interrupts).await?;
                 folders.push(save_run(&mut record, folder)?);
-                let (valid, complete) = (record.run.valid, record.run.complete);
+                let (is_decided, complete) = (!record.run.is_undecided(), record.run.complete);
                 runs.push(record.run);
                 if !complete {
                     return Ok(());
                 }
-                if valid || attempt == attempts {
+                if is_decided || attempt == attempts {
                     break;
                 }
                 watch.tell(format_args!(

@@ -1,10 +1,11 @@
 //! Measures the resources that a run uses, and how busy other programs keep the machine.
 
+use std::io::stderr;
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use crate::report::table::percent;
+use crate::report::table::{Layout, MAY_BE_OFF, percent};
 use crate::report::{OTHERS_SHARE_MAX, Usage};
 use crate::run::links::Links;
 use crate::run::recorder::RunRecorder;
@@ -35,7 +36,7 @@ impl UsageMeter {
         }
     }
 
-    /// Looks at the machine before a run, and warns if other programs would make it invalid.
+    /// Looks at the machine before a run, and warns if other programs keep it busy.
     pub(crate) async fn look(servers: &Servers, links: &Links, cores: u32) {
         if servers.are_given() {
             return;
@@ -45,9 +46,10 @@ impl UsageMeter {
         let usage = meter.split(servers, 0, 0.0, cores).await;
         if let Some(share) = usage.others_share.filter(|share| *share > OTHERS_SHARE_MAX) {
             let share = percent(Some(share));
-            eprintln!(
-                "warning: other programs use {share} of the processor time; if they go on, the run will be invalid"
+            let warning = format!(
+                "warning: other programs use {share} of the processor time; if they go on, times {MAY_BE_OFF}"
             );
+            eprintln!("{}", Layout::of(&stderr()).line(&warning));
         }
     }
 
@@ -98,6 +100,8 @@ impl UsageMeter {
         let steal_share = processors.map(|(after, before)| {
             (after.steal_s - before.steal_s) / elapsed_s / f64::from(after.count.max(1))
         });
+        let machine_share = processors
+            .map(|(after, before)| disturbed((after.used_s - before.used_s) / elapsed_s, after.count, cores));
         let server_cpu_s = used.map(|used| used.all_s + ended_servers_cpu_s);
         Usage {
             client_cpu_s,
@@ -106,6 +110,7 @@ impl UsageMeter {
             other_cpu_s,
             others_share,
             steal_share,
+            machine_share,
             ..Usage::default()
         }
     }

@@ -29,14 +29,9 @@ use crate::run::node::{Node, QUEUE_MAX};
 use crate::run::outbox::{Outbox, post};
 use crate::run::pacer::release;
 use crate::run::schedule::{Arrival, Schedule};
-use crate::system::clock::{cpu_ns, duration_ns, now_ns, sleep_until, time_until};
+use crate::system::clock::{cpu_ns, duration_ns, now_ns, sleep_on_this_runtime, sleep_until, time_until};
 use crate::system::process::{raise_priority, rss_kib_max, usage_of_group};
 
-/// The fewest threads of a worker. One may be busy with an acquisition for most of a millisecond, and another
-/// one then sends what is due.
-const THREADS_MIN: usize = 2;
-/// The most threads of a worker. More would only wake each other.
-const THREADS_MAX: usize = 4;
 /// How often a worker reports its measurements.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const REPORT_TIMES: u32 = 16;
@@ -44,18 +39,19 @@ const REPORT_TIMES: u32 = 16;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// The process that `loadgen run` starts. Its standard input is the link to the coordinator.
-pub(crate) fn main() -> io::Result<()> {
+pub(crate) fn main(threads: NonZero<usize>) -> io::Result<()> {
     end_with_coordinator()?;
     let link = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     // This thread and the one that wakes the pacer run before all others. The nodes themselves have the normal
     // priority, as users' code does, or a client with threads of its own would be at a disadvantage.
     let real_time = raise_priority();
-    let threads = thread::available_parallelism().map_or(THREADS_MIN, NonZero::get);
-    let runtime = runtime::Builder::new_multi_thread()
-        .worker_threads(threads.clamp(THREADS_MIN, THREADS_MAX))
-        .enable_all()
-        .build()?;
-    let outcome = runtime.block_on(async { follow_orders(frames(link)?, None, real_time).await });
+    let runtime = runtime::Builder::new_multi_thread().worker_threads(threads.get()).enable_all().build()?;
+    let outcome = runtime.block_on(async {
+        if threads.get() == 1 {
+            sleep_on_this_runtime();
+        }
+        follow_orders(frames(link)?, None, real_time).await
+    });
     if let Err(error) = outcome {
         // Nobody may be left to read this, and `eprintln!` would then panic.
         drop(writeln!(io::stderr(), "loadgen: a worker, started by `loadgen run`: {error}"));
@@ -167,12 +163,12 @@ impl WorkerRun {
 
         let (mut nodes, queues) = self.start_nodes(&outbox);
         let schedule = Schedule::new(&self.plan).map_err(io::Error::other)?;
-        let (start_ns, probe) = (self.start_ns, self.probe.clone());
+        let (start_ns, probe, plan) = (self.start_ns, self.probe.clone(), Arc::clone(&self.plan));
         let kept_until_ns = if self.plan.load.kept > 0 { start_ns + self.plan.load.length_ns() } else { 0 };
         // When this task ends, it closes the queues, and the nodes end.
         let pacing = tokio::spawn(async move {
             let not_sent = |arrival: Arrival| probe.not_sent(start_ns.saturating_add(arrival.due_ns));
-            release(schedule, start_ns, &queues, not_sent).await;
+            release(schedule, start_ns, |due_ns| plan.offered_per_s(due_ns), &queues, not_sent).await;
             sleep_until(kept_until_ns).await;
         });
         let Some(not_voting) = self.wait(&mut nodes, orders, &outbox, &pacing).await? else { return Ok(()) };
@@ -253,15 +249,22 @@ impl WorkerRun {
     }
 
     async fn report(&self, outbox: &Outbox, not_voting: Vec<(u64, Vec<Cause>)>) -> io::Result<()> {
-        // Read this first, because acquisitions continue meanwhile.
-        let low_ns = outbox.low_ns();
+        outbox.report_horizon().await.map_err(io::Error::other)?;
         let (waiting, held) = outbox.waiting_and_held();
         let (intervals, counts) = self.probe.take().map_err(io::Error::other)?;
         let delays = self.probe.delays();
         let renewals = self.probe.take_renewals();
-        let progress =
-            WorkerProgress { intervals, renewals, counts, delays, low_ns, waiting, held, not_voting };
-        outbox.report(Report::Progress(progress)).await.map_err(io::Error::other)
+        let progress = WorkerProgress {
+            at_ns: now_ns(),
+            intervals,
+            renewals,
+            counts,
+            delays,
+            waiting,
+            held,
+            not_voting,
+        };
+        outbox.report(Report::Progress(Box::new(progress))).await.map_err(io::Error::other)
     }
 }
 

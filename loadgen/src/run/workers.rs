@@ -4,6 +4,7 @@
 //! If the endpoints are in memory, workers are threads, and a [`Gate`] simulates their pauses.
 
 use std::io;
+use std::num::NonZero;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
@@ -16,6 +17,14 @@ use leasehold_test_servers::Process;
 use crate::run::Plan;
 use crate::run::gate::Gate;
 use crate::run::worker;
+
+/// The fewest threads of a worker whose lock runs on them. One may be busy with an acquisition for most of a
+/// millisecond, and another one then sends what is due.
+const THREADS_MIN: usize = 2;
+/// The most threads of a worker. More would only wake each other.
+const THREADS_MAX: usize = 4;
+/// The arrivals per second for which one thread is enough, if it runs nothing but the nodes.
+const ONE_THREAD_PER_S: f64 = 50_000.0;
 
 /// One worker.
 pub(crate) struct Worker {
@@ -57,7 +66,7 @@ impl Workers {
         for (nodes, paused) in parts {
             let (ours, theirs) = UnixStream::pair()?;
             let body = match memory {
-                None => start_process(theirs)?,
+                None => start_process(theirs, threads(plan))?,
                 Some(memory) => start_thread(theirs, memory.clone())?,
             };
             workers.all.push(Worker { nodes, paused, body });
@@ -122,10 +131,18 @@ fn unless_ended(signalled: io::Result<()>) -> io::Result<()> {
     signalled.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-fn start_process(link: UnixStream) -> io::Result<Body> {
+fn threads(plan: &Plan) -> usize {
+    if !plan.lock.needs_runtime && plan.load.rate_per_s <= ONE_THREAD_PER_S {
+        return 1;
+    }
+    std::thread::available_parallelism().map_or(THREADS_MIN, NonZero::get).clamp(THREADS_MIN, THREADS_MAX)
+}
+
+fn start_process(link: UnixStream, threads: usize) -> io::Result<Body> {
     let (lifeline, theirs) = UnixStream::pair()?;
     let mut command = Command::new(std::env::current_exe()?);
-    command.arg("worker").stdin(Stdio::from(OwnedFd::from(link))).stdout(Stdio::from(OwnedFd::from(theirs)));
+    command.args(["worker", &threads.to_string()]);
+    command.stdin(Stdio::from(OwnedFd::from(link))).stdout(Stdio::from(OwnedFd::from(theirs)));
     let child = Process::start(command)?;
     Ok(Body::Process { child, _lifeline: lifeline })
 }

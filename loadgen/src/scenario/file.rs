@@ -145,7 +145,7 @@ impl Scenario {
             ScenarioError::Line { file: file.to_owned(), line, complaint }
         };
         let parsed: File = toml::from_str(text)
-            .map_err(|wrong| error(wrong.span().map_or(0, |span| span.start), wrong.message().to_owned()))?;
+            .map_err(|wrong| error(wrong.span().map_or(0, |span| span.start), complaint(text, &wrong)))?;
         let load = match parsed.load {
             None => Load::default(),
             Some(load) => {
@@ -169,6 +169,49 @@ impl Scenario {
             faults,
         })
     }
+}
+
+/// A right value for each key of `[load]`, and of `[[fault]]`.
+const LOAD_EXAMPLES: &str = include_str!("../../scenarios/calm.toml");
+const FAULT_EXAMPLES: &str = r#"
+kind = "pause-node"
+nodes = "0-9"
+endpoints = [0, 2]
+direction = "both"
+data = "discard"
+lag = "1s"
+rate = 1.05
+jump = "-5s"
+delay = "20ms"
+share = 0.1
+bytes_per_s = 10000
+start = "5s"
+length = "2s"
+every = "10s"
+count = 3
+jitter = "1s"
+pick = "spread"
+"#;
+
+/// What is wrong with a file. A value of the wrong type gets an example, in place of serde's words about Rust's types.
+fn complaint(text: &str, wrong: &toml::de::Error) -> String {
+    #[derive(Deserialize)]
+    struct OnlyLoad {
+        #[serde(rename = "load")]
+        _load: Option<Load>,
+    }
+    let example = || {
+        let openings = ["invalid type", "invalid value", "data did not match", "wanted "];
+        let span =
+            wrong.span().filter(|_| openings.iter().any(|opening| wrong.message().starts_with(opening)))?;
+        let before = text.get(..span.start)?.trim_end().strip_suffix('=')?.trim_end();
+        let key = before.rsplit(|c: char| !c.is_ascii_alphanumeric() && c != '_').next()?;
+        let is_of_load = toml::from_str::<OnlyLoad>(text).is_err_and(|error| error.span() == wrong.span());
+        let mut examples = if is_of_load { LOAD_EXAMPLES } else { FAULT_EXAMPLES }.lines();
+        let example = examples.find(|line| line.split(' ').next() == Some(key))?;
+        Some(format!("{key} cannot be {}; write it like this: {example}", text.get(span)?.lines().next()?))
+    };
+    example().unwrap_or_else(|| wrong.message().to_owned())
 }
 
 impl Entry {

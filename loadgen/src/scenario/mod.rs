@@ -66,7 +66,7 @@ macro_rules! builtin {
     };
 }
 
-pub(crate) const BUILTIN: [Builtin; 16] = builtin![
+pub(crate) const BUILTIN: [Builtin; 17] = builtin![
     "calm",
     "gc-pause",
     "partition",
@@ -78,6 +78,7 @@ pub(crate) const BUILTIN: [Builtin; 16] = builtin![
     "renewal-storm",
     "deployment",
     "hot-key",
+    "peak-load",
     "failover",
     "maintenance",
     "chaos",

@@ -40,7 +40,7 @@ fn errors_name_the_line_the_key_and_what_is_expected() {
         ("[[fault]]\nkind = \"partition\"\nlenght = \"5s\"\n", 3, ["lenght", "length"]),
         ("about = \"x\"\n\n[laod]\n", 3, ["laod", "load"]),
         ("[[fault]]\nkind = \"pause-nodes\"\n", 2, ["pause-nodes", "pause-node"]),
-        ("[load]\nrate = \"fast\"\n", 2, ["fast", "f64"]),
+        ("[load]\nrate = \"fast\"\n", 2, ["fast", "rate = 500"]),
         ("[load]\nrate = 0\n", 1, ["\"rate\"", "0.1 to 1000000"]),
         ("[load]\n\nhold = 5\n", 3, ["5", "string"]),
         ("[load]\nhold = \"soon\"\n", 2, ["a time such as", "30s"]),
@@ -214,4 +214,22 @@ fn a_file_in_another_encoding_is_refused_with_the_remedy() {
     std::fs::write(&file, utf16).unwrap();
     let error = Scenario::read(&file).unwrap_err().to_string();
     assert!(error.ends_with("mine.toml: it is not UTF-8: save it in that encoding"), "{error}");
+}
+
+#[test]
+fn a_value_of_the_wrong_type_gets_an_example() {
+    for (text, expected) in [
+        ("[load]\nduration = 1", r#"t:2: duration cannot be 1; write it like this: duration = "30s""#),
+        ("[load]\nrate = \"120/s\"", r#"t:2: rate cannot be "120/s"; write it like this: rate = 500"#),
+        ("load = { hold = \"1s\", nodes=-3 }", "t:1: nodes cannot be -3; write it like this: nodes = 40"),
+        (
+            "load.min_granted = 0.9",
+            r#"t:1: min_granted cannot be 0.9; write it like this: min_granted = "99%""#,
+        ),
+        ("[[fault]]\nrate = \"5%\"", r#"t:2: rate cannot be "5%"; write it like this: rate = 1.05"#),
+        ("[[fault]]\nnodes = 3", r#"t:2: nodes cannot be 3; write it like this: nodes = "0-9""#),
+        ("[[fault]]\nkind = 3", r#"t:2: kind cannot be 3; write it like this: kind = "pause-node""#),
+    ] {
+        assert_eq!(Scenario::parse("t", "t", text).unwrap_err().to_string(), expected);
+    }
 }

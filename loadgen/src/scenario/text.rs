@@ -29,7 +29,8 @@ pub(super) fn signed_duration(text: &str) -> Result<jiff::SignedDuration, Option
 
 /// Parses a number of acquisitions per second.
 pub(crate) fn rate(text: &str) -> Result<f64, String> {
-    let rate: f64 = text.parse().map_err(|_| "expected a number of acquisitions per second".to_owned())?;
+    let rate: f64 =
+        text.parse().map_err(|_| "expected a number of acquisitions per second, such as 120".to_owned())?;
     in_range(rate)
 }
 

@@ -178,7 +178,7 @@ impl Cluster for EtcdServers {
 
     fn describe(&self) -> String {
         let disk = if self.fsync { "each write synced to the disk" } else { "without fsync" };
-        format!("three of etcd {}, {disk}", self.version)
+        format!("three members of etcd {}, {disk}", self.version)
     }
 
     fn pause(&self, endpoint: u32) -> io::Result<()> {

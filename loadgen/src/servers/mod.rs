@@ -113,7 +113,7 @@ pub(crate) enum Source {
 pub(crate) trait Cluster: fmt::Debug + Send + Sync {
     fn urls(&self) -> Vec<String>;
 
-    /// Such as `three of redis 7.0.15`.
+    /// Such as `three servers of redis 7.0.15`.
     fn describe(&self) -> String;
 
     /// The process that does all of a server's work, if there is one.

@@ -42,7 +42,7 @@ impl Cluster for RedisCluster {
     }
 
     fn describe(&self) -> String {
-        self.with(0, |server| format!("three of {}", server.program()))
+        self.with(0, |server| format!("three servers of {}", server.program()))
     }
 
     fn pid(&self, endpoint: u32) -> Option<u32> {

@@ -1,7 +1,7 @@
 //! The machine-wide clock, `CLOCK_MONOTONIC`. All processes on a machine share it, and no fault affects it.
 
 use std::mem::MaybeUninit;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use leasehold_test_servers::Alarm;
@@ -38,16 +38,30 @@ pub(crate) fn time_until(instant_ns: u64) -> Duration {
     Duration::from_nanos(instant_ns.saturating_sub(now_ns()))
 }
 
-/// This thread wakes the senders, so it must not wait for other processes.
-static ALARM: LazyLock<&'static Alarm> = LazyLock::new(|| {
-    Alarm::start(|| {
-        raise_priority();
-    })
-});
+static ALARM: OnceLock<&'static Alarm> = OnceLock::new();
+
+fn alarm() -> &'static Alarm {
+    // This thread wakes the senders, so it must not wait for other processes.
+    ALARM.get_or_init(|| Alarm::start(|| _ = raise_priority()))
+}
+
+/// Lets the current runtime, which has one thread, end all sleeps of this process. Call this before the first one.
+pub(crate) fn sleep_on_this_runtime() {
+    // Elsewhere, or after a failure, a thread does it.
+    #[cfg(target_os = "linux")]
+    if let Ok(alarm) = Alarm::spawn() {
+        ALARM.get_or_init(|| alarm);
+    }
+}
 
 /// Sleeps until a time on the machine-wide clock, with a precision of microseconds.
 pub(crate) async fn sleep_until(end_ns: u64) {
-    ALARM.sleep_until(Instant::now() + time_until(end_ns)).await;
+    alarm().sleep_until(Instant::now() + time_until(end_ns)).await;
+}
+
+/// Lets all sleeps of this process end up to `spacing_ns` late, so that they share wake-ups.
+pub(crate) fn merge_sleeps(spacing_ns: u64) {
+    alarm().merge_within(Duration::from_nanos(spacing_ns));
 }
 
 /// Reads a clock through libc. A program that reads the vDSO itself, as rustix does, cannot run under valgrind.

@@ -34,6 +34,7 @@ pub(super) const ETCD: Driver = Driver {
     runs_in_memory: false,
     takes_pairs: false,
     polls: false,
+    needs_runtime: true,
     prepare: |setup| async { preflight::enough(setup, look(&setup.endpoints).await) }.boxed(),
     connect: |setup| async { Ok(Arc::new(Etcd::connect(setup).await?) as _) }.boxed(),
 };

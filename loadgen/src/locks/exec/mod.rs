@@ -95,6 +95,7 @@ impl<'a> ExecOption<'a> {
             runs_in_memory: false,
             takes_pairs: false,
             polls: false,
+            needs_runtime: true,
             prepare: |setup| prepare(setup).boxed(),
             connect: |setup| {
                 async { Ok(Arc::new(Program::start(command(setup.lock)?, setup).await?) as _) }.boxed()

@@ -33,6 +33,7 @@ pub(crate) const LEASEHOLD: Driver = Driver {
     runs_in_memory: true,
     takes_pairs: true,
     polls: false,
+    needs_runtime: false,
     prepare: |setup| votes::prepare(setup).boxed(),
     connect: |setup| async { Ok(Arc::new(Quorum::connect(setup).await?) as _) }.boxed(),
 };

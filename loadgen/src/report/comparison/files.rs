@@ -3,7 +3,7 @@
 use super::{Figure, Metric, Sample, Side, baseline, difference_cell, median};
 use crate::checker::Count;
 use crate::report::hdr::{Distribution, HdrFile};
-use crate::report::table::{INVALID, MAY_BE_OFF, NOTHING, Table, counted, ms, whole};
+use crate::report::table::{MAY_BE_OFF, NOTHING, Table, counted, ms, whole};
 
 /// The columns of the table, with their quantiles.
 const COLUMNS: [(&str, f64); 6] =
@@ -100,7 +100,7 @@ impl Side for FileGroup<'_> {
             .map(|all| Count::new(all.timed(), all.count()))
     }
 
-    fn invalid_because(&self) -> String {
+    fn disturbances(&self) -> String {
         let reasons = self.parts.iter().filter_map(|(file, _)| file.invalid_because.as_deref());
         reasons.collect::<Vec<_>>().join("; ")
     }
@@ -150,7 +150,11 @@ pub(crate) fn file_notes(files: &[HdrFile], table: &Table) -> Vec<String> {
     let mut notes = Vec::new();
     for file in files {
         let path = &file.name;
-        notes.extend(file.invalid_because.as_ref().map(|because| format!("{INVALID}: {path}: {because}.")));
+        notes.extend(
+            file.invalid_because
+                .as_ref()
+                .map(|because| format!("The times of {path} {MAY_BE_OFF}: {because}.")),
+        );
         for (_, samples) in file.series.iter().filter(|(_, samples)| samples.not_granted > Some(0)) {
             let (missing, all) = (whole(samples.count() - samples.timed()), whole(samples.count()));
             notes.push(format!(

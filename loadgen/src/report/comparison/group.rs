@@ -1,13 +1,12 @@
 //! Groups of runs.
 
-use std::collections::BTreeSet;
-
 use super::workload::{NotComparable, are_repeats, distinctions};
-use super::{Figure, Metric, Sample, Side};
+use super::{Figure, Metric, RUNS_MIN, Reading, Sample, Side, median};
 use crate::checker::Count;
 use crate::locks::title;
 use crate::report::doubt::Doubt;
 use crate::report::run::Run;
+use crate::report::validity::disturbances;
 
 /// Runs of one lock.
 #[derive(Clone, Debug)]
@@ -42,10 +41,11 @@ impl<'a> Group<'a> {
         groups
     }
 
-    /// Two sides, with a group for each lock of each side.
+    /// Two sides, with a group for each lock of each side. Without `names`, the sides of one lock are A and B.
     pub(crate) fn sides(
         a: impl IntoIterator<Item = &'a Run>,
         b: impl IntoIterator<Item = &'a Run>,
+        names: Option<&[String; 2]>,
     ) -> Result<Vec<Self>, NotComparable> {
         let (of_a, mut of_b) = (Self::by_lock(a), Self::by_lock(b));
         let is_mixed = |group: &&Self| group.runs.iter().any(|run| !are_repeats(group.runs[0], run));
@@ -60,10 +60,18 @@ impl<'a> Group<'a> {
             let b = of_b.remove(other.ok_or_else(|| NotComparable::Locks(a.name.clone()))?);
             let mut pair = [a, b];
             distinguish(&mut pair);
-            if twin.is_some() {
-                for (group, side) in pair.iter_mut().zip(["A", "B"]) {
-                    group.name = format!("{side} ({})", group.name);
-                }
+            let is_all_alike = one_each && pair[0].name == pair[1].name;
+            for (at, group) in pair.iter_mut().enumerate() {
+                let (side, lock) = (names.map(|names| &names[at]), group.subject());
+                group.name = match side {
+                    Some(side) if is_all_alike => side.clone(),
+                    Some(side) if twin.is_none() && (side.contains(lock) || side.contains(title(lock))) => {
+                        continue;
+                    }
+                    Some(side) => format!("{side} ({})", group.name),
+                    None if twin.is_some() => format!("{} ({})", ["A", "B"][at], group.name),
+                    None => continue,
+                };
             }
             groups.extend(pair);
         }
@@ -75,14 +83,23 @@ impl<'a> Group<'a> {
         self.runs.iter().any(|run| !run.safety.unsafe_because().is_empty())
     }
 
-    /// The runs whose measured values may be used.
-    pub(crate) fn usable(&self) -> impl Iterator<Item = &'a Run> {
-        self.runs.iter().copied().filter(|run| run.unusable_because().is_none())
-    }
-
-    /// The other runs.
-    pub(crate) fn unusable(&self) -> impl Iterator<Item = &'a Run> {
-        self.runs.iter().copied().filter(|run| run.unusable_because().is_some())
+    /// The runs that stand for a measured figure, and whether it may be off. Runs that were interrupted are left out
+    /// if any other remains, and those with a mark if enough others do.
+    pub(crate) fn shown_runs(&self, metric: &Metric) -> (Vec<&'a Run>, bool) {
+        let has_mark = |run: &&Run| match metric.figure {
+            Figure::Percentile(quantile) => !run.complete || run.may_be_off_at(quantile),
+            Figure::Measured(_) => run.unusable_because().is_some() || run.was_busy(),
+            Figure::Computed(_) | Figure::Counted(_) => false,
+        };
+        let mut runs = self.runs.clone();
+        if runs.iter().any(|run| run.complete) {
+            runs.retain(|run| run.complete);
+        }
+        if runs.iter().filter(|run| !has_mark(run)).count() >= RUNS_MIN {
+            runs.retain(|run| !has_mark(run));
+        }
+        let may_be_off = runs.iter().any(has_mark);
+        (runs, may_be_off)
     }
 }
 
@@ -113,16 +130,37 @@ impl Side for Group<'_> {
             Figure::Measured(figure) => Sample::of(runs.map(|run| (is_valid(run), figure(run)))),
             Figure::Percentile(quantile) => {
                 let sample = Sample::of(runs.map(|run| (is_valid(run), run.acquire_us(quantile))));
-                let unaffected =
-                    sample.invalid_runs > 0 && self.unusable().all(|run| run.is_valid_at(quantile));
+                let is_usable = |run: &&Run| is_valid(run) || run.is_valid_at(quantile);
+                let unaffected = sample.invalid_runs > 0 && self.runs.iter().all(is_usable);
                 Sample { unaffected, ..sample }
             }
         }
     }
 
-    fn invalid_because(&self) -> String {
-        let reasons: BTreeSet<String> = self.runs.iter().filter_map(|run| run.unusable_because()).collect();
-        reasons.into_iter().collect::<Vec<_>>().join("; ")
+    fn reading(&self, metric: &Metric) -> Reading {
+        let (runs, may_be_off) = self.shown_runs(metric);
+        let values = match metric.figure {
+            Figure::Percentile(quantile) => runs.iter().map(|run| run.acquire_us(quantile)).collect(),
+            Figure::Measured(figure) => runs.iter().map(|run| figure(run)).collect(),
+            Figure::Computed(_) | Figure::Counted(_) => Some(self.sample(metric).valid),
+        };
+        Reading { values: values.unwrap_or_default(), may_be_off }
+    }
+
+    fn limits(&self, metric: &Metric) -> [Option<f64>; 2] {
+        let Some(quantile) = metric.quantile() else { return [self.value(metric); 2] };
+        let whole = || self.runs.iter().filter(|run| run.has_whole_load());
+        let least = whole().filter(|run| !run.was_busy()).map(|run| run.without_lag_us(quantile));
+        // Disturbed runs of a lock that is not safe must not open a gate that was closed to them.
+        let most = whole().filter(|run| !self.is_unsafe() || run.is_valid_at(quantile));
+        let most = most.map(|run| run.acquire_us(quantile));
+        let [least, most] =
+            [least.collect::<Option<Vec<_>>>(), most.collect()].map(|values| median(&values?));
+        [least, most.into_iter().chain(self.value(metric)).reduce(f64::min)]
+    }
+
+    fn disturbances(&self) -> String {
+        disturbances(self.runs.iter().copied()).unwrap_or_default()
     }
 
     fn pooled(&self, metric: &Metric) -> Option<Count> {

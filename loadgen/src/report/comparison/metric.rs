@@ -200,20 +200,29 @@ impl Metric {
         CLAIMED.contains(&self.name)
     }
 
+    /// A value with its unit.
     pub(crate) fn show(&self, value: f64) -> String {
         match self.unit {
-            Unit::Time if value.is_infinite() => ms(Some(value)),
-            Unit::Time => format!("{} ms", ms(Some(value))),
+            Unit::Time if value.is_finite() => format!("{} ms", self.number(value)),
             Unit::PerSecond => per_second(value),
+            Unit::Processor => format!("{} s", self.number(value)),
+            _ => self.number(value),
+        }
+    }
+
+    /// A value beside one that has the unit.
+    pub(crate) fn number(&self, value: f64) -> String {
+        match self.unit {
+            Unit::Time => ms(Some(value)),
+            Unit::PerSecond => format!("{value:.1}"),
             Unit::Share => percent(Some(value)),
-            Unit::Processor => format!("{} s", decimal(value)),
             #[expect(
                 clippy::cast_possible_truncation,
                 clippy::cast_sign_loss,
                 reason = "saturates; never negative"
             )]
             Unit::Count => whole(value.round() as u64),
-            Unit::Plain => decimal(value),
+            Unit::Processor | Unit::Plain => decimal(value),
         }
     }
 }

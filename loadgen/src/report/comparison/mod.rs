@@ -1,13 +1,13 @@
 //! Compares groups of runs, or of HDR files, and finds the differences in speed that are more than noise.
 //!
-//! The terminal, the page, `loadgen suite` and the exports use the same rules. Counts are summed over all runs of a
-//! group. Measured values are medians over its valid runs. Those of invalid runs are shown apart, and support no
-//! claim.
+//! Counts are summed over all runs of a group, and measured values are medians. People get one [`Reading`] of each,
+//! which is marked if it may be off. Programs get a [`Sample`], which has the valid and the invalid runs apart.
 //!
 //! - `group`, `files`: the two kinds of sides. `workload`: whether runs can be compared.
 //! - `metric`: the figures. `statistics`: whether a difference is more than noise. `threshold`: `--fail-if`.
-//! - `text`: the comparison of runs for people. `export`: JSON and CSV.
+//! - `answer`: what changed, in one line. `text`: the comparison of runs for people. `export`: JSON and CSV.
 
+mod answer;
 mod export;
 mod files;
 mod group;
@@ -17,6 +17,7 @@ mod text;
 mod threshold;
 mod workload;
 
+pub(crate) use answer::answers;
 pub(crate) use export::{csv, json};
 pub(crate) use files::{FileGroup, file_notes, percentile_table};
 pub(crate) use group::Group;
@@ -31,6 +32,9 @@ pub(crate) use workload::{Varied, check_same_workload, workload_differences};
 use crate::checker::Count;
 use statistics::{Rise, rise, shift};
 
+/// The fewest runs of each side that can show a difference.
+const RUNS_MIN: usize = 5;
+
 /// Repeated measurements of one thing.
 pub(crate) trait Side {
     fn name(&self) -> &str;
@@ -41,8 +45,18 @@ pub(crate) trait Side {
     /// The values of a measured figure.
     fn sample(&self, metric: &Metric) -> Sample;
 
-    /// Why some of the measurements are invalid.
-    fn invalid_because(&self) -> String;
+    /// The values that people are shown.
+    fn reading(&self, metric: &Metric) -> Reading {
+        Reading { values: self.sample(metric).valid, may_be_off: false }
+    }
+
+    /// What the lock's own percentile is at least, and at most, by the runs that can tell.
+    fn limits(&self, metric: &Metric) -> [Option<f64>; 2] {
+        [self.value(metric); 2]
+    }
+
+    /// What disturbed the measurements.
+    fn disturbances(&self) -> String;
 
     /// The sum of a count over all runs. `None` if the figure is no count, or does not apply.
     fn pooled(&self, _metric: &Metric) -> Option<Count> {
@@ -66,6 +80,15 @@ pub(crate) trait Side {
             _ => median(&self.sample(metric).valid),
         }
     }
+}
+
+/// The values of one figure that stand for a side.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Reading {
+    /// Empty if one of the runs has no value.
+    pub(crate) values: Vec<f64>,
+    /// Whether one of them has a mark in its own run.
+    pub(crate) may_be_off: bool,
 }
 
 /// The values of one figure in several runs.
@@ -147,16 +170,28 @@ pub(crate) fn pairs<S: Side>(sides: &[S]) -> Vec<(&S, &S)> {
 /// The difference of `b` from `a` in their valid runs. `None` if either has no value above zero, if neither has a
 /// bound, or if they count differently.
 pub(crate) fn difference<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<Difference> {
-    if metric.name == "rate" && a.counts_late_grants() != b.counts_late_grants() {
-        return None;
-    }
-    if [a, b].iter().all(|side| side.value(metric) == Some(f64::INFINITY)) {
+    between(&a.sample(metric).valid, &b.sample(metric).valid).filter(|_| count_alike(metric, a, b))
+}
+
+/// The difference of the medians that people are shown. It is undecided if one of them may be off.
+fn shown_difference<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<Difference> {
+    let (of_a, of_b) = (a.reading(metric), b.reading(metric));
+    let found = between(&of_a.values, &of_b.values).filter(|_| count_alike(metric, a, b))?;
+    let certainty = if of_a.may_be_off || of_b.may_be_off { Certainty::Undecided } else { found.certainty };
+    Some(Difference { change: median(&of_b.values)? / median(&of_a.values)? - 1.0, certainty, ..found })
+}
+
+fn count_alike<S: Side>(metric: &Metric, a: &S, b: &S) -> bool {
+    metric.name != "rate" || a.counts_late_grants() == b.counts_late_grants()
+}
+
+fn between(a: &[f64], b: &[f64]) -> Option<Difference> {
+    if [a, b].iter().all(|values| median(values) == Some(f64::INFINITY)) {
         return None;
     }
     // Use logarithms, because the ratio of values matters. A time without a bound is longer than any other.
-    let logs = |side: &S| -> Option<Vec<f64>> {
-        let values = side.sample(metric).valid.into_iter();
-        values.map(|value| (value > 0.0).then(|| value.min(f64::MAX).ln())).collect()
+    let logs = |values: &[f64]| -> Option<Vec<f64>> {
+        values.iter().map(|value| (*value > 0.0).then(|| value.min(f64::MAX).ln())).collect()
     };
     let (of_a, of_b) = (logs(a)?, logs(b)?);
     let shift = shift(&of_a, &of_b)?;
@@ -175,7 +210,7 @@ pub(crate) fn difference<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<Diffe
 
 /// The cell for the difference of `b` from `a` in a measured figure. Empty if there is none.
 fn difference_cell<S: Side>(metric: &Metric, a: &S, b: &S) -> String {
-    match difference(metric, a, b) {
+    match shown_difference(metric, a, b) {
         Some(Difference { change, certainty, .. }) if metric.is_claimed() => {
             format!("{}, {}", changed(change), certainty.name())
         }

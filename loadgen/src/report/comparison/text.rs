@@ -4,48 +4,52 @@ use std::collections::BTreeMap;
 
 use super::workload::other_conditions;
 use super::{
-    Certainty, Difference, Group, Metric, Side, baseline, changed, difference, difference_cell, ends, median,
-    pairs,
+    Certainty, Difference, Group, Metric, Reading, Side, baseline, changed, difference_cell, ends, median,
+    pairs, shown_difference,
 };
 use crate::checker::Count;
 use crate::report::doubt::Doubt;
 use crate::report::run::Run;
 use crate::report::summary::{debug_build, left_out, not_kept};
 use crate::report::table::{
-    DOUBT, INVALID, MARK, MAY_BE_OFF, NOTHING, Table, counted, percent, seconds, whole,
+    DOUBT, Layout, MARK, MAY_BE_OFF, NOTHING, Table, counted, percent, seconds, whole,
 };
+use crate::report::validity::disturbances;
 
 /// Explains the column of differences.
 const LEGEND: &str =
-    "Only a difference that is \"shown\" is a claim. That takes five valid runs on each side.";
+    "A difference is \"shown\" if it is more than noise. That takes five runs a side, and no mark.";
 
-/// The comparison as text for a terminal.
-pub(crate) fn compare(groups: &[Group<'_>]) -> String {
-    let notes = notes(groups).into_iter().map(|note| note + "\n").collect::<String>();
-    let headline = verdict_lines(groups).join("; ");
-    let sentences = sentences(groups).into_iter().map(|sentence| format!("\n{sentence}")).collect::<String>();
-    let figures = figures(groups);
-    let is_marked = figures.rows.iter().flatten().any(|cell| cell.ends_with(DOUBT));
-    let legend = if is_marked { format!("\nA figure with {DOUBT} {MAY_BE_OFF}.") } else { String::new() };
-    format!("{headline}.\n{notes}\n{figures}{legend}{sentences}\n")
+/// The comparison as text.
+pub(crate) fn compare(groups: &[Group<'_>], layout: Layout) -> String {
+    let separator = if layout == Layout::Terminal { ".\n" } else { "; " };
+    let headline = layout.lines([verdict_lines(groups).join(separator) + "."]);
+    let pairs = pairs(groups);
+    // A terminal has room for two groups and their difference.
+    let tables: Vec<Table> = if layout == Layout::Terminal && groups.len() > 2 {
+        let is_paired =
+            |group: &&Group<'_>| pairs.iter().any(|(a, b)| [a, b].iter().any(|of| of.name == group.name));
+        let alone = groups.iter().filter(|group| !is_paired(group)).map(|group| vec![group.clone()]);
+        let paired = pairs.iter().map(|(a, b)| vec![(*a).clone(), (*b).clone()]);
+        paired.chain(alone).map(|groups| figures(&groups)).collect()
+    } else {
+        vec![figures(groups)]
+    };
+    let is_marked =
+        tables.iter().flat_map(|table| table.rows.iter().flatten()).any(|cell| cell.ends_with(DOUBT));
+    let legend = is_marked.then(|| format!("A figure with {DOUBT} {MAY_BE_OFF}."));
+    let remarks = layout.lines(legend.into_iter().chain(notes(groups)).chain(sentences(groups)));
+    let tables: Vec<String> = tables.iter().map(|table| layout.table(table)).collect();
+    format!("{headline}\n{}\n{remarks}", tables.join("\n"))
 }
 
 /// Says of each group whether it was safe, how much it granted, and how fast.
 pub(crate) fn verdict_lines(groups: &[Group<'_>]) -> Vec<String> {
-    let described = groups.iter().enumerate().map(|(at, group)| {
-        let sample = group.sample(&Metric::P99);
-        let difference = baseline(groups, at).and_then(|first| difference(&Metric::P99, first, group));
-        let p99 = match (median(&sample.valid), median(&sample.invalid), difference) {
-            (Some(us), _, None | Some(Difference { certainty: Certainty::Shown, .. })) => {
-                format!(", p99 {}", Metric::P99.show(us))
-            }
-            (Some(us), _, Some(Difference { certainty, .. })) => {
-                format!(", p99 {} ({})", Metric::P99.show(us), certainty.name())
-            }
-            (None, Some(us), _) if sample.unaffected => format!(", p99 {}", Metric::P99.show(us)),
-            (None, Some(us), _) => format!(", p99 {} ({MAY_BE_OFF})", Metric::P99.show(us)),
-            (None, None, _) => String::new(),
-        };
+    let described = groups.iter().map(|group| {
+        let Reading { values, may_be_off } = group.reading(&Metric::P99);
+        let doubt = if may_be_off { format!(" ({MAY_BE_OFF})") } else { String::new() };
+        let p99 =
+            median(&values).map(|us| format!(", p99 {}{doubt}", Metric::P99.show(us))).unwrap_or_default();
         let peak = group.value(&Metric::RENEWAL_PEAK).filter(|_| group.runs.iter().any(|run| run.kept > 0));
         let peak = peak
             .map(|peak| format!(", renewals peaked at {}", Metric::RENEWAL_PEAK.show(peak)))
@@ -90,7 +94,7 @@ fn doubt(group: &Group<'_>) -> Option<Doubt> {
 }
 
 /// A table with a row per metric and a column per group. A column of differences follows each group that has a
-/// baseline. The values of invalid runs have rows of their own.
+/// baseline.
 pub(crate) fn figures(groups: &[Group<'_>]) -> Table {
     let row = |name: String,
                cell: &dyn Fn(&Group<'_>) -> String,
@@ -107,32 +111,16 @@ pub(crate) fn figures(groups: &[Group<'_>]) -> Table {
             let cell = |group: &Group<'_>| count_cell(metric, group.pooled(metric));
             table.row(row(metric.label.to_owned(), &cell, &|a, b| count_change(metric, a, b)));
         }
-        if groups.iter().any(|group| !group.sample(metric).valid.is_empty()) {
-            let cell = |group: &Group<'_>| spread(metric, &group.sample(metric).valid);
+        if groups.iter().any(|group| !group.reading(metric).values.is_empty()) {
+            let cell = |group: &Group<'_>| spread(metric, &group.reading(metric));
             table.row(row(metric.label.to_owned(), &cell, &|a, b| difference_cell(metric, a, b)));
-        }
-        if groups.iter().any(|group| !group.sample(metric).invalid.is_empty()) {
-            let cell = |group: &Group<'_>| {
-                let sample = group.sample(metric);
-                match spread(metric, &sample.invalid) {
-                    values if sample.invalid.is_empty() => values,
-                    values if sample.unaffected => format!("{values}, unaffected"),
-                    values => format!("{values}{DOUBT}"),
-                }
-            };
-            table.row(row(format!("{}, invalid runs", metric.label), &cell, &|_, _| "no claim".to_owned()));
         }
     }
     table
 }
 
 fn heading(group: &Group<'_>) -> String {
-    let runs = match (group.usable().count() as u64, group.unusable().count() as u64) {
-        (valid, 0) => counted(valid, "run"),
-        (0, invalid) => counted(invalid, "invalid run"),
-        (valid, invalid) => format!("{} and {invalid} invalid", counted(valid, "run")),
-    };
-    format!("{}, {runs}", group.name)
+    format!("{}, {}", group.name, counted(group.runs.len() as u64, "run"))
 }
 
 fn count_cell(metric: &Metric, count: Option<Count>) -> String {
@@ -156,14 +144,13 @@ fn count_change(metric: &Metric, a: &Group<'_>, b: &Group<'_>) -> String {
     }
 }
 
-/// The median of some values, with the least and the most.
-fn spread(metric: &Metric, values: &[f64]) -> String {
+/// The median of some values, with the least and the most, and their mark.
+fn spread(metric: &Metric, Reading { values, may_be_off }: &Reading) -> String {
+    let Some(middle) = median(values) else { return NOTHING.to_owned() };
     let (least, most) = ends(values);
-    match median(values) {
-        Some(value) if values.len() == 1 => metric.show(value),
-        Some(value) => format!("{} ({} to {})", metric.show(value), metric.show(least), metric.show(most)),
-        None => NOTHING.to_owned(),
-    }
+    let [least, most] = [least, most].map(|value| metric.number(value));
+    let range = if values.len() > 1 { format!(" ({least} to {most})") } else { String::new() };
+    format!("{}{range}{}", metric.show(middle), if *may_be_off { DOUBT.to_string() } else { String::new() })
 }
 
 /// The differences in speed that are more than noise, and how to read the others.
@@ -173,7 +160,7 @@ pub(crate) fn sentences(sides: &[impl Side]) -> Vec<String> {
     for (first, side) in &pairs {
         for metric in Metric::ALL.iter().filter(|metric| metric.is_claimed()) {
             if let Some(Difference { change, interval: Some((low, high)), certainty: Certainty::Shown }) =
-                difference(metric, *first, side)
+                shown_difference(metric, *first, side)
             {
                 let [change, low, high] = [change, low, high].map(changed);
                 let (label, side, first) = (metric.label, side.name(), first.name());
@@ -187,7 +174,7 @@ pub(crate) fn sentences(sides: &[impl Side]) -> Vec<String> {
     sentences
 }
 
-/// What a reader must know before looking at the figures: invalid runs, what was left out, and other conditions.
+/// What a reader must know about the figures: disturbed runs, what was left out, and other conditions.
 pub(crate) fn notes(groups: &[Group<'_>]) -> Vec<String> {
     let mut notes = Vec::new();
     let mut add = |note: String| {
@@ -196,13 +183,10 @@ pub(crate) fn notes(groups: &[Group<'_>]) -> Vec<String> {
         }
     };
     for group in groups {
+        if let Some(because) = disturbances(group.runs.iter().copied()) {
+            add(format!("Some times of {} {MAY_BE_OFF}: {because}.", group.name));
+        }
         for run in &group.runs {
-            if let Some(because) = run.unusable_because() {
-                add(format!("{INVALID}: {}, seed {}: {because}.", group.name, run.seed));
-            }
-            if let Some(crowding) = run.crowding() {
-                add(format!("The times of {}, seed {}, {MAY_BE_OFF}: {crowding}.", group.name, run.seed));
-            }
             left_out(run).into_iter().chain(not_kept(run)).chain(debug_build(run)).for_each(&mut add);
             if let Some(program) = &run.program {
                 add(format!("{} is {program}.", group.name));
@@ -213,10 +197,6 @@ pub(crate) fn notes(groups: &[Group<'_>]) -> Vec<String> {
             add(format!("{} was not shown to be safe: {reason}.", group.name));
         }
     }
-    if groups.iter().any(|group| Metric::ALL.iter().any(|metric| group.sample(metric).unaffected)) {
-        add("A percentile is \"unaffected\" if its runs are invalid for a delay of at most a tenth of it."
-            .to_owned());
-    }
     if groups.iter().any(Group::counts_late_grants) {
         add("Some runs are of an older version, whose grants per second include grants after the measured part."
             .to_owned());
@@ -224,7 +204,7 @@ pub(crate) fn notes(groups: &[Group<'_>]) -> Vec<String> {
     let first = groups.first().map(|group| (group, group));
     for (first, group) in first.into_iter().chain(pairs(groups)) {
         for (a, b) in first.runs.first().into_iter().flat_map(|a| group.runs.iter().map(move |b| (a, b))) {
-            let differences = other_conditions(a, b);
+            let differences: Vec<String> = other_conditions(a, b).into_iter().map(|(_, text)| text).collect();
             if !differences.is_empty() {
                 add(format!("Other conditions for {}: {}.", group.name, differences.join(", ")));
             }

@@ -7,7 +7,7 @@ use super::metric::{Unit, UnknownMetric};
 use super::statistics::{Rise, rise, share_rose};
 use super::{Metric, Side, changed, difference, median};
 use crate::measure::LONGEST_US;
-use crate::report::table::whole;
+use crate::report::table::{UNDECIDED, whole};
 
 /// A `--fail-if` condition.
 #[derive(Clone, Copy, Debug)]
@@ -32,8 +32,8 @@ enum Bound {
 pub(crate) enum Missed {
     #[error("MISSED: {0}")]
     Failed(String),
-    /// There is no valid run to judge.
-    #[error("INVALID: {0}")]
+    /// The runs were too disturbed to tell.
+    #[error("{UNDECIDED}: {0}")]
     Unknown(String),
 }
 
@@ -126,15 +126,7 @@ impl Threshold {
                 self.is_beyond(count as f64, bound).then(|| format!("has {}", whole(count)))
             }
             Bound::Value(bound) => {
-                // A delay that is small against a percentile does not change which side of a value it is on.
-                let sample = side.sample(&self.metric);
-                let unaffected =
-                    median(&sample.invalid).filter(|_| sample.unaffected && sample.valid_runs == 0);
-                let value = unaffected.map_or_else(|| self.value(side), Ok)?;
-                // The longest time that is recorded may have been any longer one.
-                let longest = self.metric.unit == Unit::Time && value >= LONGEST_US;
-                let fails = self.is_beyond(if longest { f64::INFINITY } else { value }, bound);
-                fails.then(|| format!("has {}", self.metric.show(value)))
+                self.beyond(side, bound)?.map(|value| format!("has {}", self.metric.show(value)))
             }
             Bound::Change(bound) => {
                 let change = self.change(first, side)?;
@@ -162,12 +154,38 @@ impl Threshold {
         if self.above { value > bound } else { value < bound }
     }
 
+    /// The side's value, if it is beyond a fixed bound.
+    fn beyond(&self, side: &impl Side, bound: f64) -> Result<Option<f64>, Missed> {
+        // The longest time that is recorded may have been any longer one.
+        let is_longest = |value: f64| self.metric.unit == Unit::Time && value >= LONGEST_US;
+        let is_beyond =
+            |value: f64| self.is_beyond(if is_longest(value) { f64::INFINITY } else { value }, bound);
+        let sample = side.sample(&self.metric);
+        if let (true, [least, Some(most)]) =
+            (self.above && self.metric.quantile().is_some(), side.limits(&self.metric))
+        {
+            if !is_beyond(most) {
+                return Ok(None);
+            }
+            if least.is_some_and(|least| is_longest(most) || is_beyond(least)) {
+                return Ok(Some(median(&side.reading(&self.metric).values).unwrap_or(most)));
+            }
+            let (name, value) = (side.name(), self.metric.show(most));
+            let because = Some(side.disturbances()).filter(|because| !because.is_empty());
+            let because = because.unwrap_or_else(|| "the send lag may be the cause".to_owned());
+            return Err(Missed::Unknown(format!("{self}: {name} has {value}, but {because}")));
+        }
+        // A delay that is small against a percentile does not change which side of a value it is on.
+        let unaffected = median(&sample.invalid).filter(|_| sample.unaffected && sample.valid_runs == 0);
+        Ok(Some(unaffected.map_or_else(|| self.value(side), Ok)?).filter(|value| is_beyond(*value)))
+    }
+
     /// The side's value in its valid runs.
     fn value(&self, side: &impl Side) -> Result<f64, Missed> {
         let sample = side.sample(&self.metric);
         if sample.valid_runs == 0 && sample.invalid_runs > 0 {
-            let (name, because) = (side.name(), side.invalid_because());
-            return Err(Missed::Unknown(format!("{self}: no run of {name} is valid: {because}")));
+            let (name, because) = (side.name(), side.disturbances());
+            return Err(Missed::Unknown(format!("{self}: all runs of {name} were disturbed: {because}")));
         }
         side.value(&self.metric).ok_or_else(|| self.no_value(side))
     }

@@ -120,8 +120,14 @@ pub(super) fn distinctions(run: &Run, others: &[&Run]) -> Vec<String> {
     described.collect()
 }
 
-/// How the machine, the build, the servers and the settings of the lock differ between two runs.
-pub(super) fn other_conditions(a: &Run, b: &Run) -> Vec<String> {
+/// The names of all settings and conditions in which two runs differ.
+pub(super) fn changes(a: &Run, b: &Run) -> Vec<String> {
+    let work = differing_work(a, b).into_iter().map(|(field, _)| option_name(&field));
+    work.chain(other_conditions(a, b).into_iter().map(|(field, _)| field)).collect()
+}
+
+/// How the machine, the build, the servers and the settings of the lock differ between two runs: each field, and a text.
+pub(super) fn other_conditions(a: &Run, b: &Run) -> Vec<(String, String)> {
     let product = |run: &Run| {
         let server = run.environment.server.as_ref()?;
         server.version.split(' ').next().map(str::to_owned)
@@ -137,7 +143,7 @@ pub(super) fn other_conditions(a: &Run, b: &Run) -> Vec<String> {
         conditions["poll"] = json!(run.parameters.poll_us.map(|us| format!("{} ms", us as f64 / 1e3)));
         conditions
     };
-    differing_fields(&conditions(a), &conditions(b)).into_iter().map(|(_, text)| text).collect()
+    differing_fields(&conditions(a), &conditions(b))
 }
 
 fn differing_work(a: &Run, b: &Run) -> Vec<(String, String)> {

@@ -99,7 +99,7 @@ pub(crate) struct HdrFile {
 
 impl HdrFile {
     fn new(path: &Path, contents: Contents, unit: TimeUnit) -> Self {
-        let Contents { stated, is_table, mut series } = contents;
+        let Contents { stated, is_table, mut series, .. } = contents;
         let Stated { phase, invalid_because, not_granted, .. } = stated;
         let not_granted = not_granted.filter(|_| phase.as_deref() == Some(Phase::Acquire.name()));
         if not_granted > Some(0) && series.iter().all(|series| !series.tag.is_empty()) {
@@ -169,31 +169,43 @@ impl HdrFile {
 /// `units` are for the files that state none: one for all, or one for each in order.
 pub(crate) fn read_files(paths: &[PathBuf], units: &[TimeUnit]) -> Result<Vec<HdrFile>, Error> {
     let contents = paths.iter().map(|path| contents(path)).collect::<Result<Vec<_>, _>>()?;
-    let unstated = || paths.iter().zip(&contents).filter(|(_, contents)| contents.stated.unit.is_none());
-    let lacking = unstated().count();
-    if let Some((path, _)) = unstated().next().filter(|_| units.len() != 1 && units.len() != lacking) {
-        let others = match lacking {
-            1 => String::new(),
-            _ => format!(
-                ". {lacking} files state none: name one unit for all, or one for each, as in --unit us,ms"
-            ),
-        };
-        let path = path.display();
-        return Err(format!(
-            "{path} does not state the unit of its values; add --unit ns, us, ms or s{others}"
-        )
-        .into());
-    }
-    let mut units = units.iter().copied().cycle();
-    let file = |(path, contents): (&PathBuf, Contents)| {
-        let unit = contents.stated.unit.or_else(|| units.next())?;
-        Some(HdrFile::new(path, contents, unit))
-    };
-    let files: Vec<HdrFile> = paths.iter().zip(contents).filter_map(file).collect();
+    let units = units_of(paths, &contents, units)?;
+    let file =
+        |((path, contents), unit): ((&PathBuf, Contents), TimeUnit)| HdrFile::new(path, contents, unit);
+    let files: Vec<HdrFile> = paths.iter().zip(contents).zip(units).map(file).collect();
     match files.iter().find(|file| file.series.iter().any(|(_, samples)| samples.count() > SAMPLES_MAX)) {
         Some(file) => Err(format!("{} is too large: a tag may have 10^12 samples", file.name).into()),
         None => Ok(files),
     }
+}
+
+/// The unit of each file. Released versions did not read the unit in a table's head, so one may be given for it too.
+fn units_of(paths: &[PathBuf], contents: &[Contents], given: &[TimeUnit]) -> Result<Vec<TimeUnit>, Error> {
+    let unstated = || contents.iter().filter(|file| file.stated.unit.is_none());
+    let lacking = unstated().filter(|file| file.head_unit.is_none()).count();
+    let is_for_heads = given.len() == unstated().count() || (given.len() == 1 && lacking == 0);
+    let fits = is_for_heads || given.len() == 1 || given.len() == lacking;
+    let mut given = given.iter().copied().filter(|_| fits).cycle();
+    let unit = |(path, file): (&PathBuf, &Contents)| -> Result<TimeUnit, Error> {
+        let path = path.display();
+        match (file.stated.unit, file.head_unit) {
+            (Some(unit), _) => Ok(unit),
+            (None, Some(own)) => match is_for_heads.then(|| given.next()).flatten().filter(|unit| *unit != own) {
+                None => Ok(own),
+                Some(other) => {
+                    Err(format!("{path} has its values in {}, not in {}; leave its --unit out", own.name(), other.name()).into())
+                }
+            },
+            (None, None) => given.next().ok_or_else(|| {
+                let others = match lacking {
+                    1 => String::new(),
+                    _ => format!(". {lacking} files state none: name one unit for all, or one for each, as in --unit us,ms"),
+                };
+                format!("{path} does not state the unit of its values; add --unit ns, us, ms or s{others}").into()
+            }),
+        }
+    };
+    paths.iter().zip(contents).map(unit).collect()
 }
 
 /// Gives the run at this path the percentiles that `run.json` lacks, from its interval log.

@@ -44,6 +44,15 @@ pub(crate) enum TimeUnit {
 }
 
 impl TimeUnit {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Nanoseconds => "ns",
+            Self::Microseconds => "us",
+            Self::Milliseconds => "ms",
+            Self::Seconds => "s",
+        }
+    }
+
     /// Converts a value in this unit to microseconds.
     pub(crate) fn to_us(self, value: f64) -> f64 {
         match self {
@@ -94,6 +103,8 @@ pub(crate) struct Series {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Contents {
     pub(crate) stated: Stated,
+    /// The unit in the head of its first table, as vegeta writes it.
+    pub(crate) head_unit: Option<TimeUnit>,
     /// Whether the file lists only some percentiles, as a `.hgrm` does.
     pub(crate) is_table: bool,
     /// At least one, ordered by tag.
@@ -128,12 +139,13 @@ pub(crate) fn parse(text: &str) -> Result<Contents, ReadError> {
         Cow::from(text)
     };
     let text = &*text;
-    let is_table = text.lines().any(|line| count_column(line).is_some());
+    let head = text.lines().find_map(Head::parse);
+    let is_table = head.is_some();
     let series = if is_table { tables(text)? } else { log(text)? };
     if series.is_empty() {
         return Err(ReadError::NoHistogram);
     }
-    Ok(Contents { stated: stated(text), is_table, series })
+    Ok(Contents { stated: stated(text), head_unit: head.and_then(|head| head.unit), is_table, series })
 }
 
 fn stated(text: &str) -> Stated {
@@ -164,38 +176,74 @@ fn shortened(text: &str) -> String {
     text.chars().take(TEXT_CHARS_MAX).map(printable).collect()
 }
 
-/// The cells of a line in a table, which has white space, semicolons or commas between them.
-fn cells(line: &str) -> impl Iterator<Item = &str> {
-    // Beside another separator, a comma may be a decimal one.
-    let has_other = line.contains(';') || line.split_whitespace().nth(1).is_some();
+/// The first line of a table.
+#[derive(Clone, Copy)]
+struct Head {
+    /// `None` if white space separates the cells.
+    separator: Option<char>,
+    /// The columns of the value, the quantile and the count.
+    columns: [usize; 3],
+    /// As in `Value(ms)`.
+    unit: Option<TimeUnit>,
+}
+
+impl Head {
+    /// Takes the names in any order and letter case.
+    fn parse(line: &str) -> Option<Self> {
+        let line = Some(line).filter(|line| line.len() <= TEXT_CHARS_MAX)?.to_lowercase();
+        let line = line
+            .replace("total count", "totalcount")
+            .replace("value (", "value(")
+            .replace("value [", "value[");
+        let separator = [';', ','].into_iter().find(|separator| line.contains(*separator));
+        let names: Vec<&str> = cells(&line, separator).collect();
+        let count = names.iter().position(|name| ["totalcount", "total_count"].contains(name))?;
+        let value = names.iter().position(|name| name.starts_with("value"))?;
+        let quantile =
+            names.iter().position(|name| name.starts_with("percentile") || name.starts_with("quantile"));
+        let unit = names[value].split(['(', ')', '[', ']', '_']).nth(1).and_then(|unit| unit.parse().ok());
+        Some(Self { separator, columns: [value, quantile.unwrap_or(1), count], unit })
+    }
+
+    /// The value, the quantile or the count in a row.
+    fn cell(self, row: &str, which: usize) -> Option<&str> {
+        cells(row, self.separator).nth(self.columns[which])
+    }
+}
+
+/// The cells of a line. Beside another separator, or in quotes, a comma may be a decimal one.
+fn cells(line: &str, separator: Option<char>) -> impl Iterator<Item = &str> {
     let mut is_quoted = false;
     let cells = line.split(move |c: char| {
         is_quoted ^= c == '"';
-        !is_quoted && (c.is_whitespace() || c == ';' || (c == ',' && !has_other))
+        !is_quoted && separator.map_or_else(|| c.is_whitespace(), |separator| c == separator)
     });
-    cells.map(|cell| cell.trim_matches(['"', ',', ' '])).filter(|cell| !cell.is_empty())
-}
-
-/// The column of the counts, if this line is the head of a table.
-fn count_column(line: &str) -> Option<usize> {
-    let is_head = line.trim_start().trim_start_matches('"').starts_with("Value");
-    is_head.then(|| cells(line).position(|cell| cell == "TotalCount")).flatten()
+    let cells = cells.filter(move |cell| separator.is_some() || !cell.is_empty());
+    cells.map(|cell| cell.trim_matches(|c: char| matches!(c, '"' | ',') || c.is_whitespace()))
 }
 
 /// All tables in a text. Tools such as wrk2 print other lines around them.
 fn tables(text: &str) -> Result<Vec<Series>, ReadError> {
     let (mut tables, mut exact) = (Vec::new(), Vec::new());
-    let mut lines = text.lines().zip(1..).filter(|(line, _)| cells(line).next().is_some()).peekable();
-    let mut values = 0;
-    while let Some((head, head_line)) = lines.next() {
-        let Some(column) = count_column(head) else {
-            exact.extend(ExactPercentile::parse(head).filter(|_| exact.len() < SERIES_MAX));
+    let is_filled = |line: &str| line.contains(|c: char| !c.is_whitespace() && !matches!(c, ',' | ';' | '"'));
+    let mut lines = text.lines().zip(1..).filter(|(line, _)| is_filled(line)).peekable();
+    let (mut values, mut first_unit) = (0, None);
+    while let Some((line, head_line)) = lines.next() {
+        let Some(head) = Head::parse(line) else {
+            exact.extend(ExactPercentile::parse(line).filter(|_| exact.len() < SERIES_MAX));
             continue;
         };
+        if *first_unit.get_or_insert(head.unit) != head.unit {
+            return Err(ReadError::Damaged {
+                line: head_line,
+                complaint: "its unit is not that of the first table",
+            });
+        }
         // A row of units, or a rule below the head.
         lines.next_if(|(row, _)| !row.contains(|c: char| c.is_ascii_digit()));
         let is_row = |(row, _): &(&str, usize)| {
-            cells(row).next().is_some_and(|cell| cell.starts_with(|c: char| c.is_ascii_digit()))
+            let cells = [cells(row, head.separator).next(), head.cell(row, 0)];
+            cells.into_iter().flatten().any(|cell| cell.starts_with(|c: char| c.is_ascii_digit()))
         };
         let rows: Vec<_> =
             std::iter::from_fn(|| lines.next_if(is_row)).take(VALUES_MAX + 1 - values).collect();
@@ -211,7 +259,7 @@ fn tables(text: &str) -> Result<Vec<Series>, ReadError> {
         if tables.len() == SERIES_MAX {
             return Err(too_many_series(last_line));
         }
-        let mut steps = table_steps(&rows, column)?;
+        let mut steps = table_steps(&rows, head)?;
         exact.drain(..).for_each(|percentile| percentile.refine(&mut steps));
         values += steps.len() - rows.len();
         tables.push(steps);
@@ -225,13 +273,12 @@ fn tables(text: &str) -> Result<Vec<Series>, ReadError> {
 }
 
 /// The value and the count of each row. `rows` have their line numbers.
-fn table_steps(rows: &[(&str, usize)], count_column: usize) -> Result<Vec<(f64, u64)>, ReadError> {
+fn table_steps(rows: &[(&str, usize)], head: Head) -> Result<Vec<(f64, u64)>, ReadError> {
     // A comma in a quantile shows that the tool wrote decimal commas.
-    let has_commas = rows.iter().any(|(row, _)| cells(row).nth(1).is_some_and(|cell| cell.contains(',')));
+    let has_commas = rows.iter().any(|(row, _)| head.cell(row, 1).is_some_and(|cell| cell.contains(',')));
     let (mut steps, mut reached) = (Vec::<(f64, u64)>::new(), 1.0);
     for &(row, line) in rows {
-        let (value, quantile, count) =
-            table_row(row, count_column, has_commas).ok_or_else(|| not_a_row(line))?;
+        let (value, quantile, count) = table_row(row, head, has_commas).ok_or_else(|| not_a_row(line))?;
         if steps.last().is_some_and(|&(before, so_far)| value < before || count < so_far) {
             let complaint = "its value or count is smaller than that of the line before";
             return Err(ReadError::Damaged { line, complaint });
@@ -248,13 +295,12 @@ fn table_steps(rows: &[(&str, usize)], count_column: usize) -> Result<Vec<(f64, 
 }
 
 /// The value, the quantile and the count in a row.
-fn table_row(row: &str, count_column: usize, has_commas: bool) -> Option<(f64, f64, u64)> {
-    let cells: Vec<&str> = cells(row).take(count_column + 1).collect();
+fn table_row(row: &str, head: Head, has_commas: bool) -> Option<(f64, f64, u64)> {
     let number = |cell: &str| {
         let number = if has_commas { cell.replace(',', ".").parse() } else { cell.parse() };
         number.ok().filter(|number: &f64| (0.0..=u64::MAX as f64).contains(number))
     };
-    Some((number(cells.first()?)?, number(cells.get(1)?)?, cells.get(count_column)?.parse().ok()?))
+    Some((number(head.cell(row, 0)?)?, number(head.cell(row, 1)?)?, head.cell(row, 2)?.parse().ok()?))
 }
 
 /// A percentile that wrk2 prints above its table, as in ` 99.000%   11.72ms`. The table has no row for most of them.

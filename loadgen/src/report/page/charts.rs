@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::checker::ViolationKind;
 use crate::measure::{LONGEST_US, Phase, Timeline, new_histogram};
 use crate::report::Run;
-use crate::report::comparison::{FileGroup, Group, check_same_workload};
+use crate::report::comparison::{FileGroup, Group, Metric, check_same_workload, median};
 use crate::report::folder::Record;
 use crate::report::hdr::Distribution;
 use crate::report::table::{MAY_BE_OFF, percent};
@@ -33,8 +33,8 @@ const PHASES: [(Phase, &str); 4] = [
 enum Style {
     /// In the colour with this number.
     Solid(usize),
-    /// Dashed, in the colour of the valid runs beside it.
-    Invalid(usize),
+    /// Dashed, for times that may be off.
+    Marked(usize),
     /// Dotted, in the colour of the line that it belongs to.
     Refused(usize),
     /// Grey.
@@ -43,49 +43,51 @@ enum Style {
 
 impl Style {
     const fn of(colour: usize, valid: bool) -> Self {
-        if valid { Self::Solid(colour) } else { Self::Invalid(colour) }
+        if valid { Self::Solid(colour) } else { Self::Marked(colour) }
     }
 }
 
-/// A line in a chart of percentiles.
+/// A line in a chart of percentiles: the median of its parts, as in the tables.
 struct Curve {
     name: String,
     style: Style,
-    samples: Distribution,
+    parts: Vec<Distribution>,
 }
 
 impl Curve {
-    fn new(name: &str, style: Style, samples: Distribution) -> Self {
-        let name = match samples.not_granted.unwrap_or(0) {
+    fn new(name: &str, style: Style, parts: impl IntoIterator<Item = Distribution>) -> Self {
+        let parts: Vec<Distribution> = parts.into_iter().collect();
+        let all = Distribution::sum(&parts);
+        let name = match all.not_granted.unwrap_or(0) {
             0 => name.to_owned(),
-            missing => {
-                format!("{name} ({} not granted)", percent(Some(missing as f64 / samples.count() as f64)))
-            }
+            missing => format!("{name} ({} not granted)", percent(Some(missing as f64 / all.count() as f64))),
         };
-        Self { name, style, samples }
+        Self { name, style, parts }
     }
 
-    /// The acquisitions of these runs together.
+    /// The acquisitions of these runs.
     fn of_runs(name: &str, style: Style, records: &[&Record]) -> Self {
         let of_run =
             |record: &&Record| Distribution::of(&record.timeline.total(Phase::Acquire), record.run.attempted);
-        Self::new(name, style, Distribution::sum(&records.iter().map(of_run).collect::<Vec<_>>()))
+        Self::new(name, style, records.iter().map(of_run))
     }
 
     fn of_perfect_queue(records: &[&Record]) -> Self {
         let of_run = |record: &&Record| Distribution::of(&record.perfect_queue.total(Phase::Acquire), 0);
-        Self::new(
-            PERFECT_QUEUE,
-            Style::Limit,
-            Distribution::sum(&records.iter().map(of_run).collect::<Vec<_>>()),
-        )
+        Self::new(PERFECT_QUEUE, Style::Limit, records.iter().map(of_run))
+    }
+
+    /// `None` if a part has too few samples.
+    fn at_us(&self, quantile: f64) -> Option<f64> {
+        let at_us = |part: &Distribution| part.at_us(quantile).filter(|_| part.has_samples_for(quantile));
+        median(&self.parts.iter().map(at_us).collect::<Option<Vec<f64>>>()?)
     }
 }
 
 pub(super) fn run_charts(record: &Record) -> Value {
     let acquire = Curve::of_runs("acquire", Style::Solid(0), &[record]);
     let others = PHASES.into_iter().zip(1..).map(|((phase, name), colour)| {
-        Curve::new(name, Style::Solid(colour), Distribution::of(&record.timeline.total(phase), 0))
+        Curve::new(name, Style::Solid(colour), [Distribution::of(&record.timeline.total(phase), 0)])
     });
     let curves = [acquire, Curve::of_perfect_queue(&[record])].into_iter().chain(others);
     let axis = TimeAxis::of(&[record]);
@@ -116,22 +118,21 @@ pub(super) fn run_charts(record: &Record) -> Value {
     })
 }
 
-/// A line for the valid runs of each group together, and one for its invalid runs. `records` has those of each group.
+/// A line for each group. `records` has those of each.
 pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Value {
     let axis = TimeAxis::of(&records.concat());
     let (mut curves, mut times, mut rates, mut renewals) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (colour, (group, records)) in groups.iter().zip(records).enumerate() {
-        let (valid, invalid): (Vec<&Record>, Vec<&Record>) =
-            records.iter().partition(|record| record.run.unusable_because().is_none());
-        for (records, valid) in [(valid, true), (invalid, false)].iter().filter(|(some, _)| !some.is_empty())
-        {
-            let name = if *valid { group.name.clone() } else { format!("{}, {MAY_BE_OFF}", group.name) };
-            let style = Style::of(colour, *valid);
-            curves.push(Curve::of_runs(&name, style, records));
-            let columns = axis.columns(records, |record| &record.timeline);
-            times.push(series(&format!("p99, {name}"), style, columns.times(0.99)));
-        }
-        // Counts hold for invalid runs too.
+        let (runs, may_be_off) = group.shown_runs(&Metric::P99);
+        // Each run of a group has the record at its position.
+        let shown = group.runs.iter().zip(records).filter(|(run, _)| runs.contains(run));
+        let shown: Vec<&Record> = shown.map(|(_, record)| *record).collect();
+        let name = if may_be_off { format!("{}, {MAY_BE_OFF}", group.name) } else { group.name.clone() };
+        let style = Style::of(colour, !may_be_off);
+        curves.push(Curve::of_runs(&name, style, &shown));
+        let columns = axis.columns(&shown, |record| &record.timeline);
+        times.push(series(&format!("p99, {name}"), style, columns.times(0.99)));
+        // Counts hold for all runs.
         let columns = axis.columns(records, |record| &record.timeline);
         let granted = columns.rates(|column| column.acquire.len() as f64);
         rates.push(series(&format!("granted, {}", group.name), Style::Solid(colour), granted));
@@ -160,11 +161,11 @@ pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) 
     })
 }
 
-/// The percentiles of HDR files: a line for the valid files of each group together, and one for its invalid files.
+/// The percentiles of HDR files: a line for the valid files of each group, and one for its invalid files.
 pub(super) fn file_chart(groups: &[FileGroup<'_>]) -> Value {
     let curves = groups.iter().enumerate().flat_map(|(colour, group)| {
         [true, false].map(|valid| {
-            Curve::new(&group.label(valid), Style::of(colour, valid), Distribution::sum(group.parts(valid)))
+            Curve::new(&group.label(valid), Style::of(colour, valid), group.parts(valid).cloned())
         })
     });
     percentiles(&curves.collect::<Vec<_>>())
@@ -179,7 +180,9 @@ pub(super) fn renewals_per_second(records: &[&Record]) -> Vec<(Range<u32>, f64)>
 }
 
 fn perfect_p99(axis: &TimeAxis, records: &[&Record]) -> Value {
-    let columns = axis.columns(records, |record| &record.perfect_queue);
+    // Its seconds are those in which acquisitions were due, and the other lines of older runs have another clock.
+    let has_one_clock = records.iter().all(|record| record.run.intervals_by_due_time);
+    let columns = axis.columns(if has_one_clock { records } else { &[] }, |record| &record.perfect_queue);
     series(&format!("p99, {PERFECT_QUEUE}"), Style::Limit, columns.times(0.99))
 }
 
@@ -242,7 +245,7 @@ fn violations(record: &Record, kind: ViolationKind) -> impl Iterator<Item = [f64
 fn series(name: &str, style: Style, values: impl IntoIterator<Item = impl Into<Value>>) -> Value {
     let (colour, dash) = match style {
         Style::Solid(colour) => (Some(colour), [0, 0]),
-        Style::Invalid(colour) => (Some(colour), [8, 6]),
+        Style::Marked(colour) => (Some(colour), [8, 6]),
         Style::Refused(colour) => (Some(colour), [2, 4]),
         Style::Limit => (None, [2, 4]),
     };
@@ -263,11 +266,11 @@ fn chart(xs: impl Iterator<Item = impl Into<Value>>, lines: impl IntoIterator<It
 fn percentiles(curves: &[Curve]) -> Value {
     let quantile = |x: f64| 1.0 - 10_f64.powf(-x);
     let xs = (0..=POINTS_PER_STEP * STEPS_MAX).map(|step| f64::from(step) / f64::from(POINTS_PER_STEP));
-    let xs = xs.take_while(|x| curves.iter().any(|curve| curve.samples.has_samples_for(quantile(*x))));
-    let lines = curves.iter().map(|Curve { name, style, samples }| {
-        let at_us = |x: f64| samples.at_us(quantile(x)).filter(|_| samples.has_samples_for(quantile(x)));
+    let xs = xs.take_while(|x| curves.iter().any(|curve| curve.at_us(quantile(*x)).is_some()));
+    let lines = curves.iter().map(|curve| {
         // A logarithmic axis has no zero. JSON has no infinite number, so that is a gap too.
-        series(name, *style, xs.clone().map(|x| at_us(x).filter(|us| *us > 0.0).map(|us| us / 1e3)))
+        let at_ms = |x: f64| curve.at_us(quantile(x)).filter(|us| *us > 0.0).map(|us| us / 1e3);
+        series(&curve.name, curve.style, xs.clone().map(at_ms))
     });
     chart(xs.clone(), lines)
 }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value;
 
-use super::comparison::{FileGroup, Group, Side, figures, notes, sentences, verdict_lines};
+use super::comparison::{FileGroup, Group, Metric, Side, answers, figures, notes, sentences, verdict_lines};
 use super::folder::{REPORT_FILE, Record};
 use super::run::Run;
 use super::summary::{
@@ -33,8 +33,12 @@ const STYLE: &str = concat!(include_str!("uplot.min.css"), include_str!("style.c
 const SCRIPTS: &str = concat!(include_str!("uplot.min.js"), "\n", include_str!("charts.js"));
 
 /// Explains the charts over time.
-const GAP: &str = "A line for p99 has a gap where nothing was granted, or more than 1 % were refused.";
-const DASHED: &str = "Their times stand apart, as dashed lines, and support no claim";
+const GAP: &str = "Each acquisition counts in the second in which it was due, however late it was granted. \
+    A line for p99 has a gap where nothing was granted, or more than 1 % were refused.";
+/// The same for the runs of older versions.
+const GAP_BY_END: &str = "An older version counted each acquisition in the second in which it ended, so a queue \
+    looks like an outage. A line for p99 has a gap where nothing was granted, or more than 1 % were refused.";
+const DASHED: &str = "Their lines are dashed";
 const PERFECT_QUEUE: &str = "A perfect queue serves the same arrivals first come, first served, and hands over in no \
     time, or in one round trip if the run adds latency. Its line shows what the load causes, and begins where \
     acquisitions wait.";
@@ -63,7 +67,7 @@ pub(super) fn run_page(record: &Record) -> String {
         h2 { "Over time" }
         div.chart data-chart="time" {}
         div.chart data-chart="rate" {}
-        p.note { (GAP) }
+        p.note { (gap(&[record])) }
         @if run.renewals.attempted > 0 { div.chart data-chart="renewals" {} }
         @if !failures.rows.is_empty() { h2 { "Not granted" } (failures.html()) }
         @if !names.rows.is_empty() { h2 { "Names in demand" } (names.html()) }
@@ -85,6 +89,10 @@ pub(super) fn run_page(record: &Record) -> String {
         p.note { "Begun " (run.started) "." }
     };
     page(&title, &body, &run_charts(record))
+}
+
+fn gap(records: &[&Record]) -> &'static str {
+    if records.iter().all(|record| record.run.intervals_by_due_time) { GAP } else { GAP_BY_END }
 }
 
 /// The only banner of any page.
@@ -175,13 +183,14 @@ pub(crate) fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: 
     let records: Vec<&Record> = saved.0.iter().map(|(_, record)| record).collect();
     let names = groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>().join(", ");
     let title = format!("{names} under {}", records.first().map_or("", |record| &record.run.scenario));
-    let invalid = records.iter().filter(|record| record.run.unusable_because().is_some()).count();
+    let is_marked = groups.iter().any(|group| group.reading(&Metric::P99).may_be_off);
     let has_queue = records.iter().any(|record| record.run.latency_us.perfect_queue.is_some());
     let body = html! {
         header {
             p.over { "loadgen compare" }
             h1 { (title) }
             (banners(groups))
+            @for answer in answers(groups) { p { b { (answer) "." } } }
             ul.verdicts { @for (line, group) in verdict_lines(groups).iter().zip(groups) {
                 li.bad[group.is_unsafe()] { (line) "." }
             } }
@@ -190,8 +199,8 @@ pub(crate) fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: 
         h2 { "Latency of acquisitions" }
         div.chart data-chart="percentiles" {}
         div.chart data-chart="time" {}
-        p.note { (GAP) @if has_queue { " " (PERFECT_QUEUE) } }
-        @if invalid > 0 { (times_may_be_off(&format!("{invalid} of {} runs are invalid. {DASHED}", records.len()))) }
+        p.note { (gap(&records)) @if has_queue { " " (PERFECT_QUEUE) } }
+        @if is_marked { (times_may_be_off(&format!("runs were disturbed. {DASHED}"))) }
         h2 { "Granted and refused" }
         div.chart data-chart="rate" {}
         @if records.iter().any(|record| record.run.renewals.attempted > 0) {
@@ -207,7 +216,7 @@ pub(crate) fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: 
             tbody { @for group in groups { @for (folder, record) in saved.of(group) {
                 @let [served, _, safe] = verdicts(&record.run);
                 tr {
-                    th scope="row" { a href=(link(file, folder)) { (group.name) } @if record.run.unusable_because().is_some() { " (not valid)" } }
+                    th scope="row" { a href=(link(file, folder)) { (group.name) } @if record.run.may_be_off_at(0.99) { " (" (MAY_BE_OFF) ")" } }
                     td { (served.answer()) } td { (safe.answer()) } td { (record.run.seed) }
                 }
             } } }
@@ -251,7 +260,7 @@ pub(crate) fn write_percentiles(
         }
         (table.html())
         @if groups.iter().any(|group| group.parts(false).next().is_some()) {
-            (times_may_be_off(&format!("files are of invalid runs. {DASHED}")))
+            (times_may_be_off(&format!("files are of disturbed runs. {DASHED}")))
         }
         ul { @for note in notes { li { (note) } } }
     };

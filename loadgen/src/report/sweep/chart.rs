@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::{Axis, PERFECT_QUEUE, Point, Source, Sweep};
+use super::{Axis, PERFECT_QUEUE, Point, Sweep};
 use crate::report::comparison::{Group, Metric, ends};
 use crate::report::svg::{COLOURS, GRID, INK, MUTED, Scale, WIDTH};
 use crate::report::table::{counted, whole};
@@ -10,6 +10,8 @@ use crate::report::table::{counted, whole};
 const PLOT_HEIGHT: f64 = 330.0;
 /// The height of a line of text.
 const LINE: f64 = 22.0;
+/// The width of a digit.
+const DIGIT: f64 = 9.0;
 /// How far above a plot levels are marked that a lock did not serve.
 const UNSERVED: f64 = 16.0;
 /// For the polling intervals of one lock.
@@ -42,11 +44,10 @@ impl Sweep<'_> {
         let fastest_us = points().map(|point| point.median).fold(fastest_us, f64::min);
         let top = 124.0 + LINE * times.len().div_ceil(3) as f64;
         let bottom = top + PLOT_HEIGHT;
-        let y = Scale {
-            is_logarithmic: true,
-            values: (fastest_us * 0.8, slowest_us * 1.25),
-            positions: (bottom, top),
-        };
+        let (low_us, high_us) =
+            self.bound_us().map_or((fastest_us, slowest_us), |us| (fastest_us.min(us), slowest_us.max(us)));
+        let y =
+            Scale { is_logarithmic: true, values: (low_us * 0.8, high_us * 1.25), positions: (bottom, top) };
         let as_time = |us: f64| if us < 1e6 { format!("{} ms", us / 1e3) } else { format!("{} s", us / 1e6) };
         let retries = if self.axis == Axis::Contention { self.lines(&Metric::RETRIES) } else { Vec::new() };
         let plots = match self.axis {
@@ -67,9 +68,9 @@ impl Sweep<'_> {
         let keys = [
             (points().any(|point| point.median.is_infinite()), MUTED, "✕ more than 1 % not granted"),
             (
-                points().chain(retry_points).any(|point| point.source == Source::Invalid),
-                BAD,
-                "○ INVALID: the machine was too busy",
+                points().chain(retry_points).any(|point| point.may_be_off),
+                MUTED,
+                "○ may be off: the machine was busy",
             ),
             (
                 self.lines(&Metric::P99).iter().any(|line| line.points.iter().any(Option::is_none)),
@@ -89,11 +90,20 @@ impl Sweep<'_> {
                 text x="20" y="52" font-size="13" fill=(MUTED) { (load) }
                 (legend(&times))
                 (plots)
+                @if let Some(us) = self.bound_us() {
+                    line x1="70" x2="870" y1=(y.at(us)) y2=(y.at(us)) stroke=(BAD) stroke-dasharray=(DASHES[1]) {}
+                    text x="78" y=(y.at(us) - 6.0) fill=(BAD) { "bound: " (as_time(us)) }
+                }
                 text x="20" y=(bottom + 76.0) { @for (_, colour, key) in keys { tspan fill=(colour) { (key) "\u{2003}" } } }
                 text x="20" y=(height - 10.0) font-size="12" fill=(MUTED) { (machine) }
             }
         };
         svg.into_string() + "\n"
+    }
+
+    /// The bound on p99, if the runs have one.
+    fn bound_us(&self) -> Option<f64> {
+        self.groups.first()?.runs.first()?.bounds.max_p99_us.filter(|us| *us > 0.0)
     }
 
     /// A line for each group. Each lock has a colour, and each of its polling intervals has its dashes.
@@ -131,13 +141,16 @@ impl Sweep<'_> {
         let (is_logarithmic, positions) = (self.axis == Axis::Rate, (left + margin, right - margin));
         let x = Scale { is_logarithmic, values: ends(&self.levels), positions };
         let bottom = y.positions.0;
+        let mut labelled = self.levels.clone();
+        labelled
+            .dedup_by(|next, last| x.at(*next) - x.at(*last) < DIGIT * (next.to_string().len() + 1) as f64);
         html! {
             @for tick in y.ticks() {
                 line x1=(left) x2=(right) y1=(y.at(tick)) y2=(y.at(tick)) stroke=(GRID) {}
                 text x=(left - 8.0) y=(y.at(tick) + 5.0) text-anchor="end" fill=(MUTED) { (show(tick)) }
             }
             g fill=(MUTED) text-anchor="middle" {
-                @for level in &self.levels { text x=(x.at(*level)) y=(bottom + 24.0) { (level) } }
+                @for level in &labelled { text x=(x.at(*level)) y=(bottom + 24.0) { (level) } }
                 text x=(f64::midpoint(left, right)) y=(bottom + 48.0) { (title) }
             }
             @for (at, line) in lines.iter().enumerate() {
@@ -219,7 +232,7 @@ impl Line {
             g stroke=(self.colour) fill=(self.colour) stroke-width="2" {
                 @for pair in placed.windows(2) {
                     @if let [Some((x1, from)), Some((x2, to))] = pair {
-                        @let is_firm = to.median.is_finite() && ![from.source, to.source].contains(&Source::Invalid);
+                        @let is_firm = to.median.is_finite() && !from.may_be_off && !to.may_be_off;
                         @if from.median.is_finite() {
                             line x1=(x1) y1=(height(from.median)) x2=(x2) y2=(height(to.median)) stroke-dasharray=(self.dashes) stroke-opacity=[(!is_firm).then_some("0.45")] {}
                         }
@@ -228,7 +241,7 @@ impl Line {
                 @for (x, point) in placed.iter().flatten() {
                     @if point.median.is_finite() {
                         line x1=(x) x2=(x) y1=(height(point.least)) y2=(height(point.most)) stroke-width="5" stroke-opacity="0.35" {}
-                        circle cx=(x) cy=(height(point.median)) r="4" fill=[(point.source == Source::Invalid).then_some("#ffffff")] {}
+                        circle cx=(x) cy=(height(point.median)) r="4" fill=[point.may_be_off.then_some("#ffffff")] {}
                     } @else {
                         text x=(x) y=(height(point.median) + 5.0) text-anchor="middle" stroke="none" font-weight="700" { "✕" }
                     }

@@ -4,9 +4,10 @@
 
 mod chart;
 
-use super::comparison::{Group, Metric, Side, ends, median};
+use super::comparison::{Group, Metric, Reading, Side, ends, median};
 use super::run::Run;
-use super::table::{INVALID, NOTHING, Table, decimal, ms, whole};
+use super::table::{DOUBT, NOTHING, Table, UNDECIDED, decimal, ms, whole};
+use super::validity::disturbances;
 use crate::scenario::Skew;
 
 const PERFECT_QUEUE: &str = "perfect queue";
@@ -51,15 +52,6 @@ pub(crate) struct Sweep<'a> {
     levels: Vec<f64>,
 }
 
-/// Which runs a point comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Source {
-    Valid,
-    /// No run is valid, but the reason does not matter to this figure.
-    Unaffected,
-    Invalid,
-}
-
 /// A figure at one level: the median of the turns, the least and the most. A time is infinite if the lock did not
 /// serve the load.
 #[derive(Clone, Copy, Debug)]
@@ -67,32 +59,27 @@ struct Point {
     median: f64,
     least: f64,
     most: f64,
-    source: Source,
+    may_be_off: bool,
 }
 
 impl Point {
-    /// From the valid runs, or else from the invalid ones.
-    fn of(runs: Vec<&Run>, metric: &Metric) -> Option<Self> {
-        let sample = Group { name: String::new(), runs }.sample(metric);
-        let (values, source) = match (sample.valid_runs, sample.unaffected) {
-            (0, true) => (sample.invalid, Source::Unaffected),
-            (0, false) => (sample.invalid, Source::Invalid),
-            _ => (sample.valid, Source::Valid),
-        };
+    /// From the runs that are not undecided, or else from all.
+    fn of(mut runs: Vec<&Run>, metric: &Metric) -> Option<Self> {
+        if runs.iter().any(|run| !run.is_undecided()) {
+            runs.retain(|run| !run.is_undecided());
+        }
+        let Reading { values, may_be_off } = Group { name: String::new(), runs }.reading(metric);
         let (least, most) = ends(&values);
-        Some(Self { median: median(&values)?, least, most, source })
+        Some(Self { median: median(&values)?, least, most, may_be_off })
     }
 
     fn cell(&self, show: fn(f64) -> String) -> String {
-        let mark = match self.source {
-            Source::Valid => String::new(),
-            Source::Unaffected => ", unaffected".to_owned(),
-            Source::Invalid => format!(", {INVALID}"),
+        let mut cell = match self.median {
+            f64::INFINITY => "not served".to_owned(),
+            median => format!("{} ({} to {})", show(median), show(self.least), show(self.most)),
         };
-        match self.median {
-            f64::INFINITY => format!("not served{mark}"),
-            median => format!("{} ({} to {}){mark}", show(median), show(self.least), show(self.most)),
-        }
+        cell.extend(self.may_be_off.then_some(DOUBT));
+        cell
     }
 }
 
@@ -135,7 +122,7 @@ impl<'a> Sweep<'a> {
         points.iter().flatten().any(|point| point.median > 0.0).then_some(points)
     }
 
-    /// Why some lock has no p99 from a valid run at some level. `None` if all have.
+    /// Why some lock has no p99 at some level, or only undecided runs. `None` if all have.
     pub(crate) fn gap(&self) -> Option<String> {
         let places =
             self.groups.iter().flat_map(|group| self.levels.iter().map(move |level| (group, *level)));
@@ -143,20 +130,16 @@ impl<'a> Sweep<'a> {
             let (runs, place) =
                 (self.runs_at(group, level), format!("{} at {}", group.name, self.axis.label(level)));
             match Point::of(runs.clone(), &Metric::P99) {
-                Some(point) if point.source == Source::Valid => None,
-                None if runs.is_empty() => Some(format!("INCOMPLETE: {place} has no run")),
-                None => Some(format!(
-                    "INCOMPLETE: {place} has too few acquisitions for a p99; give a longer --duration"
-                )),
-                Some(_) => {
-                    Some(format!("{INVALID}: {place} has no valid run: {}", runs.last()?.unusable_because()?))
-                }
+                None if runs.is_empty() => Some(format!("{place} has no run")),
+                None => Some(format!("{place} has too few acquisitions for a p99; give a longer --duration")),
+                Some(_) if runs.iter().any(|run| !run.is_undecided()) => None,
+                Some(_) => Some(format!("{place} is {UNDECIDED}: {}", disturbances(runs)?)),
             }
         });
         let first = gaps.next()?;
         Some(match gaps.count() {
             0 => first,
-            others => format!("{first}. Other points without a valid p99: {others}"),
+            others => format!("{first}. Other such points: {others}"),
         })
     }
 

@@ -1,16 +1,16 @@
 use rand::RngExt;
 
-use super::{pause, run, runs, safety, sent_late};
+use super::{compare, pause, run, runs, safety, sent_late};
 use crate::checker::Count;
 use crate::report::comparison::{
-    Certainty, Group, Metric, NotComparable, Side, check_same_workload, compare, csv, difference, figures,
-    json, notes, pairs, sentences,
+    Certainty, Group, Metric, NotComparable, Side, check_same_workload, csv, difference, figures, json,
+    notes, pairs, sentences,
 };
 use crate::report::{Run, summary};
 use crate::scenario::generator;
 
 fn groups<'a>(a: &'a [Run], b: &'a [Run]) -> Vec<Group<'a>> {
-    Group::sides(a, b).unwrap()
+    Group::sides(a, b, None).unwrap()
 }
 
 /// The cells of the row with this name in the table of two sides.
@@ -42,7 +42,7 @@ fn the_headline_says_who_was_safe_and_served() {
     other.granted = 30_000;
     other.latency_us.acquire.p99 = ours.latency_us.acquire.p99.map(|us| us * 3.0);
     let all = [ours, other];
-    let text = compare(&Group::by_lock(&all)).lines().next().unwrap().to_owned();
+    let text = compare(&Group::by_lock(&all));
     let (of_ours, of_other) = text.split_once("; ").unwrap();
     assert!(
         of_ours.starts_with("leasehold was safe and refused 1 stale write, granted 99.94 %, p99 "),
@@ -50,11 +50,11 @@ fn the_headline_says_who_was_safe_and_served() {
     );
     let expected =
         "SET NX PX was NOT safe (no double acquisitions, 1 stale write accepted), granted 50.00 %, p99 ";
-    assert!(of_other.starts_with(expected) && of_other.ends_with(" (undecided)."), "{text}");
+    assert!(of_other.starts_with(expected), "{text}");
 }
 
 #[test]
-fn invalid_and_interrupted_runs_count_and_are_not_measured() {
+fn a_side_has_one_figure_which_keeps_the_marks_of_its_runs() {
     let mut all = runs(&[1_000.0, 2_000.0, 900_000.0, 800_000.0]);
     all[2].valid = false;
     all[2].invalid_because = vec!["acquisitions were sent late".to_owned()];
@@ -63,24 +63,24 @@ fn invalid_and_interrupted_runs_count_and_are_not_measured() {
     assert_eq!(group.value(&Metric::P99), Some(1_500.0));
     assert_eq!(group.pooled(&Metric::GRANTED).map(|count| count.of), Some(240_000));
     let (a, b) = all.split_at(1);
-    assert_eq!(row(a, b, "acquire p99").unwrap(), ["1.000 ms", "2.000 ms", "+100.0 %, undecided"]);
-    let apart = ["-", "850.0 ms (800.0 ms to 900.0 ms)*", "no claim"];
-    assert_eq!(row(a, b, "acquire p99, invalid runs").unwrap(), apart);
+    let cells = ["1.000 ms", "451.0 ms (2.000 to 900.0)*", "451 times, undecided"];
+    assert_eq!(row(a, b, "acquire p99").unwrap(), cells, "without the interrupted run");
     let text = compare(&groups(a, b));
-    assert!(text.contains(" B (leasehold), 1 run and 2 invalid |"), "{text}");
-    for because in ["acquisitions were sent late", "it was interrupted"] {
-        assert!(text.contains(&format!("INVALID: B (leasehold), seed 7: {because}.")), "{text}");
-    }
+    let warning = "Some times of B (leasehold) may be off: in 2 of 3 runs, a run was interrupted; acquisitions were sent late.";
+    assert!(text.contains(" B (leasehold), 3 runs |") && text.contains(warning), "{text}");
+    let enough = [runs(&[2_000.0; 5]), b[1..].to_vec()].concat();
+    assert_eq!(row(a, &enough, "acquire p99").unwrap()[1], "2.000 ms (2.000 to 2.000)");
+    let mut crowded = runs(&[2_000.0]);
+    crowded[0].usage.others_share = Some(0.6);
+    assert_eq!(row(a, &crowded, "acquire p99").unwrap()[1], "2.000 ms*", "although the run is valid");
 }
 
 #[test]
 fn invalid_runs_show_their_percentiles_and_support_no_claim() {
     let (a, mut b) = (vec![sent_late(); 5], vec![sent_late(); 5]);
     b.iter_mut().for_each(|run| run.latency_us.acquire.p99 = Some(20e3));
-    let cells = row(&a, &b, "acquire p99, invalid runs").unwrap();
-    assert!(cells[0].starts_with("1115.0 ms") && cells[0].ends_with(", unaffected"), "{cells:?}");
-    assert_eq!(cells[1..], ["20.00 ms (20.00 ms to 20.00 ms)*", "no claim"]);
-    assert_eq!(row(&a, &b, "acquire p99"), None);
+    let cells = ["1115.0 ms (1115.0 to 1115.0)", "20.00 ms (20.00 to 20.00)*", "-98.2 %, undecided"];
+    assert_eq!(row(&a, &b, "acquire p99").unwrap(), cells);
     let text = compare(&groups(&a, &b));
     assert!(text.contains("p99 1115.0 ms; ") && text.contains("p99 20.00 ms (may be off)."), "{text}");
     assert!(!text.contains(" against "), "{text}");
@@ -132,8 +132,8 @@ fn other_loads_are_compared_on_request() {
         names(Group::by_lock_and_load([&small, &large, &small])),
         ["leasehold, nodes 40", "leasehold, nodes 200"]
     );
-    assert_eq!(names(Group::sides([&small], [&large]).unwrap())[1], "B (leasehold, nodes 200)");
-    assert!(matches!(Group::sides([&small, &large], [&large]), Err(NotComparable::Loads(_))));
+    assert_eq!(names(Group::sides([&small], [&large], None).unwrap())[1], "B (leasehold, nodes 200)");
+    assert!(matches!(Group::sides([&small, &large], [&large], None), Err(NotComparable::Loads(_))));
     large.parameters.hold_us = 9_000;
     let refusal = check_same_workload(&[&small, &large], &nodes).unwrap_err().to_string();
     assert!(refusal.ends_with("or add --vary hold,nodes"), "{refusal}");
@@ -144,7 +144,7 @@ fn a_lock_that_refuses_one_in_fifty_has_no_p99() {
     let (fast, mut refusing) = (runs(&[5_000.0]), runs(&[1_000.0]));
     refusing[0].granted = refusing[0].attempted * 98 / 100;
     let text = compare(&groups(&fast, &refusing));
-    assert!(text.lines().next().unwrap().ends_with("p99 no bound (undecided)."), "{text}");
+    assert!(text.lines().next().unwrap().ends_with("p99 no bound."), "{text}");
     assert!(text.contains(" without a bound, undecided |"), "{text}");
 }
 
@@ -152,15 +152,15 @@ fn a_lock_that_refuses_one_in_fifty_has_no_p99() {
 fn each_lock_of_a_side_is_compared_with_itself() {
     let with = |lock: &str| Run { lock: lock.to_owned(), ..run() };
     let (before, after) = ([with("quorum"), with("setnx")], [with("setnx"), with("quorum")]);
-    let four = Group::sides(&before, &after).unwrap();
+    let four = Group::sides(&before, &after, None).unwrap();
     let compared: Vec<_> = pairs(&four).iter().map(|(a, b)| (a.name.clone(), b.name.clone())).collect();
     let pair = |lock: &str| (format!("A ({lock})"), format!("B ({lock})"));
     assert_eq!(compared, [pair("leasehold"), pair("SET NX PX")]);
     assert!(
-        matches!(Group::sides(&before, &after[..1]), Err(NotComparable::Locks(lock)) if lock == "leasehold")
+        matches!(Group::sides(&before, &after[..1], None), Err(NotComparable::Locks(lock)) if lock == "leasehold")
     );
     assert_eq!(
-        Group::sides(&before[..1], &after[..1]).unwrap()[1].name,
+        Group::sides(&before[..1], &after[..1], None).unwrap()[1].name,
         "SET NX PX",
         "one lock against another"
     );

@@ -1,9 +1,9 @@
 //! A run is safe only if it could have found that it is not.
 
-use super::run;
+use super::{compare, run};
 use crate::checker::{Count, Undecided};
 use crate::report::Run;
-use crate::report::comparison::{Group, Threshold, compare};
+use crate::report::comparison::{Group, Threshold};
 use crate::report::verdict::{Exit, verdicts};
 
 fn assert_not_shown(run: &Run, why: &str, exit: Exit) {
@@ -36,7 +36,7 @@ fn undecided_grants_alone_change_nothing() {
 fn holds_within_the_error_of_the_clocks_show_nothing_on_any_machine() {
     assert_not_shown(&merged(2_000.0), "no overlap could exceed", Exit::NotShown);
     assert_eq!(Exit::of(&Run { valid: false, ..merged(2_000.0) }), Exit::NotShown);
-    assert_eq!(Exit::of(&Run { complete: false, ..merged(2_000.0) }), Exit::Invalid);
+    assert_eq!(Exit::of(&Run { complete: false, ..merged(2_000.0) }), Exit::Undecided);
 }
 
 #[test]

@@ -144,7 +144,7 @@ fn a_rule_that_asks_for_an_improvement_fails_without_one() {
 #[test]
 fn a_change_that_passes_as_noise_is_told() {
     let (a, b) = (runs(&[1_000.0, 1_500.0]), runs(&[1_400.0, 1_900.0]));
-    let groups = Group::sides(&a, &b).unwrap();
+    let groups = Group::sides(&a, &b, None).unwrap();
     let doubt = |rule: &str| rule.parse::<Threshold>().unwrap().doubt(&groups[0], &groups[1]);
     assert!(
         doubt("p99 > +10%").unwrap().starts_with("passed as noise: p99 > +10%: B (leasehold) changed by +33")
@@ -157,8 +157,9 @@ fn an_invalid_run_decides_only_what_its_delay_cannot_change() {
     let (valid, late) = ([run()], [sent_late()]);
     assert!(fails("p99 > 12ms", &valid, &late));
     assert_eq!(missed("p99 > 2s", &valid, &late), None);
+    assert_eq!(missed("p50 > 12ms", &valid, &late), None, "the lag is included");
     for (rule, a, b) in
-        [("p50 > 12ms", &valid, &late), ("p99 > +1%", &valid, &late), ("p99 > +1%", &late, &valid)]
+        [("p90 > 27ms", &valid, &late), ("p99 > +1%", &valid, &late), ("p99 > +1%", &late, &valid)]
     {
         let found = missed(rule, a, b);
         assert!(

@@ -165,6 +165,11 @@ fn tables_are_read_in_the_forms_that_tools_print() {
         "Value;Percentile;TotalCount\n;;\n0,5;0;1\n2,25;1,0;4\n;;",
         "Value;Percentile;TotalCount\n0.5;0.0;1\n2.25;1.0;4",
         "Value,Percentile,TotalCount\nms,share,samples\n0.5,0,1\n2.25,1,4",
+        "value,percentile,totalcount\n0.5,0,1\n2.25,1,4",
+        "TOTAL COUNT,VALUE,PERCENTILE\n1,0.5,0\n4,2.25,1",
+        " Percentile , Value ,TotalCount\n0 ,0.5,1\n 1, 2.25 , 4 ",
+        ",1/(1-Percentile),Value,Percentile,TotalCount\n0,1.00,0.5,0,1\n1,inf,2.25,1,4",
+        "Percentile\tValue (ms)\tTotal Count\n0\t0,5\t1\n1,0\t2,25\t4",
         "Value,Percentile,TotalCount\r0.5,0,1\r2.25,1,4\r",
     ] {
         assert_eq!(series(text), expected, "{text}");
@@ -173,6 +178,15 @@ fn tables_are_read_in_the_forms_that_tools_print() {
     let tags: Vec<String> =
         series(&format!("{table}\n#[Max]\n{table}")).into_iter().map(|(tag, _)| tag).collect();
     assert_eq!(tags, ["table 1", "table 2"]);
+}
+
+#[test]
+fn the_head_of_a_table_may_state_its_unit() {
+    let table = |value: &str| format!("{value}  Percentile  TotalCount  1/(1-Percentile)\n1.0 1.0 4 inf\n");
+    let unit = |value: &str| parse(&table(value)).unwrap().head_unit.map(TimeUnit::name);
+    let units = ["Value(ms)", "value [us]", "Value (µs)", "value_ns", "Value", "Values"].map(unit);
+    assert_eq!(units, [Some("ms"), Some("us"), Some("us"), Some("ns"), None, None]);
+    assert!(refusal(&(table("Value(ms)") + &table("Value(us)"))).contains("line 3: its unit is not"));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests results, verdicts and comparisons with artificial runs.
 
+mod answers;
+mod busy_machine;
 mod compare;
 mod doubts;
 mod environment;
@@ -13,10 +15,13 @@ mod verdict;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+use super::Objection;
+use super::comparison::Group;
 use super::run::{
     Bounds, Environment, Failures, FaultParameters, LatencyTable, Parameters, Renewals, Run, SCHEMA, Server,
     ServerInfo, Usage,
 };
+use super::table::Layout;
 use crate::checker::{Checker, Contention, Event, GrantRecord, Machines, ReleaseOutcome, Safety};
 use crate::measure::{Interval, Latency, Phase, Slack, Timeline, new_histogram};
 
@@ -135,9 +140,11 @@ fn run() -> Run {
         prefix: String::new(),
         valid: true,
         invalid_because: Vec::new(),
+        invalid_codes: Some(Vec::new()),
         valid_percentiles: Vec::new(),
         safe: None,
         complete: true,
+        intervals_by_due_time: true,
         offered_per_s: 2_000.0,
         achieved_per_s: 1_998.7,
         granted_in_time: Some(59_961),
@@ -177,6 +184,7 @@ fn run() -> Run {
             other_cpu_s: Some(0.5),
             others_share: Some(0.01),
             steal_share: None,
+            machine_share: None,
             client_rss_mib: 180.0,
             request_bytes: None,
         },
@@ -200,6 +208,7 @@ fn runs(p99s_us: &[f64]) -> Vec<Run> {
 fn sent_late() -> Run {
     let mut run = run();
     run.invalid_because = vec!["acquisitions were sent late: p99 is 3.000 ms".to_owned()];
+    run.invalid_codes = Some(vec![Objection::SentLate]);
     run.latency_us.send_lag = Some(Latency { p99: Some(3e3), p999: Some(200e3), ..Latency::default() });
     run.latency_us.acquire = Latency {
         p50: Some(1e3),
@@ -209,4 +218,9 @@ fn sent_late() -> Run {
         ..Latency::default()
     };
     run.judged()
+}
+
+/// The comparison as it is written to a file.
+fn compare(groups: &[Group<'_>]) -> String {
+    super::comparison::compare(groups, Layout::File)
 }

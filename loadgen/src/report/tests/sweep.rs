@@ -16,12 +16,14 @@ fn each_lock_has_its_spread_and_invalid_figures_are_marked() {
     runs.extend([at("quorum", 200.0, 1_000.0), at("setnx", 100.0, 500.0), at("setnx", 200.0, 700.0)]);
     // One lock refuses a tenth, and a busy machine has spoilt a run of each.
     runs[4].granted = runs[4].attempted * 9 / 10;
-    (runs[3].valid, runs[6].valid) = (false, false);
+    for at in [3, 6] {
+        (runs[at].valid, runs[at].invalid_because) = (false, vec!["other processes used 60 %".to_owned()]);
+    }
     let sweep = Sweep::new(Axis::Rate, &runs);
     let table = &sweep.tables()[0];
     assert_eq!(table.rows[0], ["100/s", "1.000 (0.900 to 1.200)", "0.500 (0.500 to 0.500)"]);
-    assert_eq!(table.rows[1], ["200/s", "not served", "0.700 (0.700 to 0.700), INVALID"]);
-    assert!(sweep.gap().unwrap().starts_with("INVALID: SET NX PX at 200/s has no valid run"));
+    assert_eq!(table.rows[1], ["200/s", "not served", "0.700 (0.700 to 0.700)*"]);
+    assert!(sweep.gap().unwrap().starts_with("SET NX PX at 200/s is undecided"));
     let chart = sweep.svg();
     assert!(chart.contains("✕ more than 1 % not granted") && !chart.contains("NaN"), "{chart}");
     assert_eq!(
@@ -29,15 +31,15 @@ fn each_lock_has_its_spread_and_invalid_figures_are_marked() {
         (3, 1)
     );
     let ours = Sweep::new(Axis::Rate, &runs[..5]);
-    assert!(chart.contains("○ INVALID") && !ours.svg().contains("INVALID") && ours.gap().is_none());
+    assert!(chart.contains("○ may be off") && !ours.svg().contains("○") && ours.gap().is_none());
 }
 
 #[test]
 fn a_long_p99_is_unaffected_by_a_short_delay() {
     let runs = [sent_late()];
     let sweep = Sweep::new(Axis::Rate, &runs);
-    assert_eq!(sweep.tables()[0].rows[0][1], "1115.0 (1115.0 to 1115.0), unaffected");
-    assert!(!sweep.svg().contains("INVALID"));
+    assert_eq!(sweep.tables()[0].rows[0][1], "1115.0 (1115.0 to 1115.0)");
+    assert!(!sweep.svg().contains("○") && sweep.gap().is_none());
 }
 
 #[test]
@@ -45,7 +47,7 @@ fn a_run_with_too_few_samples_is_not_called_invalid() {
     let mut runs = [run()];
     runs[0].latency_us.acquire.p99 = None;
     let sweep = Sweep::new(Axis::Rate, &runs);
-    assert!(sweep.gap().unwrap().starts_with("INCOMPLETE: leasehold at 2000/s has too few acquisitions"));
+    assert!(sweep.gap().unwrap().starts_with("leasehold at 2000/s has too few acquisitions"));
     assert!(sweep.svg().contains("points are missing") && !sweep.svg().contains("NaN"));
 }
 

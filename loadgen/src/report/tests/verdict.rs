@@ -3,8 +3,8 @@ use hdrhistogram::Histogram;
 use super::{run, safety, sent_late};
 use crate::measure::{Latency, new_histogram};
 use crate::report::summary::{latencies, remarks};
-use crate::report::verdict::{Conditions, Exit, verdicts};
-use crate::report::{Bounds, FailureCause, Outage, OutageKind, Run, summary};
+use crate::report::verdict::{Exit, verdicts};
+use crate::report::{Bounds, Conditions, FailureCause, Outage, OutageKind, Run, summary};
 
 /// A thousand samples with the same value.
 fn all(ns: u64) -> Histogram<u64> {
@@ -19,7 +19,11 @@ const fn quiet<'a>(send_lag: &'a Histogram<u64>, acquire: &'a Histogram<u64>) ->
 }
 
 fn objections(due: u64, sent: u64, lag_ns: u64, acquire_ns: u64) -> Vec<String> {
-    Conditions { due, sent, ..quiet(&all(lag_ns), &all(acquire_ns)) }.objections()
+    sentences(Conditions { due, sent, ..quiet(&all(lag_ns), &all(acquire_ns)) })
+}
+
+fn sentences(conditions: Conditions<'_>) -> Vec<String> {
+    conditions.objections().into_iter().map(|(_, sentence)| sentence).collect()
 }
 
 /// The summary, with each line break as a space.
@@ -75,7 +79,7 @@ fn a_hundredth_of_the_load_may_be_missing_and_no_more() {
 #[test]
 fn other_processes_may_use_a_quarter_of_the_processors() {
     let (lag, acquire) = (all(0), all(1_000_000));
-    let judged = |others_share| Conditions { others_share, ..quiet(&lag, &acquire) }.objections();
+    let judged = |others_share| sentences(Conditions { others_share, ..quiet(&lag, &acquire) });
     assert!(judged(None).is_empty() && judged(Some(0.25)).is_empty());
     assert_eq!(
         judged(Some(0.4)),
@@ -85,16 +89,14 @@ fn other_processes_may_use_a_quarter_of_the_processors() {
     let own = Conditions { due: 9, others_share: Some(0.4), ..quiet(&late, &acquire) };
     for (conditions, count) in [(own, 3), (Conditions { given_servers: true, ..own }, 2)] {
         assert_eq!(conditions.objections().len(), count);
-        assert!(
-            conditions.objections().iter().all(|why| why.ends_with("; repeat the run on a quiet machine"))
-        );
+        assert!(sentences(conditions).iter().all(|why| why.ends_with("; repeat the run on a quiet machine")));
     }
 }
 
 #[test]
 fn the_exit_status_is_the_documented_number() {
-    let codes =
-        [Exit::Fine, Exit::Usage, Exit::Missed, Exit::NotShown, Exit::Unsafe, Exit::Invalid].map(Exit::code);
+    let codes = [Exit::Fine, Exit::Usage, Exit::Missed, Exit::NotShown, Exit::Unsafe, Exit::Undecided]
+        .map(Exit::code);
     assert_eq!(codes, [0, 1, 2, 2, 3, 4]);
 }
 
@@ -108,8 +110,8 @@ fn each_verdict_sets_the_exit_status() {
     assert_eq!(exit(|_| {}), Exit::Fine, "a refused stale write is safe");
     assert_eq!(exit(|run| run.granted = 1_800), Exit::Missed, "3 % granted");
     assert_eq!(exit(|run| run.bounds.max_p99_us = Some(1.0)), Exit::Missed);
-    assert_eq!(exit(|run| run.valid = false), Exit::Invalid);
-    assert_eq!(exit(|run| run.complete = false), Exit::Invalid);
+    assert_eq!(exit(|run| run.valid = false), Exit::Undecided);
+    assert_eq!(exit(|run| run.complete = false), Exit::Undecided);
     assert_eq!(exit(|run| run.safety = safety(None)), Exit::Unsafe, "an accepted stale write is not");
     assert_eq!(exit(|run| (run.safety, run.valid) = (safety(None), false)), Exit::Unsafe, "whatever else");
 }
@@ -146,9 +148,12 @@ fn what_makes_a_run_unusable_comes_before_the_verdicts() {
     run.valid = false;
     run.invalid_because = vec!["the machine was busy".to_owned()];
     let legend = "A time with * may be off for that. Counts hold on any machine.";
-    assert!(summary(&run).contains(&format!("\nINVALID: the machine was busy\n{legend}\n\nserved yes")));
+    let status = "So the run is undecided (status 4).";
+    assert!(
+        summary(&run).contains(&format!("\nWarning: the machine was busy\n{legend}\n{status}\n\nserved yes"))
+    );
     run.complete = false;
-    assert!(summary(&run).contains("\nINCOMPLETE: "));
+    assert!(summary(&run).contains("\nThe run ended early."));
 }
 
 #[test]
@@ -243,7 +248,7 @@ fn a_busy_machine_is_named_instead_of_the_lock_also_in_a_valid_run() {
     run.usage.others_share = Some(0.6);
     let text = unwrapped(&run);
     assert!(!text.contains("sustains") && text.contains("this machine was busy"), "{text}");
-    assert_eq!((run.clone().judged().valid, Exit::of(&run)), (true, Exit::Missed));
+    assert_eq!((run.clone().judged().valid, Exit::of(&run)), (true, Exit::Undecided));
 }
 
 #[test]
@@ -261,7 +266,6 @@ fn a_busy_host_marks_the_times_and_keeps_the_status() {
 #[test]
 fn each_percentile_is_judged_against_the_delay() {
     let mut late = sent_late();
-    assert_eq!(Exit::of(&late), Exit::Invalid);
     assert_eq!(late.valid_percentiles, ["p99"], "p99.9 has its own delay of 200 ms");
     late.latency_us.acquire.count = 1;
     let cells = &latencies(&late).rows[0];

@@ -29,6 +29,8 @@ use outages::OutageLog;
 const COLUMNS_MAX: u64 = 60;
 /// The most distinct causes to count. Further ones are ignored.
 const CAUSES_MAX: usize = 200;
+/// The most steps in which the checker would reach the present.
+const STEPS_BEHIND_MAX: u64 = 8;
 
 /// The records of a run. `summary` turns them into its results.
 pub(crate) struct RunRecorder {
@@ -39,6 +41,8 @@ pub(crate) struct RunRecorder {
     pub(super) interrupted: bool,
     pub(super) checker: Checker,
     watermarks: Watermarks,
+    /// The last horizon that the checker got.
+    horizon_ns: u64,
     /// Only kept if several machines share the run.
     history: Option<HistoryWriter>,
     faults: Vec<ActualFault>,
@@ -99,6 +103,7 @@ impl RunRecorder {
             interrupted: false,
             checker: Checker::new(Machines::ONE),
             watermarks,
+            horizon_ns: start_ns,
             history,
             faults: Vec::new(),
             timeline: Timeline::default(),
@@ -138,8 +143,10 @@ impl RunRecorder {
                 for (at_ns, causes) in std::mem::take(&mut progress.not_voting) {
                     self.votes_changed(&causes, at_ns);
                 }
-                self.watermarks.report(worker, progress.low_ns);
-                self.workers.insert(worker, progress);
+                self.workers.insert(worker, *progress);
+            }
+            Report::Horizon(low_ns) => {
+                self.watermarks.report(worker, low_ns);
                 self.advance();
             }
             Report::Done(usage) => self.usage.push(usage),
@@ -252,11 +259,17 @@ impl RunRecorder {
         self.workers.values().map(of).sum()
     }
 
+    /// When the latest counts of a worker were taken.
+    pub(crate) fn reported_ns(&self) -> u64 {
+        self.workers.values().map(|worker| worker.at_ns).fold(self.start_ns, u64::max)
+    }
+
     /// The counts of all workers.
     pub(crate) fn counts(&self) -> Counts {
         Counts {
             sent: self.sum(|worker| worker.counts.sent),
             not_sent: self.sum(|worker| worker.counts.not_sent),
+            grants: self.sum(|worker| worker.counts.grants),
             renewals: self.sum(|worker| worker.counts.renewals),
             renewed: self.sum(|worker| worker.counts.renewed),
             renewed_by_grace: self.sum(|worker| worker.counts.renewed_by_grace),
@@ -303,8 +316,12 @@ impl RunRecorder {
         }
     }
 
+    /// Each step of the checker looks at all that it has to keep. So the further it is behind, the longer are its steps.
     fn advance(&mut self) {
-        if let Some(horizon_ns) = self.watermarks.horizon_ns() {
+        let Some(horizon_ns) = self.watermarks.horizon_ns() else { return };
+        if horizon_ns.saturating_sub(self.horizon_ns) > now_ns().saturating_sub(horizon_ns) / STEPS_BEHIND_MAX
+        {
+            self.horizon_ns = horizon_ns;
             self.note(Event::Horizon(horizon_ns));
         }
     }

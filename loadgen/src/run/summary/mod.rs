@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use crate::checker::{Count, Violations};
 use crate::measure::{Delays, Phase, RenewalRate};
 use crate::report::{
-    Bounds, Conditions, Environment, ExtraFiles, FaultParameters, LatencyTable, Parameters, Record, Renewals,
-    Run, SCHEMA, Usage, rfc3339, shareable_command,
+    Bounds, Conditions, Environment, ExtraFiles, FaultParameters, LatencyTable, Objection, Parameters,
+    Record, Renewals, Run, SCHEMA, Usage, rfc3339, shareable_command,
 };
 use crate::run::recorder::RunRecorder;
 use crate::run::schedule::Schedule;
@@ -67,8 +67,8 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
         others_share: usage.others_share,
         given_servers,
     };
-    let invalid_because: Vec<String> =
-        conditions.objections().into_iter().chain(recorder.troubles.iter().cloned()).collect();
+    let troubles = recorder.troubles.iter().map(|trouble| (Objection::Trouble, trouble.clone()));
+    let (invalid_codes, invalid_because) = conditions.objections().into_iter().chain(troubles).unzip();
     let run = Run {
         schema: SCHEMA,
         command: shareable_command(shown_arguments()),
@@ -85,9 +85,11 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
         prefix: plan.prefix.clone(),
         valid: false,
         invalid_because,
+        invalid_codes: Some(invalid_codes),
         valid_percentiles: Vec::new(),
         safe: None,
         complete: !recorder.interrupted,
+        intervals_by_due_time: true,
         offered_per_s: per_second(due, length),
         achieved_per_s: per_second(recorder.granted_in_time, length),
         granted_in_time: Some(recorder.granted_in_time),

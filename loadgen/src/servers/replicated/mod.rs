@@ -100,8 +100,10 @@ impl Cluster for Replicated {
     fn describe(&self) -> String {
         let program = self.pairs[0].primary().program().to_string();
         match self.directory {
-            Directory::Addresses(_) => format!("three of {program} with replicas, behind stable addresses"),
-            Directory::Sentinel(_) => format!("three of {program} with replicas, under a Sentinel"),
+            Directory::Addresses(_) => {
+                format!("three primaries of {program} with replicas, behind stable addresses")
+            }
+            Directory::Sentinel(_) => format!("three primaries of {program} with replicas, under a Sentinel"),
             Directory::Cluster { .. } => {
                 format!("a cluster of {program} with four primaries and their replicas")
             }

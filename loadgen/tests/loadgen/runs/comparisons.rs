@@ -28,7 +28,12 @@ fn runs_are_compared_and_other_workloads_only_on_request() {
     }
     let compare = |rest: &str| loadgen_in(here.path(), &format!("compare {rest}"));
     let (status, text) = compare("a -- b --fail-if exclusion_violations>0");
-    assert!(status == 0 && text.starts_with("SET NX PX was safe, granted "), "{text}");
+    assert!(
+        status == 0
+            && text.starts_with("b (leasehold): ")
+            && text.contains("\na (SET NX PX) was safe, granted "),
+        "{text}"
+    );
     assert_eq!(compare("a b --fail-if granted<101%").0, 2);
     assert_eq!(compare("a b --fail-if granted<99").0, 1);
     assert_eq!(figure(&compare("a b --json").1, "SET NX PX", "granted")["lock"], "setnx");
@@ -37,7 +42,10 @@ fn runs_are_compared_and_other_workloads_only_on_request() {
     let (status, text) = compare("a c");
     assert!(status == 1 && text.ends_with("or add --vary nodes"), "{text}");
     let (status, text) = compare("a c --vary nodes --fail-if exclusion_violations>1");
-    assert!(status == 2 && text.contains("MISSED: exclusion_violations > 1: none, nodes 9 has "), "{text}");
+    assert!(
+        status == 2 && text.contains("MISSED: exclusion_violations > 1: c (none, nodes 9) has "),
+        "{text}"
+    );
 }
 
 #[test]
@@ -58,7 +66,12 @@ fn folders_of_suites_are_searched_and_a_regression_in_them_fails() {
     }
     let loadgen = |args: &str| loadgen_in(here.path(), args);
     let (status, text) = loadgen("compare before after --fail-if p99>+10%");
-    assert!(status == 2 && text.contains("B (SET NX PX), 5 runs"), "{text}");
+    assert!(
+        status == 2 && text.starts_with("after: p99 is 6.9 times that of before; the ranges overlap\n"),
+        "{text}"
+    );
+    assert!(loadgen("compare before/suite-0 after/suite-0").1.starts_with("after/suite-0: "));
+    assert!(loadgen("compare before/suite-0 before/suite-1 -- after").1.contains(" before, 5 runs |"));
     assert_eq!(
         loadgen("compare after/suite-0 after/suite-1 after/suite.txt -- before --fail-if p99>+10%").0,
         0
@@ -150,6 +163,23 @@ fn the_unit_of_other_tools_is_asked_for() {
 }
 
 #[test]
+fn only_a_unit_that_contradicts_its_own_file_is_refused() {
+    let here = tempfile::tempdir().unwrap();
+    fs::write(here.path().join("vegeta"), table(2, 12).replace("Value", "Value(ms)")).unwrap();
+    fs::write(here.path().join("other"), table(1_000, 4_000)).unwrap();
+    let loadgen = |args: &str| loadgen_in(here.path(), args);
+    for units in ["us", "ms,us"] {
+        let (_, text) = loadgen(&format!("compare vegeta other --json --unit {units}"));
+        assert_eq!(["vegeta", "other"].map(|file| figure(&text, file, "p99")["value"].clone()), [12e3, 4e3]);
+    }
+    assert_eq!(["report vegeta", "report vegeta --unit ms"].map(|args| loadgen(args).0), [0, 0]);
+    for args in ["report vegeta --unit us", "compare vegeta other --unit us,us"] {
+        let (status, text) = loadgen(args);
+        assert!(status == 1 && text.contains("vegeta has its values in ms, not in us"), "{text}");
+    }
+}
+
+#[test]
 fn a_huge_file_or_count_is_refused() {
     let here = tempfile::tempdir().unwrap();
     fs::File::create(here.path().join("huge.hlog")).unwrap().set_len(1 << 36).unwrap();
@@ -182,7 +212,10 @@ fn a_fixed_bound_judges_a_tag_that_the_baseline_lacks() {
 fn any_percentile_of_a_run_comes_from_its_log() {
     let run = Run::of(&format!("--lock setnx --memory --hold 20ms {LOAD}"));
     let here = tempfile::tempdir().unwrap();
-    copy_run(&run, &here.path().join("a"), |json| set_valid(json, true));
+    copy_run(&run, &here.path().join("a"), |json| {
+        set_valid(json, true);
+        json["latency_us"]["send_lag"]["p90"] = 0.into();
+    });
     let compare = |rest: &str| loadgen_in(here.path(), &format!("compare a a --json --html a.html {rest}"));
     let (status, text) = compare("--fail-if p75>1us");
     assert_eq!(status, 2, "{text}");

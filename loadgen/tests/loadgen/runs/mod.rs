@@ -1,5 +1,6 @@
 //! How a run depends on its seed, and which results it writes.
 
+mod answers;
 mod comparisons;
 mod conditions;
 mod latency;
@@ -100,13 +101,11 @@ fn a_bound_on_p99_needs_samples_and_granted_acquisitions() {
         let output =
             command(&format!("run {load} {rest}")).arg("--out").arg(results.path()).output().unwrap();
         let summary = text(&output.stdout);
-        // A busy machine changes the status, and not the verdict.
-        assert!(summary.contains(&format!("\nfast   {verdict}")), "{rest}: {summary}");
-        assert_eq!(
-            output.status.code(),
-            Some(if summary.contains("\nINVALID: ") { 4 } else { status }),
-            "{summary}"
-        );
+        // A busy machine may put a miss in doubt, but never a pass.
+        let is_close = status == 2 && summary.contains("\nfast   -    undecided: p99 ");
+        assert!(is_close || summary.contains(&format!("\nfast   {verdict}")), "{rest}: {summary}");
+        let is_in_doubt = is_close || (status == 2 && summary.contains("(status 4)"));
+        assert_eq!(output.status.code(), Some(if is_in_doubt { 4 } else { status }), "{summary}");
     }
 }
 
@@ -163,5 +162,7 @@ fn copy_run(run: &Run, to: &Path, change: impl FnOnce(&mut serde_json::Value)) {
 fn set_valid(json: &mut serde_json::Value, valid: bool) {
     json["valid"] = valid.into();
     json["usage"]["steal_share"] = 0.into();
+    json["usage"]["others_share"] = 0.into();
+    json["invalid_codes"] = (!valid).then_some("busy_machine").into_iter().collect();
     json["invalid_because"] = (!valid).then_some("other processes used 60 %").into_iter().collect();
 }

@@ -40,7 +40,7 @@ fn a_browser_draws_the_charts_of_a_run_a_comparison_and_a_log() {
         assert_eq!(status, 0, "{printed}");
     }
     let of_run = ["served", "fast", "safe", "stale writes accepted", "class=\"lifeline\""];
-    let of_runs = [">difference<", "B (none), may be off", ">refused, A (none)<", r#""name":"pause-node""#];
+    let of_runs = [">difference<", "b, may be off", ">refused, a<", r#""name":"pause-node""#];
     for (page, charts, parts) in
         [("a/report.html", 3, &of_run[..]), ("runs.html", 3, &of_runs), ("logs.html", 1, &["a: hold"])]
     {

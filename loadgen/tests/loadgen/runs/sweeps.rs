@@ -23,7 +23,10 @@ fn every_lock_has_a_point_at_every_rate_even_on_a_busy_machine() {
     let args = format!("rates {QUICK} --locks quorum,setnx --rates 600,1200 --duration 1s --wait 30s");
     let (status, printed) = loadgen_in(here.path(), &args);
     let runs = runs(here.path());
-    assert_eq!(status, if runs.iter().all(|run| run["valid"] == true) { 0 } else { 4 }, "{printed}");
+    assert_eq!(status, if printed.contains(" is undecided: ") { 4 } else { 0 }, "{printed}");
+    assert!(
+        status == 0 || runs.iter().any(|run| run["valid"] == false || run["granted"] != run["attempted"])
+    );
     for parameters in runs.iter().map(|run| &run["parameters"]) {
         let duration_ms = if parameters["rate_per_s"] == 600.0 { 2_000 } else { 1_000 };
         assert_eq!((count(&parameters["duration_ms"]), count(&parameters["keys"])), (duration_ms, 5_000));

@@ -1,0 +1,109 @@
+//! `loadgen capacity`: finds the highest rate that a lock sustains.
+//!
+//! - `search`: what the runs say about each rate, and which rate comes next. `answer`: the result, in words.
+
+mod answer;
+mod search;
+#[cfg(test)]
+mod tests;
+
+use std::fs;
+use std::io::stdout;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use clap::Args;
+
+use super::options::{CommonArgs, LockParser, exit_status};
+use super::sweep::is_stated;
+use crate::locks::Driver;
+use crate::report::table::Layout;
+use crate::report::{self, Axis, Exit, Run, Sweep, compact_utc, save_run};
+use crate::run::{Plan, Watch, execute, long_enough};
+use crate::scenario::duration;
+use crate::system::process::Interrupts;
+use crate::system::{Error, was_interrupted};
+use search::{Outcome, Search};
+
+const RATE_FIRST: f64 = 250.0;
+/// The length of one run, unless the command line or the scenario sets it.
+const DURATION: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Args)]
+#[command(after_help = concat!("\
+Examples:
+  loadgen capacity --scenario peak-load --max-p99 12ms
+  loadgen capacity --lock rslock --skew hot:0.9 --rate 100
+
+The search overloads the servers on purpose, so give --endpoints only spare ones. Rates that are too high are no \
+error.
+
+", exit_status!()))]
+pub(crate) struct CapacityArgs {
+    /// The lock to drive
+    #[arg(long, value_parser = LockParser, default_value = "leasehold")]
+    pub(crate) lock: Driver,
+    /// The 99th percentile of acquisitions must not be over this
+    #[arg(long, value_name = "TIME", default_value = "12ms", value_parser = duration)]
+    pub(crate) max_p99: Duration,
+    #[command(flatten)]
+    pub(crate) common: CommonArgs,
+}
+
+pub(crate) fn run(args: &CapacityArgs) -> Result<Exit, Error> {
+    let CommonArgs { load, seed, servers, out, watch } = &args.common;
+    report::check_writable(out)?;
+    let mut scenario = load.scenario()?;
+    if !is_stated(load, &scenario, "rate") {
+        scenario.load.rate_per_s = RATE_FIRST;
+    }
+    // A scenario's own length stays, because its faults are timed for it.
+    let length = (load.duration.is_some() || !is_stated(load, &scenario, "duration"))
+        .then(|| load.duration.unwrap_or(DURATION));
+    let plan = load.plan_of(scenario, servers, args.lock, *seed)?;
+    let folder = out.join(format!("{}-capacity-{}-{seed}", compact_utc(SystemTime::now()), args.lock));
+    fs::create_dir_all(&folder)?;
+    let watch = watch.start(servers)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut runs = Vec::new();
+    let outcome = runtime.block_on(measure(args, plan, length, &folder, &watch, &mut runs));
+    if runs.is_empty() {
+        // If the folder holds a part of a run, it stays.
+        fs::remove_dir(&folder).unwrap_or_default();
+        return outcome.map(|()| Exit::Usage);
+    }
+    let (search, chart) = (Search::of(&runs), folder.join("capacity.svg"));
+    println!("{}", answer::text(&search, Layout::of(&stdout())));
+    fs::write(folder.join("capacity.txt"), answer::text(&search, Layout::File))?;
+    fs::write(&chart, Sweep::new(Axis::Rate, &runs).svg())?;
+    eprintln!("results: {}\nchart:   {}", folder.display(), chart.display());
+    // The search is expected to find rates that are too high, so they are not an error.
+    let is_undecided = was_interrupted(outcome)? || !search.has_answer();
+    Ok(Exit::about_safety(&runs).unwrap_or(if is_undecided { Exit::Undecided } else { Exit::Fine }))
+}
+
+/// Runs last `length`, or longer if a p99 needs it. Without one, they keep the plan's.
+async fn measure(
+    args: &CapacityArgs,
+    mut plan: Plan,
+    length: Option<Duration>,
+    folder: &Path,
+    watch: &Watch,
+    runs: &mut Vec<Run>,
+) -> Result<(), Error> {
+    let mut interrupts = Interrupts::new()?;
+    let mut next = Some(plan.load.rate_per_s);
+    while let Some(rate_per_s) = next {
+        let repeat = runs.iter().filter(|run| run.parameters.rate_per_s == rate_per_s).count();
+        plan.seed = args.common.seed.wrapping_add(repeat as u64);
+        plan.load.rate_per_s = rate_per_s;
+        plan.load.duration = length.map_or(plan.load.duration, |length| long_enough(length, rate_per_s));
+        let servers = args.common.servers.start(&plan)?;
+        let mut record = execute(&plan, &servers, Some(args.max_p99), watch, &mut interrupts).await?;
+        save_run(&mut record, folder)?;
+        watch.tell(format_args!("{rate_per_s}/s: {}\n", Outcome::of(&record.run)));
+        runs.push(record.run);
+        next = Search::of(runs).next_rate();
+    }
+    Ok(())
+}

@@ -1,0 +1,77 @@
+//! The first line of a comparison: what became of p99, and what else has changed.
+
+use std::collections::BTreeSet;
+
+use super::workload::changes;
+use super::{Group, Metric, RUNS_MIN, Side, ends, median, pairs};
+use crate::report::table::listed;
+
+/// A line for each group that has a baseline.
+pub(crate) fn answers(groups: &[Group<'_>]) -> Vec<String> {
+    pairs(groups).into_iter().map(|(before, after)| answer(before, after)).collect()
+}
+
+fn answer(before: &Group<'_>, after: &Group<'_>) -> String {
+    // Speed is worth nothing then.
+    let safety = after.is_unsafe().then(|| "NOT safe".to_owned());
+    let parts = [safety, Some(speed(before, after)), ranges(before, after), changed(before, after)];
+    let busy = may_be_the_machine(before, after).then(|| "a busy machine may be the cause".to_owned());
+    format!("{}: {}", after.name, parts.into_iter().flatten().chain(busy).collect::<Vec<_>>().join("; "))
+}
+
+fn p99_us(group: &Group<'_>) -> Option<f64> {
+    median(&group.reading(&Metric::P99).values)
+}
+
+fn speed(before: &Group<'_>, after: &Group<'_>) -> String {
+    let name = &before.name;
+    let Some((from_us, to_us)) = p99_us(before).zip(p99_us(after)) else {
+        return format!("too few acquisitions to compare p99 with that of {name}");
+    };
+    let factor = to_us / from_us;
+    let digits = match factor {
+        _ if !factor.is_normal() => {
+            let [from, to] = [from_us, to_us].map(|us| Metric::P99.show(us));
+            return format!("p99 has {to}, and that of {name} has {from}");
+        }
+        10.0.. => 0,
+        2.0.. => 1,
+        0.1.. => 2,
+        0.01.. => 3,
+        _ => 5,
+    };
+    format!("p99 is {factor:.digits$} times that of {name}")
+}
+
+/// With fewer runs, ranges are often apart by chance.
+fn ranges(before: &Group<'_>, after: &Group<'_>) -> Option<String> {
+    let [a, b] = [before, after].map(|group| group.reading(&Metric::P99).values);
+    let ((a_least, a_most), (b_least, b_most)) = (ends(&a), ends(&b));
+    let text = match a.len().min(b.len()) {
+        0 => return None,
+        1..RUNS_MIN => "five runs a side would tell more",
+        _ if a_most < b_least || b_most < a_least => "the ranges do not overlap",
+        _ => "the ranges overlap",
+    };
+    Some(text.to_owned())
+}
+
+fn changed(before: &Group<'_>, after: &Group<'_>) -> Option<String> {
+    // Other locks have other settings anyway.
+    let first = before.runs.first().filter(|_| before.subject() == after.subject())?;
+    let names: BTreeSet<String> = after.runs.iter().flat_map(|run| changes(first, run)).collect();
+    let names: Vec<String> = names.into_iter().collect();
+    let verb = if names.len() == 1 { "differs" } else { "differ" };
+    (!names.is_empty()).then(|| format!("{} {verb}", listed(&names)))
+}
+
+/// Whether a p99 has a mark that could explain the difference. A send lag explains no more than its own length.
+fn may_be_the_machine(before: &Group<'_>, after: &Group<'_>) -> bool {
+    let explains = |group: &Group<'_>, other: &Group<'_>| {
+        let (runs, may_be_off) = group.shown_runs(&Metric::P99);
+        let least_us: Vec<f64> = runs.iter().filter_map(|run| run.without_lag_us(0.99)).collect();
+        let is_lag = median(&least_us) <= p99_us(other) && p99_us(other) <= p99_us(group);
+        may_be_off && (is_lag || runs.iter().any(|run| run.was_busy()))
+    };
+    explains(before, after) || explains(after, before)
+}

@@ -1,0 +1,64 @@
+//! The first line of a comparison, and its form in a terminal.
+
+use super::{runs, safety, sent_late};
+use crate::checker::Count;
+use crate::report::Run;
+use crate::report::comparison::{Group, answers, compare};
+use crate::report::table::Layout;
+
+const BEFORE_US: [f64; 5] = [900.0, 950.0, 1_000.0, 1_100.0, 1_200.0];
+
+fn sides<'a>(before: &'a [Run], after: &'a [Run]) -> Vec<Group<'a>> {
+    Group::sides(before, after, Some(&["before", "after"].map(str::to_owned))).unwrap()
+}
+
+fn answer(before: &[Run], after: &[Run]) -> String {
+    answers(&sides(before, after)).concat()
+}
+
+#[test]
+fn the_first_line_has_the_factor_the_ranges_and_what_differs() {
+    let (mut before, mut after) = (runs(&BEFORE_US), runs(&BEFORE_US.map(|us| us * 5.1)));
+    for (runs, value) in [(&mut before, "everysec"), (&mut after, "always")] {
+        for server in runs.iter_mut().filter_map(|run| run.environment.server.as_mut()) {
+            server.settings.insert("appendfsync".to_owned(), value.to_owned());
+        }
+    }
+    let expected = "after: p99 is 5.1 times that of before; the ranges do not overlap; appendfsync differs";
+    assert_eq!(answer(&before, &after), expected);
+    assert_eq!(answer(&before, &before), "after: p99 is 1.00 times that of before; the ranges overlap");
+    assert!(!answer(&before, &after[1..]).contains("ranges"));
+    after[0].usage.others_share = Some(0.6);
+    assert_eq!(answer(&before, &after), format!("{expected}; a busy machine may be the cause"));
+    after[1].safety = safety(None);
+    assert!(answer(&before, &after).starts_with("after: NOT safe; p99 is"));
+}
+
+#[test]
+fn a_send_lag_explains_only_a_difference_of_its_own_size() {
+    let after = |p99_us| {
+        let mut run = sent_late();
+        run.latency_us.acquire.p99 = Some(p99_us);
+        answer(&runs(&[1_000.0]), &[run])
+    };
+    assert!(after(3_900.0).contains("busy machine") && !after(4_100.0).contains("busy machine"));
+}
+
+#[test]
+fn any_number_of_groups_fits_a_terminal_with_one_warning_each_and_three_doubts() {
+    let mut one = sent_late();
+    one.usage.others_share = Some(0.6);
+    one.safety.exclusion_violations = Count::new(0, 7_200_000);
+    let locks = ["quorum", "leasehold-no-smoothing", "setnx", "redlock", &"x".repeat(90)];
+    let all: Vec<Run> =
+        locks.iter().flat_map(|lock| vec![Run { lock: (*lock).to_owned(), ..one.clone() }; 5]).collect();
+    for groups in [sides(&all[..5], &all[..5]), Group::by_lock(&all)] {
+        let text = compare(&groups, Layout::Terminal);
+        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+        assert_eq!(text.matches("Some times of").count(), groups.len(), "{text}");
+        assert!(
+            ["invalid", "unaffected", "claim"].iter().all(|word| !text.to_lowercase().contains(word)),
+            "{text}"
+        );
+    }
+}
