@@ -302,6 +302,11 @@ impl World<'_> {
         }
         let stamp = self.next_serial();
         let at = self.ring_at(host, wanted);
+        // A timer that is late already must not become late a second time: the client's driver handles what is overdue
+        // whenever it runs.
+        let this = &self.hosts[host];
+        let latest = this.timer.map(|(set, _)| this.clock.at(set).plus_ns(TIMER_LATE_NS_MAX));
+        let at = latest.filter(|latest| *latest >= self.now).map_or(at, |latest| at.min(latest));
         self.hosts[host].timer = Some((wanted, stamp));
         self.queue.plan(at, Event::Timer { host, stamp });
     }
