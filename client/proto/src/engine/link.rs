@@ -200,10 +200,16 @@ impl Link {
             return self.flights.is_empty() && probe_at <= now;
         }
         if now >= self.measure_at {
-            return self.flights.is_empty();
+            return self.awaited_len() == 0;
         }
         let limit = usize::try_from(self.round_trip_ns() / FLIGHT_NS).unwrap_or(FLIGHTS_MAX);
-        self.flights.len() < limit.clamp(FLIGHTS_MIN, FLIGHTS_MAX)
+        self.awaited_len() < limit.clamp(FLIGHTS_MIN, FLIGHTS_MAX)
+    }
+
+    /// The batches in flight over the current connection. Those of a broken one may end only with their timeout, and must
+    /// not hold renewals back meanwhile.
+    fn awaited_len(&self) -> usize {
+        self.flights.iter().filter(|flight| flight.epoch == self.session.epoch()).count()
     }
 
     /// When to try a silent endpoint again.
@@ -218,7 +224,7 @@ impl Link {
 
     /// Records a batch that is sent.
     pub(super) fn handle_sent(&mut self, now: Moment, mut flight: Flight) {
-        flight.is_measure = self.flights.is_empty() && flight.requests.len() <= MEASURE_LEN_MAX;
+        flight.is_measure = self.awaited_len() == 0 && flight.requests.len() <= MEASURE_LEN_MAX;
         self.sent_at = now;
         self.flights.push_back(flight);
     }

@@ -436,3 +436,18 @@ fn late_replies_double_the_time_until_one_is_in_time() {
     patience.handle_decision(1_000);
     assert_eq!(patience.wait_ns(100), 2_500, "and steady replies shorten it");
 }
+
+/// A call over a broken connection may end only with its timeout, which a short lease does not outlast.
+#[test]
+fn calls_over_a_broken_connection_hold_back_none_over_the_next() {
+    let mut world = World::connected();
+    world.command(acquire());
+    let broken = world.voters()[0];
+    world.hung.push(broken);
+    world.command(Command::Renew(LEASE));
+    world.connect(broken, Connection::Down("reset".into()));
+    world.hung.clear();
+    world.connect(broken, Connection::Up { epoch: 2 });
+    world.command(Command::Release(LEASE));
+    assert!(world.has_released(broken), "{:?}", world.run);
+}
