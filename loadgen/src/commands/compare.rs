@@ -117,7 +117,9 @@ fn compare_runs(
     let metrics = [&Metric::ALL[..], &further].concat();
     let layout = Layout::of(&stdout());
     let answers = if is_only_group { String::new() } else { layout.lines(answers(&groups)) + "\n" };
-    let text = answers + &compare(&groups, layout);
+    // In a terminal, the first line has scrolled away at the end.
+    let again = if layout == Layout::Terminal { format!("\n{}", answers.trim_end()) } else { String::new() };
+    let text = answers + &compare(&groups, layout) + &again;
     let findings = args.print(&groups, &checks, &metrics, &notes(&groups), &text);
     if let Some(html) = &args.html {
         write_comparison(paths, &groups, html)?;

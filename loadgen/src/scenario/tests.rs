@@ -42,7 +42,7 @@ fn errors_name_the_line_the_key_and_what_is_expected() {
         ("[[fault]]\nkind = \"pause-nodes\"\n", 2, ["pause-nodes", "pause-node"]),
         ("[load]\nrate = \"fast\"\n", 2, ["fast", "rate = 500"]),
         ("[load]\nrate = 0\n", 1, ["\"rate\"", "0.1 to 1000000"]),
-        ("[load]\n\nhold = 5\n", 3, ["5", "string"]),
+        ("[load]\n\nhold = 5\n", 3, ["5", "hold = \"2ms\""]),
         ("[load]\nhold = \"soon\"\n", 2, ["a time such as", "30s"]),
         ("[load]\nskew = \"steep\"\n", 2, ["uniform", "zipf:S"]),
         ("[load]\nprofile = \"ramp\"\n", 2, ["constant", "ramp:RATE"]),

@@ -22,7 +22,7 @@ pub(super) fn text(search: &Search<'_>, layout: Layout) -> String {
             _ => Outcome::of(run).to_string(),
         };
         let [offered, granted] = [run.parameters.rate_per_s, run.achieved_per_s].map(rate);
-        table.row([offered, granted, percent(run.granted_count().rate), percentile_cell(run, 0.99), result]);
+        table.row([offered, granted, percent(run.granted_count().rate), p99_cell(run), result]);
     }
     let is_marked = table.rows.iter().flatten().any(|cell| cell.ends_with(DOUBT));
     let legend = if is_marked { format!(" A time with {DOUBT} {MAY_BE_OFF}.") } else { String::new() };
@@ -32,30 +32,49 @@ pub(super) fn text(search: &Search<'_>, layout: Layout) -> String {
     format!("{}\n{remarks}{}", layout.table(&table), layout.lines(answer(search)))
 }
 
+/// What one run found.
+pub(super) fn of_run(run: &Run) -> String {
+    format!(
+        "{}, granted {}, p99 in ms: {}",
+        Outcome::of(run),
+        percent(run.granted_count().rate),
+        p99_cell(run)
+    )
+}
+
+/// "No bound" would read as if it were about `--max-p99`.
+fn p99_cell(run: &Run) -> String {
+    if run.acquire_us(0.99) == Some(f64::INFINITY) {
+        "not served".to_owned()
+    } else {
+        percentile_cell(run, 0.99)
+    }
+}
+
+/// The answer in one sentence.
+pub(super) fn capacity(search: &Search<'_>) -> String {
+    let Some(run) = search.runs.first() else { return String::new() };
+    let (lock, passed) = (title(&run.lock), search.passed());
+    let bound = format!("with p99 up to {} ms", run.bounds.max_p99_us.unwrap_or_default() / 1e3);
+    let missed = search.above(passed).filter(|next| next.outcome() == Some(Outcome::Failed));
+    let sustains = |amount: String| format!("{lock} sustains {amount} acquisitions per second {bound}");
+    match (passed.map(|trial| trial.rate_per_s), missed) {
+        (Some(most), Some(missed)) if most >= missed.rate_per_s * (1.0 - PRECISION) => {
+            format!("{}, to within {} %.", sustains(rate(most)), PRECISION * 100.0)
+        }
+        (Some(most), _) => sustains(format!("at least {}", rate(most))) + ".",
+        (None, Some(_)) => format!("{lock} sustains none of these rates {bound}. Try a lower --rate."),
+        (None, None) => format!("Whether {lock} sustains any rate {bound} is {UNDECIDED}."),
+    }
+}
+
 pub(super) fn answer(search: &Search<'_>) -> Vec<String> {
     let Some(run) = search.runs.first() else { return Vec::new() };
     let (lock, passed) = (title(&run.lock), search.passed());
-    let bound = format!("with p99 up to {} ms", run.bounds.max_p99_us.unwrap_or_default() / 1e3);
     let next = search.above(passed);
-    let outcome = next.and_then(Trial::outcome);
-    let is_near =
-        |trial: &Trial<'_>| next.is_some_and(|next| trial.rate_per_s >= next.rate_per_s * (1.0 - PRECISION));
-    let capacity = match passed {
-        Some(passed) if outcome == Some(Outcome::Failed) && is_near(passed) => {
-            let (most, within) = (rate(passed.rate_per_s), PRECISION * 100.0);
-            format!("{lock} sustains {most} acquisitions per second {bound}, to within {within} %.")
-        }
-        Some(passed) => {
-            format!("{lock} sustains at least {} acquisitions per second {bound}.", rate(passed.rate_per_s))
-        }
-        None if outcome == Some(Outcome::Failed) => {
-            format!("{lock} sustains none of these rates {bound}. Try a lower --rate, or a higher --max-p99.")
-        }
-        None => format!("Whether {lock} sustains any rate {bound} is {UNDECIDED}."),
-    };
     let safety =
         (Exit::about_safety(search.runs) == Some(Exit::Unsafe)).then(|| format!("{lock} was NOT safe."));
-    let beyond = next.map(|next| match outcome {
+    let beyond = next.map(|next| match next.outcome() {
         Some(Outcome::TooFew) => {
             "A p99 needs more acquisitions: give a longer --duration, or a higher --rate.".to_owned()
         }
@@ -74,7 +93,7 @@ pub(super) fn answer(search: &Search<'_>) -> Vec<String> {
                 doubt.unwrap_or_default()
             )
         });
-    [safety, Some(capacity), beyond, slowly].into_iter().flatten().collect()
+    [safety, Some(capacity(search)), beyond, slowly].into_iter().flatten().collect()
 }
 
 /// Names the limit that a rate has met, with the figures by which a reader can check that.

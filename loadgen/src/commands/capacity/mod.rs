@@ -23,7 +23,7 @@ use crate::run::{Plan, Watch, execute, long_enough};
 use crate::scenario::duration;
 use crate::system::process::Interrupts;
 use crate::system::{Error, was_interrupted};
-use search::{Outcome, Search};
+use search::Search;
 
 const RATE_FIRST: f64 = 250.0;
 /// The length of one run, unless the command line or the scenario sets it.
@@ -75,7 +75,7 @@ pub(crate) fn run(args: &CapacityArgs) -> Result<Exit, Error> {
     let (search, chart) = (Search::of(&runs), folder.join("capacity.svg"));
     println!("{}", answer::text(&search, Layout::of(&stdout())));
     fs::write(folder.join("capacity.txt"), answer::text(&search, Layout::File))?;
-    fs::write(&chart, Sweep::new(Axis::Rate, &runs).svg())?;
+    fs::write(&chart, Sweep::new(Axis::Rate, &runs).svg_under(&answer::capacity(&search)))?;
     eprintln!("results: {}\nchart:   {}", folder.display(), chart.display());
     // The search is expected to find rates that are too high, so they are not an error.
     let is_undecided = was_interrupted(outcome)? || !search.has_answer();
@@ -101,7 +101,7 @@ async fn measure(
         let servers = args.common.servers.start(&plan)?;
         let mut record = execute(&plan, &servers, Some(args.max_p99), watch, &mut interrupts).await?;
         save_run(&mut record, folder)?;
-        watch.tell(format_args!("{rate_per_s}/s: {}\n", Outcome::of(&record.run)));
+        watch.tell(format_args!("{rate_per_s}/s: {}\n", answer::of_run(&record.run)));
         runs.push(record.run);
         next = Search::of(runs).next_rate();
     }

@@ -13,6 +13,8 @@ const RUNS_MAX: usize = 48;
 const AGREEING: usize = 2;
 /// The search ends when it knows the rate this precisely.
 pub(super) const PRECISION: f64 = 0.05;
+/// The same on a busy machine, where rates that are closer differ only by chance.
+const BUSY_PRECISION: f64 = 0.2;
 /// The search gives up if no rate has passed, down to this share of the first.
 const LOWEST_SHARE: f64 = 1.0 / 32.0;
 /// If a busy machine hides the bound at this rate, it would at lower ones, whose runs take longer.
@@ -142,8 +144,14 @@ impl<'a> Search<'a> {
                 || (is_hidden(lowest) && lowest.rate_per_s <= HIDDEN_PER_S);
             return (!is_lowest).then_some(lowest.rate_per_s / 2.0);
         };
-        let (low, high) = (passed.rate_per_s, self.above(Some(passed))?.rate_per_s);
-        ((high - low) / high > PRECISION).then(|| rounded(f64::midpoint(low, high)))
+        let next = self.above(Some(passed))?;
+        let precision = if next.runs.iter().any(|run| run.was_busy()) && is_hidden(next) {
+            BUSY_PRECISION
+        } else {
+            PRECISION
+        };
+        let (low, high) = (passed.rate_per_s, next.rate_per_s);
+        ((high - low) / high > precision).then(|| rounded(f64::midpoint(low, high)))
     }
 }
 

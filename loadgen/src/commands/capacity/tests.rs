@@ -82,7 +82,7 @@ fn one_run_of_three_decides_nothing() {
 fn a_busy_machine_passes_rates_and_limits_none() {
     let runs = searched(|rate| busy(rate, p99_ms(rate)));
     let shown = text(&Search::of(&runs), Layout::File);
-    assert!(shown.contains("sustains at least 688 ") && shown.contains("this machine was busy"), "{shown}");
+    assert!(shown.contains("sustains at least 625 ") && shown.contains("this machine was busy"), "{shown}");
     assert!(shown.contains("other processes used up to 60.00 %") && !shown.contains("missed"), "{shown}");
     // A disturbance at one rate does not hide the higher ones.
     let runs =

@@ -211,7 +211,9 @@ fn between(a: &[f64], b: &[f64]) -> Option<Difference> {
 /// The cell for the difference of `b` from `a` in a measured figure. Empty if there is none.
 fn difference_cell<S: Side>(metric: &Metric, a: &S, b: &S) -> String {
     match shown_difference(metric, a, b) {
-        Some(Difference { change, certainty, .. }) if metric.is_claimed() => {
+        Some(Difference { change, certainty, .. })
+            if metric.is_claimed() || a.reading(metric).may_be_off || b.reading(metric).may_be_off =>
+        {
             format!("{}, {}", changed(change), certainty.name())
         }
         Some(Difference { change, .. }) => changed(change),

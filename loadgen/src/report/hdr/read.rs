@@ -287,7 +287,8 @@ fn table_steps(rows: &[(&str, usize)], head: Head) -> Result<Vec<(f64, u64)>, Re
         reached = quantile;
     }
     match rows.last() {
-        Some(&(_, line)) if reached < 1.0 => {
+        // Some tools count to 100, and not to 1.
+        Some(&(_, line)) if reached != 1.0 && reached < 100.0 => {
             Err(ReadError::Damaged { line, complaint: "the table ends before 100 %" })
         }
         _ => Ok(steps),

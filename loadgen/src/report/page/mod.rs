@@ -199,7 +199,7 @@ pub(crate) fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: 
         h2 { "Latency of acquisitions" }
         div.chart data-chart="percentiles" {}
         div.chart data-chart="time" {}
-        p.note { (gap(&records)) @if has_queue { " " (PERFECT_QUEUE) } }
+        p.note { "Percentiles are medians of the runs. Over time, the runs are added up. " (gap(&records)) @if has_queue { " " (PERFECT_QUEUE) } }
         @if is_marked { (times_may_be_off(&format!("runs were disturbed. {DASHED}"))) }
         h2 { "Granted and refused" }
         div.chart data-chart="rate" {}

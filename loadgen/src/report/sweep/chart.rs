@@ -31,6 +31,11 @@ struct Line {
 impl Sweep<'_> {
     /// The chart: p99, and against contention the retries beside it.
     pub(crate) fn svg(&self) -> String {
+        self.svg_under("p99: 99 of 100 acquisitions are faster than this")
+    }
+
+    /// The same under another heading.
+    pub(crate) fn svg_under(&self, heading: &str) -> String {
         let mut times = self.lines(&Metric::P99);
         let (fastest_us, slowest_us) = finite_ends(&times).unwrap_or((1e3, 1e4));
         if let Some(points) = self.perfect_queue() {
@@ -86,13 +91,13 @@ impl Sweep<'_> {
             svg xmlns="http://www.w3.org/2000/svg" viewBox=(format!("0 0 {WIDTH} {height}")) font-family="system-ui, sans-serif" font-size="14" fill=(INK) {
                 title { "p99 of an acquisition against " (against) }
                 rect width=(WIDTH) height=(height) fill="#ffffff" {}
-                text x="20" y="30" font-size="18" font-weight="600" { "p99: 99 of 100 acquisitions are faster than this" }
+                text x="20" y="30" font-size="18" font-weight="600" { (heading) }
                 text x="20" y="52" font-size="13" fill=(MUTED) { (load) }
                 (legend(&times))
                 (plots)
                 @if let Some(us) = self.bound_us() {
                     line x1="70" x2="870" y1=(y.at(us)) y2=(y.at(us)) stroke=(BAD) stroke-dasharray=(DASHES[1]) {}
-                    text x="78" y=(y.at(us) - 6.0) fill=(BAD) { "bound: " (as_time(us)) }
+                    text x="78" y=(y.at(us) - 6.0) fill=(BAD) { "bound on p99: " (as_time(us)) }
                 }
                 text x="20" y=(bottom + 76.0) { @for (_, colour, key) in keys { tspan fill=(colour) { (key) "\u{2003}" } } }
                 text x="20" y=(height - 10.0) font-size="12" fill=(MUTED) { (machine) }

@@ -63,9 +63,9 @@ struct Point {
 }
 
 impl Point {
-    /// From the runs that are not undecided, or else from all.
+    /// From the runs that are not undecided, or else from all. With a bound, that would leave out only misses.
     fn of(mut runs: Vec<&Run>, metric: &Metric) -> Option<Self> {
-        if runs.iter().any(|run| !run.is_undecided()) {
+        if runs.iter().any(|run| !run.is_undecided() && run.bounds.max_p99_us.is_none()) {
             runs.retain(|run| !run.is_undecided());
         }
         let Reading { values, may_be_off } = Group { name: String::new(), runs }.reading(metric);

@@ -165,7 +165,7 @@ fn tables_are_read_in_the_forms_that_tools_print() {
         "Value;Percentile;TotalCount\n;;\n0,5;0;1\n2,25;1,0;4\n;;",
         "Value;Percentile;TotalCount\n0.5;0.0;1\n2.25;1.0;4",
         "Value,Percentile,TotalCount\nms,share,samples\n0.5,0,1\n2.25,1,4",
-        "value,percentile,totalcount\n0.5,0,1\n2.25,1,4",
+        "value,percentile,totalcount\n0.5,25,1\n2.25,100,4",
         "TOTAL COUNT,VALUE,PERCENTILE\n1,0.5,0\n4,2.25,1",
         " Percentile , Value ,TotalCount\n0 ,0.5,1\n 1, 2.25 , 4 ",
         ",1/(1-Percentile),Value,Percentile,TotalCount\n0,1.00,0.5,0,1\n1,inf,2.25,1,4",
@@ -193,6 +193,7 @@ fn the_head_of_a_table_may_state_its_unit() {
 fn a_table_that_is_cut_off_or_out_of_order_is_refused() {
     for (rows, complaint) in [
         ("1.0 0.0 1\n2.0 0.9 9\n", "line 3: the table ends before 100 %"),
+        ("1.0 0.0 1\n2.0 90 9\n", "line 3: the table ends before 100 %"),
         ("2.0 0.0 1\n1.0 1.0 9\n", "line 3: its value or count is smaller"),
         ("1.0 0.0 1\n2.0 1.0\n", "line 3: expected a value"),
         ("1,000.5 1.0 1\n", "line 2: expected a value"),

@@ -85,3 +85,13 @@ fn few_retries_stay_readable_beside_very_many_and_beside_none() {
     assert!([">0.005<", ">0.5<", ">50<"].iter().all(|tick| chart.contains(tick)), "{chart}");
     assert!(!chart.contains("NaN") && !chart.contains(r#"inf""#), "{chart}");
 }
+
+#[test]
+fn runs_with_a_bound_all_count_although_only_their_misses_are_undecided() {
+    let runs = [35e3, 51e3, 60e3].map(|p99_us| {
+        let mut run = at("quorum", 100.0, p99_us);
+        (run.bounds.max_p99_us, run.usage.others_share) = (Some(50e3), Some(0.6));
+        run
+    });
+    assert_eq!(Sweep::new(Axis::Rate, &runs).tables()[0].rows[0][1], "51.00 (35.00 to 60.00)*");
+}

@@ -43,7 +43,12 @@ fn capacity_lowers_a_rate_that_is_refused_and_draws_its_chart() {
     fs::write(here.path().join("one.toml"), scenario).unwrap();
     let rest = "--warm-up 0s --cool-down 0s --arrivals constant";
     let (status, text) = loadgen_in(here.path(), &format!("capacity -q --memory --scenario one.toml {rest}"));
-    assert!(status == 4 && text.contains("no bound") && text.contains("give a longer --duration"), "{text}");
+    assert!(
+        status == 4 && text.contains("not served") && text.contains("give a longer --duration"),
+        "{text}"
+    );
     let read = |file| fs::read_to_string(only_folder(&here.path().join("results")).join(file)).unwrap();
-    assert!(text.starts_with(read("capacity.txt").trim()) && read("capacity.svg").contains("bound: 12 ms"));
+    assert!(
+        text.starts_with(read("capacity.txt").trim()) && read("capacity.svg").contains("bound on p99: 12 ms")
+    );
 }
