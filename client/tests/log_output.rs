@@ -41,7 +41,8 @@ async fn lines_have_their_level_module_and_fields_and_are_written_when_shutdown_
     let (mut servers, client) = common::connected().await;
     let unix_ms = || SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis();
     let asked_ms = unix_ms();
-    let lease = client.lease("job").acquire().await.unwrap();
+    // In the background, a renewal is repeated if an endpoint finishes its handshake while it is under way.
+    let lease = client.lease("job").renewal(Renewal::Manual).acquire().await.unwrap();
     let token = lease.fencing_token();
     lease.renew().await.unwrap();
     client.lease("job").try_acquire().await.unwrap_err();
