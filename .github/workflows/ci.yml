@@ -52,6 +52,8 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: cargo build --locked -p leasehold -p leasehold-cli --all-features
+      - run: cargo check --locked --workspace --all-targets
+        if: matrix.rust == 'stable'
       - run: cargo test --locked -p leasehold-proto
       - run: scripts/with-tools redis -- cargo test --locked -p leasehold-cli --test run exclusion
 
@@ -62,9 +64,9 @@ jobs:
       matrix:
         include:
           - { os: ubuntu-24.04, libc: "2_28" }
-          - { os: ubuntu-24.04, libc: musllinux_1_2 }
+          - { os: ubuntu-24.04, libc: musllinux_1_2, target: x86_64-unknown-linux-musl }
           - { os: ubuntu-24.04-arm, libc: "2_28" }
-          - { os: ubuntu-24.04-arm, libc: musllinux_1_2 }
+          - { os: ubuntu-24.04-arm, libc: musllinux_1_2, target: aarch64-unknown-linux-musl }
           - { os: macos-latest, libc: auto, target: universal2-apple-darwin }
     runs-on: ${{ matrix.os }}
     timeout-minutes: 30

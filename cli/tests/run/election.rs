@@ -40,6 +40,7 @@ fn a_command_that_keeps_failing_is_started_less_and_less_often() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the tools of Linux")]
 fn a_service_that_is_told_to_reload_stays_in_the_election() {
     let scene = Scene::new();
     let script = r#"
@@ -59,6 +60,7 @@ fn a_service_that_is_told_to_reload_stays_in_the_election() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the tools of Linux")]
 fn a_command_that_starts_a_daemon_keeps_the_lease_for_a_pause() {
     let scene = Scene::new();
     let script = r#"

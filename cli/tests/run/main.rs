@@ -1,14 +1,18 @@
 //! `leasehold run` and `leasehold elect`, as used by people and scripts, with real processes and servers.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[cfg(target_os = "linux")]
 mod containers;
 mod election;
 mod exclusion;
+#[cfg(target_os = "linux")]
 mod groups;
 mod loss;
+#[cfg(target_os = "linux")]
 mod remote;
 mod schedule;
 mod signals;
 mod statuses;
 mod support;
+#[cfg(target_os = "linux")]
 mod terminal;

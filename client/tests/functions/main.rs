@@ -6,6 +6,7 @@ mod library;
 
 #[cfg(target_os = "linux")]
 mod differential;
+#[cfg(target_os = "linux")]
 mod eviction;
 mod listeners;
 mod member;

@@ -1,7 +1,6 @@
 //! The contents of `run.json`. Unknown fields are ignored.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::thread;
 
 use serde::{Deserialize, Serialize};
@@ -528,7 +527,7 @@ fn without_path(part: &str) -> String {
 
 #[cfg(target_os = "linux")]
 fn cpu_model() -> Option<String> {
-    let cpuinfo = fs::read_to_string("/proc/cpuinfo").ok()?;
+    let cpuinfo = std::fs::read_to_string("/proc/cpuinfo").ok()?;
     let (_, model) = cpuinfo.lines().find(|line| line.starts_with("model name"))?.split_once(':')?;
     Some(model.trim().to_owned())
 }

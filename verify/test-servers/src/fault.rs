@@ -22,7 +22,9 @@ const LOAD_DELAY_US: &str = "100";
 const LOAD_KEYS: usize = 130_000;
 const LOAD_SCRIPT_KEYS: usize = 10_000;
 /// How much faster the clock runs (ten per cent), and how far it jumps (an hour).
+#[cfg(target_os = "linux")]
 const FAST_PPM: i64 = 100_000;
+#[cfg(target_os = "linux")]
 const JUMP_MS: i64 = 3_600_000;
 
 /// A fault of a server that was started with [`Fault::options`], and that clients reach through a [`Proxy`].

@@ -1,11 +1,10 @@
 //! Tests that servers end with the process that started them.
 
+use std::{env, io::Read, path::PathBuf, thread};
+#[cfg(target_os = "linux")]
 use std::{
-    env,
-    io::{BufRead, BufReader, Read},
-    path::PathBuf,
+    io::{BufRead, BufReader},
     process::{Command, Stdio},
-    thread,
 };
 
 use leasehold_test_servers::{RedisServers, Server, ServerOptions};
@@ -67,6 +66,7 @@ fn a_server_outlives_the_thread_that_started_it() {
     assert!(server.is_running().unwrap());
 }
 
+#[cfg(target_os = "linux")]
 const HELPER: &str = "end::hold_servers_until_killed";
 const HELPER_MARK: &str = "LEASEHOLD_TEST_HOLDS_SERVERS";
 
