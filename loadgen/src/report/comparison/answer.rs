@@ -4,7 +4,12 @@ use std::collections::BTreeSet;
 
 use super::workload::changes;
 use super::{Group, Metric, RUNS_MIN, Side, ends, median, pairs};
+use crate::report::Run;
 use crate::report::table::listed;
+
+/// How far other programs' share of the processor time may differ between runs that count as equally disturbed. The
+/// medians of two sides may differ by half of that.
+const SHARE_GAP_MAX: f64 = 0.1;
 
 /// A line for each group that has a baseline.
 pub(crate) fn answers(groups: &[Group<'_>]) -> Vec<String> {
@@ -15,7 +20,7 @@ fn answer(before: &Group<'_>, after: &Group<'_>) -> String {
     // Speed is worth nothing then.
     let safety = after.is_unsafe().then(|| "NOT safe".to_owned());
     let parts = [safety, Some(speed(before, after)), ranges(before, after), changed(before, after)];
-    let busy = may_be_the_machine(before, after).then(|| "a busy machine may be the cause".to_owned());
+    let busy = may_be_the_machine(before, after).then(|| machine(before, after));
     format!("{}: {}", after.name, parts.into_iter().flatten().chain(busy).collect::<Vec<_>>().join("; "))
 }
 
@@ -63,6 +68,41 @@ fn changed(before: &Group<'_>, after: &Group<'_>) -> Option<String> {
     let names: Vec<String> = names.into_iter().collect();
     let verb = if names.len() == 1 { "differs" } else { "differ" };
     (!names.is_empty()).then(|| format!("{} {verb}", listed(&names)))
+}
+
+/// What a busy machine leaves of the answer. Other programs cannot explain a difference if both sides met them alike.
+fn machine(before: &Group<'_>, after: &Group<'_>) -> String {
+    let Some([alike_before, alike_after]) = equally_busy([before, after]) else {
+        return "a busy machine may be the cause, so add runs of both sides by turns".to_owned();
+    };
+    let (before_len, after_len) = (alike_before.runs.len(), alike_after.runs.len());
+    if (before_len, after_len) == (before.runs.len(), after.runs.len()) {
+        return "the machine was busy, but equally for both".to_owned();
+    }
+    format!(
+        "the machine was busy: in the {after_len} and {before_len} runs in which it was equally so, {}, and {}",
+        speed(&alike_before, &alike_after),
+        ranges(&alike_before, &alike_after).unwrap_or_default()
+    )
+}
+
+/// The runs at the least disturbance that both sides have met, if each has enough. Their latency plays no part in the
+/// choice.
+fn equally_busy<'a>(sides: [&Group<'a>; 2]) -> Option<[Group<'a>; 2]> {
+    let shares =
+        |group: &Group<'_>| group.runs.iter().filter_map(|run| run.usage.others_share).collect::<Vec<_>>();
+    let least = sides.map(|side| ends(&shares(side)).0).into_iter().reduce(f64::max)?;
+    let is_alike = |run: &&Run| {
+        let is_near = run.usage.others_share.is_some_and(|share| (share - least).abs() <= SHARE_GAP_MAX);
+        run.complete && run.was_busy() && is_near
+    };
+    let alike = sides.map(|side| Group {
+        name: side.name.clone(),
+        runs: side.runs.iter().copied().filter(is_alike).collect(),
+    });
+    let gap = median(&shares(&alike[0]))? - median(&shares(&alike[1]))?;
+    (alike.iter().all(|side| side.runs.len() >= RUNS_MIN) && gap.abs() <= SHARE_GAP_MAX / 2.0)
+        .then_some(alike)
 }
 
 /// Whether a p99 has a mark that could explain the difference. A send lag explains no more than its own length.

@@ -29,9 +29,36 @@ fn the_first_line_has_the_factor_the_ranges_and_what_differs() {
     assert_eq!(answer(&before, &before), "after: p99 is 1.00 times that of before; the ranges overlap");
     assert!(!answer(&before, &after[1..]).contains("ranges"));
     after[0].usage.others_share = Some(0.6);
-    assert_eq!(answer(&before, &after), format!("{expected}; a busy machine may be the cause"));
+    assert!(answer(&before, &after).starts_with(&format!("{expected}; a busy machine may be the cause")));
     after[1].safety = safety(None);
     assert!(answer(&before, &after).starts_with("after: NOT safe; p99 is"));
+}
+
+#[test]
+fn a_busy_machine_is_no_cause_if_both_sides_met_it_alike() {
+    let busy = |factor: f64, share: f64| {
+        let mut runs = runs(&BEFORE_US.map(|us| us * factor));
+        runs.iter_mut().for_each(|run| run.usage.others_share = Some(share));
+        runs
+    };
+    let ends_with = |before: &[Run], after: &[Run], end: &str| {
+        assert!(answer(before, after).ends_with(end), "{}", answer(before, after));
+    };
+    ends_with(
+        &busy(1.0, 0.5),
+        &busy(2.0, 0.52),
+        "do not overlap; the machine was busy, but equally for both",
+    );
+    for share in [0.01, 0.42, 0.6] {
+        ends_with(&busy(1.0, share), &busy(2.0, 0.5), "may be the cause, so add runs of both sides by turns");
+    }
+    ends_with(&busy(1.0, 0.5)[1..], &busy(2.0, 0.5), "by turns");
+    ends_with(
+        &[busy(1.0, 0.5), busy(50.0, 0.75)[1..].to_vec()].concat(),
+        &busy(2.0, 0.5),
+        "the ranges overlap; the machine was busy: in the 5 and 5 runs in which it was equally so, p99 is 2.0 times that \
+         of before, and the ranges do not overlap",
+    );
 }
 
 #[test]
