@@ -18,10 +18,6 @@ use crate::{duration, exit, other_lease};
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// What stands in an endpoint's reason if it will not answer later either: its name is unknown, or it refuses this user
-/// or certificate.
-const HOPELESS: [&str; 5] = ["failed to lookup address", "WRONGPASS", "NOAUTH", "NOPERM", "certificate"];
-
 /// Arguments of `leasehold elect`.
 #[derive(Debug, Args)]
 #[command(override_usage = "leasehold elect [OPTIONS] <NAME> -- <COMMAND>...")]
@@ -47,17 +43,16 @@ async fn try_run(args: &ElectArgs) -> Result<u8, Box<dyn Error>> {
     let mut signals = Signals::listen_as_service()?;
     let builder = args.endpoints.builder()?.application(args.task.application());
     args.task.check_name(&args.name)?;
-    let client = loop {
-        match connect(builder.clone(), &args.name, OUTAGE_MAX, &mut signals).await {
-            Ok(Ok(client)) => break client,
-            Ok(Err(signal)) => return Ok(status_of(signal)),
-            // At boot, servers may take longer. The client gives up earlier if an operator must act.
-            Err(ConnectError::NoQuorum { after, endpoints })
-                if after == OUTAGE_MAX
-                    && !HOPELESS.iter().any(|part| endpoints.to_string().contains(part)) => {}
+    let client = builder.clone().connect_lazy()?;
+    loop {
+        match connect(&client, &args.name, OUTAGE_MAX, &mut signals).await {
+            Ok(None) => break,
+            Ok(Some(signal)) => return Ok(status_of(signal)),
+            // At boot, servers may take longer. The client gives up earlier if they answer, and cannot vote.
+            Err(ConnectError::NoQuorum { after: OUTAGE_MAX, .. }) if !client.needs_operator() => {}
             Err(error) => return Err(error.into()),
         }
-    };
+    }
     other_lease::warn(&args.endpoints, &builder, &args.name, 1).await;
     let (name, task) = (&*args.name, &args.task);
     let mut pause = PAUSE_MIN;

@@ -4,7 +4,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use clap::Args;
-use leasehold::{ClientBuilder, ConfigError};
+use leasehold::{ClientBuilder, ConfigError, settings};
 
 use crate::text::log;
 
@@ -34,6 +34,9 @@ pub(crate) struct Endpoints {
     /// The host that the servers' certificates must name [default: the one that is dialled]
     #[arg(long, env = "LEASEHOLD_TLS_SERVER_NAME", hide_env_values = true, value_name = "HOST")]
     tls_server_name: Option<String>,
+    /// Encrypt without verifying the servers' certificates, like `redis-cli --insecure` [env: LEASEHOLD_TLS_INSECURE]
+    #[arg(long)]
+    tls_insecure: bool,
 }
 
 impl Endpoints {
@@ -46,9 +49,14 @@ impl Endpoints {
             "LEASEHOLD_TLS_CERT" => self.tls_cert.clone(),
             "LEASEHOLD_TLS_KEY" => self.tls_key.clone(),
             "LEASEHOLD_TLS_SERVER_NAME" => self.tls_server_name.clone(),
+            "LEASEHOLD_TLS_INSECURE" => self.tls_insecure.then(|| "on".to_owned()),
             _ => None,
         };
         let builder = ClientBuilder::from_env_with_warnings(argument, |warning| log!("warning: {warning}"))?;
+        let unverified = settings::unverified(&builder);
+        if !unverified.is_empty() {
+            log!("warning: {}: {}", unverified.join(", "), settings::UNVERIFIED);
+        }
         Ok(builder.connect_timeout(Duration::from_secs(5)))
     }
 

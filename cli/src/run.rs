@@ -90,10 +90,10 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
     let builder = args.endpoints.builder()?.application(args.task.application());
     args.task.check_name(&args.name)?;
     let (begun, wait) = (Instant::now(), args.patience());
-    let client = match connect(builder.clone(), &args.name, args.outage_max(), &mut signals).await? {
-        Ok(client) => client,
-        Err(signal) => return Ok(status_of(signal)),
-    };
+    let client = builder.clone().connect_lazy()?;
+    if let Some(signal) = connect(&client, &args.name, args.outage_max(), &mut signals).await? {
+        return Ok(status_of(signal));
+    }
     other_lease::warn(&args.endpoints, &builder, &args.name, args.holders).await;
     let mut output = if args.output_on_failure { Output::keep()? } else { Output::Shared };
     let plan = Plan {

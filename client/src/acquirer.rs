@@ -80,6 +80,10 @@ impl Acquirer {
             // Nothing is left to cancel: from here on, the lease releases itself when dropped.
             std::mem::forget(cancel);
             if let Err(refusal) = outcome {
+                if let Refusal::Attempt { failure: AttemptFailure::NoQuorum, replies, .. } = &refusal {
+                    // Boxed, so that every other acquisition's future is smaller.
+                    Box::pin(self.client.learn_reasons(replies)).await;
+                }
                 return Err(self.error(name, refusal));
             }
             let lease = Lease::new(&self.client, lease);

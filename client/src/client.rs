@@ -129,6 +129,15 @@ impl Client {
         self.inner.status()
     }
 
+    /// Whether no majority can vote until somebody acts. Endpoints then refuse this client's password or certificate,
+    /// have unknown names, or are unfit to vote. Endpoints that are down, silent or in quarantine do not count.
+    ///
+    /// A service that starts before its servers can keep waiting for [`connected`](Self::connected) while this is false.
+    #[must_use]
+    pub fn needs_operator(&self) -> bool {
+        self.inner.needs_operator()
+    }
+
     /// This client's metrics, as numbers and as text for Prometheus.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
@@ -188,6 +197,16 @@ impl Client {
         drop(time::timeout(answers, log_thread::flush()).await);
         held
     }
+
+    /// Closes the connections of all clones at once, as dropping the last clone and lease does. It is for a client
+    /// that something keeps after its [`shutdown`](Self::shutdown).
+    ///
+    /// Nothing is granted, renewed or released afterwards. [`metrics`](Self::metrics) keeps its last values.
+    pub fn disconnect(&self) {
+        if !self.inner.is_forked() {
+            self.inner.disconnect();
+        }
+    }
 }
 
 impl ClientBuilder {
@@ -220,6 +239,15 @@ impl ClientBuilder {
         let inner = ClientInner::start(&config, self.observer, endpoints, &runtimes).map_err(no_thread)?;
         Ok(Client { inner: Arc::new(inner) })
     }
+
+    /// Reads the system's root certificates, if these settings need them. All later clients of this process and its forks
+    /// use that copy. On macOS, call this before a `fork` whose child connects: a child that asks the keychain may crash.
+    ///
+    /// # Errors
+    /// [`ConfigError`] if a setting is invalid, or if the system has no roots.
+    pub fn prepare_fork(&self) -> Result<(), ConfigError> {
+        Connector::keep_roots(&self.check()?)
+    }
 }
 
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
@@ -227,7 +255,12 @@ impl crate::Tls {
     /// For `leasehold-once`: the configuration of rustls, and the host to verify if the user has named one.
     #[doc(hidden)]
     pub fn to_rustls(&self) -> Result<(rustls::ClientConfig, Option<&str>), ConfigError> {
-        crate::redis::to_rustls(self)
+        let converted =
+            crate::redis::to_rustls(self).map_err(|error| crate::config::Origin::Code.reword_error(error))?;
+        if self.is_insecure {
+            tracing::warn!("{}", crate::config::UNVERIFIED);
+        }
+        Ok(converted)
     }
 }
 

@@ -66,6 +66,9 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     /// closed it.
     fn reconnect(&self) {}
 
+    /// Closes the connections for good. Later calls fail.
+    fn close(&self) {}
+
     /// Receives the notifications for a client's waiters, over this connection and its successors, until the
     /// receiver is dropped.
     fn listen(&self, client: ClientId) -> mpsc::Receiver<Notification>;

@@ -122,7 +122,7 @@ pub enum ConnectError {
     #[error("no thread for the client's connections: {0}")]
     Thread(String),
     /// No majority of endpoints was admitted.
-    #[error("no majority of endpoints after {} ms; {endpoints}", after.as_millis())]
+    #[error("{}no majority of endpoints after {} ms", Causes(endpoints), after.as_millis())]
     NoQuorum {
         /// How long the client tried: the connect timeout, or less if too many endpoints refused.
         after: Duration,
@@ -131,7 +131,7 @@ pub enum ConnectError {
     },
     /// A majority votes, but some endpoints do not yet
     /// ([`Client::wait_until_all_vote`](crate::Client::wait_until_all_vote)).
-    #[error("not all endpoints vote after {} ms; {endpoints}", after.as_millis())]
+    #[error("{}not all endpoints vote after {} ms", Causes(endpoints), after.as_millis())]
     NotAll {
         /// How long the client waited.
         after: Duration,
@@ -146,6 +146,15 @@ pub enum ConnectError {
     /// The client was created before this process was forked.
     #[error("{FORKED}")]
     Forked,
+}
+
+impl ConnectError {
+    /// Whether connecting may succeed later with the same settings, because the problem is with the endpoints.
+    /// [`Client::needs_operator`](crate::Client::needs_operator) tells whether somebody must act first.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::NoQuorum { .. } | Self::NotAll { .. })
+    }
 }
 
 /// Explains what is wrong with a client created before a fork, and what to do.
@@ -216,7 +225,7 @@ pub enum AcquireError {
         endpoints: EndpointReasons,
     },
     /// Too few endpoints voted, so nobody knows whether the lock is free. See each endpoint's reason.
-    #[error("no majority of endpoints voted on lease {name:?}; {endpoints}")]
+    #[error("{}no majority of endpoints voted on lease {name:?}", Causes(endpoints))]
     NoQuorum {
         /// The name.
         name: String,
@@ -288,17 +297,23 @@ impl AcquireError {
         matches!(self, Self::Held { .. })
     }
 
+    /// Whether the endpoints are down, slow or in quarantine, so that nobody knows if the lease is free.
+    #[must_use]
+    pub const fn is_unavailable(&self) -> bool {
+        matches!(self, Self::NoQuorum { .. } | Self::Overloaded { .. } | Self::ValidityExhausted { .. })
+    }
+
+    /// Whether the request itself is wrong: its name, or its TTL.
+    #[must_use]
+    pub const fn is_invalid(&self) -> bool {
+        matches!(self, Self::Name(_) | Self::Config(_) | Self::TtlTooLong { .. })
+    }
+
     /// Whether the same request may succeed later, as for a lease that is held, or endpoints that do not answer.
     /// If not, correct the request, or skip the work.
     #[must_use]
     pub const fn is_retryable(&self) -> bool {
-        matches!(
-            self,
-            Self::Held { .. }
-                | Self::NoQuorum { .. }
-                | Self::Overloaded { .. }
-                | Self::ValidityExhausted { .. }
-        )
+        self.is_held() || self.is_unavailable()
     }
 }
 
@@ -310,7 +325,7 @@ pub enum HolderError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// Too few endpoints can tell, so the lease may be held or free.
-    #[error("no majority of endpoints can tell who holds lease {name:?}; {endpoints}")]
+    #[error("{}no majority of endpoints can tell who holds lease {name:?}", Causes(endpoints))]
     NoQuorum {
         /// The name.
         name: String,
@@ -320,6 +335,14 @@ pub enum HolderError {
     /// The client was created before this process was forked.
     #[error("{FORKED}")]
     Forked,
+}
+
+impl HolderError {
+    /// Whether the same question may get an answer later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::NoQuorum { .. })
+    }
 }
 
 /// Why a lease could not be confirmed.
@@ -336,7 +359,7 @@ pub enum ValidateError {
     },
     /// No majority confirmed the lease. It may still be held, and stays valid until its deadline or until a
     /// loss is reported.
-    #[error("no majority confirmed lease {name:?}; {endpoints}")]
+    #[error("{}no majority confirmed lease {name:?}", Causes(endpoints))]
     NoQuorum {
         /// The name.
         name: String,
@@ -349,6 +372,14 @@ pub enum ValidateError {
         /// The name.
         name: String,
     },
+}
+
+impl ValidateError {
+    /// Whether the lease is over, so that the work must stop.
+    #[must_use]
+    pub const fn is_lost(&self) -> bool {
+        matches!(self, Self::Lost { .. })
+    }
 }
 
 /// Why a release did not end a valid lease. The caller no longer holds anything.
@@ -379,6 +410,14 @@ pub enum ReleaseError {
     },
 }
 
+impl ReleaseError {
+    /// Whether the lease had been lost, so that another holder may have run meanwhile.
+    #[must_use]
+    pub const fn is_lost(&self) -> bool {
+        matches!(self, Self::Lost { .. })
+    }
+}
+
 /// Why a lease was not renewed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -405,6 +444,14 @@ pub enum RenewError {
     },
 }
 
+impl RenewError {
+    /// Whether the lease is over, so that the work must stop.
+    #[must_use]
+    pub const fn is_lost(&self) -> bool {
+        matches!(self, Self::Lost { .. })
+    }
+}
+
 /// Each endpoint's reply or state, in the order of the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EndpointReasons(pub Vec<EndpointReason>);
@@ -427,6 +474,36 @@ impl fmt::Display for EndpointReasons {
     }
 }
 
+/// The beginning of a message: the reasons that explain it, each once, with all the endpoints that share it. A log or a
+/// status page may show only the first words.
+struct Causes<'a>(&'a EndpointReasons);
+
+impl fmt::Display for Causes<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
+        for EndpointReason { endpoint, reason } in &self.0.0 {
+            match groups.iter_mut().find(|(shared, _)| shared == reason) {
+                Some((_, endpoints)) => endpoints.push(endpoint),
+                None => groups.push((reason, vec![endpoint])),
+            }
+        }
+        // Endpoints that work come last, and before them those that may only be waiting for the others.
+        groups.sort_by_key(|(reason, _)| {
+            ([GRANTED, HELD, NOT_AWAITED, READY].contains(reason), reason.starts_with(WAITING))
+        });
+        for (reason, endpoints) in &groups {
+            write!(f, "{}: {reason}; ", endpoints.join(", "))?;
+        }
+        if groups.is_empty() { Ok(()) } else { f.write_str("so ") }
+    }
+}
+
+/// The reasons of an endpoint that works.
+const GRANTED: &str = "granted";
+pub(crate) const NOT_AWAITED: &str = "not waited for: the others had decided";
+pub(crate) const READY: &str = "ready";
+/// How the reason of an endpoint begins that is not a voting member yet.
+pub(crate) const WAITING: &str = "waiting: ";
 /// An endpoint's reason if this client holds the lease, and if another one does.
 pub(crate) const HELD_HERE: &str = "held by this client";
 const HELD: &str = "held by another client";
@@ -449,7 +526,7 @@ fn held(name: &str, left: Duration, endpoints: &EndpointReasons) -> String {
 /// Describes a reply.
 pub(crate) fn describe(reply: &Reply) -> String {
     match reply {
-        Reply::Granted { .. } => "granted".to_owned(),
+        Reply::Granted { .. } => GRANTED.to_owned(),
         Reply::Released => "released".to_owned(),
         Reply::Held { .. } | Reply::Waiting { .. } => HELD.to_owned(),
         Reply::Missing => "no lock there".to_owned(),

@@ -6,6 +6,8 @@ use std::time::Duration;
 use leasehold_proto::Moment;
 use leasehold_proto::engine::SessionState;
 
+use crate::error::{READY, WAITING};
+
 /// One endpoint as a client sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndpointStatus {
@@ -51,11 +53,11 @@ impl fmt::Display for EndpointState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Connecting => f.write_str("no answer yet"),
-            Self::Ready => f.write_str("ready"),
+            Self::Ready => f.write_str(READY),
             Self::Quarantined { left, reason } => {
                 write!(f, "in quarantine for {:.1} s: {reason}", left.as_secs_f64())
             }
-            Self::Waiting { reason } => write!(f, "waiting: {reason}"),
+            Self::Waiting { reason } => write!(f, "{WAITING}{reason}"),
             Self::Unreachable { reason } => write!(f, "unreachable: {reason}"),
             Self::Refused { reason } => write!(f, "refused: {reason}"),
         }

@@ -5,8 +5,7 @@ use std::io::{self, ErrorKind, IsTerminal as _};
 use std::time::Duration;
 
 use leasehold::{
-    AcquireError, Client, ClientBuilder, ConnectError, EndpointState, Lease, LeaseRequest, LeaseState,
-    LossReason,
+    AcquireError, Client, ConnectError, EndpointState, Lease, LeaseRequest, LeaseState, LossReason,
 };
 use nix::sys::signal::Signal;
 use tokio::time;
@@ -60,21 +59,21 @@ impl Work {
     }
 }
 
-/// Connects. If no majority of endpoints votes yet, waits for this time, but for 5 s at least.
+/// Waits for a majority of endpoints for this time, but for 5 s at least. Returns the signal that ended the wait, if
+/// one did.
 ///
 /// # Errors
-/// If there is still no majority then. A signal that requests termination is not an error.
+/// If there is still no majority then.
 pub(crate) async fn connect(
-    builder: ClientBuilder,
+    client: &Client,
     name: &str,
     patience: Duration,
     signals: &mut Signals,
-) -> Result<Result<Client, Signal>, ConnectError> {
-    let client = builder.connect_lazy()?;
+) -> Result<Option<Signal>, ConnectError> {
     let patience = patience.max(CONNECTING_MIN);
-    match patiently(&client, name, TELL_OF_CONNECTING, client.connected(patience), signals).await {
-        Ok(connected) => connected.map(|()| Ok(client)),
-        Err(signal) => Ok(Err(signal)),
+    match patiently(client, name, TELL_OF_CONNECTING, client.connected(patience), signals).await {
+        Ok(connected) => connected.map(|()| None),
+        Err(signal) => Ok(Some(signal)),
     }
 }
 
@@ -173,7 +172,7 @@ fn trouble(client: &Client) -> String {
     if silent.len() <= endpoints.len() / 2 {
         return String::new();
     }
-    format!("; no majority of endpoints votes: {}", silent.join("; "))
+    format!("; {}; so no majority of endpoints votes", silent.join("; "))
 }
 
 /// The reason why a lease was not renewed.

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use leasehold_test_servers::{RedisServers, ServerOptions, TlsFiles};
+use leasehold_test_servers::{RedisServers, Server, ServerOptions, TlsFiles};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 use crate::text;
@@ -124,4 +124,36 @@ fn lines_of_the_settings_file_that_are_ignored_are_told_by_number() {
         ]
     );
     assert!(warnings.len() == 5 && warnings[4].starts_with("line 8 is ignored; the settings are "), "{told}");
+}
+
+#[test]
+fn a_self_signed_certificate_is_trusted_or_not_verified_on_request() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut request, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    request.distinguished_name.push(DnType::CommonName, "127.0.0.1");
+    request.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let own = write(folder.path(), "own.pem", &request.self_signed(&key).unwrap().pem());
+    let key = write(folder.path(), "own.key", &key.serialize_pem());
+    let files = TlsFiles { certificate: own.clone(), key, roots: own.clone(), client_certificates: false };
+    let server = Server::start(ServerOptions { tls: Some(files), ..ServerOptions::default() }).unwrap();
+    let url = format!("rediss://127.0.0.1:{}", server.tls_port().unwrap());
+    let endpoints = ("LEASEHOLD_ENDPOINTS", &*url);
+    let (trusting, insecure) =
+        (("LEASEHOLD_TLS_CA", own.to_str().unwrap()), ("LEASEHOLD_TLS_INSECURE", "on"));
+
+    let new = leasehold(&["members", "new"], &[endpoints, trusting]);
+    assert!(new.status.success() && !text(&new).contains("not verified"), "{}", text(&new));
+    for doctor in [
+        leasehold(&["doctor", "--tls-insecure"], &[endpoints]),
+        leasehold(&["doctor"], &[endpoints, insecure]),
+    ] {
+        let told = text(&doctor);
+        assert!(doctor.status.success() && told.contains("warning: 127.0.0.1:"), "{told}");
+        assert!(
+            told.lines().any(|line| line.starts_with("advice") && line.contains("not verified")),
+            "{told}"
+        );
+    }
+    let both = leasehold(&["doctor"], &[endpoints, trusting, insecure]);
+    assert!(!both.status.success() && text(&both).contains("remove one of them"), "{}", text(&both));
 }

@@ -40,6 +40,7 @@ fn no_process_runs_when_the_next_holder_starts_if_leasehold_is_stopped() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the tools of Linux")]
 fn one_watchdog_is_enough() {
     std::thread::scope(|scope| {
         for (watchdog, signal) in [(0, "KILL"), (1, "KILL"), (0, "STOP"), (1, "STOP")] {
@@ -56,6 +57,7 @@ fn one_watchdog_is_enough() {
 
 /// As after a pause of the machine. The command must not get another moment to run.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the tools of Linux")]
 fn a_watchdog_that_acts_after_the_lease_does_not_wake_a_stopped_command() {
     let scene = Scene::new();
     let command =
@@ -98,6 +100,7 @@ fn a_command_that_ignores_sigterm_is_killed_when_its_lease_cannot_be_renewed() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the tools of Linux")]
 fn a_command_that_was_stopped_for_longer_than_the_ttl_goes_on_if_its_lease_was_renewed() {
     let Some(_) = Tool::Pgrep.or_skip() else { return };
     let scene = Scene::new();
@@ -133,6 +136,7 @@ fn what_a_command_leaves_behind_ends_with_the_lease() {
 
 /// The daemon keeps the inherited output open. Waiting for it would last until somebody stops it.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the tools of Linux")]
 fn a_daemon_that_a_command_starts_is_not_waited_for() {
     let scene = Scene::new();
     let began = Instant::now();
@@ -162,7 +166,7 @@ fn a_command_that_ends_well_when_it_is_told_to_stop_was_stopped_all_the_same() {
     );
     let said = scene.read("said");
     assert!(
-        said.contains("stopped on this machine") && said.contains("; no majority of endpoints votes"),
+        said.contains("stopped on this machine") && said.contains("; so no majority of endpoints votes"),
         "{said}"
     );
 }

@@ -43,7 +43,7 @@ fn a_job_outlasts_an_outage_at_its_start() {
     }
     let output = job.unwrap().wait_with_output().unwrap();
     assert_eq!((output.status.code(), &*output.stdout), (Some(0), &b"ran\n"[..]), "{}", scene.read("said"));
-    assert!(scene.read("said").contains("waiting for lease \"report\"; no majority of endpoints votes"));
+    assert!(scene.read("said").contains("waiting for lease \"report\"; 127.0.0.1:"));
 }
 
 #[test]

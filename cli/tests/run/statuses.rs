@@ -70,7 +70,7 @@ fn a_script_that_waits_for_a_majority_is_told() {
         server.command(&["FLUSHALL"]).unwrap();
     }
     let (_, said) = scene.run("leasehold run job --wait 3s -- true");
-    assert!(said.contains("waiting for lease \"job\"; no majority of endpoints votes"), "{said}");
+    assert!(said.contains("waiting for lease \"job\"; 127.0.0.1:"), "{said}");
 }
 
 #[test]

@@ -6,10 +6,57 @@ use std::sync::Arc;
 /// A problem and its remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
+    /// What code may decide by. The texts are for people, and may change.
+    pub kind: Kind,
     /// What is wrong.
     pub problem: Arc<str>,
     /// What to do, if that is known.
     pub remedy: Option<Remedy>,
+}
+
+/// The problems that some code treats apart from the others. A server's text gets its kind where it is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Nothing answered in time.
+    Unanswered,
+    /// The server is a replica.
+    Replica,
+    /// The name service knows no address of the host.
+    UnknownHost,
+    /// The server refuses the user or the password.
+    Login,
+    /// The user lacks a permission.
+    Permission,
+    /// One side refuses the other's certificate.
+    Certificate,
+    /// The server is a node of a cluster, and the URL is that of a single server.
+    ClusterNode,
+    /// The server is a node of a cluster, and its function library is too old for that.
+    LibraryWithoutClusters,
+    /// The function library cannot be loaded, because the server has it already.
+    LibraryExists,
+    /// Any other problem.
+    Other,
+}
+
+impl Kind {
+    /// Whether the problem lasts until somebody changes a setting.
+    #[must_use]
+    pub const fn is_misconfiguration(self) -> bool {
+        matches!(
+            self,
+            Self::UnknownHost | Self::Login | Self::Permission | Self::Certificate | Self::ClusterNode
+        )
+    }
+
+    /// The kind of a text from the function library. Released libraries never change, and so neither do these words.
+    fn of_library(text: &str) -> Self {
+        match text.strip_prefix("cluster mode is on") {
+            Some(rest) if rest.ends_with("set cluster-enabled no") => Self::LibraryWithoutClusters,
+            Some(_) => Self::ClusterNode,
+            None => Self::Other,
+        }
+    }
 }
 
 /// What to do about a problem.
@@ -33,13 +80,25 @@ impl Trouble {
     /// A problem with advice.
     #[must_use]
     pub fn new(problem: impl Into<Arc<str>>, advice: impl Into<Arc<str>>) -> Self {
-        Self { problem: problem.into(), remedy: Some(Remedy::Advice(advice.into())) }
+        Self { kind: Kind::Other, problem: problem.into(), remedy: Some(Remedy::Advice(advice.into())) }
+    }
+
+    /// The same problem, of this kind.
+    #[must_use]
+    pub fn of_kind(self, kind: Kind) -> Self {
+        Self { kind, ..self }
+    }
+
+    /// The same problem, with other advice.
+    #[must_use]
+    pub fn with_advice(self, advice: impl Into<Arc<str>>) -> Self {
+        Self { remedy: Some(Remedy::Advice(advice.into())), ..self }
     }
 
     /// A timeout. The server may hang, and its machine or the network may be down.
     #[must_use]
     pub fn unanswered() -> Self {
-        Self::new("no answer in time", UNANSWERED)
+        Self::new("no answer in time", UNANSWERED).of_kind(Kind::Unanswered)
     }
 
     /// A server that is a replica. During a failover, that passes by itself.
@@ -49,6 +108,7 @@ impl Trouble {
             "it is a replica",
             "during a failover, wait; otherwise name its primary, or send it REPLICAOF NO ONE if it is meant to be a server of its own",
         )
+        .of_kind(Kind::Replica)
     }
 
     /// Parses `PROBLEM: REMEDY` from the function library. The problem may contain colons, the remedy may
@@ -61,14 +121,14 @@ impl Trouble {
         let first = remedy.split(' ').next().unwrap_or_default();
         let is_command = first.len() > 1 && first.bytes().all(|byte| byte.is_ascii_uppercase());
         let remedy = if is_command { Remedy::Command(remedy.into()) } else { Remedy::Advice(remedy.into()) };
-        Self { problem: problem.into(), remedy: Some(remedy) }
+        Self { kind: Kind::of_library(text), problem: problem.into(), remedy: Some(remedy) }
     }
 }
 
 /// A problem without a known remedy.
 impl From<&str> for Trouble {
     fn from(problem: &str) -> Self {
-        Self { problem: problem.into(), remedy: None }
+        Self { kind: Kind::Other, problem: problem.into(), remedy: None }
     }
 }
 

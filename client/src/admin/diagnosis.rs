@@ -13,7 +13,7 @@ use leasehold_proto::{Action, ClientId, LeaseName, Moment, Operation, OwnerId, R
 
 use super::AdminError;
 use super::servers::Servers;
-use crate::config::{ClientBuilder, NAMESPACE};
+use crate::config::{ClientBuilder, NAMESPACE, UNVERIFIED};
 use crate::endpoint::{CallError, Endpoint, ServerFacts};
 use crate::system::clock;
 
@@ -73,6 +73,11 @@ pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminErro
     let mut findings = check_votes(&checkups, servers.membership());
     for checkup in &checkups {
         check_server(checkup, &mut findings);
+        if servers.unverified.iter().any(|label| label == checkup.endpoint.label()) {
+            let remedy = "if you can get its certificate or its root, name that with LEASEHOLD_TLS_CA, in place of \
+                          LEASEHOLD_TLS_INSECURE or ssl_cert_reqs=none";
+            findings.push(Finding::advice(checkup, UNVERIFIED, remedy));
+        }
     }
     servers.check_twins(&checkups, &mut findings);
     servers.check_keys(&checkups, &mut findings).await;
@@ -90,7 +95,7 @@ impl Finding {
         Self { is_fault: false, ..Self::fault(checkup, finding, remedy) }
     }
 
-    fn of(checkup: &Checkup, Trouble { problem, remedy }: &Trouble) -> Self {
+    fn of(checkup: &Checkup, Trouble { problem, remedy, .. }: &Trouble) -> Self {
         let remedy = match remedy {
             Some(Remedy::Advice(advice)) => advice.to_string(),
             Some(Remedy::Command(command)) => configure(checkup, command),

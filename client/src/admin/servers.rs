@@ -27,6 +27,8 @@ pub(super) struct Servers {
     pub(super) endpoints: Vec<Arc<dyn Endpoint>>,
     /// The endpoints' URLs without passwords. Empty for endpoints in memory.
     pub(super) urls: Vec<String>,
+    /// The labels of those whose certificates are not verified.
+    pub(super) unverified: Vec<String>,
     pub(super) space: Space,
     pub(super) clock: Clock,
     pub(super) timeout_ms: u32,
@@ -41,6 +43,7 @@ impl Servers {
         Ok(Self {
             endpoints,
             urls: config.addresses.iter().map(Address::url).collect(),
+            unverified: config.unverified(),
             space: config.space,
             clock: config.clock,
             timeout_ms: config.limits.connect_timeout_ms,

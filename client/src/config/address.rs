@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use url::{Host, Url};
 
+use super::url_options::{KNOWN, UrlOptions};
 use super::{Credentials, Destination, Lookup};
 use crate::error::ConfigError;
 
 pub(super) const DEFAULT_PORT: u16 = 6379;
+const PASSWORD: &str = "password=";
 
 /// A server's address.
 #[derive(Clone)]
@@ -18,6 +20,7 @@ pub(crate) struct Address {
     pub(crate) login: Option<Credentials>,
     /// How to find the server, unless it is at `location`.
     pub(crate) lookup: Option<Lookup>,
+    pub(crate) options: UrlOptions,
 }
 
 /// Where the server listens.
@@ -48,7 +51,7 @@ impl Address {
             Some((scheme, rest)) => match scheme.to_ascii_lowercase().as_str() {
                 "redis" | "valkey" => tcp(text, false, DEFAULT_PORT),
                 "rediss" | "valkeys" => tcp(text, true, DEFAULT_PORT),
-                "unix" | "redis+unix" | "valkey+unix" => unix(rest),
+                "unix" | "redis+unix" | "valkey+unix" | "redis+socket" => unix(rest),
                 other if other.contains("sentinel") || other.contains("cluster") => Err(
                     "write redis-cluster://HOST:PORT, or redis-sentinel://HOST:PORT?sentinelServiceName=NAME"
                         .to_owned(),
@@ -68,13 +71,18 @@ impl Address {
                 let scheme = if *tls { "rediss" } else { "redis" };
                 let database = if database == 0 { String::new() } else { format!("/{database}") };
                 self.lookup.as_ref().map_or_else(
-                    || format!("{scheme}://{label}{database}"),
-                    |lookup| lookup.url(scheme, &database),
+                    || format!("{scheme}://{label}{database}{}", self.options.tls_query('?')),
+                    |lookup| lookup.url(scheme, &database) + &self.options.tls_query('&'),
                 )
             }
             (Location::Unix { .. }, 0) => format!("unix://{label}"),
             (Location::Unix { .. }, database) => format!("unix://{label}?db={database}"),
         }
+    }
+
+    /// Whether connections use TLS.
+    pub(crate) const fn is_encrypted(&self) -> bool {
+        matches!(self.location, Location::Tcp { tls: true, .. })
     }
 
     /// The endpoint, and the server at its present location.
@@ -92,7 +100,7 @@ impl Address {
     }
 }
 
-/// `redis[s]://[[user]:password@]host[:port][/database]`
+/// `redis[s]://[[user]:password@]host[:port][/database][?option=value&…]`
 ///
 /// Characters in the password need no encoding: no `@` can follow the host.
 pub(super) fn tcp(text: &str, tls: bool, default_port: u16) -> Result<Address, String> {
@@ -111,12 +119,7 @@ pub(super) fn tcp(text: &str, tls: bool, default_port: u16) -> Result<Address, S
         Some(host) if !host.to_string().is_empty() => host.to_string().to_ascii_lowercase(),
         _ => return Err("it names no host".to_owned()),
     };
-    if let Some((option, _)) = url.query_pairs().next() {
-        return Err(match &*option {
-            "db" => "the database comes after the host: /N".to_owned(),
-            _ => format!("{} is not known; options are set on the builder", named(&option, text)),
-        });
-    }
+    let options = options(url.query().unwrap_or_default(), tls, text)?;
     if url.fragment().is_some() {
         return Err("a # in a password is written %23".to_owned());
     }
@@ -127,10 +130,22 @@ pub(super) fn tcp(text: &str, tls: bool, default_port: u16) -> Result<Address, S
     let (username, password) = user.split_once(':').unwrap_or((user, ""));
     Ok(Address {
         location: Location::Tcp { host, port: url.port().unwrap_or(default_port), tls },
-        database,
+        database: options.database.unwrap_or(database),
         login: login(decoded(username)?, decoded(password)?)?,
         lookup: None,
+        options,
     })
+}
+
+/// Reads the part of a single server's `url` that follows the `?`.
+fn options(query: &str, is_encrypted: bool, url: &str) -> Result<UrlOptions, String> {
+    let mut options = UrlOptions::default();
+    for (name, value) in url::form_urlencoded::parse(query.as_bytes()) {
+        if !options.take(&name, &value, is_encrypted)? {
+            return Err(format!("{} is not known; a URL has {KNOWN}", named(&name, url)));
+        }
+    }
+    options.finish()
 }
 
 /// Whether the text before the last `@` looks like a host with options, so that the `@` belongs to an option.
@@ -141,7 +156,7 @@ fn has_options(user: &str) -> bool {
     })
 }
 
-/// Parses the part after `unix://`: `[[user]:password@][localhost]/path[?db=N]`. This is not a strict URL,
+/// Parses the part after `unix://`: `[[user]:password@][localhost]/path[?db=N][&password=…]`. This is not a strict URL,
 /// because a strict URL has no user without a host.
 fn unix(rest: &str) -> Result<Address, String> {
     if rest.contains('#') {
@@ -162,19 +177,19 @@ fn unix(rest: &str) -> Result<Address, String> {
     if path == "/" {
         return Err("it names no path".to_owned());
     }
-    let mut database = 0;
-    for (option, value) in url::form_urlencoded::parse(query.as_bytes()) {
-        database = match &*option {
-            "db" => value.parse().map_err(|_| "db is a database number, 0 to 255")?,
-            _ => return Err(format!("{} is not known; a socket has db", named(&option, rest))),
-        };
-    }
+    // This is where redis-py documents a socket's password.
+    let (passwords, others): (Vec<_>, Vec<_>) =
+        query.split('&').partition(|option| option.starts_with(PASSWORD));
+    let options = options(&others.join("&"), false, rest)?;
     let (username, password) = user.split_once(':').unwrap_or((user, ""));
+    let password =
+        passwords.last().filter(|_| password.is_empty()).map_or(password, |option| &option[PASSWORD.len()..]);
     Ok(Address {
         location: Location::Unix { path: path.into() },
-        database,
+        database: options.database.unwrap_or_default(),
         login: login(decoded(username)?, decoded(password)?)?,
         lookup: None,
+        options,
     })
 }
 
@@ -192,9 +207,11 @@ pub(super) fn login(username: String, password: String) -> Result<Option<Credent
 /// How an error message names an unknown option. It never shows the value, which may be a password. If an `@`
 /// follows, it does not show the name either: the text may be the end of a password with an unescaped `?`.
 pub(super) fn named(option: &str, url: &str) -> String {
-    let is_password = url.split_once('?').is_some_and(|(_, query)| query.contains('@'));
-    if is_password {
+    let query = url.split_once('?').map_or("", |(_, query)| query);
+    if query.contains('@') {
         "what follows the ? (in a password it is written %3F)".to_owned()
+    } else if query.contains(PASSWORD) && option != "password" {
+        "an option (in a password, & is written %26)".to_owned()
     } else {
         format!("the option {option:?}")
     }

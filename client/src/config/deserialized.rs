@@ -79,6 +79,8 @@ pub struct Settings {
     pub tls_key: Option<PathBuf>,
     /// The host that the servers' certificates must name.
     pub tls_server_name: Option<String>,
+    /// Whether to [encrypt without verifying](crate::Tls::insecure) the servers' certificates.
+    pub tls_insecure: Option<bool>,
 }
 
 impl Settings {
@@ -114,7 +116,8 @@ impl Settings {
         };
         let (ca, cert, key, server_name) =
             (given.tls_ca, given.tls_cert, given.tls_key, given.tls_server_name);
-        TlsParts { ca, cert, key, server_name }.add_to(&mut builder.tls, ["tls_cert", "tls_key"])?;
+        let parts = TlsParts { ca, cert, key, server_name, insecure: given.tls_insecure };
+        parts.add_to(&mut builder.tls, ["tls_cert", "tls_key"])?;
         Ok(if given.endpoints.is_empty() { builder } else { builder.endpoints(given.endpoints) })
     }
 }

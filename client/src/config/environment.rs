@@ -3,10 +3,8 @@
 use std::io::ErrorKind;
 use std::{env, fs};
 
-#[cfg(doc)]
-use super::Tls;
 use super::tls::TlsParts;
-use super::{Address, ClientBuilder, Credentials, Origin, text};
+use super::{Address, ClientBuilder, Credentials, Origin, Tls, text};
 use crate::error::ConfigError;
 
 const ENDPOINTS: &str = "LEASEHOLD_ENDPOINTS";
@@ -18,10 +16,21 @@ const TLS_CA: &str = "LEASEHOLD_TLS_CA";
 const TLS_CERT: &str = "LEASEHOLD_TLS_CERT";
 const TLS_KEY: &str = "LEASEHOLD_TLS_KEY";
 const TLS_SERVER_NAME: &str = "LEASEHOLD_TLS_SERVER_NAME";
+const TLS_INSECURE: &str = "LEASEHOLD_TLS_INSECURE";
 const FILE: &str = "LEASEHOLD_CONFIG";
 /// The settings that a file may have.
-const IN_FILE: [&str; 9] =
-    [ENDPOINTS, NAMESPACE, FAILOVERS, USER, PASSWORD, TLS_CA, TLS_CERT, TLS_KEY, TLS_SERVER_NAME];
+const IN_FILE: [&str; 10] = [
+    ENDPOINTS,
+    NAMESPACE,
+    FAILOVERS,
+    USER,
+    PASSWORD,
+    TLS_CA,
+    TLS_CERT,
+    TLS_KEY,
+    TLS_SERVER_NAME,
+    TLS_INSECURE,
+];
 const DEFAULT_FILE: &str = "/etc/leasehold.env";
 
 impl ClientBuilder {
@@ -36,6 +45,7 @@ impl ClientBuilder {
     /// | `LEASEHOLD_TLS_CA` | a file with root certificates for `rediss://` endpoints, replacing the system's: [`Tls::roots_file`] |
     /// | `LEASEHOLD_TLS_CERT`, `LEASEHOLD_TLS_KEY` | files with the client's certificate and its key: [`Tls::identity_files`] |
     /// | `LEASEHOLD_TLS_SERVER_NAME` | the host that the servers' certificates must name: [`Tls::server_name`] |
+    /// | `LEASEHOLD_TLS_INSECURE` | `on` encrypts without verifying those certificates: [`Tls::insecure`] |
     ///
     /// If `LEASEHOLD_ENDPOINTS` is not set, missing settings come from a file with lines `NAME=value`, in the
     /// format of systemd and Docker. `LEASEHOLD_CONFIG` names this file; the default is `/etc/leasehold.env`.
@@ -112,18 +122,39 @@ impl ClientBuilder {
         if let Some(namespace) = setting(NAMESPACE)? {
             builder = builder.namespace(namespace);
         }
-        match setting(FAILOVERS)?.map(|value| value.to_ascii_lowercase()).as_deref() {
-            Some("on" | "true" | "yes" | "1") => builder = builder.failovers(true),
-            Some("off" | "false" | "no" | "0") | None => {}
-            Some(_) => warn(&format!("{FAILOVERS} is neither on nor off, and counts as off")),
-        }
+        builder = builder.failovers(is_on(FAILOVERS, setting(FAILOVERS)?, &warn));
         if let Some(password) = setting(PASSWORD)? {
             builder.login = Some(Credentials { username: setting(USER)?, password });
         }
-        let path = |name| setting(name).map(|path| path.map(Into::into));
-        let server_name = setting(TLS_SERVER_NAME)?;
-        let parts = TlsParts { ca: path(TLS_CA)?, cert: path(TLS_CERT)?, key: path(TLS_KEY)?, server_name };
-        parts.add_to(&mut builder.tls, [TLS_CERT, TLS_KEY])?;
-        Ok(Self { origin: Origin::Environment, ..builder })
+        Ok(Self { origin: Origin::Environment, tls: tls(setting, &warn)?, ..builder })
+    }
+}
+
+/// The settings for TLS, if any variable has one. Reads their files.
+pub(super) fn tls(
+    setting: impl Fn(&'static str) -> Result<Option<String>, ConfigError>,
+    warn: impl Fn(&str),
+) -> Result<Option<Tls>, ConfigError> {
+    let path = |name| setting(name).map(|path| path.map(Into::into));
+    let parts = TlsParts {
+        ca: path(TLS_CA)?,
+        cert: path(TLS_CERT)?,
+        key: path(TLS_KEY)?,
+        server_name: setting(TLS_SERVER_NAME)?,
+        insecure: Some(is_on(TLS_INSECURE, setting(TLS_INSECURE)?, warn)),
+    };
+    let mut tls = None;
+    parts.add_to(&mut tls, [TLS_CERT, TLS_KEY])?;
+    Ok(tls)
+}
+
+fn is_on(name: &str, value: Option<String>, warn: impl Fn(&str)) -> bool {
+    match value.map(|value| value.to_ascii_lowercase()).as_deref() {
+        Some("on" | "true" | "yes" | "1") => true,
+        Some("off" | "false" | "no" | "0") | None => false,
+        Some(_) => {
+            warn(&format!("{name} is neither on nor off, and counts as off"));
+            false
+        }
     }
 }

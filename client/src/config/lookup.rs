@@ -89,7 +89,7 @@ impl Lookup {
 struct Parts<'a> {
     address: Address,
     nodes: Vec<Location>,
-    /// The options other than `node`, with decoded values.
+    /// The options of its kind, with decoded values.
     options: Vec<(&'a str, String)>,
 }
 
@@ -98,7 +98,7 @@ fn parts(url: &str, tls: bool, port: u16) -> Result<Parts<'_>, String> {
     if query.contains(['@', '#']) {
         return Err("in passwords and options, ? is written %3F, @ is %40, and # is %23".to_owned());
     }
-    let address = tcp(server, tls, port)?;
+    let mut address = tcp(server, tls, port)?;
     let (mut nodes, mut options) = (vec![address.location.clone()], Vec::new());
     for option in query.split('&').filter(|option| !option.is_empty()) {
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
@@ -108,9 +108,15 @@ fn parts(url: &str, tls: bool, port: u16) -> Result<Parts<'_>, String> {
             }
             ("node", node) if node.contains(['@', '/', '?']) => return Err("a node is HOST:PORT".to_owned()),
             ("node", node) => nodes.push(tcp(&node, tls, port)?.location),
-            (name, value) => options.push((name, value)),
+            (name, value) => {
+                if !address.options.take(name, &value, tls)? {
+                    options.push((name, value));
+                }
+            }
         }
     }
+    address.options = address.options.finish()?;
+    address.database = address.options.database.unwrap_or(address.database);
     // A node that is listed twice must not count twice.
     let mut labels = HashSet::new();
     nodes.retain(|node| labels.insert(node.label()));

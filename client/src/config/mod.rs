@@ -10,6 +10,7 @@ mod origin;
 pub mod settings;
 mod text;
 mod tls;
+mod url_options;
 
 use std::fmt;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ pub use self::deserialized::Settings;
 pub(crate) use self::lookup::{Lookup, NODES_LEN_MAX, Target};
 pub(crate) use self::origin::Origin;
 pub use self::tls::Tls;
+pub(crate) use self::tls::{TlsParts, UNVERIFIED};
 use crate::error::ConfigError;
 use crate::memory::MemoryEndpoints;
 use crate::observer::Observer;
@@ -99,6 +101,14 @@ impl Config {
     pub(crate) const fn is_in_memory(&self) -> bool {
         self.addresses.is_empty()
     }
+
+    /// The labels of the endpoints whose certificates are not verified.
+    pub(crate) fn unverified(&self) -> Vec<String> {
+        let is_unverified = |address: &&Address| {
+            address.is_encrypted() && address.options.tls.is_insecure_over(self.tls.as_ref())
+        };
+        self.addresses.iter().filter(is_unverified).map(Address::label).collect()
+    }
 }
 
 /// Time limits.
@@ -150,6 +160,10 @@ impl ClientBuilder {
     ///
     /// The last two take more servers to ask as `node=host:port`. Servers may have replicas only with these, or
     /// after [`admin::set_failovers`](crate::admin::set_failovers). `docs/failovers.md` says what is promised then.
+    ///
+    /// A URL may have the options `db`, `ssl_ca_certs`, `ssl_certfile`, `ssl_keyfile` and `ssl_cert_reqs` of redis-py.
+    /// They apply to that URL alone, and win over [`tls`](Self::tls). Only `ssl_cert_reqs=none` or `CERT_NONE` is
+    /// [insecure](Tls::insecure). The client ignores redis-py's timeouts, health checks and pool sizes, and logs that.
     ///
     /// Percent-encode reserved characters in the user name and the path. This is optional for the password.
     #[must_use]
@@ -332,14 +346,18 @@ impl ClientBuilder {
         self
     }
 
-    pub(crate) fn check(&self) -> Result<Config, ConfigError> {
-        let mut addresses = match &self.endpoints {
+    /// Checks the URLs of the endpoints, for a program that connects later. It reads no file, and sends nothing.
+    ///
+    /// # Errors
+    /// [`ConfigError`] if a URL is invalid or repeated, or if the databases differ.
+    pub fn check_endpoints(&self) -> Result<(), ConfigError> {
+        self.addresses().map(drop)
+    }
+
+    fn addresses(&self) -> Result<Vec<Address>, ConfigError> {
+        let addresses = match &self.endpoints {
             Endpoints::Urls(urls) => Address::parse_all(urls)?,
             Endpoints::Memory(_) => Vec::new(),
-        };
-        let count = match &self.endpoints {
-            Endpoints::Urls(_) => addresses.len(),
-            Endpoints::Memory(endpoints) => endpoints.len(),
         };
         let database = addresses.first().map_or(0, |address| address.database);
         if let Some(other) = addresses.iter().find(|address| address.database != database) {
@@ -354,6 +372,16 @@ impl ClientBuilder {
                 return Err(ConfigError::Duplicate { endpoint: address.label() });
             }
         }
+        Ok(addresses)
+    }
+
+    pub(crate) fn check(&self) -> Result<Config, ConfigError> {
+        let mut addresses = self.addresses()?;
+        let count = match &self.endpoints {
+            Endpoints::Urls(_) => addresses.len(),
+            Endpoints::Memory(endpoints) => endpoints.len(),
+        };
+        let database = addresses.first().map_or(0, |address| address.database);
         check_namespace(&self.namespace)?;
         if let Some(member) = addresses.iter().find(|address| address.slot().is_some())
             && self.namespace.contains(['{', '}'])

@@ -2,6 +2,8 @@
 
 use leasehold_proto::trouble::{Remedy, Trouble};
 
+use crate::error::ConfigError;
+
 /// Where the settings come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
@@ -12,7 +14,8 @@ pub(crate) enum Origin {
 }
 
 /// Settings as advice names them, and the same for code and for `Settings`.
-const NAMES: [(&str, &str, &str); 4] = [
+const NAMES: [(&str, &str, &str); 5] = [
+    ("LEASEHOLD_TLS_INSECURE=on", "Tls::insecure", "the setting tls_insecure"),
     ("LEASEHOLD_TLS_CA", "Tls::roots_file or Tls::roots_pem", "the setting tls_ca"),
     ("LEASEHOLD_TLS_SERVER_NAME", "Tls::server_name", "the setting tls_server_name"),
     (
@@ -27,12 +30,23 @@ impl Origin {
     /// Replaces the environment variables in a trouble's advice, unless the client reads them.
     pub(crate) fn reword(self, trouble: Trouble) -> Trouble {
         let Some(Remedy::Advice(advice)) = &trouble.remedy else { return trouble };
-        let advice =
-            NAMES.iter().fold(advice.to_string(), |advice, (variables, code, settings)| match self {
-                Self::Environment => advice,
-                Self::Code => advice.replace(variables, code),
-                Self::Settings => advice.replace(variables, settings),
-            });
-        Trouble::new(trouble.problem, advice)
+        let advice = self.rename(advice);
+        trouble.with_advice(advice)
+    }
+
+    /// The same for an error about the settings of TLS.
+    pub(crate) fn reword_error(self, error: ConfigError) -> ConfigError {
+        match error {
+            ConfigError::Tls { reason } => ConfigError::Tls { reason: self.rename(&reason) },
+            error => error,
+        }
+    }
+
+    fn rename(self, text: &str) -> String {
+        NAMES.iter().fold(text.to_owned(), |text, (variables, code, settings)| match self {
+            Self::Environment => text,
+            Self::Code => text.replace(variables, code),
+            Self::Settings => text.replace(variables, settings),
+        })
     }
 }

@@ -3,7 +3,8 @@
 use leasehold_proto::Space;
 
 pub use super::text::{decode, odd_line, unquoted, urls, value_of};
-use super::{Address, ClientBuilder, Location};
+pub use super::tls::UNVERIFIED;
+use super::{Address, ClientBuilder, Location, Tls, environment};
 use crate::error::ConfigError;
 
 /// The parts of an endpoint's URL.
@@ -19,6 +20,8 @@ pub struct Named {
     pub database: u8,
     /// User and password, if the URL contains them.
     pub login: Option<(Option<String>, String)>,
+    /// The options for TLS, beginning with `?`. Empty if there are none.
+    pub tls_query: String,
 }
 
 /// Parses the URL of an endpoint.
@@ -30,10 +33,34 @@ pub fn endpoint(url: &str) -> Result<Named, ConfigError> {
     Ok(Named {
         label: address.label(),
         is_socket: matches!(address.location, Location::Unix { .. }),
-        tls: matches!(address.location, Location::Tcp { tls: true, .. }),
+        tls: address.is_encrypted(),
+        tls_query: address.options.tls_query('?'),
         database: address.database,
         login: address.login.map(|login| (login.username, login.password)),
     })
+}
+
+/// The TLS settings that these variables name.
+///
+/// # Errors
+/// [`ConfigError::Tls`] if a file cannot be read.
+pub fn tls(variable: impl Fn(&str) -> Option<String>) -> Result<Tls, ConfigError> {
+    Ok(environment::tls(|name| Ok(variable(name)), |_| {})?.unwrap_or_default())
+}
+
+/// The TLS settings of a URL: `common`, with the URL's options. `None` if it is not for TLS.
+///
+/// # Errors
+/// [`ConfigError`], as when connecting.
+pub fn tls_of(url: &str, common: &Tls) -> Result<Option<Tls>, ConfigError> {
+    let address = Address::parse_all(&[url.to_owned()])?.into_iter().find(Address::is_encrypted);
+    address.map(|address| address.options.tls.over(Some(common))).transpose()
+}
+
+/// The labels of the endpoints whose certificates a client with these settings does not verify.
+#[must_use]
+pub fn unverified(builder: &ClientBuilder) -> Vec<String> {
+    builder.check().map(|config| config.unverified()).unwrap_or_default()
 }
 
 /// The space in which a client with these settings keeps its keys.

@@ -18,17 +18,21 @@ use crate::error::ConfigError;
 /// ```
 ///
 /// A server's certificate must be signed by a trusted root, and must name the host that the client dials, or the
-/// [`server_name`](Self::server_name).
+/// [`server_name`](Self::server_name). A self-signed certificate works as its own root.
 /// `Debug` shows neither certificates nor keys.
 #[derive(Clone, Default)]
 pub struct Tls {
     pub(crate) roots: Vec<Pem>,
     pub(crate) identity: Option<ClientCertificate>,
     pub(crate) server_name: Option<String>,
+    pub(crate) is_insecure: bool,
     /// The user's own. It is only read, so a panic leaves nothing half changed.
     #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
     pub(crate) rustls: Option<std::sync::Arc<std::panic::AssertUnwindSafe<rustls::ClientConfig>>>,
 }
+
+/// What is wrong with a connection whose certificate is not verified.
+pub const UNVERIFIED: &str = "the certificate is not verified, so anybody on the network path can pose as the server, and read the password";
 
 /// A PEM text. If it comes from a file, new connections read it again.
 #[derive(Clone, PartialEq, Eq)]
@@ -102,8 +106,22 @@ impl Tls {
         self
     }
 
+    /// Encrypts without verifying the servers' certificates, like `redis-cli --insecure`. Use it only if your provider
+    /// gives you no certificate to trust: anybody on the network path can then pose as a server, read the password, and
+    /// grant one lease to two holders.
+    ///
+    /// The client logs a warning. Together with roots, this is a [`ConfigError::Tls`].
+    #[must_use]
+    pub const fn insecure(mut self) -> Self {
+        self.is_insecure = true;
+        self
+    }
+
     /// Trusts the certificates in this PEM text instead of the operating system's roots. Further calls add
     /// certificates, so you can trust the old and the new root during a rotation.
+    ///
+    /// A server may also present one of these certificates itself. It needs no root then, but its dates must hold, and
+    /// it must name the host: in its subjectAltName, or without one as its common name.
     #[must_use]
     pub fn roots_pem(mut self, roots: impl Into<Vec<u8>>) -> Self {
         self.roots.push(roots.into().into());
@@ -163,15 +181,29 @@ impl Tls {
     }
 }
 
-/// TLS settings as the environment, or a service's own settings, name them.
-pub(super) struct TlsParts {
+/// TLS settings as the environment, a URL, or a service's own settings name them.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct TlsParts {
     pub(super) ca: Option<PathBuf>,
     pub(super) cert: Option<PathBuf>,
     pub(super) key: Option<PathBuf>,
     pub(super) server_name: Option<String>,
+    pub(super) insecure: Option<bool>,
 }
 
 impl TlsParts {
+    /// The settings for a URL with these parts, which win over the client's `common` ones. Reads their files.
+    pub(crate) fn over(&self, common: Option<&Tls>) -> Result<Tls, ConfigError> {
+        let mut tls = common.cloned();
+        self.clone().add_to(&mut tls, ["ssl_certfile", "ssl_keyfile"])?;
+        Ok(tls.unwrap_or_default())
+    }
+
+    /// Whether those settings verify no certificate.
+    pub(crate) fn is_insecure_over(&self, common: Option<&Tls>) -> bool {
+        self.insecure.unwrap_or_else(|| common.is_some_and(|tls| tls.is_insecure))
+    }
+
     /// Adds the parts to `tls`, and reads their files. `identity` names the two settings that belong together.
     pub(super) fn add_to(self, tls: &mut Option<Tls>, identity: [&str; 2]) -> Result<(), ConfigError> {
         if let Some(path) = self.ca {
@@ -179,6 +211,12 @@ impl TlsParts {
         }
         if let Some(host) = self.server_name {
             tls.get_or_insert_default().server_name = Some(host);
+        }
+        match (self.insecure, tls.as_mut()) {
+            (Some(insecure), Some(tls)) => tls.is_insecure = insecure,
+            (Some(true), None) => *tls = Some(Tls::new().insecure()),
+            // "Off" must not make a client without TLS demand it.
+            (Some(false) | None, _) => {}
         }
         match (self.cert, self.key) {
             (Some(cert), Some(key)) => *tls = Some(tls.take().unwrap_or_default().identity_files(cert, key)?),
@@ -198,6 +236,7 @@ impl fmt::Debug for Tls {
             .field("roots", &if self.roots.is_empty() { "the system's" } else { "own" })
             .field("identity", &self.identity.is_some())
             .field("server_name", &self.server_name)
+            .field("insecure", &self.is_insecure)
             .finish_non_exhaustive()
     }
 }

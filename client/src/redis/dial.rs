@@ -15,7 +15,7 @@ use fred::types::RespVersion;
 use fred::types::config::{CredentialProvider, UnresponsiveConfig};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use leasehold_proto::trouble::{Trouble, UNANSWERED};
+use leasehold_proto::trouble::{Kind, Trouble, UNANSWERED};
 use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -43,7 +43,7 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
 const NAME_SERVICE: &str = "correct its address, or this machine's name service";
 
 fn no_address() -> Trouble {
-    Trouble::new("its name has no address", NAME_SERVICE)
+    Trouble::new("its name has no address", NAME_SERVICE).of_kind(Kind::UnknownHost)
 }
 
 /// An address where the server may listen.
@@ -151,11 +151,8 @@ impl Dialer {
                 && matches!(self.address.location, Location::Tcp { .. })
                 && is_hang_up(error) =>
             {
-                let Trouble { problem, .. } = closed();
-                Trouble::new(
-                    problem,
-                    format!("if its port speaks TLS, write {other}; otherwise {IS_IT_RUNNING}"),
-                )
+                closed()
+                    .with_advice(format!("if its port speaks TLS, write {other}; otherwise {IS_IT_RUNNING}"))
             }
             text if text.starts_with("ERR unknown command 'SELECT'") => Trouble::new(
                 "it has no databases, like a Sentinel",
@@ -229,7 +226,9 @@ impl Dialer {
                 let addresses = timeout(self.timeout * 7 / 8, lookup_host((host.as_str(), *port)))
                     .await
                     .map_err(|_| Trouble::new("its name was not resolved in time", NAME_SERVICE))?
-                    .map_err(|error| Trouble::new(error.to_string(), NAME_SERVICE))?;
+                    .map_err(|error| {
+                        Trouble::new(error.to_string(), NAME_SERVICE).of_kind(Kind::UnknownHost)
+                    })?;
                 Ok(addresses.take(ADDRESSES_LEN_MAX).map(ServerAddress::Tcp).collect())
             }
         }
@@ -262,7 +261,7 @@ pub(super) async fn first_success<T>(
 
 /// Keeps the failure to report of several. Any other says more than a timeout.
 pub(super) fn keep_failure(failure: &mut Option<Trouble>, trouble: Trouble) {
-    if failure.is_none() || trouble.remedy != Trouble::unanswered().remedy {
+    if failure.is_none() || trouble.kind != Kind::Unanswered {
         *failure = Some(trouble);
     }
 }

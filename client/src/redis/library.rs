@@ -8,7 +8,7 @@ use fred::prelude::{Client, ClientLike as _, Value};
 use fred::types::{ClusterHash, CustomCommand};
 use futures::FutureExt as _;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
-use leasehold_proto::trouble::Trouble;
+use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::operation::Operation;
 use leasehold_proto::wire::{self, Arguments, BatchReply, Function};
 use leasehold_proto::{LeaseName, LockRecord};
@@ -67,8 +67,8 @@ impl RedisEndpoint {
                 self.load_library(timeout_ms).await?;
                 self.try_join(request, timeout_ms).await
             }
-            // Released libraries refuse every call on a cluster, so they have nothing to hand over.
-            Err(CallError::Unfit(trouble)) if trouble.to_string().ends_with("set cluster-enabled no") => {
+            // Such a library refuses every call, so it has nothing to hand over.
+            Err(CallError::Unfit(trouble)) if trouble.kind == Kind::LibraryWithoutClusters => {
                 drop(self.upgrade_library(timeout_ms).await);
                 self.try_join(request, timeout_ms).await
             }
@@ -76,11 +76,12 @@ impl RedisEndpoint {
         };
         let reply = reply.map_err(|error| match error {
             CallError::Unfit(trouble)
-                if &*trouble.problem == "cluster mode is on" && self.dialer.address.lookup.is_none() =>
+                if matches!(trouble.kind, Kind::ClusterNode | Kind::LibraryWithoutClusters)
+                    && self.dialer.address.lookup.is_none() =>
             {
                 let advice =
                     format!("name the whole cluster with the single URL {}", self.dialer.url_as("cluster"));
-                CallError::Unfit(Trouble::new(trouble.problem, advice))
+                CallError::Unfit(trouble.with_advice(advice))
             }
             error => error,
         })?;
@@ -131,7 +132,7 @@ impl RedisEndpoint {
         match self.call("FUNCTION", arguments, timeout_ms).await {
             Ok(_) => Ok(()),
             // Another client loaded it first.
-            Err(CallError::Unknown(trouble)) if trouble.problem.contains("already exists") => Ok(()),
+            Err(CallError::Refused(trouble)) if trouble.kind == Kind::LibraryExists => Ok(()),
             Err(CallError::Forbidden(_)) => Err(CallError::Forbidden(Trouble::new(
                 "it has no function library, and this user may not load it",
                 "load it: `redis-cli -x FUNCTION LOAD < deploy/leasehold.lua`",

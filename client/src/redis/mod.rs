@@ -1,8 +1,8 @@
 //! Endpoints on real servers. This is the only module that uses fred, whose defaults are unsafe for locks.
 //!
-//! * `dial`: opens a connection. `tls`, `credentials`: encrypt and authenticate it. `connection`: the one
-//!   for commands. `reconnect`: replaces it. `finder`: asks a cluster or Sentinels where it must lead. `reset`: keeps
-//!   its last requests from arriving late.
+//! * `dial`: opens a connection. `tls`, `credentials`: encrypt and authenticate it. `verifier`: which certificates it
+//!   accepts. `connection`: the one for commands. `reconnect`: replaces it. `finder`: asks a cluster or Sentinels where it
+//!   must lead. `reset`: keeps its last requests from arriving late.
 //! * `library`: calls the endpoint's functions. `reply`: classifies replies and errors. `saving`: writes the
 //!   server's data to disk.
 //! * `notifications`: the second connection, which wakes waiters.
@@ -21,6 +21,8 @@ mod reset;
 mod saving;
 #[cfg_attr(not(any(feature = "tls", feature = "tls-aws-lc")), path = "no_tls.rs")]
 mod tls;
+#[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
+mod verifier;
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -54,7 +56,7 @@ use self::reply::{call_error, closed, is_closed, outage_in_batch, outage_of};
 use self::tls::Encryption;
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
 pub(crate) use self::tls::to_rustls;
-use crate::config::{Address, Config, Location};
+use crate::config::{Address, Config, TlsParts, UNVERIFIED};
 use crate::endpoint::{CallError, Connection, Endpoint, READING_TIME, ServerFacts};
 use crate::error::ConfigError;
 
@@ -64,7 +66,8 @@ const SCAN_LEN: u32 = 1_000;
 /// Connects to the endpoints of one client.
 pub(crate) struct Connector<'a> {
     config: &'a Config,
-    encryption: Option<Encryption>,
+    /// The encryption for URLs with these options.
+    encryptions: Vec<(&'a TlsParts, Encryption)>,
     /// What the endpoints know of their cluster, if they are in one.
     cluster: Option<Arc<Cluster>>,
 }
@@ -88,9 +91,9 @@ pub(crate) struct RedisEndpoint {
     /// The state of that connection.
     state: watch::Receiver<Connection>,
     /// The task that replaces lost connections while the endpoint is in use.
-    _connect: AbortOnDropHandle<()>,
+    connect: AbortOnDropHandle<()>,
     /// The task that refreshes the credentials while the endpoint is in use.
-    _refresh: Option<AbortOnDropHandle<()>>,
+    refresh: Option<AbortOnDropHandle<()>>,
 }
 
 impl<'a> Connector<'a> {
@@ -98,11 +101,25 @@ impl<'a> Connector<'a> {
     pub(crate) fn new(config: &'a Config) -> Result<Self, ConfigError> {
         // The first client of fred runs a `Once` of the crate `rand`. Finish that here, before the caller can fork.
         drop(fred::clients::Client::default());
-        let encrypted = |address: &Address| matches!(address.location, Location::Tcp { tls: true, .. });
-        let needed = config.tls.is_some() || config.addresses.iter().any(encrypted);
-        let encryption =
-            needed.then(|| Encryption::new(&config.tls.clone().unwrap_or_default())).transpose()?;
-        Ok(Self { config, encryption, cluster: None })
+        let mut encryptions = Vec::new();
+        for parts in tls_options(config) {
+            let encryption = parts.over(config.tls.as_ref()).and_then(|tls| Encryption::new(&tls));
+            encryptions.push((parts, encryption.map_err(|error| config.origin.reword_error(error))?));
+        }
+        for endpoint in config.unverified() {
+            tracing::warn!(endpoint, "{UNVERIFIED}");
+        }
+        for address in config.addresses.iter().filter(|address| !address.options.ignored.is_empty()) {
+            let options = address.options.ignored.join(", ");
+            tracing::info!(endpoint = address.label(), options, "these options of the URL are ignored");
+        }
+        Ok(Self { config, encryptions, cluster: None })
+    }
+
+    /// Reads the system's root certificates for forks, if an endpoint needs them.
+    pub(crate) fn keep_roots(config: &Config) -> Result<(), ConfigError> {
+        let keep = |parts: &TlsParts| Encryption::keep_roots(&parts.over(config.tls.as_ref())?);
+        tls_options(config).into_iter().try_for_each(keep).map_err(|error| config.origin.reword_error(error))
     }
 
     /// Starts to connect in the background. Must be called on a runtime.
@@ -120,10 +137,12 @@ impl<'a> Connector<'a> {
             timeout,
             refusals: Arc::default(),
         });
-        let is_encrypted = matches!(address.location, Location::Tcp { tls: true, .. });
+        let encryption = self.encryptions.iter().find(|(parts, _)| **parts == address.options.tls);
         let dialer = Dialer {
             address: address.clone(),
-            encryption: self.encryption.clone().filter(|_| is_encrypted),
+            encryption: encryption
+                .filter(|_| address.is_encrypted())
+                .map(|(_, encryption)| encryption.clone()),
             login,
             origin: self.config.origin,
             timeout,
@@ -146,10 +165,21 @@ impl<'a> Connector<'a> {
             dialer,
             command_connection,
             state,
-            _connect: AbortOnDropHandle::new(tokio::spawn(connect)),
-            _refresh: refresh,
+            connect: AbortOnDropHandle::new(tokio::spawn(connect)),
+            refresh,
         }
     }
+}
+
+/// The options of the encrypted endpoints, each once: reading the system's roots takes long.
+fn tls_options(config: &Config) -> Vec<&TlsParts> {
+    let mut options = Vec::new();
+    for address in config.addresses.iter().filter(|address| address.is_encrypted()) {
+        if !options.contains(&&address.options.tls) {
+            options.push(&address.options.tls);
+        }
+    }
+    options
 }
 
 impl RedisEndpoint {
@@ -310,6 +340,10 @@ impl Endpoint for RedisEndpoint {
         if let Some(open) = &*self.command_connection.borrow() {
             open.end.notify_one();
         }
+    }
+
+    fn close(&self) {
+        self.refresh.iter().chain([&self.connect]).for_each(AbortOnDropHandle::abort);
     }
 
     fn listen(&self, client: ClientId) -> mpsc::Receiver<Notification> {

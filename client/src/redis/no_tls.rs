@@ -15,6 +15,10 @@ impl Encryption {
         Err(ConfigError::Tls { reason: reason.to_owned() })
     }
 
+    pub(super) fn keep_roots(tls: &Tls) -> Result<(), ConfigError> {
+        Self::new(tls).map(drop)
+    }
+
     pub(super) async fn refresh(&self) {
         match *self {}
     }

@@ -1,7 +1,7 @@
 //! Classifies fred's replies and errors by what they prove.
 
 use fred::prelude::{Error, ErrorKind, Value};
-use leasehold_proto::trouble::Trouble;
+use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::{self, Field};
 
 use crate::endpoint::CallError;
@@ -26,7 +26,7 @@ pub(super) fn trouble(error: &Error) -> Trouble {
         return closed();
     }
     if let Some((_, problem, advice)) = TLS_ERRORS.iter().find(|(name, ..)| text.contains(name)) {
-        return Trouble::new(*problem, *advice);
+        return Trouble::new(*problem, *advice).of_kind(Kind::Certificate);
     }
     if *error.kind() == ErrorKind::Timeout {
         return Trouble::unanswered();
@@ -144,11 +144,31 @@ fn slot_trouble(text: &str) -> Option<Trouble> {
 }
 
 const UNTRUSTED: &str = "TLS: its certificate is signed by no root that is trusted here";
-const NAME_ROOT: &str = "name its root with LEASEHOLD_TLS_CA";
+const NAME_ROOT: &str = "name its root with LEASEHOLD_TLS_CA. If its provider gives you none, LEASEHOLD_TLS_INSECURE=on \
+                         encrypts without verifying";
+/// This crate's own name for an error of TLS.
+pub(super) const WRONG_KEY: &str = "WrongHandshakeKey";
+const TRUST_IT: &str = "name the server's own certificate with LEASEHOLD_TLS_CA. If its provider gives you none, \
+                        LEASEHOLD_TLS_INSECURE=on encrypts without verifying";
 
 /// rustls's names for errors, each with the problem and advice. [`Origin`](crate::config::Origin) rewords the variables.
-const TLS_ERRORS: [(&str, &str, &str); 8] = [
+const TLS_ERRORS: [(&str, &str, &str); 12] = [
     ("UnknownIssuer", UNTRUSTED, NAME_ROOT),
+    (
+        "CaUsedAsEndEntity",
+        "TLS: its certificate is self-signed, and not trusted here: it equals none of the roots",
+        TRUST_IT,
+    ),
+    (
+        "UnsupportedCertVersion",
+        "TLS: its certificate has X.509 version 1, which no root can vouch for",
+        TRUST_IT,
+    ),
+    (
+        WRONG_KEY,
+        "TLS: the handshake is not signed with the key of its certificate",
+        "see what answers at its address, and look at the server's log",
+    ),
     // The signature is by a different key than the trusted root of that name: one of the two was recreated.
     ("InvalidCertificate(BadSignature", UNTRUSTED, NAME_ROOT),
     (
@@ -166,6 +186,7 @@ const TLS_ERRORS: [(&str, &str, &str); 8] = [
         "TLS: its certificate is not valid yet",
         "correct this machine's clock, or issue another one",
     ),
+    ("InvalidCertificate(", "TLS: its certificate is not fit for a server", TRUST_IT),
     (
         "CertificateRequired",
         "TLS: it asks for a client's certificate",

@@ -1,6 +1,6 @@
 //! Converts certificates and keys for rustls.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use fred::rustls_native_certs::load_native_certs;
@@ -16,14 +16,19 @@ use rustls::{ConfigBuilder, RootCertStore};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::verifier::{Trust, Verifier};
 use crate::config::Tls;
 use crate::error::ConfigError;
+use crate::system::fork::between_forks;
 use crate::system::sync::lock;
 
 /// How long a new connection waits for files to be read. The file system may hang.
 const FILES_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The TLS settings for every encrypted connection of a client.
+/// The system's roots, if a process has read them for its forks.
+static KEPT_ROOTS: OnceLock<RootCertStore> = OnceLock::new();
+
+/// The TLS settings of encrypted connections.
 #[derive(Clone)]
 pub(super) struct Encryption(Arc<Settings>);
 
@@ -52,6 +57,16 @@ impl Encryption {
             has_files: tls.has_files(),
             server_name: tls.server_name.clone(),
         })))
+    }
+
+    /// Reads the system's roots for all later clients of this process and its forks, if these settings use them.
+    pub(super) fn keep_roots(tls: &Tls) -> Result<(), ConfigError> {
+        if tls.roots.is_empty() && tls.rustls.is_none() && !tls.is_insecure && KEPT_ROOTS.get().is_none() {
+            let roots = system_roots()?;
+            // If another thread was first, it has read the same.
+            drop(between_forks(|| KEPT_ROOTS.set(roots)));
+        }
+        Ok(())
     }
 
     /// Reads the files again. Certificates are renewed before they expire, and open connections outlive them.
@@ -121,10 +136,12 @@ pub(crate) fn to_rustls(tls: &Tls) -> Result<(ClientConfig, Option<&str>), Confi
     }
     let config = match &tls.rustls {
         None => own_config(tls)?,
-        Some(config) if tls.roots.is_empty() && tls.identity.is_none() => config.0.clone(),
+        Some(config) if tls.roots.is_empty() && tls.identity.is_none() && !tls.is_insecure => {
+            config.0.clone()
+        }
         Some(_) => {
             return Err(wrong(
-                "with Tls::from_rustls, roots and identity belong in that configuration".into(),
+                "with Tls::from_rustls, roots, identity and verification belong in that configuration".into(),
             ));
         }
     };
@@ -132,26 +149,44 @@ pub(crate) fn to_rustls(tls: &Tls) -> Result<(ClientConfig, Option<&str>), Confi
 }
 
 fn own_config(tls: &Tls) -> Result<ClientConfig, ConfigError> {
-    let roots = if tls.roots.is_empty() { system_roots()? } else { own_roots(tls)? };
+    let trust = match (tls.is_insecure, tls.roots.is_empty()) {
+        (false, true) => Trust::Roots { store: system_roots()?, own: Vec::new() },
+        (false, false) => own_roots(tls)?,
+        (true, true) => Trust::Any,
+        (true, false) => {
+            return Err(wrong(
+                "the roots in LEASEHOLD_TLS_CA would be ignored, because LEASEHOLD_TLS_INSECURE=on or a URL's \
+                 ssl_cert_reqs=none verifies nothing; remove one of them"
+                    .into(),
+            ));
+        }
+    };
     // Name the provider: in a process with two of them, rustls panics when asked for the default.
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let provider = default_provider();
+    let verifier = Verifier { trust, algorithms: provider.signature_verification_algorithms };
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| wrong(error.to_string()))?
-        .with_root_certificates(roots);
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
     identified(builder, tls)
 }
 
-fn own_roots(tls: &Tls) -> Result<RootCertStore, ConfigError> {
-    let mut store = RootCertStore::empty();
+fn own_roots(tls: &Tls) -> Result<Trust, ConfigError> {
+    let (mut store, mut own) = (RootCertStore::empty(), Vec::new());
     for pem in &tls.roots {
         for root in certificates(&pem.text, "the roots")? {
-            store.add(root).map_err(|error| wrong(format!("a root cannot be used: {error}")))?;
+            store.add(root.clone()).map_err(|error| wrong(format!("a root cannot be used: {error}")))?;
+            own.push(root);
         }
     }
-    Ok(store)
+    Ok(Trust::Roots { store, own })
 }
 
 fn system_roots() -> Result<RootCertStore, ConfigError> {
+    if let Some(kept) = KEPT_ROOTS.get() {
+        return Ok(kept.clone());
+    }
     let mut store = RootCertStore::empty();
     let found = load_native_certs();
     // Ignore unreadable certificates: many machines have some old one.
@@ -161,7 +196,7 @@ fn system_roots() -> Result<RootCertStore, ConfigError> {
     }
     let errors = found.errors.iter().map(|error| format!(": {error}"));
     Err(wrong(format!(
-        "this system has no trusted roots{}; install its package of them (ca-certificates), or name your own with Tls::roots_pem",
+        "this system has no trusted roots{}; install its package of them (ca-certificates), or name your own with LEASEHOLD_TLS_CA",
         errors.take(1).collect::<String>()
     )))
 }

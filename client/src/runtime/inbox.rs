@@ -33,7 +33,7 @@ pub(crate) enum Input {
     Connection(EndpointId, Connection),
     /// An endpoint has sent a notification.
     Notification(EndpointId, Notification),
-    /// The last handle was dropped. The driver ends when everything is released.
+    /// The last handle was dropped, or has disconnected. The driver ends when everything is released.
     End,
 }
 

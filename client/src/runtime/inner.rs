@@ -286,17 +286,40 @@ impl ClientInner {
     pub(crate) fn reasons(&self, replies: &[Option<Reply>]) -> EndpointReasons {
         let reason = |(index, endpoint): (usize, &EndpointHandle)| {
             let reason = match (replies.get(index), endpoint.state(&self.clock)) {
-                // The state also contains the reason.
-                (Some(Some(Reply::Quarantined { .. })), state @ EndpointState::Quarantined { .. }) => {
-                    state.to_string()
-                }
+                // The state also contains the reason, or the remedy.
+                (Some(Some(Reply::Quarantined { .. })), state @ EndpointState::Quarantined { .. })
+                | (
+                    Some(Some(Reply::NotSent(_))),
+                    state @ (EndpointState::Unreachable { .. } | EndpointState::Waiting { .. }),
+                ) => state.to_string(),
                 (Some(Some(reply)), _) => error::describe(reply),
-                (Some(None), _) => "not waited for: the others had decided".to_owned(),
+                (Some(None), _) => error::NOT_AWAITED.to_owned(),
                 (None, state) => state.to_string(),
             };
             EndpointReason { endpoint: endpoint.server.label().to_owned(), reason }
         };
         EndpointReasons(self.endpoints.iter().enumerate().map(reason).collect())
+    }
+
+    /// Waits for the reasons of quarantines that these replies are the first to show. That takes one more round trip.
+    pub(crate) async fn learn_reasons(&self, replies: &[Option<Reply>]) {
+        let is_news = |(endpoint, reply): (&EndpointHandle, &Option<Reply>)| {
+            let Some(Reply::Quarantined { left_ms }) = *reply else { return None };
+            let limit = Duration::from_millis(left_ms.min(self.limits.request_timeout_ms.into()));
+            let (mut session, now) = (endpoint.session.clone(), self.clock.now());
+            let is_told = move |state: &SessionState| EndpointState::new(state, now) != EndpointState::Ready;
+            let is_known = is_told(&session.borrow());
+            // In a task, because the caller's runtime may have no timers.
+            let told = async move { drop(tokio::time::timeout(limit, session.wait_for(is_told)).await) };
+            (!is_known).then(|| self.tasks.spawn(told))
+        };
+        join_all(self.endpoints.iter().zip(replies).filter_map(is_news)).await;
+    }
+
+    /// Whether so many endpoints need an operator that the others are no majority.
+    pub(crate) fn needs_operator(&self) -> bool {
+        let others = self.endpoints.iter().filter(|endpoint| !endpoint.session.borrow().needs_operator());
+        !self.is_forked() && others.count() < self.majority()
     }
 
     /// The endpoints in certain states, with their states as reasons.
@@ -362,6 +385,14 @@ impl ClientInner {
         for lease in self.leases.all().iter().filter(|lease| lease.has_resigned()) {
             self.command(Command::Cancel(lease.id));
         }
+    }
+
+    /// Ends the driver and the connections, although handles remain.
+    pub(crate) fn disconnect(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        // The driver may have ended already.
+        let _ = self.inbox.push(Input::End);
+        self.endpoints.iter().for_each(|endpoint| endpoint.server.close());
     }
 
     pub(crate) fn is_closed(&self) -> bool {

@@ -33,7 +33,7 @@ async fn two_servers_killed_are_no_quorum_and_each_is_named_with_its_reason() {
     );
     for index in [0, 2] {
         let reason = reason_of(&error, &servers, index);
-        assert!(reason.contains("not asked") || reason.contains("unknown"), "{error}");
+        assert!(reason.starts_with("unreachable") || reason.starts_with("unknown"), "{error}");
         assert!(
             ["refused", "closed", "reset", "Broken pipe"].iter().any(|word| reason.contains(word)),
             "{error}"

@@ -74,7 +74,8 @@ async fn a_password_does_not_show_in_the_error_of_a_broken_url() {
         "unix:///run/redis.sock:hunter2@",
         "unix://user:x@/hunter2@/run/redis.sock",
         "unix://user:hun?ter2@/run/redis.sock",
-        "unix:///run/redis.sock?password=hunter2",
+        "unix:///run/redis.sock?password=hun&ter2",
+        "unix:///run/redis.sock?password=hunter2&db=x",
     ] {
         let builder = Client::builder().endpoints([url]);
         let before = format!("{builder:?}");

@@ -124,3 +124,18 @@ async fn other_dropped_work_keeps_its_lock_until_the_client_has_drained() {
     assert_eq!(client.shutdown(DRAIN).await, ["job"], "still held when the drain ended");
     assert!(common::no_locks(servers.servers()));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_is_kept_can_disconnect() {
+    let (servers, client) = common::connected().await;
+    let lease = client.lease("job").ttl(SHORT).acquire().await.unwrap();
+    client.disconnect();
+    for server in servers.servers() {
+        common::eventually("only this test is connected", || {
+            server.says("INFO clients", "connected_clients:1\r")
+        })
+        .await;
+    }
+    assert!(matches!(client.lease("other").acquire().await, Err(AcquireError::Shutdown)));
+    assert_eq!(common::soon("the loss", lease.lost()).await, LossReason::Expired);
+}

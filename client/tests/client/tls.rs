@@ -192,13 +192,14 @@ async fn one_certificate_serves_a_cluster_whose_nodes_announce_addresses() {
     node.command(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).unwrap();
     common::eventually("it serves", || node.says("CLUSTER INFO", "state:ok")).await;
     let url = format!("rediss-cluster://localhost:{}", node.tls_port().unwrap());
-    let builder = Client::builder().endpoints([url]).connect_timeout(Duration::from_secs(5));
+    let builder = Client::builder().endpoints([&url]).connect_timeout(Duration::from_secs(5));
 
     let error = common::refused(builder.clone().tls(authority.tls())).await.to_string();
     assert!(error.contains("Tls::server_name"), "{error}");
     let builder = builder.tls(authority.tls().server_name("localhost"));
     admin::declare_new(builder.clone()).await.unwrap();
     works(builder).await;
+    works(Client::builder().endpoints([url + "?ssl_cert_reqs=none"])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

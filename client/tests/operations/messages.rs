@@ -44,7 +44,11 @@ async fn healthy_servers_say_for_whom_they_wait() {
     servers.server(2).kill().unwrap();
     let told = refused(servers.urls()).await;
     assert!(!told.contains("no answer yet"), "{told}");
-    assert_eq!(told.matches("endpoint 3 has not joined").count(), 2, "{told}");
+    let [first, second, _] = servers.servers().each_ref().map(|server| server.port());
+    let waiting =
+        format!("{first}, 127.0.0.1:{second}: waiting: a new set needs every endpoint once, and endpoint 3");
+    assert!(told.contains(&waiting), "{told}");
+    assert!(told.split("; ").next().unwrap().ends_with("Connection refused"), "{told}");
     servers.server(2).restart(Data::Discard).unwrap();
 }
 
@@ -116,7 +120,7 @@ async fn a_missing_channel_permission_is_logged_once_and_waiters_poll() {
 async fn a_failure_of_info_is_blamed_on_the_user_only_if_a_permission_is_missing() {
     let server = common::lone_server();
     let told = refused([user(&server, "~* &* +@all -info")]).await;
-    assert!(told.ends_with("allow +info"), "{told}");
+    assert!(told.contains("allow +info; so no majority"), "{told}");
     // Like managed services whose functions have no INFO, or get less from it.
     let cases = [
         ("pcall_redis('INFO',", "pcall_redis('ABSENT',", "cannot run INFO (ERR Unknown"),
@@ -125,7 +129,7 @@ async fn a_failure_of_info_is_blamed_on_the_user_only_if_a_permission_is_missing
     for (call, instead, problem) in cases {
         server.command(&["FUNCTION", "LOAD", "REPLACE", &LIBRARY.replace(call, instead)]).unwrap();
         let told = refused([server.url()]).await;
-        assert!(told.contains(problem) && told.ends_with("docs/operations.md"), "{told}");
+        assert!(told.contains(problem) && told.contains("docs/operations.md; so"), "{told}");
     }
 }
 

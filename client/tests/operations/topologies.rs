@@ -31,7 +31,7 @@ async fn the_plain_url_of_a_cluster_node_is_refused_with_the_url_to_use() {
     let told = refused(&server).await;
     assert!(
         told.contains("cluster mode is on")
-            && told.ends_with(&server.url().replace("redis:", "redis-cluster:")),
+            && told.contains(&format!("{}; so", server.url().replace("redis:", "redis-cluster:"))),
         "{told}"
     );
 }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::poll::Poller;
 use super::{Acquisition, Cause, Driver, Failure, Held, Lock, Needs, NotGranted, Setup, preflight};
 use crate::checker::ReleaseOutcome;
-use crate::servers::{Backend, ConnectError, is_looked_up};
+use crate::servers::{Backend, ConnectError, connection, is_looked_up, without_password};
 use crate::system::clock::{duration_ns, now_ns};
 
 pub(super) const RSLOCK: Driver = Driver {
@@ -28,7 +28,7 @@ pub(super) const RSLOCK: Driver = Driver {
     takes_pairs: false,
     polls: true,
     needs_runtime: true,
-    prepare: |setup| preflight::redis(setup).boxed(),
+    prepare: |setup| prepare(setup).boxed(),
     connect: |setup| async { Ok(Arc::new(Redlock::connect(setup).await?) as _) }.boxed(),
 };
 
@@ -38,6 +38,23 @@ const FIRST_TTL: Duration = Duration::from_secs(15);
 const LOOK_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long its answer counts, so that refusals add next to no load.
 const LOOK_VALID_NS: u64 = 1_000_000_000;
+
+/// Checks the servers, and that this lock's own driver gets through their TLS.
+async fn prepare(setup: &Setup) -> Result<(), ConnectError> {
+    preflight::redis(setup).await?;
+    for url in setup.endpoints.iter().filter(|url| url.starts_with("rediss:")) {
+        if let Err(error) = client(url)?.get_multiplexed_async_connection().await
+            && connection::connect(url).await.is_ok()
+        {
+            return Err(ConnectError::of(format!(
+                "rslock cannot use the TLS of {}: {error}\n  it needs a certificate that a root in LEASEHOLD_TLS_CA has \
+                 signed for that host, always verifies it, and sends none; choose other locks with --lock or --locks",
+                without_password(url)
+            )));
+        }
+    }
+    Ok(())
+}
 
 /// One node's lock manager.
 struct Redlock {

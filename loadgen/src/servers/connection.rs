@@ -22,12 +22,8 @@ const RECONNECT_DELAY_MS: u32 = 50;
 const COMMANDS_MAX: usize = 10_000;
 
 pub(crate) async fn connect(url: &str) -> Result<Client, ConnectError> {
-    let config = if is_looked_up(url) {
-        // fred then finds the primaries itself, as it does for its users.
-        Config::from_url(url).map_err(|error| ConnectError::to(url, error.details()))?
-    } else {
-        one_server(url).await?
-    };
+    // With a cluster or Sentinels, fred finds the primaries itself, as it does for its users.
+    let config = if is_looked_up(url) { over_tcp(url)? } else { one_server(url).await? };
     let client = client(config).map_err(|error| ConnectError::to(url, error.details()))?;
     client.init().await.map_err(|error| ConnectError::to(url, error.details()))?;
     Ok(client)
@@ -45,8 +41,29 @@ async fn one_server(url: &str) -> Result<Config, ConnectError> {
             .await
             .map_err(|_| ConnectError::to(url, "no connection in time"))?
             .map_err(|error| ConnectError::to(url, &error.to_string()))?;
-        Config::from_url(url).map_err(|error| ConnectError::to(url, error.details()))?
+        over_tcp(url)?
     })
+}
+
+/// The settings in a URL. With TLS, it trusts the servers that leasehold trusts.
+fn over_tcp(url: &str) -> Result<Config, ConnectError> {
+    let read = |url: &str| Config::from_url(url).map_err(|error| ConnectError::to(url, error.details()));
+    #[cfg(feature = "tls")]
+    if let Some(rest) = url.strip_prefix("rediss") {
+        use leasehold::settings::{tls, tls_of};
+
+        // With this scheme, fred would read the system's roots, which there may not be.
+        let mut config = read(&format!("redis{rest}"))?;
+        let tls = tls(super::variable).and_then(|common| tls_of(url, &common)).map_err(ConnectError::of)?;
+        let tls = tls.unwrap_or_default();
+        let (rustls, server_name) = tls.to_rustls().map_err(ConnectError::of)?;
+        if let ServerConfig::Centralized { server } = &mut config.server {
+            server.tls_server_name = server_name.map(Into::into);
+        }
+        config.tls = Some(fred::types::config::TlsConnector::from(rustls).into());
+        return Ok(config);
+    }
+    read(url)
 }
 
 /// The client, with another timeout for its commands.

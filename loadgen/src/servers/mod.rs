@@ -47,7 +47,8 @@ impl Backend {
         match self {
             Self::Redis => {
                 let password = variable("LEASEHOLD_PASSWORD");
-                url::redis(lists, password.map(|password| (variable("LEASEHOLD_USER"), password)).as_ref())
+                let login = password.map(|password| (variable("LEASEHOLD_USER"), password));
+                url::redis(lists, login.as_ref()).inspect(|urls| url::warn_if_unverified(urls))
             }
             Self::Postgres => url::postgres(lists),
             Self::Etcd => url::etcd(lists),

@@ -1,5 +1,7 @@
 //! Reads the URLs of endpoints, and shows them without passwords.
 
+use std::sync::Once;
+
 use leasehold::settings::{self, Named, endpoint, space};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use url::Url;
@@ -74,6 +76,19 @@ pub(super) fn redis(
         .into())
 }
 
+/// Names the endpoints whose certificates are not verified, once for all runs of a command.
+pub(super) fn warn_if_unverified(urls: &[String]) {
+    static WARNED: Once = Once::new();
+    let Ok(tls) = settings::tls(variable) else { return };
+    let mut urls = urls.to_vec();
+    urls.dedup();
+    urls.retain(|url| url.starts_with("rediss"));
+    let unverified = settings::unverified(&leasehold::Client::builder().endpoints(urls).tls(tls));
+    if !unverified.is_empty() {
+        WARNED.call_once(|| eprintln!("warning: {}: {}", unverified.join(", "), settings::UNVERIFIED));
+    }
+}
+
 /// Whether a cluster or a Sentinel tells where the URL's server is.
 pub(crate) fn is_looked_up(url: &str) -> bool {
     let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme).to_ascii_lowercase();
@@ -114,7 +129,7 @@ fn login_in_url(login: Option<&(Option<String>, String)>) -> String {
     })
 }
 
-fn spelled(Named { label, is_socket, tls, database, login }: &Named) -> String {
+fn spelled(Named { label, is_socket, tls, database, login, tls_query }: &Named) -> String {
     let login = login_in_url(login.as_ref());
     let (scheme, place, before_database) = match (is_socket, tls) {
         (true, _) => ("unix", utf8_percent_encode(label, IN_PATH).to_string(), "?db="),
@@ -122,7 +137,7 @@ fn spelled(Named { label, is_socket, tls, database, login }: &Named) -> String {
         (false, false) => ("redis", label.clone(), "/"),
     };
     let database = if *database == 0 { String::new() } else { format!("{before_database}{database}") };
-    format!("{scheme}://{login}{place}{database}")
+    format!("{scheme}://{login}{place}{database}{tls_query}")
 }
 
 /// The URL without user, password and options.

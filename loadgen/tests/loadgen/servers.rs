@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::process::{Output, Stdio};
 
 use crate::{command, loadgen, text};
-use leasehold_test_servers::{RedisServers, ServerOptions, TlsFiles};
+use leasehold_test_servers::{RedisServers, Server, ServerOptions, TlsFiles};
 use tempfile::TempDir;
 
 /// A separate state folder, so that the test does not affect other servers. Dropping it stops the servers
@@ -120,6 +120,45 @@ fn all_locks_use_encrypted_servers() {
     let (told, stderr) = (text(&suite.stdout), text(&suite.stderr));
     assert!(matches!(suite.status.code(), Some(0 | 4)), "{stderr}");
     assert_eq!(told.lines().next().unwrap().matches("was safe, granted 100").count(), 3, "{told}\n{stderr}");
+}
+
+#[test]
+fn a_self_signed_certificate_serves_each_lock_but_rslock_which_is_named() {
+    let _machine = crate::machine();
+    let files = tempfile::tempdir().unwrap();
+    let (mut request, key) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+    request.distinguished_name.push(rcgen::DnType::CommonName, "127.0.0.1");
+    request.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let own = files.path().join("own.pem");
+    std::fs::write(&own, request.self_signed(&key).unwrap().pem() + &key.serialize_pem()).unwrap();
+    let tls = TlsFiles {
+        roots: own.clone(),
+        certificate: own.clone(),
+        key: own.clone(),
+        client_certificates: false,
+    };
+    let servers =
+        RedisServers::start_with(ServerOptions { tls: Some(tls), ..ServerOptions::default() }).unwrap();
+    crate::declare_new(&servers);
+    let load = "--nodes 3 --rate 50 --keys 2 --hold 20ms --wait 10s --warm-up 0s --duration 1s --cool-down 0s --no-mutations";
+    for (option, roots) in [("", own.as_os_str()), ("?ssl_cert_reqs=none", "".as_ref())] {
+        let url = |server: &Server| format!("rediss://127.0.0.1:{}{option}", server.tls_port().unwrap());
+        let urls = servers.servers().each_ref().map(url).join(",");
+        let suite = |locks: &str| {
+            let mut suite = command(&format!("suite --locks {locks} {load} --endpoints {urls}"));
+            suite.env("LEASEHOLD_TLS_CA", roots).arg("--out").arg(files.path()).output().unwrap()
+        };
+        let (able, unable) = (suite("leasehold,setnx"), suite("rslock"));
+        let (told, stderr) = (text(&able.stdout), text(&able.stderr));
+        assert_eq!(
+            told.lines().next().unwrap_or_default().matches("was safe, granted 100").count(),
+            2,
+            "{told}\n{stderr}"
+        );
+        assert_eq!(stderr.matches("not verified").count(), usize::from(roots.is_empty()), "{stderr}");
+        let stderr = text(&unable.stderr);
+        assert!(!unable.status.success() && stderr.contains("rslock cannot use the TLS of"), "{stderr}");
+    }
 }
 
 #[test]

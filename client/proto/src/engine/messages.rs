@@ -13,7 +13,7 @@ use crate::name::LeaseName;
 use crate::quorum::{EndpointId, EndpointSet};
 use crate::round_times::Ttl;
 use crate::time::Moment;
-use crate::trouble::Trouble;
+use crate::trouble::{Kind, Trouble};
 use crate::wire::BatchReply;
 use crate::wire::call::CallError;
 use crate::wire::operation::{HandOver, Operation, Reply};
@@ -323,6 +323,24 @@ pub enum SessionState {
     Refused(Trouble),
     /// The endpoint is not a voting member, or not yet.
     Blocked(MembershipError),
+}
+
+impl SessionState {
+    /// Whether the endpoint answers, and cannot vote until somebody changes it.
+    pub(super) fn is_unfit(&self) -> bool {
+        match self {
+            // The address of a primary may lag behind its failover.
+            Self::Refused(trouble) => trouble.kind != Kind::Replica,
+            Self::Blocked(error) => !error.is_passing(),
+            Self::Connecting | Self::Member { .. } | Self::Unreachable(_) => false,
+        }
+    }
+
+    /// Whether the endpoint cannot vote until somebody changes it, or this client's settings.
+    #[must_use]
+    pub fn needs_operator(&self) -> bool {
+        self.is_unfit() || matches!(self, Self::Unreachable(trouble) if trouble.kind.is_misconfiguration())
+    }
 }
 
 impl fmt::Display for SessionState {

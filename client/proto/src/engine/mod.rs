@@ -72,7 +72,6 @@ use super::name::LeaseName;
 use super::quorum::{EndpointId, EndpointSet, Quorum};
 use super::round_times::RoundTimes;
 use super::time::Moment;
-use super::trouble::Trouble;
 use super::validation::Question;
 use super::wire::call::Connection;
 
@@ -235,9 +234,7 @@ impl Engine {
         for link in &self.links {
             match link.session.state(&self.membership) {
                 SessionState::Member { .. } => members += 1,
-                // The address of a primary may lag behind its failover.
-                SessionState::Refused(trouble) if trouble != Trouble::replica() => refused += 1,
-                SessionState::Blocked(error) if !error.is_passing() => refused += 1,
+                state if state.is_unfit() => refused += 1,
                 _ => {}
             }
         }

@@ -11,7 +11,7 @@ use crate::membership::join::{JoinReply, JoinRequest};
 use crate::membership::{Membership, MembershipError, NextStep};
 use crate::quorum::EndpointId;
 use crate::time::Moment;
-use crate::trouble::Trouble;
+use crate::trouble::{Kind, Trouble};
 use crate::wire::call::{CallError, Connection};
 use crate::wire::operation::Reply;
 
@@ -113,8 +113,7 @@ impl Session {
     pub(super) fn state(&self, membership: &Membership) -> SessionState {
         // A server that closed the connection is probably fine. One that was silent is not, even while the client
         // makes a new connection.
-        let counts =
-            |trouble: &&Trouble| self.is_up() || !self.is_down() && **trouble == Trouble::unanswered();
+        let counts = |trouble: &&Trouble| self.is_up() || !self.is_down() && trouble.kind == Kind::Unanswered;
         if let Some(trouble) = self.unanswered.as_ref().filter(|_| self.failure.is_none()).filter(counts) {
             return SessionState::Unreachable(trouble.clone());
         }
@@ -125,6 +124,8 @@ impl Session {
             (None, _, NextStep::Blocked(_, error)) => SessionState::Blocked(error.clone()),
             // A roster that names its process is on its way.
             _ if membership.roster_error(self.endpoint).is_some() => SessionState::Connecting,
+            // So is the reason for its quarantine.
+            _ if membership.is_reason_wanted(self.endpoint) => SessionState::Connecting,
             _ => match membership.reply(self.endpoint) {
                 Some(reply) if reply.voter.is_some() => SessionState::Member {
                     quarantined_until: membership.quarantined_until(self.endpoint),

@@ -336,6 +336,9 @@ impl Engine {
                     // Another client may have noticed first that the endpoint lost its data.
                     let left_ms = replies.iter().filter_map(quarantine_left_ms).max();
                     self.membership.handle_batch(flight.sent, now, endpoint, left_ms);
+                    if self.membership.is_reason_wanted(endpoint) {
+                        link.session.follow(now, &self.membership);
+                    }
                     let alarm = &mut self.clock_alarm;
                     link.session.handle_time(flight.sent, now, server_time_us, reply_timeout_ms, alarm)
                 };

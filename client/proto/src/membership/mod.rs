@@ -322,6 +322,14 @@ impl Membership {
         }
     }
 
+    /// Whether a batch has shown a quarantine that the last look did not. Only another look tells its reason. A cache
+    /// that keeps evicting extends its quarantine with every call, and so costs one look a second.
+    #[must_use]
+    pub fn is_reason_wanted(&self, endpoint: EndpointId) -> bool {
+        let known = self.known(endpoint);
+        known.quarantined_until.ns_since(known.held_until) > QUARANTINE_NEWS_NS
+    }
+
     /// Records this machine's wall clock, which counts as one more clock when endpoints' clocks disagree.
     pub const fn handle_wall_clock(&mut self, now: Moment, wall_us: u64) {
         self.clock = ClockOffset::new(now, wall_us, 0);
@@ -452,7 +460,9 @@ impl Membership {
             (Some(_), Some(_), _) if self.known(endpoint).asked_at < self.word_wanted_since(endpoint) => {
                 Ok(Next::Confirm)
             }
-            (Some(_), Some(_), _) if self.is_clock_wanted(endpoint) => Ok(Next::Confirm),
+            (Some(_), Some(_), _) if self.is_clock_wanted(endpoint) || self.is_reason_wanted(endpoint) => {
+                Ok(Next::Confirm)
+            }
             (Some(record), Some(voter), _) => self.next_of_member(now, endpoint, reply, record, voter),
             (Some(record), None, _) => self.start(now, record).map(Next::Join),
             (None, ..) => match self.set_of_others(endpoint) {

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::operation::Reply;
-use crate::trouble::{Remedy, Trouble};
+use crate::trouble::{Kind, Remedy, Trouble};
 
 /// The state of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,10 +66,8 @@ impl CallError {
         // The function called a command that this user may not run. Redis 7.0 words this differently from
         // later versions.
         if text.contains("user executing the script") || text.contains("ACL failure in script") {
-            return Some(Self::Forbidden(Trouble::new(
-                format!("this user lacks a permission ({text})"),
-                RULES,
-            )));
+            let trouble = Trouble::new(format!("this user lacks a permission ({text})"), RULES);
+            return Some(Self::Forbidden(trouble.of_kind(Kind::Permission)));
         }
         let parts = text.split_once(' ').filter(|(_, words)| !words.is_empty());
         let (code, words) = parts.unwrap_or((text, text));
@@ -79,15 +77,16 @@ impl CallError {
             "NOPERM" => {
                 let trouble = Trouble::from_library(words);
                 let remedy = trouble.remedy.or_else(|| Some(Remedy::Advice(RULES.into())));
-                return Some(Self::Forbidden(Trouble { remedy, ..trouble }));
+                return Some(Self::Forbidden(Trouble { kind: Kind::Permission, remedy, ..trouble }));
             }
             "OOM" => {
                 let advice = "find out what else is kept there, or raise its maxmemory";
                 return Some(Self::OutOfMemory(Trouble::new(text, advice)));
             }
             "WRONGPASS" | "NOAUTH" => {
-                "correct its user and password: LEASEHOLD_USER and LEASEHOLD_PASSWORD, or redis://USER:PASSWORD@HOST:PORT; \
-                 if the server lost its disk, create its users again"
+                let advice = "correct its user and password: LEASEHOLD_USER and LEASEHOLD_PASSWORD, or \
+                              redis://USER:PASSWORD@HOST:PORT; if the server lost its disk, create its users again";
+                return Some(Self::Refused(Trouble::new(text, advice).of_kind(Kind::Login)));
             }
             "LOADING" => "wait until it has read its data",
             "MISCONF" => "it cannot write its data: look at its log and its disk",
@@ -101,6 +100,9 @@ impl CallError {
                     "DENIED: it accepts connections from its own machine only (protected mode)",
                     "set a password for its default user",
                 )));
+            }
+            "ERR" if words.starts_with("Library ") && words.ends_with(" already exists") => {
+                return Some(Self::Refused(Trouble::from(text).of_kind(Kind::LibraryExists)));
             }
             "ERR" if words.starts_with("max number of clients") => {
                 "find out who keeps connections to it open, or raise its maxclients"

@@ -1,6 +1,6 @@
 //! Tests how errors of servers become problems with remedies.
 
-use leasehold_proto::trouble::{Remedy, Trouble};
+use leasehold_proto::trouble::{Kind, Remedy, Trouble};
 use leasehold_proto::wire::call::CallError;
 
 #[test]
@@ -51,5 +51,25 @@ fn every_refusal_has_a_remedy() {
     {
         let error = CallError::of_server(&format!("{code} in the server's words")).unwrap();
         assert!(error.trouble().remedy.is_some(), "{error}");
+    }
+}
+
+#[test]
+fn a_servers_text_gets_its_kind_where_it_is_read() {
+    for (text, kind) in [
+        ("WRONGPASS invalid username-password pair or user is disabled.", Kind::Login),
+        ("NOAUTH Authentication required.", Kind::Login),
+        ("NOPERM User service has no permissions to run the 'fcall' command", Kind::Permission),
+        ("ERR ACL failure in script: No permissions to access a key", Kind::Permission),
+        ("MASTERDOWN Link with MASTER is down", Kind::Replica),
+        ("NOTREADY cluster mode is on: name the whole cluster with the single URL", Kind::ClusterNode),
+        (
+            "NOTREADY cluster mode is on; leasehold needs independent servers: set cluster-enabled no",
+            Kind::LibraryWithoutClusters,
+        ),
+        ("ERR Library 'leasehold' already exists", Kind::LibraryExists),
+        ("LOADING a certificate, NOAUTH", Kind::Other),
+    ] {
+        assert_eq!(CallError::of_server(text).unwrap().trouble().with_advice("any").kind, kind, "{text}");
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fred::prelude::Client;
 use futures::future::join_all;
-use leasehold_proto::trouble::{Remedy, Trouble};
+use leasehold_proto::trouble::{Kind, Trouble};
 use tokio::time::sleep;
 
 use super::logins;
@@ -148,9 +148,8 @@ impl Sentinel {
         };
         named.await.map_err(|mut trouble| {
             self.connection = None;
-            if ["NOAUTH", "WRONGPASS"].iter().any(|code| trouble.problem.starts_with(code)) {
-                trouble.remedy =
-                    Some(Remedy::Advice("correct sentinelUsername and sentinelPassword in its URL".into()));
+            if trouble.kind == Kind::Login {
+                trouble = trouble.with_advice("correct sentinelUsername and sentinelPassword in its URL");
             }
             at("Sentinel", &self.location, trouble)
         })

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use leasehold::protocol::engine::Smoothing;
 use leasehold::{
     AcquireError, AttemptReport, Client, ClientBuilder, EndpointState, Lease, LeaseRequest, LossReport,
-    Observer, ReleaseError, RenewalReport, Tls,
+    Observer, ReleaseError, RenewalReport, settings,
 };
 
 use super::{Acquisition, Cause, Driver, Failure, Held, Lock, Needs, NotGranted, Setup};
@@ -132,13 +132,7 @@ fn builder(setup: &Setup, endpoints: &[String]) -> Result<ClientBuilder, Connect
     }
     let builder = builder.endpoints(endpoints);
     let is_encrypted = endpoints.iter().any(|url| url.starts_with("rediss"));
-    // `main` has set the roots for every lock.
-    let mut tls = variable("LEASEHOLD_TLS_SERVER_NAME").into_iter().fold(Tls::new(), Tls::server_name);
-    let identity = variable("LEASEHOLD_TLS_CERT").zip(variable("LEASEHOLD_TLS_KEY"));
-    if let Some((certificate, key)) = identity.filter(|_| is_encrypted) {
-        tls = tls.identity_files(certificate, key).map_err(ConnectError::of)?;
-    }
-    Ok(if is_encrypted { builder.tls(tls) } else { builder })
+    Ok(if is_encrypted { builder.tls(settings::tls(variable).map_err(ConnectError::of)?) } else { builder })
 }
 
 impl Lock for Quorum {

@@ -1,0 +1,86 @@
+//! Tests that errors begin with their cause, and that a program can decide without reading them.
+
+use std::time::Duration;
+
+use leasehold::memory::{MemoryEndpoints, MemoryServer};
+use leasehold::{Client, ConnectError};
+use leasehold_test_servers::{Server, ServerOptions};
+
+use crate::common;
+
+async fn in_memory() -> (MemoryEndpoints, Client) {
+    let endpoints = MemoryEndpoints::with_seed(3, 1).unwrap();
+    let client = Client::builder().memory(&endpoints).connect().await.unwrap();
+    client.wait_until_all_vote(Duration::from_secs(1)).await.unwrap();
+    (endpoints, client)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_endpoints_that_failed_come_first_and_share_their_reason() {
+    let (endpoints, client) = in_memory().await;
+    endpoints.servers()[1..].iter().for_each(MemoryServer::disconnect);
+    let error = client.lease("job").acquire().await.unwrap_err();
+    assert!(error.is_unavailable() && error.is_retryable() && !error.is_invalid());
+    let asking = client.holder("job").await.unwrap_err();
+    assert!(asking.is_retryable());
+    let connecting = client.wait_until_all_vote(Duration::from_secs(1)).await.unwrap_err();
+    assert!(connecting.is_retryable() && !ConnectError::Forked.is_retryable());
+    for text in [error.to_string(), asking.to_string(), connecting.to_string()] {
+        assert!(text.starts_with("memory:1, memory:2: unreachable: disconnected; "), "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_new_quarantine_is_named_by_the_first_error() {
+    let (endpoints, client) = in_memory().await;
+    let evict = |server: &MemoryServer| {
+        server.set("page", "text", None);
+        server.evict("page");
+    };
+    let faults: [(fn(&MemoryServer), _); 3] = [
+        (evict, "keys were evicted"),
+        (MemoryServer::flush, "its data was deleted"),
+        (evict, "keys were evicted"),
+    ];
+    endpoints.servers().iter().for_each(|server| server.set_may_evict(true));
+    for (fault, reason) in faults {
+        // No call sees the last quarantine end.
+        tokio::time::sleep(Duration::from_secs(40)).await;
+        for server in endpoints.servers() {
+            server.set_latency(Duration::from_millis(20)..=Duration::from_millis(20));
+            fault(server);
+        }
+        let error = client.lease("job").try_acquire().await.unwrap_err().to_string();
+        assert!(error.split("; ").next().unwrap().contains(reason), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_lease_is_told_from_a_wrong_request() {
+    let (endpoints, client) = in_memory().await;
+    assert!(client.lease("").acquire().await.unwrap_err().is_invalid());
+    let lease = client.lease("job").acquire().await.unwrap();
+    endpoints.servers().iter().for_each(MemoryServer::disconnect);
+    assert!(!lease.validate().await.unwrap_err().is_lost() && !lease.renew().await.unwrap_err().is_lost());
+    lease.lost().await;
+    assert!(lease.validate().await.unwrap_err().is_lost() && lease.renew().await.unwrap_err().is_lost());
+    assert!(lease.release().await.unwrap_err().is_lost());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_password_needs_an_operator_and_a_missing_server_does_not_whatever_its_name() {
+    let server = Server::start(ServerOptions::default().setting("requirepass", "word")).unwrap();
+    let refusing = format!("redis://127.0.0.1:{}", server.port());
+    let missing = |name: &str| format!("unix://{}/{name}", server.dir().display());
+    for (urls, needs_operator) in [
+        (vec![refusing.clone()], true),
+        (vec![missing("certificate-WRONGPASS")], false),
+        (vec![refusing, missing("a"), missing("b")], false),
+    ] {
+        let client = Client::builder().endpoints(&urls).connect_lazy().unwrap();
+        let has_tried =
+            || client.endpoints().iter().all(|status| status.state.to_string().starts_with("unreach"));
+        common::eventually("each endpoint has given its reason", has_tried).await;
+        assert_eq!(client.needs_operator(), needs_operator, "{client:?}");
+    }
+}
