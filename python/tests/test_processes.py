@@ -108,6 +108,26 @@ def test_greenlets_take_turns(launch: Launch) -> None:
     assert_turns(json.loads(finish(launch(program))))
 
 
+def test_green_threads_of_eventlet_take_turns(launch: Launch) -> None:
+    program = """
+        import json, warnings
+        warnings.simplefilter("ignore")
+        import eventlet
+        eventlet.monkey_patch()
+        def hold():
+            with locks.lease("account:7") as lease:
+                return time.monotonic(), time.sleep(0.001) or time.monotonic(), lease.token
+        with locks.lease("account:7") as first:
+            crowd = [eventlet.spawn(hold) for _ in range(100)]
+            assert not first.wait_lost(0.2)
+            with eventlet.Timeout(0.2, False):
+                sys.exit(hold())
+        print(json.dumps([thread.wait() for thread in crowd]))
+    """
+    # eventlet complains of locks that were made before its patch.
+    assert_turns(json.loads(said(launch(program))))
+
+
 @pytest.mark.parametrize("workers", ["sync", "gevent"])
 def test_gunicorn_preloads_a_client_that_has_connected(servers: list[Server], tmp_path: Path, workers: str) -> None:
     (tmp_path / "shop.py").write_text(f"""

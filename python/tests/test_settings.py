@@ -3,12 +3,13 @@
 import logging
 import pickle
 import re
-import subprocess
 import time
 from pathlib import Path
+from typing import Any
 
 import pytest
-from conftest import PATIENCE_S, Server, Start, assert_free, eventually, free_port
+import redis
+from conftest import PATIENCE_S, Server, Start, assert_free, assert_held, eventually, free_port
 
 from leasehold import Client, ConfigError, Error, Held, NoQuorum
 
@@ -39,26 +40,86 @@ def test_a_question_may_be_the_first_use(servers: list[Server]) -> None:
 
 def test_a_wrong_url_is_named_without_its_password() -> None:
     with pytest.raises(ConfigError, match="scheme") as refused:
-        Client("http://:s3cret@localhost").is_ready()
+        Client("http://:s3cret@localhost")
     assert "s3cret" not in str(refused.value)
 
 
-def test_the_wheel_has_tls(start: Start, tmp_path: Path) -> None:
-    certificate, key, port = tmp_path / "a.pem", tmp_path / "a.key", free_port()
-    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=a -addext subjectAltName=DNS:redis.example"
-    request += " -addext basicConstraints=CA:FALSE -config /dev/null"
-    subprocess.run([*request.split(), "-out", certificate, "-keyout", key], check=True, capture_output=True)
-    start(
-        *f"--bind 127.0.0.1 --tls-port {port} --tls-auth-clients no".split(),
-        "--tls-cert-file",
-        str(certificate),
-        "--tls-key-file",
-        str(key),
-    )
-    url = f"rediss://127.0.0.1:{port}"
-    locks = Client(url, tls_ca=certificate, tls_server_name="redis.example", connect_timeout=PATIENCE_S)
-    locks.declare_new()
-    assert_free(locks, "job")
+@pytest.mark.parametrize(
+    ("url", "remedy"),
+    [
+        ("localhost:6379", "scheme"),
+        ("redis://localhost?ssl_cert_reqs=none", "not for TLS"),
+        ("rediss://localhost?ssl_cert_reqs=false", "required, optional or none"),
+        ("rediss://localhost?ssl_cert_reqs=none&ssl_ca_certs=a.pem", "remove one"),
+        ("rediss://localhost?ssl_keyfile=a.key", "needs ssl_certfile"),
+        ("redis://localhost?bd=1", '"bd" is not known'),
+    ],
+)
+def test_a_wrong_url_is_refused_at_once(url: str, remedy: str) -> None:
+    with pytest.raises(ConfigError, match=remedy):
+        Client(url)
+
+
+def test_no_file_or_variable_is_read_before_the_first_use(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    absent = tmp_path / "absent"
+    monkeypatch.delenv("LEASEHOLD_ENDPOINTS", raising=False)
+    monkeypatch.setenv("LEASEHOLD_CONFIG", str(absent))
+    url = "rediss://localhost:1"
+    for client in [Client(), Client(url, tls_ca=absent), Client(f"{url}?ssl_ca_certs={absent}")]:
+        with pytest.raises(ConfigError, match="absent"):
+            client.is_ready()
+
+
+@pytest.mark.parametrize("given", [redis.Redis(password="s3cret"), [redis.Redis()], b"redis://localhost", None])
+def test_what_is_no_url_is_told_to_pass_one(given: Any) -> None:  # noqa: ANN401
+    with pytest.raises(ConfigError, match="pass the URL as a str") as refused:
+        Client(given)
+    assert "s3cret" not in str(refused.value)
+
+
+def test_the_url_of_django_names_the_database(start: Start, caplog: pytest.LogCaptureFixture) -> None:
+    port = free_port()
+    server = start("--bind", "127.0.0.1", "--port", str(port))
+    options = "db=3&socket_timeout=0.001&health_check_interval=30&retry_on_timeout=True"
+    with caplog.at_level(logging.INFO, "leasehold"):
+        locks = Client(f"redis://127.0.0.1:{port}/0?{options}", connect_timeout=PATIENCE_S)
+        locks.declare_new()
+        eventually(lambda: locks.is_ready() and "ignored" in caplog.text and "socket_timeout" in caplog.text)
+    assert re.findall(r"db\d+", server.ask("INFO keyspace")) == ["db3"]
+    with locks.lease("job"):
+        assert_held(Client(server.url.replace("unix", "redis+socket", 1) + "?virtual_host=3", wait=5), "job")
+
+
+def test_a_socket_has_its_password_where_redis_py_puts_it(start: Start) -> None:
+    Client(start("--requirepass", "a&b@c").url + "?db=0&password=a%26b%40c", connect_timeout=PATIENCE_S).declare_new()
+
+
+def test_only_the_first_probe_waits(servers: list[Server]) -> None:
+    def probe_s(client: Client) -> tuple[bool, float]:
+        begun = time.monotonic()
+        return client.is_ready(), time.monotonic() - begun
+
+    # A busy machine may need longer than the first call may wait.
+    is_ready, took_s = probe_s(Client())
+    assert is_ready or took_s > 0.2
+    for server in servers:
+        server.pause()
+    silent = Client(connect_timeout=PATIENCE_S)
+    is_ready, took_s = probe_s(silent)
+    assert not is_ready and 0.2 < took_s < PATIENCE_S / 2
+    assert min(probe_s(silent)[1] for _ in range(20)) < 0.2
+
+
+def test_a_shutdown_disconnects_although_leases_are_kept(locks: Client, servers: list[Server]) -> None:
+    with locks.lease("job") as lease:
+        # A waiter opens a second connection.
+        assert_held(locks, "job")
+    assert locks.shutdown() == []
+    eventually(lambda: all("connected_clients:1\r" in server.ask("INFO clients") for server in servers))
+    with pytest.raises(Error, match="shut down"), locks.lease("job"):
+        pass
+    assert 'leasehold_acquisitions_total{outcome="granted"} 1' in locks.metrics()
+    assert not locks.is_ready() and not lease.is_valid() and locks.holder("job") is None and locks.shutdown() == []
 
 
 def test_the_log_and_the_metrics_tell_of_an_outage(
@@ -80,13 +141,3 @@ def test_the_log_and_the_metrics_tell_of_an_outage(
 
 def test_an_exception_survives_a_task_queue() -> None:
     assert repr(pickle.loads(pickle.dumps(Held("job")))) == "Held('job')"
-
-
-def test_the_examples_of_the_page_run(start: Start) -> None:
-    page = (Path(__file__).parents[1] / "README.md").read_text().replace("redis://localhost:6379", start().url)
-    names: dict[str, object] = {}
-    blocks = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
-    exec(re.findall(r"python -c '(.*)'", page)[0], names)
-    for block in blocks:
-        exec(block, names)
-    assert len(blocks) >= 3

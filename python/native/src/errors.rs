@@ -1,7 +1,10 @@
 //! The crate's errors as the package's exceptions.
 
-use leasehold::{AcquireError, ConnectError, HolderError};
+use leasehold::admin::AdminError;
+use leasehold::{AcquireError, ConfigError as Wrong, ConnectError, HolderError};
 use pyo3::prelude::*;
+
+use crate::wording::for_python;
 
 pyo3::import_exception!(leasehold._errors, Error);
 pyo3::import_exception!(leasehold._errors, AlreadyStarted);
@@ -11,32 +14,63 @@ pyo3::import_exception!(leasehold._errors, Lost);
 pyo3::import_exception!(leasehold._errors, NoQuorum);
 
 pub(crate) fn wrong_setting(error: impl ToString) -> PyErr {
-    ConfigError::new_err(error.to_string())
+    ConfigError::new_err(for_python(error))
+}
+
+pub(crate) fn other(error: impl ToString) -> PyErr {
+    Error::new_err(for_python(error))
+}
+
+fn no_quorum(error: impl ToString) -> PyErr {
+    NoQuorum::new_err(for_python(error))
+}
+
+pub(crate) fn of_settings(error: Wrong) -> PyErr {
+    match error {
+        Wrong::NoEndpoints => wrong_setting(
+            "no server is named: pass its URL, as in Client(\"redis://localhost\"), or set LEASEHOLD_ENDPOINTS",
+        ),
+        error => wrong_setting(error),
+    }
 }
 
 pub(crate) fn of_connecting(error: ConnectError) -> PyErr {
     match error {
-        ConnectError::Config(error) => wrong_setting(error),
-        error => Error::new_err(error.to_string()),
+        ConnectError::Config(error) => of_settings(error),
+        error => other(error),
     }
 }
 
 pub(crate) fn of_acquiring(error: AcquireError) -> PyErr {
-    let text = error.to_string();
     match error {
-        AcquireError::Held { .. } => Held::new_err(text),
-        AcquireError::AlreadyStarted { .. } => AlreadyStarted::new_err(text),
-        AcquireError::Name(_) | AcquireError::Config(_) | AcquireError::TtlTooLong { .. } => {
-            wrong_setting(text)
-        }
-        _ if error.is_retryable() => NoQuorum::new_err(text),
-        _ => Error::new_err(text),
+        AcquireError::Held { .. } => Held::new_err(error.to_string()),
+        AcquireError::AlreadyStarted { .. } => AlreadyStarted::new_err(error.to_string()),
+        AcquireError::TtlTooLong { name, ttl, max } => wrong_setting(format!(
+            "lease {name:?} has a ttl of {ttl:?}, but the servers were set up with a max_ttl of {max:?}; pass a smaller \
+             ttl, which does not limit how long the work may take"
+        )),
+        _ if error.is_invalid() => wrong_setting(error),
+        _ if error.is_unavailable() => no_quorum(error),
+        _ => other(error),
     }
 }
 
 pub(crate) fn of_asking(error: HolderError) -> PyErr {
     match error {
         HolderError::Name(error) => wrong_setting(error),
-        error => NoQuorum::new_err(error.to_string()),
+        error => no_quorum(error),
+    }
+}
+
+pub(crate) fn of_admin(error: AdminError) -> PyErr {
+    match error {
+        AdminError::Config(error) => of_settings(error),
+        AdminError::Endpoint { .. } => no_quorum(error),
+        // The crate's advice is for the command.
+        AdminError::NotNew { endpoint, .. } | AdminError::HasVoted { endpoint, .. } => other(format!(
+            "endpoint {endpoint} is not new. Use it as it is: if a client has just made its set, that grants leases \
+             within 31 s"
+        )),
+        error => other(error),
     }
 }

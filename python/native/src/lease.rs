@@ -2,10 +2,11 @@
 
 use std::mem::{self, ManuallyDrop};
 use std::sync::Mutex;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use leasehold::{LeaseHandle, ReleaseError};
 use pyo3::prelude::*;
+use tokio::time::timeout;
 
 use crate::errors::Lost;
 use crate::pending::Pending;
@@ -66,6 +67,12 @@ impl Lease {
     fn lost(&self) -> Pending {
         let lost = self.handle.lost();
         Pending::new(async { Ok(lost.await.to_string()) })
+    }
+
+    /// Ends with `true` when the lease is over, or with `false` after this time. A test may have frozen Python's clock.
+    fn is_lost_within(&self, limit_ms: u64) -> Pending {
+        let lost = self.handle.lost();
+        Pending::new(async move { Ok(timeout(Duration::from_millis(limit_ms), lost).await.is_ok()) })
     }
 
     fn name(&self) -> &str {

@@ -3,15 +3,17 @@
 //! **No thread of Rust enters Python, and no call releases the GIL.** So nothing crashes at the interpreter's exit, and a
 //! fork, whose caller has the GIL, finds no call half done.
 //!
-//! * `client`, `lease`: what Python calls. `errors`: its exceptions.
+//! * `client`, `lease`: what Python calls. `errors`, `wording`: its exceptions, and their texts. `memory`: servers for tests.
 //! * `pending`: a future that Python polls. `log`: the lines that it fetches. `process`: what a fork must leave alone.
 
 mod client;
 mod errors;
 mod lease;
 mod log;
+mod memory;
 mod pending;
 mod process;
+mod wording;
 
 #[pyo3::pymodule(gil_used = true)]
 mod _native {
@@ -20,6 +22,7 @@ mod _native {
         client::Client,
         lease::Lease,
         log::take_log,
+        memory::Memory,
         pending::{Bell, Pending},
     };
 }

@@ -8,6 +8,7 @@ with locks.lease("account:7") as lease:
 from ._client import Client, Holder
 from ._errors import AlreadyStarted, ConfigError, Error, Held, Lost, NoQuorum
 from ._lease import Lease, LeaseRequest
+from ._memory import MemoryServers, in_memory
 
 __all__ = [
     "AlreadyStarted",
@@ -19,5 +20,7 @@ __all__ = [
     "Lease",
     "LeaseRequest",
     "Lost",
+    "MemoryServers",
     "NoQuorum",
+    "in_memory",
 ]

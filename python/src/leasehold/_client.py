@@ -2,17 +2,32 @@
 
 import json
 import os
-from collections.abc import Sequence
+import sys
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from weakref import WeakSet
 
-from . import _native
 from ._errors import ConfigError
 from ._lease import LeaseRequest, Terms
 from ._log import flush_log
-from ._time import Seconds, to_ms
+from ._memory import stand_in
+from ._native import Client as _NativeClient
+from ._time import Seconds, to_optional_ms
 from ._waiting import wait, wait_async
 
 _HOLDERS_MAX = 65_535
+
+_clients: "WeakSet[Client]" = WeakSet()
+
+
+def _prepare_fork() -> None:
+    for client in list(_clients):
+        client._real.prepare_fork()
+
+
+# There the system's root certificates come from the keychain, and a forked child that asks for them may crash.
+if sys.platform == "darwin":
+    os.register_at_fork(before=_prepare_fork)
 
 
 @dataclass(frozen=True)
@@ -29,7 +44,8 @@ class Client:
     """Connects at its first use in each process. Make one, and share it among threads, tasks and forks.
 
     `endpoints` is one URL, or an odd number of them. Without any, `LEASEHOLD_ENDPOINTS` and the other variables apply,
-    and the arguments override them. Times are in seconds. An invalid setting raises `ConfigError` at the first use.
+    and the arguments override them. Times are in seconds. An invalid URL raises `ConfigError` at once, and any other
+    invalid setting at the first use. `tls_insecure=True` encrypts without verifying the server's certificate.
     """
 
     def __init__(
@@ -50,23 +66,25 @@ class Client:
         tls_cert: str | os.PathLike[str] | None = None,
         tls_key: str | os.PathLike[str] | None = None,
         tls_server_name: str | None = None,
+        tls_insecure: bool | None = None,
     ) -> None:
         settings = {
-            "endpoints": endpoints if isinstance(endpoints, str) else list(endpoints),
+            "endpoints": _urls(endpoints),
             "namespace": namespace,
             "user": user,
             "password": password,
-            "ttl_ms": to_ms("ttl", ttl),
-            "max_ttl_ms": to_ms("max_ttl", max_ttl),
-            "wait_ms": to_ms("wait", wait),
-            "request_timeout_ms": to_ms("request_timeout", request_timeout),
-            "connect_timeout_ms": to_ms("connect_timeout", connect_timeout),
+            "ttl_ms": to_optional_ms("ttl", ttl),
+            "max_ttl_ms": to_optional_ms("max_ttl", max_ttl),
+            "wait_ms": to_optional_ms("wait", wait),
+            "request_timeout_ms": to_optional_ms("request_timeout", request_timeout),
+            "connect_timeout_ms": to_optional_ms("connect_timeout", connect_timeout),
             "failovers": failovers,
             "application": application,
             "tls_ca": tls_ca,
             "tls_cert": tls_cert,
             "tls_key": tls_key,
             "tls_server_name": tls_server_name,
+            "tls_insecure": tls_insecure,
         }
         self.__setstate__(json.dumps(settings, default=os.fspath))
 
@@ -76,7 +94,12 @@ class Client:
 
     def __setstate__(self, settings: str) -> None:
         self._settings = settings
-        self._native = _native.Client(settings)
+        self._real = _NativeClient(settings, None)
+        _clients.add(self)
+
+    @property
+    def _native(self) -> _NativeClient:
+        return stand_in(self, self._settings) or self._real
 
     def lease(
         self,
@@ -94,7 +117,8 @@ class Client:
         ttl: how long the lock remains after a crash. Default: the client's, or 10 s.
         wait: how long to wait for the lease. Zero is one attempt. Default: the client's, or 10 s.
         holders: how many may hold it at a time. All callers must name the same number.
-        once_per: grants it once in each such period, for a scheduled job.
+        once_per: for a job that a schedule starts on many machines. It can grant again after half of this period, or
+            after a loss of data, so it is no limit of the kind "at most once a day".
         max_hold: stops renewals after this time, so that a stuck holder loses the lease.
         heartbeat: renews it only after a call of `Lease.heartbeat`.
 
@@ -107,11 +131,11 @@ class Client:
         terms = Terms(
             name=name,
             more_names=more_names,
-            ttl_ms=to_ms("ttl", ttl),
-            wait_ms=to_ms("wait", wait),
+            ttl_ms=to_optional_ms("ttl", ttl),
+            wait_ms=to_optional_ms("wait", wait),
             holders=holders,
-            once_per_ms=to_ms("once_per", once_per),
-            max_hold_ms=to_ms("max_hold", max_hold),
+            once_per_ms=to_optional_ms("once_per", once_per),
+            max_hold_ms=to_optional_ms("max_hold", max_hold),
             heartbeat=heartbeat,
         )
         return LeaseRequest(self._native, terms)
@@ -127,9 +151,11 @@ class Client:
         return None if found is None else Holder(*found)
 
     def is_ready(self) -> bool:
-        """Whether a majority of the servers votes, for a readiness probe. It asks no server, and does not block."""
-        flush_log()
-        return self._native.is_ready()
+        """Whether a majority of the servers votes, for a readiness probe. False after `shutdown`.
+
+        It asks no server. Only the first call in a process may block, for up to 0.25 s while the client connects.
+        """
+        return wait(self._native.is_ready())
 
     def metrics(self) -> str:
         """This process's metrics, as text for Prometheus."""
@@ -137,11 +163,11 @@ class Client:
         return self._native.metrics()
 
     def shutdown(self, drain: Seconds = 5) -> list[str]:
-        """Refuses new leases in this process, waits up to `drain` for the held ones, and then ends those.
+        """Refuses new leases in this process, waits up to `drain` for the held ones, ends those, and disconnects.
 
         Returns their names. It blocks; in asyncio, call it with `asyncio.to_thread`.
         """
-        return wait(self._native.shutdown(to_ms("drain", drain) or 0))
+        return wait(self._native.shutdown(to_optional_ms("drain", drain) or 0))
 
     def declare_new(self, *, failovers: bool = False) -> None:
         """Declares that the servers have never voted, so that the first lease need not wait for 31 s.
@@ -150,3 +176,25 @@ class Client:
         start-up code. `failovers=True` lets the servers have replicas. Raises `Error` if one of them is not new.
         """
         wait(self._native.declare_new(failovers))
+
+    def allow_failovers(self) -> None:
+        """Lets servers in use have replicas. Call it once: all leases end, and grants pause for up to 31 s.
+
+        With a single primary, a failover can give one lease to two holders, so check the token.
+        """
+        wait(self._native.allow_failovers())
+
+
+def _urls(endpoints: object) -> str | list[object]:
+    if isinstance(endpoints, str):
+        return endpoints
+    urls = list(endpoints) if isinstance(endpoints, Iterable) and not isinstance(endpoints, bytes) else [endpoints]
+    for url in urls:
+        if not isinstance(url, str):
+            # Its `repr` may show a password.
+            kind = f"{type(url).__module__}.{type(url).__qualname__}".removeprefix("builtins.")
+            raise ConfigError(
+                f'pass the URL as a str, as in Client("redis://localhost:6379/0"), and not a {kind}: '
+                "this client makes its own connections"
+            )
+    return urls

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from . import _native
 from ._errors import Lost
 from ._log import flush_log
-from ._time import Seconds, to_seconds
+from ._time import Seconds, to_ms
 from ._waiting import wait, wait_async
 
 
@@ -65,11 +65,7 @@ class Lease:
 
     def wait_lost(self, timeout: Seconds = float("inf")) -> bool:
         """Blocks until the lease is over, or for `timeout`. Returns whether it is over. Use it in place of `sleep`."""
-        try:
-            wait(self._native.lost(), to_seconds("timeout", timeout))
-        except TimeoutError:
-            return False
-        return True
+        return wait(self._native.is_lost_within(to_ms("timeout", timeout)))
 
     def __repr__(self) -> str:
         return f"<leasehold.Lease {self.name!r} token={self.token} remaining={self.remaining():.3f}>"

@@ -10,12 +10,12 @@ Seconds = float | timedelta
 _LONGEST_S = 1e9
 
 
-def to_seconds(name: str, length: Seconds) -> float:
+def to_ms(name: str, length: Seconds) -> int:
     seconds = length.total_seconds() if isinstance(length, timedelta) else length
     if not isinstance(seconds, int | float) or not seconds >= 0:
         raise ConfigError(f"{name} is {length!r}; it must be a number of seconds or a timedelta, and not negative")
-    return min(seconds, _LONGEST_S)
+    return round(min(seconds, _LONGEST_S) * 1e3)
 
 
-def to_ms(name: str, length: Seconds | None) -> int | None:
-    return None if length is None else round(to_seconds(name, length) * 1e3)
+def to_optional_ms(name: str, length: Seconds | None) -> int | None:
+    return None if length is None else to_ms(name, length)

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import math
 import os
 import select
-import time
 from typing import TypeVar
 
 from ._log import flush_log
@@ -18,23 +16,28 @@ T = TypeVar("T")
 _LOG_EVERY_S = 1.0
 
 
-def wait(call: Pending[T], timeout: float = math.inf) -> T:
-    """Blocks until the call ends, or raises `TimeoutError`. Any exception, such as Ctrl-C, cancels the call."""
+def wait(call: Pending[T]) -> T:
+    """Blocks until the call ends, by its own timers. Any exception, such as Ctrl-C, cancels the call."""
     try:
-        end = time.monotonic() + timeout
-        # gevent replaces `select.poll`, so look it up for each wait.
-        bell, readable = Bell(), select.poll()
-        readable.register(bell.fileno(), select.POLLIN)
+        bell = Bell()
         while (result := call.poll(bell, 0)) is None:
             flush_log()
-            if (left := end - time.monotonic()) <= 0:
-                raise TimeoutError
-            readable.poll(math.ceil(min(left, _LOG_EVERY_S) * 1e3))
+            _wait_readable(bell.fileno())
             bell.answer()
         return result[0]
     finally:
         call.cancel()
         flush_log()
+
+
+def _wait_readable(file: int) -> None:
+    # gevent replaces `select.poll`, and eventlet removes it. Only their own `select` takes files beyond number 1,023.
+    if hasattr(select, "poll"):
+        readable = select.poll()
+        readable.register(file, select.POLLIN)
+        readable.poll(_LOG_EVERY_S * 1e3)
+    else:
+        select.select([file], [], [], _LOG_EVERY_S)
 
 
 async def wait_async(call: Pending[T]) -> T:

@@ -1,0 +1,90 @@
+"""Errors begin with their cause, and their remedies are Python's."""
+
+import re
+from pathlib import Path
+
+import pytest
+from conftest import PATIENCE_S, Server, Start, assert_free, eventually, free_port
+
+from leasehold import Client, ConfigError, Error, NoQuorum
+
+
+def refusal(locks: Client, wait: float = 0, kind: type[Error] = NoQuorum, ttl: float | None = None) -> str:
+    with pytest.raises(kind) as refused, locks.lease("job", wait=wait, ttl=ttl):
+        pass
+    told = str(refused.value)
+    assert not re.search(r"`leasehold |builder|::|members new|declare_new|--", told), told
+    return told
+
+
+def declared(server: Server, database: int = 0, max_ttl: float = 30) -> Client:
+    locks = Client(f"{server.url}?db={database}", max_ttl=max_ttl, connect_timeout=PATIENCE_S, request_timeout=4)
+    locks.declare_new()
+    assert_free(locks, "before")
+    return locks
+
+
+def test_a_server_that_is_down_comes_first(locks: Client, servers: list[Server]) -> None:
+    port = free_port()
+    told = refusal(Client(f"redis://127.0.0.1:{port}"), wait=1)
+    assert told.startswith(f"127.0.0.1:{port}: unreachable: Connection refused") and "start the server" in told
+    servers[1].kill()
+    servers[2].kill()
+    eventually(lambda: not locks.is_ready())
+    assert refusal(locks, wait=1).startswith(servers[1].url.removeprefix("unix://"))
+
+
+def test_a_wrong_password_names_the_arguments(start: Start) -> None:
+    told = refusal(Client(start("--requirepass", "s3cret").url, password="wrong-s3cret"), wait=1)
+    assert "WRONGPASS" in told and "user and password" in told and "s3cret" not in told
+
+
+def test_an_empty_server_is_never_advised_to_skip_its_quarantine(start: Start) -> None:
+    locks = Client(start().url)
+    eventually(lambda: "no record of earlier votes" in refusal(locks))
+
+
+def test_clearing_a_cache_stops_grants_only_in_its_database(start: Start) -> None:
+    server = start()
+    shared, apart = declared(server), declared(server, database=1)
+    server.ask("FLUSHDB")
+    assert re.search(r"in quarantine for (2\d|3[01])\.\d s: its data was deleted", refusal(shared))
+    assert "its data was deleted" in refusal(Client(server.url), wait=1)
+    assert_free(apart, "job")
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-ttl"])
+def test_the_first_error_after_an_eviction_names_it(start: Start, policy: str) -> None:
+    server = start("--maxmemory", "4mb", "--maxmemory-policy", policy)
+    locks = declared(server, database=1)
+    number = 0
+    while "evicted_keys:0\r" in server.ask("INFO stats"):
+        server.ask(f"SET page:{(number := number + 1)} {'x' * 20_000} EX 600")
+    assert "keys were evicted" in refusal(locks)
+
+
+def test_a_replica_names_what_allows_it(start: Start) -> None:
+    port = free_port()
+    server = start("--bind", "127.0.0.1", "--port", str(port), "--repl-diskless-sync-delay", "0")
+    locks = declared(server, max_ttl=1)
+    start("--bind", "127.0.0.1", "--port", str(free_port()), "--replicaof", "127.0.0.1", str(port))
+    eventually(lambda: "state=online" in server.ask("INFO replication"))
+    blank = Client(server.url, namespace="blank")
+    eventually(lambda: "a client with failovers=True" in refusal(blank))
+    assert "call allow_failovers() once" in refusal(locks, wait=0.5)
+    locks.allow_failovers()
+    with locks.lease("job", wait=2 * PATIENCE_S):
+        pass
+
+
+def test_a_ttl_beyond_the_servers_limit_names_the_argument(start: Start) -> None:
+    server = start()
+    declared(server, max_ttl=5)
+    assert "pass a smaller ttl" in refusal(Client(server.url), PATIENCE_S, ConfigError, ttl=20)
+
+
+def test_no_url_says_to_pass_one(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    (tmp_path / "empty").touch()
+    monkeypatch.setenv("LEASEHOLD_CONFIG", str(tmp_path / "empty"))
+    monkeypatch.delenv("LEASEHOLD_ENDPOINTS", raising=False)
+    assert "pass its URL" in refusal(Client(), kind=ConfigError)

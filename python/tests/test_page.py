@@ -1,0 +1,133 @@
+"""What the README shows and says."""
+
+import asyncio
+import re
+import sqlite3
+import threading
+from collections.abc import Iterator, MutableMapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from conftest import PATIENCE_S, Launch, Server, Start, assert_free, assert_held, finish
+from fastapi import Depends, FastAPI
+
+from leasehold import AlreadyStarted, Client, Lost, in_memory
+
+PAGE = (Path(__file__).parents[1] / "README.md").read_text()
+BLOCKS: list[str] = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
+
+
+class Database:
+    """SQLite with the placeholders and `GREATEST` of the page's PostgreSQL."""
+
+    def __init__(self) -> None:
+        self._connection = sqlite3.connect(":memory:", isolation_level=None)
+        self._connection.create_function("GREATEST", 2, max)
+
+    def execute(self, statement: str, values: tuple[object, ...] = ()) -> sqlite3.Cursor:
+        return self._connection.execute(statement.replace("%s", "?"), values)
+
+
+@pytest.fixture
+def page(start: Start) -> dict[str, Any]:
+    """The names that the page's code defines, after it has run."""
+    url = start().url
+    names: dict[str, Any] = {}
+    for code in re.findall(r"python -c '(.*)'", PAGE) + BLOCKS:
+        exec(code.replace("redis://localhost:6379", url), names)
+    return names
+
+
+def test_the_page_is_short() -> None:
+    assert len(re.sub(r"```.*?```", "", PAGE, flags=re.DOTALL).split()) < 1400
+
+
+def test_interest_is_added_once(page: dict[str, Any]) -> None:
+    db = Database()
+    db.execute("CREATE TABLE accounts AS SELECT 7 AS id, 1000 AS cents, 2025 AS paid_year, 0 AS fence")
+    for _ in range(2):
+        page["add_interest"](db, 7, 2026)
+    assert db.execute("SELECT cents FROM accounts").fetchone() == (1010,)
+
+
+def test_the_digest_goes_out_once_a_day(page: dict[str, Any], capsys: pytest.CaptureFixture[str]) -> None:
+    db = Database()
+    db.execute(re.findall(r"# (CREATE TABLE digests .*)", PAGE)[0])
+    for day in ["2026-03-01", "2026-03-01", "2026-03-02", "2026-03-01"]:
+        page["send_digest"](db, day)
+    assert capsys.readouterr().out.count("sending") == 2
+
+
+def test_once_per_can_grant_again_before_its_period_is_over() -> None:
+    def start_job() -> bool:
+        with locks.lease("job", once_per=4):
+            return True
+
+    locks = Client()
+    with in_memory(), locks.lease("clock") as clock:
+        assert start_job() and not clock.wait_lost(2.5) and start_job()
+        with pytest.raises(AlreadyStarted):
+            start_job()
+
+
+def test_the_fixture_works_under_pytest(launch: Launch, tmp_path: Path) -> None:
+    file = tmp_path / "test_mine.py"
+    file.write_text(f"import leasehold\nlocks = leasehold.Client('unix://{tmp_path}/absent')\n{BLOCKS[-1]}")
+    assert "1 passed" in finish(launch(f"import pytest; sys.exit(pytest.main([{str(file)!r}]))"))
+
+
+def test_the_lock_of_redis_py_is_another_lock(locks: Client, servers: list[Server]) -> None:
+    with redis.Redis.from_url(servers[0].url) as old, old.lock("job"):
+        assert_free(locks, "job")
+
+
+def test_a_cancelled_thread_runs_on_without_the_lease_unless_it_took_it(locks: Client) -> None:
+    begun, ended = threading.Event(), threading.Event()
+
+    def work() -> None:
+        with locks.lease("inside"):
+            begun.set()
+            ended.wait(PATIENCE_S)
+
+    async def handle() -> None:
+        async with locks.lease("outside"):
+            await asyncio.to_thread(work)
+
+    async def cancel() -> None:
+        task = asyncio.create_task(handle())
+        await asyncio.to_thread(begun.wait)
+        task.cancel()
+        await asyncio.wait([task])
+        assert_free(locks, "outside")
+        assert_held(locks, "inside")
+        ended.set()
+
+    asyncio.run(cancel())
+
+
+@pytest.mark.parametrize(("path", "status"), [("/dependency", 200), ("/handler", 500)])
+def test_only_a_lease_in_the_handler_can_fail_the_response(path: str, status: int) -> None:
+    app, locks, statuses = FastAPI(), Client(), []
+
+    def leased() -> Iterator[None]:
+        with locks.lease("job"):
+            yield
+
+    @app.get("/dependency", dependencies=[Depends(leased)])
+    def by_dependency() -> None:
+        servers.lose("job")
+
+    @app.get("/handler")
+    def by_handler() -> None:
+        with locks.lease("job"):
+            servers.lose("job")
+
+    async def send(message: MutableMapping[str, Any]) -> None:
+        statuses.append(message.get("status"))
+
+    request = {"type": "http", "method": "GET", "path": path, "headers": [], "query_string": b""}
+    with in_memory() as servers, pytest.raises(Lost):
+        asyncio.run(app(request, asyncio.Queue[dict[str, Any]]().get, send))
+    assert statuses[0] == status
