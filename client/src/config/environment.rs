@@ -104,8 +104,7 @@ impl ClientBuilder {
             (Some(list), _) => text::urls(&list),
             (None, Some(text::Setting { line, value })) => {
                 let urls = text::urls(&value);
-                let unusable = urls.iter().find_map(|url| Address::parse(url).err());
-                if let Some(error) = unusable {
+                if let Err(error) = Address::parse_all(&urls) {
                     return Err(wrong(format!("line {line}: {error}")));
                 }
                 urls

@@ -176,7 +176,7 @@ pub fn urls(list: &str) -> Vec<String> {
 fn next_url(text: &str) -> usize {
     let begins_here = |at: usize| {
         let scheme = text[at..].find("://").map_or("", |end| &text[at..at + end]);
-        !scheme.is_empty() && scheme.chars().all(|c| c.is_ascii_alphanumeric() || c == '+')
+        !scheme.is_empty() && scheme.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '-'))
     };
     let mut places = text.char_indices().filter(|&(_, c)| is_between(c)).map(|(at, c)| at + c.len_utf8());
     places.find(|&at| begins_here(at)).unwrap_or(text.len())

@@ -1,5 +1,6 @@
 //! Tests that settings are read from a file as people and their tools write it.
 
+use leasehold::ClientBuilder;
 use leasehold::settings::{decode, odd_line, urls, value_of};
 
 const NAME: &str = "LEASEHOLD_ENDPOINTS";
@@ -50,6 +51,24 @@ fn a_password_is_taken_as_it_is() {
         // Nothing distinguishes a comment from such a password, so quote it.
         let quote = if password.contains(" #") { "\"" } else { "" };
         assert_eq!(endpoints(&format!("{NAME}={quote}{list}{quote}")), Ok(expected));
+    }
+}
+
+#[test]
+fn a_file_may_name_a_cluster_or_sentinels() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let sentinels =
+        ["a", "b", "c"].map(|name| format!("redis-sentinel://:word@h?sentinelServiceName={name}"));
+    for (list, last) in
+        [("rediss-cluster://h?ssl_cert_reqs=none", "slot/16383"), (&sentinels.join(","), "sentinel/c")]
+    {
+        std::fs::write(&file, format!("{NAME}={list}")).unwrap();
+        let argument = |name: &str| match name {
+            "LEASEHOLD_CONFIG" => Some(file.path().display().to_string()),
+            _ => Some(String::new()),
+        };
+        let builder = format!("{:?}", ClientBuilder::from_env_and(argument).unwrap());
+        assert!(builder.contains(&format!(", \"{last}\"]")), "{builder}");
     }
 }
 
