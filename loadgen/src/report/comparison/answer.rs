@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::statistics::differ;
 use super::workload::changes;
 use super::{Group, Metric, RUNS_MIN, Side, ends, median, pairs};
 use crate::report::Run;
@@ -56,6 +57,8 @@ fn ranges(before: &Group<'_>, after: &Group<'_>) -> Option<String> {
         0 => return None,
         1..RUNS_MIN => "five runs a side would tell more",
         _ if a_most < b_least || b_most < a_least => "the ranges do not overlap",
+        // More runs only widen the ranges.
+        _ if differ(&a, &b) => "the ranges overlap, but the difference is more than noise",
         _ => "the ranges overlap",
     };
     Some(text.to_owned())
@@ -77,7 +80,7 @@ fn machine(before: &Group<'_>, after: &Group<'_>) -> String {
     };
     let (before_len, after_len) = (alike_before.runs.len(), alike_after.runs.len());
     if (before_len, after_len) == (before.runs.len(), after.runs.len()) {
-        return "the machine was busy, but equally for both".to_owned();
+        return "the machine was equally busy for both, so it is not the cause".to_owned();
     }
     format!(
         "the machine was busy: in the {after_len} and {before_len} runs in which it was equally so, {}, and {}",

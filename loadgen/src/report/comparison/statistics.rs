@@ -10,7 +10,9 @@ use crate::checker::Count;
 /// The probability that an interval misses the true difference, on both sides together. All claims of a comparison
 /// share 5 %, so that equal runs differ in one comparison of twenty at most. With five runs of each side, the least
 /// possible probability is 0.8 %.
-const ALPHA: f64 = 0.05 / CLAIMED.len() as f64;
+const ALPHA: f64 = ALPHA_OF_ONE / CLAIMED.len() as f64;
+/// The same for a question about one figure alone.
+const ALPHA_OF_ONE: f64 = 0.05;
 /// The probability that a figure seems to rise between equal sides. A pipeline then passes 19 of 20 times, with a
 /// margin.
 const RISE_ALPHA: f64 = 0.04;
@@ -38,6 +40,14 @@ pub(crate) fn shift(a: &[f64], b: &[f64]) -> Option<Shift> {
         Some((*low, *high))
     });
     Some(Shift { estimate: median_of_sorted(&differences)?, interval })
+}
+
+/// Whether two samples differ by more than noise, if no other figure is tested. A tie counts against that.
+pub(crate) fn differ(a: &[f64], b: &[f64]) -> bool {
+    let pairs_in_order =
+        |a: &[f64], b: &[f64]| a.iter().flat_map(|a| b.iter().filter(move |b| a <= *b)).count();
+    let exceptions = pairs_in_order(a, b).min(pairs_in_order(b, a));
+    margin(a.len(), b.len(), ALPHA_OF_ONE).is_some_and(|margin| exceptions <= margin)
 }
 
 /// Whether the values of one sample are larger than those of another.

@@ -17,8 +17,8 @@ use crate::report::table::{
 use crate::report::validity::disturbances;
 
 /// Explains the column of differences.
-const LEGEND: &str = "A difference is \"shown\" if it is more than noise. That takes five runs a side, and no mark. One \
-    without a word was not tested.";
+const LEGEND: &str = "A difference is \"shown\" if it is more than noise. That takes five runs a side, and no mark. An \
+    \"undecided\" one may be real. One without a word was not tested.";
 
 /// The comparison as text.
 pub(crate) fn compare(groups: &[Group<'_>], layout: Layout) -> String {

@@ -35,6 +35,20 @@ fn the_first_line_has_the_factor_the_ranges_and_what_differs() {
 }
 
 #[test]
+fn ranges_may_overlap_although_the_difference_is_more_than_noise() {
+    // With five runs a side, chance puts at most two of the 25 pairs out of order in 3.2 % of the comparisons.
+    for (least_us, is_more) in [(1_150.0, true), (1_050.0, true), (1_000.0, false), (990.0, false)] {
+        let sides = [runs(&BEFORE_US), runs(&[least_us, 2_000.0, 2_100.0, 2_200.0, 2_300.0])];
+        for told in [answer(&sides[0], &sides[1]), answer(&sides[1], &sides[0])] {
+            assert!(
+                told.contains("the ranges overlap") && told.contains("more than noise") == is_more,
+                "{told}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_busy_machine_is_no_cause_if_both_sides_met_it_alike() {
     let busy = |factor: f64, share: f64| {
         let mut runs = runs(&BEFORE_US.map(|us| us * factor));
@@ -47,7 +61,7 @@ fn a_busy_machine_is_no_cause_if_both_sides_met_it_alike() {
     ends_with(
         &busy(1.0, 0.5),
         &busy(2.0, 0.52),
-        "do not overlap; the machine was busy, but equally for both",
+        "do not overlap; the machine was equally busy for both, so it is not the cause",
     );
     for share in [0.01, 0.42, 0.6] {
         ends_with(&busy(1.0, share), &busy(2.0, 0.5), "may be the cause, so add runs of both sides by turns");
