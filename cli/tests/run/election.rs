@@ -79,7 +79,7 @@ fn a_command_that_starts_a_daemon_keeps_the_lease_for_a_pause() {
 #[ignore = "long: make long"]
 fn servers_that_do_not_answer_are_waited_for() {
     let (scene, strict) = (Scene::new(), Scene::new());
-    let lead = "exec leasehold elect relay -- sh -c 'echo leads >>log; kill $PPID'";
+    let lead = "exec leasehold elect relay -- sh -c 'echo leads >>log; kill $PPID; exec sleep 60'";
     strict.servers.servers().iter().for_each(|server| {
         server.command(&["CONFIG", "SET", "requirepass", "word"]).unwrap();
     });
