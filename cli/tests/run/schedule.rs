@@ -43,7 +43,9 @@ fn a_job_outlasts_an_outage_at_its_start() {
     }
     let output = job.unwrap().wait_with_output().unwrap();
     assert_eq!((output.status.code(), &*output.stdout), (Some(0), &b"ran\n"[..]), "{}", scene.read("said"));
-    assert!(scene.read("said").contains("waiting for lease \"report\"; 127.0.0.1:"));
+    let said = scene.read("said");
+    let waiting = said.lines().find(|line| line.contains("waiting for lease \"report\"; 127.0.0.1:"));
+    assert!(waiting.is_some_and(|line| line.ends_with("; so no majority of endpoints votes")), "{said}");
 }
 
 #[test]

@@ -70,7 +70,8 @@ fn a_script_that_waits_for_a_majority_is_told() {
         server.command(&["FLUSHALL"]).unwrap();
     }
     let (_, said) = scene.run("leasehold run job --wait 3s -- true");
-    assert!(said.contains("waiting for lease \"job\"; 127.0.0.1:"), "{said}");
+    let waiting = said.lines().find(|line| line.contains("waiting for lease \"job\"; 127.0.0.1:"));
+    assert!(waiting.is_some_and(|line| line.ends_with("; so no majority of endpoints votes")), "{said}");
 }
 
 #[test]

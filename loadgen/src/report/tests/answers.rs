@@ -29,7 +29,8 @@ fn the_first_line_has_the_factor_the_ranges_and_what_differs() {
     assert_eq!(answer(&before, &before), "after: p99 is 1.00 times that of before; the ranges overlap");
     assert!(!answer(&before, &after[1..]).contains("ranges"));
     after[0].usage.others_share = Some(0.6);
-    assert!(answer(&before, &after).starts_with(&format!("{expected}; a busy machine may be the cause")));
+    let doubt = "a busy machine may be the cause, so add runs of both sides by turns";
+    assert_eq!(answer(&before, &after), format!("{expected}; {doubt}"));
     after[1].safety = safety(None);
     assert!(answer(&before, &after).starts_with("after: NOT safe; p99 is"));
 }
