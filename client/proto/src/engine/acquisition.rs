@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Engine;
 use super::attempts::{ANSWER_NS_MIN, ActiveAttempt};
+use super::expected::Expected;
 use super::messages::{Event, LeaseId, LeaseTerms, Refusal};
 use super::timers::Timer;
 use crate::attempt::AttemptFailure;
@@ -65,7 +66,7 @@ impl Engine {
     /// Lets the caller ask the endpoints, or wait behind this client's other callers for the same name.
     pub(super) fn begin_or_queue(&mut self, now: Moment, id: LeaseId) {
         let proposal = self.next_proposal(now);
-        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         if acquisition.waiting.is_none() {
             acquisition.ticket = proposal.saturating_sub(acquisition.terms.waited_ns / 1_000);
             if acquisition.terms.wait_ns > 0 && self.is_listening {
@@ -116,7 +117,7 @@ impl Engine {
         let answer_time_ns = self.answer_time_ns();
         let attempt = self.acquisitions.get(&id).and_then(|acquisition| acquisition.attempt);
         let are_answering = attempt.is_some_and(|number| self.has_majority_answered(number));
-        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         acquisition.timer = None;
         acquisition.answers_until = acquisition.answers_until.max(self.resumed_at.plus_ns(answer_time_ns));
         let is_over = acquisition.give_up() <= now;
@@ -127,7 +128,8 @@ impl Engine {
         }
         let awaits_answers = now < acquisition.answers_until;
         let is_given_up = is_over && !awaits_answers;
-        let is_queued = |number: &u64| self.attempts.get(number).map(|attempt| attempt.machine.is_queued());
+        let is_queued =
+            |number: &u64| self.attempts.get(number).expected().map(|attempt| attempt.machine.is_queued());
         match attempt.and_then(|number| Some((number, is_queued(&number)?))) {
             Some((number, false)) => self.time_out_attempt(now, number, is_given_up),
             Some((number, true)) if is_over => {
@@ -153,11 +155,11 @@ impl Engine {
     /// Why a caller that is not asking has no lease, as far as this client knows: its last attempt failed, or somebody
     /// else has the lease. The first in its queue may have learnt that.
     pub(super) fn known_refusal(&mut self, now: Moment, id: LeaseId) -> Option<Refusal> {
-        let failed = self.acquisitions.get_mut(&id)?.failed.take();
+        let failed = self.acquisitions.get_mut(&id).expected()?.failed.take();
         if let Some(failed) = failed.filter(|failed| **failed != Refusal::Overloaded) {
             return Some(*failed);
         }
-        let name = &self.acquisitions.get(&id)?.terms.name;
+        let name = &self.acquisitions.get(&id).expected()?.terms.name;
         let first = self.queues.get(name).and_then(BTreeSet::first);
         let first = first.and_then(|(_, first)| self.acquisitions.get(first));
         let attempt = first.and_then(|first| self.attempts.get(&first.attempt?));
@@ -172,9 +174,10 @@ impl Engine {
 
     /// Sets the timer of an acquisition for its next step.
     pub(super) fn plan_acquisition(&mut self, id: LeaseId) {
+        // The last step may have ended it.
         let Some(acquisition) = self.acquisitions.get(&id) else { return };
         let give_up = acquisition.give_up();
-        let attempt = acquisition.attempt.and_then(|number| self.attempts.get(&number));
+        let attempt = acquisition.attempt.and_then(|number| self.attempts.get(&number).expected());
         let at = match attempt {
             Some(attempt) if !attempt.machine.is_queued() => {
                 // Wait at least until replies can have arrived. After a majority has voted, the attempt's own
@@ -189,7 +192,7 @@ impl Engine {
                 Some(waiting.map_or(give_up, |waiting| waiting.poll_timeout().min(give_up)))
             }
         };
-        if let Some(acquisition) = self.acquisitions.get_mut(&id) {
+        if let Some(acquisition) = self.acquisitions.get_mut(&id).expected() {
             self.timers.set(Timer::Acquisition(id), &mut acquisition.timer, at);
         }
     }
@@ -209,7 +212,7 @@ impl Engine {
 
     /// Removes an acquisition everywhere. The next one in its queue may become the first.
     pub(super) fn end_acquisition(&mut self, now: Moment, id: LeaseId) -> Option<Acquisition> {
-        let mut acquisition = self.acquisitions.remove(&id)?;
+        let mut acquisition = self.acquisitions.remove(&id).expected()?;
         self.held_back.remove(&id);
         self.timers.set(Timer::Acquisition(id), &mut acquisition.timer, None);
         let name = &acquisition.terms.name;

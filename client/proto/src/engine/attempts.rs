@@ -1,5 +1,6 @@
 //! Attempts: the requests for one caller, and their outcome.
 
+use super::expected::Expected;
 use super::messages::{AttemptSummary, Event, LeaseId, Refusal};
 use super::request_queue::{Lane, ReplyTo};
 use super::{Engine, Subject};
@@ -43,12 +44,12 @@ impl Engine {
             self.hold_back(id);
             return;
         }
-        let Some(acquisition) = self.acquisitions.get(&id) else { return };
+        let Some(acquisition) = self.acquisitions.get(&id).expected() else { return };
         let (first, patience_ns) = self.choose(now, &acquisition.terms.name);
         // An attempt that replaces a queued one takes over its places on all endpoints.
         let first = if acquisition.attempt.is_some() { quorum.all() } else { first };
         let answers_until = now.plus_ns(self.answer_time_ns());
-        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         self.congestion.handle_begin();
         let ttl_ms = acquisition.terms.ttl.ms(&self.rounds, longest_ms);
         let timeout_ms = request_timeout_ms(self.params.request_timeout_ms, ttl_ms);
@@ -98,7 +99,7 @@ impl Engine {
 
     /// Lets a caller wait in the client, which costs endpoints nothing.
     pub(super) fn hold_back(&mut self, id: LeaseId) {
-        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         self.held_back.insert(id);
         // The endpoints are busy, not down, so give them the full timeout.
         acquisition.answers_until = acquisition.began.plus_ms(self.params.request_timeout_ms.into());
@@ -112,7 +113,7 @@ impl Engine {
         while self.congestion.may_begin()
             && let Some(id) = self.congestion.next(&mut self.held_back)
         {
-            let Some(acquisition) = self.acquisitions.get(&id) else { continue };
+            let Some(acquisition) = self.acquisitions.get(&id).expected() else { continue };
             if acquisition.give_up().max(acquisition.answers_until) < answered_at {
                 self.refuse_overload(now, id);
             } else {
@@ -125,7 +126,7 @@ impl Engine {
     /// Asks the endpoints on behalf of a waiter.
     pub(super) fn ask(&mut self, now: Moment, id: LeaseId) {
         let proposal = self.next_proposal(now);
-        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         let Some(number) = acquisition.attempt else {
             self.begin_attempt(now, id, proposal);
             return;
@@ -135,7 +136,7 @@ impl Engine {
         }
         // For metrics, each request of an attempt in the queue counts as an attempt.
         self.report_attempt(now, number, Some(AttemptFailure::Held { left_ms: 0 }));
-        if let Some(attempt) = self.attempts.get_mut(&number) {
+        if let Some(attempt) = self.attempts.get_mut(&number).expected() {
             attempt.asked = now;
             attempt.first_reply = None;
             attempt.last_reply = now;
@@ -151,6 +152,7 @@ impl Engine {
         round: Round,
         reply: Reply,
     ) {
+        // A release that was kept for an absent endpoint outlasts its attempt.
         let Some(attempt) = self.attempts.get_mut(&number) else { return };
         attempt.note_reply(now, reply.is_answer());
         self.drive_attempt(now, number, |machine, now| machine.handle_reply(now, endpoint, round, reply));
@@ -178,7 +180,7 @@ impl Engine {
         number: u64,
         input: impl FnOnce(&mut Attempt, Moment),
     ) {
-        let Some(attempt) = self.attempts.get_mut(&number) else { return };
+        let Some(attempt) = self.attempts.get_mut(&number).expected() else { return };
         input(&mut attempt.machine, now);
         // Raising a token needs particular endpoints. One lost reply would hold others back for a whole timeout.
         let is_settled = !attempt.machine.is_voting() || attempt.machine.is_queued();
@@ -214,7 +216,7 @@ impl Engine {
 
     /// Acts on the outcome of an attempt, if its caller is still waiting.
     pub(super) fn settle_attempt(&mut self, now: Moment, number: u64) {
-        let Some(attempt) = self.attempts.get(&number) else { return };
+        let Some(attempt) = self.attempts.get(&number).expected() else { return };
         let id = attempt.lease;
         if self.acquisitions.get(&id).is_none_or(|acquisition| acquisition.attempt != Some(number)) {
             return;
@@ -260,7 +262,7 @@ impl Engine {
     /// Gives back the lock that a waiter has won on a minority, without losing its places in the queues. A client has
     /// one place in each queue, so a new attempt takes it over before the old one leaves.
     fn make_way(&mut self, now: Moment, id: LeaseId, number: u64) {
-        let Some(attempt) = self.attempts.get(&number) else { return };
+        let Some(attempt) = self.attempts.get(&number).expected() else { return };
         let failure = attempt.machine.classify();
         let waits = self.acquisitions.get(&id).is_some_and(|acquisition| acquisition.give_up() > now);
         // In an overload, callers that are held back have the next turn.
@@ -278,7 +280,7 @@ impl Engine {
 
     fn fail_attempt(&mut self, now: Moment, id: LeaseId, number: u64, failure: AttemptFailure) {
         self.report_attempt(now, number, Some(failure));
-        let Some(attempt) = self.attempts.get(&number) else { return };
+        let Some(attempt) = self.attempts.get(&number).expected() else { return };
         let mut replies = attempt.machine.replies().to_vec();
         let ttl_ms = attempt.subject.ttl_ms;
         let asked = attempt.asked;
@@ -295,7 +297,7 @@ impl Engine {
         if waits && matches!(failure, AttemptFailure::Held { .. }) {
             self.listen();
         }
-        let Some(acquisition) = self.acquisitions.get_mut(&id) else { return };
+        let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         acquisition.attempt = None;
         if failure == AttemptFailure::NoQuorum && asked < self.resumed_at {
             // Replies may be late only because this process was paused.
@@ -332,7 +334,7 @@ impl Engine {
     }
 
     pub(super) fn report_attempt(&mut self, now: Moment, number: u64, failure: Option<AttemptFailure>) {
-        let Some(attempt) = self.attempts.get(&number) else { return };
+        let Some(attempt) = self.attempts.get(&number).expected() else { return };
         let ActiveAttempt { asked, first_reply, last_reply, .. } = **attempt;
         let took_ns = now.ns_since(asked);
         // Measure only attempts that show how fast a majority replies: not those that found the lock held,
@@ -374,7 +376,7 @@ impl Engine {
 
     /// Whether a majority has answered this attempt, or any other request since it was sent.
     pub(super) fn has_majority_answered(&self, number: u64) -> bool {
-        let Some(attempt) = self.attempts.get(&number) else { return false };
+        let Some(attempt) = self.attempts.get(&number).expected() else { return false };
         let has_answered = |reply: &Option<Reply>| reply.as_ref().is_some_and(Reply::is_answer);
         let replies = attempt.machine.replies().iter().zip(&self.links);
         let answering =

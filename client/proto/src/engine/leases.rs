@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::expected::Expected;
 use super::messages::{Event, LeaseId, LeaseStatus, LeaseTerms, Refusal, Smoothing, ValidationId};
 use super::request_queue::{Lane, ReplyTo};
 use super::silence::{self, Unconfirmed};
@@ -172,6 +173,7 @@ impl Engine {
         id: LeaseId,
         input: impl FnOnce(&mut HeldLease, Moment),
     ) {
+        // Commands and replies may come after the lease has ended.
         let Some(held) = self.leases.get_mut(&id) else { return };
         let old_status = held.status();
         input(&mut held.machine, now);
@@ -185,7 +187,7 @@ impl Engine {
     /// Carries out what a lease's state machine asks for.
     fn settle_lease(&mut self, now: Moment, id: LeaseId) {
         let round_trip_ns = self.round_trip_ns();
-        let Some(held) = self.leases.get_mut(&id) else { return };
+        let Some(held) = self.leases.get_mut(&id).expected() else { return };
         let mut is_over = false;
         while let Some(event) = held.machine.poll_event() {
             match event {
@@ -264,7 +266,7 @@ impl Engine {
 
     pub(super) fn handle_lease_timeout(&mut self, now: Moment, id: LeaseId) {
         let is_backlogged = self.is_backlogged(now, id);
-        let Some(held) = self.leases.get_mut(&id) else { return };
+        let Some(held) = self.leases.get_mut(&id).expected() else { return };
         held.timer = None;
         if held.take_by.is_some_and(|at| at <= now) {
             if std::mem::replace(&mut held.is_second_period, true) {
@@ -330,7 +332,7 @@ impl Engine {
     }
 
     pub(super) fn handle_validation_timeout(&mut self, now: Moment, id: ValidationId) {
-        if let Some(pending) = self.validations.get_mut(&id) {
+        if let Some(pending) = self.validations.get_mut(&id).expected() {
             pending.timer = None;
             pending.machine.handle_timeout(now);
             self.settle_validation(id);
@@ -338,6 +340,7 @@ impl Engine {
     }
 
     pub(super) fn reply_to_validation(&mut self, id: ValidationId, endpoint: EndpointId, reply: Reply) {
+        // A majority may have decided it.
         if let Some(pending) = self.validations.get_mut(&id) {
             pending.machine.handle_reply(endpoint, reply);
             self.settle_validation(id);
@@ -364,7 +367,7 @@ impl Engine {
     }
 
     fn settle_validation(&mut self, id: ValidationId) {
-        let Some(pending) = self.validations.get_mut(&id) else { return };
+        let Some(pending) = self.validations.get_mut(&id).expected() else { return };
         let at = pending.machine.poll_timeout();
         self.timers.set(Timer::Validation(id), &mut pending.timer, at);
         if let Some(confirmed) = pending.machine.outcome() {

@@ -32,11 +32,13 @@
 //!   endpoint may be asked. `silence`: when its connection is replaced.
 //! * `traffic`: passes requests from the state machines to the links, and replies back. `timers`: their
 //!   timeouts.
+//! * `expected`: marks state that must exist.
 
 mod acquisition;
 mod attempts;
 mod choice;
 mod congestion;
+mod expected;
 mod leases;
 mod link;
 mod messages;

@@ -1,5 +1,6 @@
 //! Starts renewals: when the token bucket allows it, and the links can send them.
 
+use super::expected::Expected;
 use super::messages::LeaseId;
 use super::{Engine, Subject};
 use crate::lease::HeldLease;
@@ -37,7 +38,7 @@ impl Engine {
             let has_room =
                 |deadline| responsive.filter(|link| link.queue.has_room(deadline)).count() >= majority;
             let Some(id) = self.limiter.poll_ready(now, has_room) else { return };
-            let Some(held) = self.leases.get_mut(&id) else { continue };
+            let Some(held) = self.leases.get_mut(&id).expected() else { continue };
             held.turn = None;
             if held.machine.handle_turn(now) {
                 self.renew(now, id);

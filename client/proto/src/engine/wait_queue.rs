@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::Engine;
+use super::expected::Expected;
 use super::messages::{Event, LeaseId, Notification};
 use crate::attempt::waiting::Waiting;
 use crate::quorum::EndpointId;
@@ -18,7 +19,8 @@ impl Engine {
     pub(super) fn enqueue(&mut self, id: LeaseId) {
         let jitter_seed = self.next_random();
         let quorum = self.quorum();
-        let Some(acquisition) = self.acquisitions.get_mut(&id).filter(|one| one.waiting.is_none()) else {
+        let Some(acquisition) = self.acquisitions.get_mut(&id).expected().filter(|one| one.waiting.is_none())
+        else {
             return;
         };
         let queue = self.queues.entry(acquisition.terms.name.clone()).or_default();
@@ -30,7 +32,7 @@ impl Engine {
 
     /// Whether this caller asks the endpoints itself, rather than waiting for another one to do so.
     pub(super) fn may_ask(&self, id: LeaseId) -> bool {
-        let Some(acquisition) = self.acquisitions.get(&id) else { return false };
+        let Some(acquisition) = self.acquisitions.get(&id).expected() else { return false };
         let Some(queue) = self.queues.get(&acquisition.terms.name) else { return true };
         let place = (acquisition.ticket, id);
         queue.first() == Some(&place) || !queue.contains(&place)
@@ -42,7 +44,7 @@ impl Engine {
     }
 
     pub(super) fn waiting(&mut self, id: LeaseId) -> Option<&mut Waiting> {
-        self.acquisitions.get_mut(&id)?.waiting.as_mut()
+        self.acquisitions.get_mut(&id).expected()?.waiting.as_mut()
     }
 
     /// Starts to listen for hand-overs, when the client first finds a lock held.
@@ -82,7 +84,7 @@ impl Engine {
             return;
         }
         if self.links[endpoint.index()].session.voter() == Some(&hand_over.member) {
-            if let Some(attempt) = self.attempts.get_mut(&number) {
+            if let Some(attempt) = self.attempts.get_mut(&number).expected() {
                 attempt.note_hand_over(now);
             }
             let proposal = hand_over.proposal;
