@@ -72,7 +72,7 @@ pub struct Outcome {
 }
 
 impl ModelConfig {
-    fn new(name: &'static str, rules: Rules, sometimes: Sometimes<World, State>) -> Self {
+    fn new(name: &'static str, rules: Rules, sometimes: Sometimes<Rules, State>) -> Self {
         Self { name, depth: None, quick: false, subject: Subject::World(World { rules, sometimes }) }
     }
 

@@ -17,8 +17,8 @@
 //! * [`endpoint`]: the operations of the function library.
 //! * [`attempt`], [`lease`]: clients that acquire and hold a lease.
 //! * [`wait_queue`]: requests that wait on an endpoint until it hands the lock over.
-//! * [`world`]: all steps that may follow a state, including time and faults.
 //! * [`properties`]: what must hold in every state.
+//! * [`world`]: all steps that may follow a state, including time and faults.
 //! * [`continuity`]: how an endpoint detects that it may have forgotten votes.
 //! * [`membership`]: which endpoints belong to a set, and how that changes.
 //! * [`processes`]: two servers with the same member's data.

@@ -1,10 +1,7 @@
 //! What must hold in every state, and which events must occur.
 
-use stateright::Property;
-
 use crate::rules::{Rules, Tokens};
-use crate::state::{Answer, CLIENTS, Column, ENDPOINTS, Phase, Slot, State, Won};
-use crate::world::World;
+use crate::state::{Answer, CLIENTS, Column, ENDPOINTS, Op, Phase, Request, Slot, State, Won};
 
 /// The properties' names, as shown in results.
 pub const EXCLUSION: &str = "no two valid leases on one name";
@@ -17,33 +14,21 @@ pub const FENCE: &str = "a stale holder has the smaller token";
 /// The lock can be granted again from every state.
 pub const PROGRESS: &str = "the lock can be granted again";
 
-/// The properties that must hold in every state.
-#[must_use]
-pub fn always() -> Vec<Property<World>> {
-    vec![
-        Property::always(EXCLUSION, exclusion),
-        Property::always(LATCHED, latched),
-        Property::always(ORDER, |_, state: &State| !state.out_of_order),
-        Property::always(FENCE, fence),
-        Property::always(PROGRESS, progress),
-    ]
-}
-
-fn exclusion(world: &World, state: &State) -> bool {
+pub(crate) fn exclusion(rules: &Rules, state: &State) -> bool {
     // Without reliable clocks, no lease is valid.
-    !world.rules.timed() || state.clients.iter().filter(|client| client.has_valid_lease()).count() <= 1
+    !rules.timed() || state.clients.iter().filter(|client| client.has_valid_lease()).count() <= 1
 }
 
-fn latched(world: &World, state: &State) -> bool {
+pub(crate) fn latched(rules: &Rules, state: &State) -> bool {
     let granted_last = |place| state.last.is_some_and(|last| usize::from(last) == place);
     let mut clients = state.clients.iter().enumerate();
-    !world.rules.timed() || clients.all(|(place, client)| !client.has_valid_lease() || granted_last(place))
+    !rules.timed() || clients.all(|(place, client)| !client.has_valid_lease() || granted_last(place))
 }
 
 /// Whether the valid holder has the largest token of all that act, so that a resource can reject the others.
-fn fence(world: &World, state: &State) -> bool {
+pub(crate) fn fence(rules: &Rules, state: &State) -> bool {
     let acts = |phase| phase == Phase::Held;
-    let tokened = world.rules.tokens != Tokens::Off && world.rules.timed();
+    let tokened = rules.tokens != Tokens::Off && rules.timed();
     !tokened
         || state.clients.iter().filter(|client| client.has_valid_lease()).all(|holder| {
             let stale = state.clients.iter().filter(|client| acts(client.phase) && !client.has_valid_lease());
@@ -53,8 +38,7 @@ fn fence(world: &World, state: &State) -> bool {
 
 /// Whether a new client can get the lock, with the largest token, after things have calmed down: clients
 /// stop, pending requests run, and time passes.
-fn progress(world: &World, state: &State) -> bool {
-    let rules = &world.rules;
+pub(crate) fn progress(rules: &Rules, state: &State) -> bool {
     let mut calm = *state;
     for client in 0..CLIENTS {
         match calm.clients[client].phase {
@@ -79,12 +63,12 @@ fn progress(world: &World, state: &State) -> bool {
         return false;
     }
     calm.clients[0].attempt += 1;
-    let request = crate::world::acquire(&calm, rules, 0, 1);
+    let request = Request { op: Op::Acquire, owner: calm.owner(rules, 0), token: 0, ttl: 1 };
     let granted = |&endpoint: &usize| matches!(calm.serve_last(rules, endpoint, request), Answer::Granted(_));
     (0..ENDPOINTS).filter(granted).count() >= rules.majority()
 }
 
-/// An event that must occur in a configuration of the model `M` with the states `S`. An exploration without
+/// An event that must occur in a configuration with the parameters `M` and the states `S`. An exploration without
 /// it would prove nothing.
 #[derive(Clone, Copy, Debug)]
 pub struct Sometimes<M, S> {
@@ -95,29 +79,29 @@ pub struct Sometimes<M, S> {
 }
 
 /// A client holds the lease.
-pub const GRANTED: Sometimes<World, State> = Sometimes {
+pub const GRANTED: Sometimes<Rules, State> = Sometimes {
     name: "a lease is granted",
     seen: |_, state| state.clients.iter().any(|client| client.phase == Phase::Held),
 };
 
 /// A paused holder acts after its deadline while another client holds the lease.
-pub const ACTING_OVERLAP: Sometimes<World, State> = Sometimes {
+pub const ACTING_OVERLAP: Sometimes<Rules, State> = Sometimes {
     name: "two holders act at once",
     seen: |_, state| state.clients.iter().filter(|client| client.phase == Phase::Held).count() > 1,
 };
 
 /// A client gets the lease by a hand-over.
-pub const HANDED_OVER: Sometimes<World, State> =
+pub const HANDED_OVER: Sometimes<Rules, State> =
     Sometimes { name: "a notification completes a majority", seen: |_, state| holds(state, Won::Told) };
 
 /// A client gets the lease by asking again, because the notification was lost or late.
-pub const UNHEARD: Sometimes<World, State> =
+pub const UNHEARD: Sometimes<Rules, State> =
     Sometimes { name: "asking again reveals a hand-over", seen: |_, state| holds(state, Won::Unheard) };
 
 /// A client that got the lease by a hand-over acts after its deadline, while another client holds the lease.
-pub const GIVEN_TO_STALE_HOLDER: Sometimes<World, State> = Sometimes {
+pub const GIVEN_TO_STALE_HOLDER: Sometimes<Rules, State> = Sometimes {
     name: "a stale holder by hand-over acts",
-    seen: |world, state| (ACTING_OVERLAP.seen)(world, state) && holds(state, Won::Told),
+    seen: |rules, state| (ACTING_OVERLAP.seen)(rules, state) && holds(state, Won::Told),
 };
 
 fn holds(state: &State, won: Won) -> bool {
@@ -125,10 +109,10 @@ fn holds(state: &State, won: Won) -> bool {
 }
 
 /// A holder has the lock on an endpoint that answered its renewal with "held".
-pub const CLAIMED: Sometimes<World, State> = Sometimes {
+pub const CLAIMED: Sometimes<Rules, State> = Sometimes {
     name: "a claim is granted",
-    seen: |world, state| {
-        let owner = state.owner(&world.rules, 0);
+    seen: |rules, state| {
+        let owner = state.owner(rules, 0);
         let is_claimed = |column: &Column| {
             let was_refused = column.wires[0].slots.contains(&Slot::Answered(Answer::Held));
             was_refused && column.endpoint.lock.is_some_and(|lock| lock.owner == owner)
@@ -138,29 +122,29 @@ pub const CLAIMED: Sometimes<World, State> = Sometimes {
 };
 
 /// A client succeeds with its last attempt.
-pub const RETRIED: Sometimes<World, State> = Sometimes {
+pub const RETRIED: Sometimes<Rules, State> = Sometimes {
     name: "a retry is granted",
-    seen: |world, state| {
-        let last = world.rules.attempts[0];
+    seen: |rules, state| {
+        let last = rules.attempts[0];
         state.clients[0].phase == Phase::Held && state.clients[0].attempt == last
     },
 };
 
 /// A client's last renewal has extended its deadline.
-pub const RENEWED: Sometimes<World, State> = Sometimes {
+pub const RENEWED: Sometimes<Rules, State> = Sometimes {
     name: "a renewal extends the deadline",
-    seen: |world, state| {
-        let Rules { renewals, ttls, .. } = world.rules;
+    seen: |rules, state| {
+        let Rules { renewals, ttls, .. } = *rules;
         let longest = ttls.iter().copied().max().unwrap_or(0);
         let holder = &state.clients[0];
         holder.has_valid_lease()
             && holder.renewals == renewals[0]
-            && holder.left + 1 >= world.rules.validity(longest)
+            && holder.left + 1 >= rules.validity(longest)
     },
 };
 
 /// A lease depends on grace locks alone.
-pub const DEGRADED: Sometimes<World, State> = Sometimes {
+pub const DEGRADED: Sometimes<Rules, State> = Sometimes {
     name: "a lease depends on grace locks",
     seen: |_, state| {
         let unlocked = state.columns.iter().all(|column| column.endpoint.lock.is_none());
@@ -169,7 +153,7 @@ pub const DEGRADED: Sometimes<World, State> = Sometimes {
 };
 
 /// A second token is handed out.
-pub const TOKENS: Sometimes<World, State> = Sometimes {
+pub const TOKENS: Sometimes<Rules, State> = Sometimes {
     name: "two tokens are handed out",
     seen: |_, state| state.clients.iter().any(|client| client.phase == Phase::Held && client.floor > 0),
 };

@@ -2,9 +2,9 @@
 
 use stateright::{Model, Property};
 
-use crate::properties::{self, Sometimes};
+use crate::properties::{self, EXCLUSION, FENCE, LATCHED, ORDER, PROGRESS, Sometimes};
 use crate::rules::{ModelMutation, Rules, Tokens};
-use crate::state::{ASKS, Column, ENDPOINTS, Op, Phase, Purpose, Request, Slot, State, UNITS, Won};
+use crate::state::{ASKS, Column, ENDPOINTS, Phase, Purpose, Request, Slot, State, UNITS, Won};
 
 /// The model of the protocol, with one configuration.
 #[derive(Clone, Copy, Debug)]
@@ -12,7 +12,7 @@ pub struct World {
     /// The parameters.
     pub rules: Rules,
     /// An event that must occur.
-    pub sometimes: Sometimes<Self, State>,
+    pub sometimes: Sometimes<Rules, State>,
 }
 
 /// A step. Clients, endpoints and rounds are given by their indexes. `first` is the waiter that the lock is
@@ -289,13 +289,15 @@ impl Model for World {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let mut properties = properties::always();
-        properties.push(Property::sometimes(self.sometimes.name, self.sometimes.seen));
-        properties
+        vec![
+            Property::always(EXCLUSION, |world: &Self, state| properties::exclusion(&world.rules, state)),
+            Property::always(LATCHED, |world: &Self, state| properties::latched(&world.rules, state)),
+            Property::always(ORDER, |_, state: &State| !state.out_of_order),
+            Property::always(FENCE, |world: &Self, state| properties::fence(&world.rules, state)),
+            Property::always(PROGRESS, |world: &Self, state| properties::progress(&world.rules, state)),
+            Property::sometimes(self.sometimes.name, |world: &Self, state| {
+                (world.sometimes.seen)(&world.rules, state)
+            }),
+        ]
     }
-}
-
-/// The requests that a property sends.
-pub(crate) fn acquire(state: &State, rules: &Rules, client: usize, ttl: u8) -> Request {
-    Request { op: Op::Acquire, owner: state.owner(rules, client), token: 0, ttl }
 }
