@@ -17,8 +17,8 @@ use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
 use leasehold::LeaseName;
-use leasehold_released::{Kind, Set};
-use leasehold_test_servers::{Fsync, Persistence, PostgresServer, RedisServers, ServerOptions};
+use leasehold_released::{CLUSTER, SENTINEL, start_set};
+use leasehold_test_servers::{Discovery, Fsync, Persistence, PostgresServer, RedisServers, ServerOptions};
 
 type Outcome = Result<(), Box<dyn Error>>;
 
@@ -139,15 +139,14 @@ fn rollout(old: &Path, new: &Path) -> Outcome {
 }
 
 /// Lets a program write to servers, and takes what it left when it was killed.
-fn write_servers(mut writer: Command, kind: Kind, to: &Path, library_file: &Path) -> Outcome {
+fn write_servers(mut writer: Command, kind: Discovery, to: &Path, library_file: &Path) -> Outcome {
     fs::create_dir_all(to)?;
     let persistence = Persistence::AppendOnly(Fsync::Always);
     let options =
         ServerOptions { persistence, ..ServerOptions::default() }.setting("aof-use-rdb-preamble", "no");
-    let set = Set::start(kind, &options)?;
-    let servers = set.servers();
-    let mut process =
-        writer.stdout(Stdio::piped()).env("LEASEHOLD_ENDPOINTS", set.urls().join(",")).spawn()?;
+    let set = start_set(kind, &options)?;
+    let servers = &set.nodes;
+    let mut process = writer.stdout(Stdio::piped()).env("LEASEHOLD_ENDPOINTS", set.urls.join(",")).spawn()?;
     let mut lines = BufReader::new(process.stdout.take().ok_or("no output")?).lines();
     let line = lines.next().ok_or("it wrote nothing")??;
     assert_eq!(line, "stop two");
@@ -186,8 +185,7 @@ fn write_servers(mut writer: Command, kind: Kind, to: &Path, library_file: &Path
 
 /// Lets a version write a set for failovers on each kind of servers.
 fn write_failovers(old: &Path, to: &Path) -> Outcome {
-    for (kind, folder) in
-        [(Kind::Addresses, "addresses"), (Kind::Sentinel, "sentinel"), (Kind::Cluster, "cluster")]
+    for (kind, folder) in [(Discovery::Addresses, "addresses"), (SENTINEL, "sentinel"), (CLUSTER, "cluster")]
     {
         write_servers(
             Command::new(old.join("write_failovers")),
@@ -206,7 +204,7 @@ fn write(old: &Path, to: &Path) -> Outcome {
         command.arg(target);
         command
     };
-    write_servers(writer("servers"), Kind::Addresses, to, &to.join("library.lua"))?;
+    write_servers(writer("servers"), Discovery::Addresses, to, &to.join("library.lua"))?;
 
     let database = PostgresServer::start()?;
     let sqlite = format!("sqlite:{}", to.join("sqlite.db").display());

@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use leasehold::admin::{self, LeaseReport, LeaseStanding};
 use leasehold::{AcquireError, Client, ClientBuilder};
 use leasehold_proto::server::library::LIBRARY;
-use leasehold_released::{Kind, Set, key};
-use leasehold_test_servers::{Server, ServerOptions};
+use leasehold_released::{CLUSTER, SENTINEL, key, start_set};
+use leasehold_test_servers::{Discovery, ReplicatedSet, Server, ServerOptions};
 
 /// Expiries lie so long after the start of a test that locks outlast the quarantine of servers that restarted.
 const LEFT_MS: u64 = 8_000;
@@ -67,8 +67,8 @@ async fn lease(builder: &ClientBuilder, name: &str) -> LeaseReport {
     admin::status(builder, Some(name), 1).await.unwrap().leases.remove(0)
 }
 
-fn start(kind: Kind) -> Set {
-    Set::start(kind, &ServerOptions::default()).unwrap()
+fn start(kind: Discovery) -> ReplicatedSet {
+    start_set(kind, &ServerOptions::default()).unwrap()
 }
 
 /// The first client loads today's library, to which the released one hands its memory over.
@@ -81,38 +81,38 @@ fn load_library(server: &Server) {
 
 #[tokio::test]
 async fn released_servers_keep_leases_tokens_starts_and_their_set() {
-    let kept = |release| assert_kept(start(Kind::Addresses), release, "", keep_library);
+    let kept = |release| assert_kept(start(Discovery::Addresses), release, "", keep_library);
     tokio::join!(kept("e3ac7e3"), kept("56c2a7f"));
 }
 
 #[tokio::test]
 async fn todays_library_reads_released_records() {
-    let kept = |release| assert_kept(start(Kind::Addresses), release, "", load_library);
+    let kept = |release| assert_kept(start(Discovery::Addresses), release, "", load_library);
     tokio::join!(kept("e3ac7e3"), kept("56c2a7f"));
 }
 
 #[tokio::test]
 async fn a_released_set_for_failovers_is_kept_behind_stable_addresses() {
-    assert_failovers_kept(Kind::Addresses, "addresses").await;
+    assert_failovers_kept(Discovery::Addresses, "addresses").await;
 }
 
 #[tokio::test]
 async fn a_released_set_for_failovers_is_kept_under_a_sentinel() {
-    assert_failovers_kept(Kind::Sentinel, "sentinel").await;
+    assert_failovers_kept(SENTINEL, "sentinel").await;
 }
 
 #[tokio::test]
 async fn a_released_set_for_failovers_is_kept_in_a_cluster() {
-    assert_failovers_kept(Kind::Cluster, "cluster").await;
+    assert_failovers_kept(CLUSTER, "cluster").await;
 }
 
-async fn assert_failovers_kept(kind: Kind, folder: &str) {
+async fn assert_failovers_kept(kind: Discovery, folder: &str) {
     let kept = |prepare| assert_kept(start(kind), "b795f8ed", folder, prepare);
     tokio::join!(kept(keep_library), kept(load_library));
 }
 
 /// Gives servers the data of a release, prepares them, and checks what they know. Sets for failovers have a `folder`.
-async fn assert_kept(set: Set, release: &str, folder: &str, prepare: fn(&Server)) {
+async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: fn(&Server)) {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join(release).join("data");
     let read = |file: &str| std::fs::read_to_string(data.join(folder).join(file)).unwrap();
     let written = read("servers.txt");
@@ -122,7 +122,7 @@ async fn assert_kept(set: Set, release: &str, folder: &str, prepare: fn(&Server)
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let later_ms =
         u64::try_from(now.as_millis()).unwrap() - value(&written, "at").parse::<u64>().unwrap() + left_ms;
-    for (index, server) in set.servers().iter().enumerate() {
+    for (index, server) in set.nodes.iter().enumerate() {
         // In the data of e3ac7e3, each file has the library.
         if let Ok(library) = std::fs::read_to_string(data.join("library.lua")) {
             server.command(&["FUNCTION", "LOAD", &library]).unwrap();
@@ -146,7 +146,7 @@ async fn assert_kept(set: Set, release: &str, folder: &str, prepare: fn(&Server)
 
     // What an operator sees at once.
     let logged_in = |user: &str| {
-        let urls = set.urls().into_iter().map(|url| url.replacen("://", &format!("://{user}:word@"), 1));
+        let urls = set.urls.iter().map(|url| url.replacen("://", &format!("://{user}:word@"), 1));
         Client::builder().endpoints(urls).max_ttl(Duration::from_secs(3))
     };
     let builder = logged_in("leasehold-operator");

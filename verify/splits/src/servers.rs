@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use leasehold_test_servers::{
-    ClusterShape, Fsync, Host, Network, Persistence, RedisCluster, Reply, ReservedPort, Sentinel, Server,
-    ServerOptions,
+    Discovery, Fsync, Host, Network, Persistence, ReplicatedSet, Reply, ReservedPort, Sentinel, Server,
+    ServerOptions, SetShape,
 };
 
 use crate::Outcome;
@@ -30,15 +30,12 @@ pub(crate) enum Kind {
     Stable,
 }
 
-enum Setup {
-    Cluster(RedisCluster),
-    Sentinel(Vec<Server>, Vec<Sentinel>),
-    Stable(Vec<Server>, Vec<ReservedPort>),
-}
-
 /// Member `m` has the nodes `m` and `m + 3`.
 pub(crate) struct Servers {
-    setup: Setup,
+    kind: Kind,
+    set: ReplicatedSet,
+    /// The stable address of each member, if it has one.
+    addresses: Vec<ReservedPort>,
     network: Network,
     /// Each member's primary when the servers last settled.
     primaries: [usize; 3],
@@ -53,75 +50,59 @@ impl Servers {
             ..ServerOptions::default()
         };
         // A short file keeps restarts short.
-        let options =
-            options.setting("auto-aof-rewrite-min-size", "1mb").setting("repl-diskless-sync-delay", "0");
-        let pairs = || -> Outcome<Vec<Server>> {
-            let nodes = (0..6).map(|_| Server::start(options.clone())).collect::<Result<Vec<_>, _>>()?;
-            (0..3).try_for_each(|member| nodes[member + 3].follow(&nodes[member]))?;
-            Ok(nodes)
-        };
-        let setup = match kind {
+        let mut options = options.setting("auto-aof-rewrite-min-size", "1mb");
+        let mut addresses = Vec::new();
+        let discovery = match kind {
             Kind::Cluster => {
-                let shape =
-                    ClusterShape { primaries: 3, has_replicas: true, spares: 0, node_timeout: DOWN_AFTER };
                 // A node keeps its identity when it loses its data, and a replica may be behind by any amount.
-                let options = options
+                options = options
                     .setting("cluster-config-file", "../nodes.conf")
                     .setting("cluster-replica-validity-factor", "0");
-                Setup::Cluster(RedisCluster::start(shape, &options)?)
+                Discovery::Cluster { spares: 0 }
             }
-            Kind::Sentinel => {
-                let nodes = pairs()?;
-                let sentinels = (0..3).map(|_| sentinel(&nodes)).collect::<Outcome<_>>()?;
-                Setup::Sentinel(nodes, sentinels)
-            }
+            Kind::Sentinel => Discovery::Sentinels { count: 3, services: SERVICES, has_password: true },
             Kind::Stable => {
-                Setup::Stable(pairs()?, (0..3).map(|_| ReservedPort::free()).collect::<Result<_, _>>()?)
+                addresses = (0..3).map(|_| ReservedPort::free()).collect::<Result<_, _>>()?;
+                Discovery::Addresses
             }
         };
-        Ok(Self { setup, network: network.clone(), primaries: [0, 1, 2] })
+        let set = ReplicatedSet::start(
+            SetShape { discovery, has_replicas: true, down_after: DOWN_AFTER },
+            &options,
+        )?;
+        // By default, an old primary is demoted after up to 20 s, and a Sentinel that the machine held up rests for 30 s.
+        let periods = "SENTINEL DEBUG info-period 1000 publish-period 1000 tilt-period 3000";
+        for sentinel in &set.sentinels {
+            sentinel.command(&periods.split(' ').collect::<Vec<_>>())?;
+        }
+        Ok(Self { kind, set, addresses, network: network.clone(), primaries: [0, 1, 2] })
     }
 
     pub(crate) fn urls(&self) -> Vec<String> {
-        let node = |port: u16| format!("node=127.0.0.1:{port}");
-        match &self.setup {
-            Setup::Cluster(cluster) => {
-                let [second, third] = [1, 2].map(|index| node(cluster.nodes()[index].port()));
-                vec![format!("{}?{second}&{third}", cluster.url())]
-            }
-            Setup::Sentinel(_, sentinels) => {
-                let [second, third] = [1, 2].map(|index| node(sentinels[index].port()));
-                SERVICES.map(|service| format!("{}&{second}&{third}", sentinels[0].url(service))).into()
-            }
-            Setup::Stable(_, addresses) => {
-                addresses.iter().map(|address| format!("redis://127.0.0.1:{}", address.number())).collect()
-            }
-        }
+        let stable = self.addresses.iter().map(|address| format!("redis://127.0.0.1:{}", address.number()));
+        if self.kind == Kind::Stable { stable.collect() } else { self.set.urls.clone() }
     }
 
     pub(crate) fn primary(&self, member: usize) -> &Server {
-        &self.nodes()[self.primaries[member]]
+        &self.set.nodes[self.primaries[member]]
     }
 
     pub(crate) fn primary_mut(&mut self, member: usize) -> &mut Server {
-        let nodes = match &mut self.setup {
-            Setup::Cluster(cluster) => cluster.nodes_mut(),
-            Setup::Sentinel(nodes, _) | Setup::Stable(nodes, _) => nodes,
-        };
-        &mut nodes[self.primaries[member]]
+        &mut self.set.nodes[self.primaries[member]]
     }
 
     pub(crate) fn replica(&self, member: usize) -> &Server {
-        &self.nodes()[(self.primaries[member] + 3) % 6]
+        &self.set.nodes[(self.primaries[member] + 3) % 6]
     }
 
     pub(crate) fn sentinels(&self) -> &[Sentinel] {
-        if let Setup::Sentinel(_, sentinels) = &self.setup { sentinels } else { &[] }
+        &self.set.sentinels
     }
 
     /// The hosts of all nodes and Sentinels.
     pub(crate) fn hosts(&self) -> Vec<Host> {
-        self.nodes()
+        self.set
+            .nodes
             .iter()
             .map(Server::host)
             .chain(self.sentinels().iter().map(Sentinel::host))
@@ -134,10 +115,12 @@ impl Servers {
         let is_done = || self.replica(member).is_primary();
         // A refusal or an attempt that times out is followed by another.
         await_that("a planned failover", PATIENCE, || {
-            match &self.setup {
-                Setup::Cluster(_) => drop(self.replica(member).ask("CLUSTER FAILOVER")),
-                Setup::Sentinel(_, all) => drop(all[0].command(&["SENTINEL", "FAILOVER", SERVICES[member]])),
-                Setup::Stable(..) => drop(self.primary(member).ask("FAILOVER")),
+            match self.kind {
+                Kind::Cluster => drop(self.replica(member).ask("CLUSTER FAILOVER")),
+                Kind::Sentinel => {
+                    drop(self.sentinels()[0].command(&["SENTINEL", "FAILOVER", SERVICES[member]]))
+                }
+                Kind::Stable => drop(self.primary(member).ask("FAILOVER")),
             }
             await_that("", 3 * DOWN_AFTER, is_done).is_ok()
         })
@@ -145,7 +128,7 @@ impl Servers {
 
     /// Waits until the replica has replaced a primary that fell silent. Nobody tells a cluster or a Sentinel.
     pub(crate) fn await_successor(&self, member: usize) -> Outcome {
-        if matches!(self.setup, Setup::Stable(..)) {
+        if self.kind == Kind::Stable {
             sleep(DOWN_AFTER);
             self.replica(member).ask("REPLICAOF NO ONE")?;
         }
@@ -154,8 +137,7 @@ impl Servers {
 
     /// Leads a member's stable address, if it has one, to a server. Open connections stay where they are.
     pub(crate) fn route(&self, member: usize, server: &Server, clients: &[Host]) -> io::Result<()> {
-        let Setup::Stable(_, addresses) = &self.setup else { return Ok(()) };
-        let alias = addresses[member].number();
+        let Some(alias) = self.addresses.get(member).map(ReservedPort::number) else { return Ok(()) };
         clients.iter().try_for_each(|&client| self.network.route(client, alias, server.port()))
     }
 
@@ -166,13 +148,13 @@ impl Servers {
             let [old, new] = [self.primary(member), self.replica(member)];
             let is_replaced = new.is_primary();
             self.route(member, if is_replaced { new } else { old }, clients)?;
-            if is_replaced && matches!(self.setup, Setup::Stable(..)) && old.is_primary() {
+            if is_replaced && self.kind == Kind::Stable && old.is_primary() {
                 old.ask(&format!("REPLICAOF 127.0.0.1 {}", new.port()))?;
             }
         }
         await_that("the servers agree on their roles", PATIENCE, || {
             self.primaries =
-                [0, 1, 2].map(|member| member + if self.nodes()[member].is_primary() { 0 } else { 3 });
+                [0, 1, 2].map(|member| member + if self.set.nodes[member].is_primary() { 0 } else { 3 });
             (0..3).all(|member| self.is_settled(member))
         })?;
         Ok((0..3).filter(|&member| self.primaries[member] != before[member]).count())
@@ -180,20 +162,13 @@ impl Servers {
 
     /// Copies the logs to files that are named after the ports.
     pub(crate) fn save_logs(&self, folder: &Path) -> io::Result<()> {
-        for node in self.nodes() {
+        for node in &self.set.nodes {
             fs::copy(node.dir().join("server.log"), folder.join(format!("server-{}.log", node.port())))?;
         }
         for sentinel in self.sentinels() {
             fs::copy(sentinel.log(), folder.join(format!("sentinel-{}.log", sentinel.port())))?;
         }
         Ok(())
-    }
-
-    fn nodes(&self) -> &[Server] {
-        match &self.setup {
-            Setup::Cluster(cluster) => cluster.nodes(),
-            Setup::Sentinel(nodes, _) | Setup::Stable(nodes, _) => nodes,
-        }
     }
 
     fn is_settled(&self, member: usize) -> bool {
@@ -213,21 +188,9 @@ impl Servers {
         };
         primary.says("INFO replication", &format!("port={},state=online", replica.port()))
             && replica.says("INFO replication", "master_link_status:up")
-            && (!matches!(self.setup, Setup::Cluster(_)) || [primary, replica].into_iter().all(node_agrees))
+            && (self.kind != Kind::Cluster || [primary, replica].into_iter().all(node_agrees))
             && self.sentinels().iter().all(sentinel_agrees)
     }
-}
-
-fn sentinel(nodes: &[Server]) -> Outcome<Sentinel> {
-    let services: Vec<_> = SERVICES.into_iter().zip(nodes).collect();
-    let sentinel = Sentinel::start(&services, DOWN_AFTER)?;
-    for service in SERVICES {
-        sentinel.command(&["SENTINEL", "SET", service, "quorum", "2"])?;
-    }
-    // By default, an old primary is demoted after up to 20 s, and a Sentinel that the machine held up rests for 30 s.
-    let periods = "SENTINEL DEBUG info-period 1000 publish-period 1000 tilt-period 3000";
-    sentinel.command(&periods.split(' ').collect::<Vec<_>>())?;
-    Ok(sentinel)
 }
 
 /// Waits for a state that servers announce by no event.

@@ -41,6 +41,7 @@
 //! * `tool`: finds other programs, and skips the tests that lack them.
 //! * `server`: Redis servers, and the operations on them.
 //! * `replicas`: replication between them. `cluster`: a Redis Cluster. `sentinel`: a Sentinel.
+//!   `replicated`: a whole set of any of these kinds.
 //! * `clock`: a separate wall clock for a server, which can be stepped and slowed down (Linux only, needs a C
 //!   compiler).
 //! * `fault`: faults of a server.
@@ -69,6 +70,7 @@ mod process;
 mod program;
 mod proxy;
 mod replicas;
+mod replicated;
 mod resp;
 mod sentinel;
 mod server;
@@ -89,6 +91,7 @@ pub use process::{NotReady, Process};
 pub use program::{ServerProgram, in_path};
 pub use proxy::{Delay, LinkDirection, LinkFault, LinkFaultId, Proxy};
 pub use replicas::wait_until;
+pub use replicated::{Discovery, ReplicatedSet, SetShape};
 pub use resp::Reply;
 pub use rustix::process::Signal;
 pub use sentinel::Sentinel;

@@ -11,7 +11,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use leasehold_test_servers::{
-    ClusterShape, Data, Proxy, RedisCluster, ReservedPort, Sentinel, Server, ServerOptions,
+    Data, Discovery, Proxy, ReplicatedSet, ReservedPort, Sentinel, ServerOptions, SetShape,
 };
 
 use super::{Cluster, ENDPOINTS, Topology};
@@ -44,6 +44,7 @@ enum Directory {
 pub(super) struct Replicated {
     directory: Directory,
     pairs: Vec<Pair>,
+    urls: Vec<String>,
     /// The pair that serves each endpoint.
     homes: Mutex<[usize; ENDPOINTS as usize]>,
     /// One slot moves at a time, because there is one spare pair.
@@ -52,27 +53,35 @@ pub(super) struct Replicated {
 
 impl Replicated {
     pub(super) fn start(topology: Topology) -> Result<Self, Error> {
-        // By default, a server waits five seconds for more replicas.
-        let options = ServerOptions::default().setting("repl-diskless-sync-delay", "0");
-        let (directory, pairs) = if topology == Topology::Cluster {
-            let (pairs, buses) = start_cluster(options)?;
-            (Directory::Cluster { _buses: buses }, pairs)
-        } else {
-            let pair = |_| Ok(Pair::new(Server::start(options.clone())?, Server::start(options.clone())?));
-            let pairs: Vec<Pair> = (0..ENDPOINTS).map(pair).collect::<Result<_, Error>>()?;
-            pairs.iter().try_for_each(Pair::follow)?;
-            let directory = if topology == Topology::Sentinel {
-                let primaries: Vec<_> = pairs.iter().map(Pair::primary).collect();
-                let services: Vec<_> =
-                    SERVICES.into_iter().zip(primaries.iter().map(|server| &**server)).collect();
-                Directory::Sentinel(Sentinel::start_open(&services, NEVER)?)
-            } else {
-                let addresses = pairs.iter().map(|pair| Proxy::start(pair.primary_port()));
-                Directory::Addresses(addresses.collect::<io::Result<_>>()?)
-            };
-            (directory, pairs)
+        let mut options = ServerOptions::default();
+        let discovery = match topology {
+            Topology::Cluster => {
+                // Outside the folder of the data, so that a node that loses its data keeps its place.
+                options = options.setting("cluster-config-file", "../nodes.conf");
+                Discovery::Cluster { spares: 1 }
+            }
+            Topology::Sentinel => Discovery::Sentinels { count: 1, services: SERVICES, has_password: false },
+            _ => Discovery::Addresses,
         };
-        Ok(Self { directory, pairs, homes: Mutex::new([0, 1, 2]), resharding: Mutex::default() })
+        let shape = SetShape { discovery, has_replicas: true, down_after: NEVER };
+        let ReplicatedSet { mut nodes, mut sentinels, buses, mut urls } =
+            ReplicatedSet::start(shape, &options)?;
+        let replicas = nodes.split_off(nodes.len() / 2);
+        let pairs: Vec<_> =
+            nodes.into_iter().zip(replicas).map(|(first, second)| Pair::new(first, second)).collect();
+        let directory = if let Some(sentinel) = sentinels.pop() {
+            Directory::Sentinel(sentinel)
+        } else if topology == Topology::Cluster {
+            // A run has a URL for each endpoint.
+            urls.resize(ENDPOINTS as usize, urls[0].clone());
+            Directory::Cluster { _buses: buses }
+        } else {
+            let addresses = pairs.iter().map(|pair| Proxy::start(pair.primary_port()));
+            let addresses: Vec<_> = addresses.collect::<io::Result<_>>()?;
+            urls = addresses.iter().map(Proxy::url).collect();
+            Directory::Addresses(addresses)
+        };
+        Ok(Self { directory, pairs, urls, homes: Mutex::new([0, 1, 2]), resharding: Mutex::default() })
     }
 
     fn pair(&self, endpoint: u32) -> &Pair {
@@ -90,11 +99,7 @@ impl Replicated {
 
 impl Cluster for Replicated {
     fn urls(&self) -> Vec<String> {
-        match &self.directory {
-            Directory::Addresses(addresses) => addresses.iter().map(Proxy::url).collect(),
-            Directory::Sentinel(sentinel) => SERVICES.map(|service| sentinel.url(service)).into(),
-            Directory::Cluster { .. } => vec![cluster_url(&self.pairs); ENDPOINTS as usize],
-        }
+        self.urls.clone()
     }
 
     fn describe(&self) -> String {
@@ -202,23 +207,4 @@ impl Cluster for Replicated {
         locked(&self.homes)[endpoint as usize] = spare;
         Ok(())
     }
-}
-
-/// Starts three pairs with slots, and one without. Also returns the ports of their buses.
-fn start_cluster(options: ServerOptions) -> Result<(Vec<Pair>, Vec<ReservedPort>), Error> {
-    let shape = ClusterShape { primaries: SLOTS.len(), has_replicas: true, spares: 1, node_timeout: NEVER };
-    // Outside the folder of the data, so that a node that loses its data keeps its place.
-    let options = options.setting("cluster-config-file", "../nodes.conf");
-    let (mut primaries, buses) = RedisCluster::start(shape, &options)?.into_parts();
-    let replicas = primaries.split_off(shape.primaries + shape.spares);
-    let pairs = primaries.into_iter().zip(replicas).map(|(primary, replica)| Pair::new(primary, replica));
-    Ok((pairs.collect(), buses))
-}
-
-/// A URL that names the first server of each pair.
-fn cluster_url(pairs: &[Pair]) -> String {
-    let mut nodes = pairs.iter().map(|pair| format!("127.0.0.1:{}", pair.first_port()));
-    let first = nodes.next().unwrap_or_default();
-    let others: Vec<_> = nodes.map(|node| format!("node={node}")).collect();
-    format!("redis-cluster://{first}?{}", others.join("&"))
 }

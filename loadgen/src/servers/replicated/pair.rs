@@ -36,11 +36,6 @@ impl Pair {
         [self.ports[primary], self.ports[1 - primary]]
     }
 
-    /// The port of the server that was the first primary.
-    pub(super) fn first_port(&self) -> u16 {
-        self.ports[0]
-    }
-
     pub(super) fn primary_port(&self) -> u16 {
         self.ports()[0]
     }
