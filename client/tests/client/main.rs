@@ -3,54 +3,116 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+mod grants;
 #[path = "../common/library.rs"]
 mod library;
+mod log_lines;
 
-mod acquisition_reports;
-mod addresses;
-mod admission;
-mod causes;
-mod clocks;
-mod combinations;
-mod connecting;
-mod deserialized;
-mod dropped_futures;
-mod drops;
-mod election;
-mod env_files;
-mod exclusion;
-mod exit;
-mod failures;
-mod fences;
-mod forgetting;
-mod handles;
-mod holders;
-mod identity;
 mod layers;
-mod life_cycle;
-mod loss;
-mod majority_first;
-mod many_leases;
-mod memory;
-mod memory_faults;
-mod metrics;
-mod names;
-mod passwords;
-mod promises;
-mod release;
-mod renewal;
-mod revocation;
-mod rights;
-mod rotation;
-mod runtimes;
-mod schedule;
-mod self_signed;
-mod settings;
-mod several_names;
-mod shutdown;
-mod status;
-mod terms;
-mod tls;
-mod versions;
-mod waiting;
-mod who_holds;
+
+/// One lease, from its request to its end.
+mod leases {
+    mod exclusion;
+    mod fences;
+    mod handles;
+    mod life_cycle;
+    mod loss;
+    mod majority_first;
+    mod many_leases;
+    mod names;
+    mod promises;
+    mod release;
+    mod renewal;
+    mod revocation;
+    mod waiting;
+    mod who_holds;
+}
+
+/// What is built on leases.
+mod recipes {
+    mod combinations;
+    mod election;
+    mod holders;
+    mod schedule;
+    mod several_names;
+    mod terms;
+}
+
+/// Futures, runtimes and processes that end while they hold leases.
+mod endings {
+    mod dropped_futures;
+    mod drops;
+    mod exit;
+    mod runtimes;
+    mod shutdown;
+}
+
+/// Addresses, TLS and passwords.
+mod connections {
+    mod addresses;
+    mod connecting;
+    mod connects_given_up;
+    mod idle_connections;
+    #[cfg(target_os = "linux")]
+    mod late_requests;
+    mod passwords;
+    mod rights;
+    mod rotation;
+    mod self_signed;
+    mod spelling;
+    mod tls;
+}
+
+/// What users configure.
+mod settings {
+    mod deserialized;
+    mod env_files;
+    mod invalid;
+}
+
+/// Servers and holders that fail.
+mod failures {
+    mod backups;
+    mod clock_jumps;
+    mod copies;
+    mod fixture;
+    mod forgetting;
+    mod holder;
+    mod identity;
+    mod killed_servers;
+    mod one_holder;
+    mod one_of_three;
+    mod outages;
+    mod restarts;
+    mod two_of_three;
+    mod wrong_clocks;
+}
+
+/// How operators make, change and upgrade a set.
+mod sets {
+    mod admission;
+    mod compose;
+    mod released_libraries;
+    mod set_moves;
+    mod single_server;
+    mod status;
+    mod topologies;
+    mod undeclared;
+    mod used_sets;
+    mod versions;
+}
+
+/// Errors, logs and metrics.
+mod reports {
+    mod acquisitions;
+    mod causes;
+    mod logs;
+    mod messages;
+    mod metrics;
+}
+
+/// Endpoints in memory, for users' tests.
+mod memory {
+    mod faults;
+    mod like_servers;
+}

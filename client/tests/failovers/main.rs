@@ -7,7 +7,6 @@ mod common;
 mod library;
 mod support;
 
-mod addresses;
 mod cluster;
 mod commands;
 mod foreign_clusters;
@@ -17,7 +16,8 @@ mod maintenance;
 mod migrations;
 mod outdated_replicas;
 mod recovery;
-mod rights;
+mod replication_rights;
 mod sentinel;
+mod stable_addresses;
 mod stale_sentinels;
 mod urls;

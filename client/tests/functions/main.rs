@@ -4,6 +4,7 @@
 #[path = "../common/library.rs"]
 mod library;
 
+mod access_control;
 #[cfg(target_os = "linux")]
 mod differential;
 #[cfg(target_os = "linux")]
@@ -14,10 +15,9 @@ mod memory_limit;
 mod new_servers;
 mod ready;
 mod replicas;
-mod rights;
 mod single;
 mod text;
-mod topologies;
+mod unfit_servers;
 mod upgrade;
 mod waiting;
 mod witness;

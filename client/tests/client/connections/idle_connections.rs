@@ -8,12 +8,12 @@ use crate::{common, log_lines};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_that_close_them_are_no_news_and_refuse_nobody() {
-    log_lines::record();
+    let log = log_lines::record();
     let servers = RedisServers::start_with(ServerOptions::default().setting("timeout", "1")).unwrap();
     leasehold::admin::declare_new(common::builder(&servers)).await.unwrap();
     // Each request waits for a new connection.
     let client = common::connect(common::builder(&servers).request_timeout(Duration::from_secs(4))).await;
-    let lines = || servers.servers().iter().flat_map(log_lines::about).collect::<Vec<_>>();
+    let lines = || servers.servers().iter().flat_map(|server| log.about(server)).collect::<Vec<_>>();
     let connections = || {
         let count = |server: &leasehold_test_servers::Server| {
             let stats = server.command(&["INFO", "stats"]).unwrap().to_string();

@@ -8,8 +8,8 @@ use futures::future::try_join_all;
 use leasehold::{AcquireError, LeaseState, LossReason};
 use leasehold_test_servers::{Data, Fault};
 
+use super::fixture::{Fixture, GONE, is_healthy};
 use crate::common::{self, Recorder};
-use crate::fixture::{Fixture, GONE, is_healthy};
 
 /// How late events may be on a busy machine.
 const LATE: Duration = Duration::from_secs(1);

@@ -71,7 +71,7 @@ async fn connects_to_the_second_address(server: &Server) {
     if !resolved.is_ok_and(|resolved| resolved.stdout.starts_with(b"::1")) {
         return skip("this user cannot start a container; allow user namespaces");
     }
-    let name = "addresses::connects_by_a_name_with_two_addresses";
+    let name = "connections::addresses::connects_by_a_name_with_two_addresses";
     let test = with_hosts("exec \"$@\"")
         .arg(std::env::current_exe().unwrap())
         .args(["--ignored", "--exact", name, "--nocapture"])

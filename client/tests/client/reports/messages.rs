@@ -99,15 +99,14 @@ async fn a_missing_permission_for_a_command_names_that_command() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_channel_permission_is_logged_once_and_waiters_poll() {
-    log_lines::record();
+    let log = log_lines::record();
     let server = common::lone_server();
     admin::declare_new(Client::builder().endpoints([server.url()])).await.unwrap();
     let builder = Client::builder().endpoints([user(&server, "~lh:* resetchannels +@all")]);
     let (one, other) = (builder.clone().connect().await.unwrap(), builder.connect().await.unwrap());
     let lease = one.lease("job").acquire().await.unwrap();
     let waiting = tokio::spawn(other.lease("job").wait(Duration::from_secs(60)).acquire());
-    let lines =
-        || log_lines::about(&server).into_iter().filter(|line| line.contains("allow the channel")).count();
+    let lines = || log.about(&server).into_iter().filter(|line| line.contains("allow the channel")).count();
     common::eventually("it is logged", || lines() > 0).await;
     lease.release().await.unwrap();
     drop(waiting.await.unwrap().unwrap());

@@ -11,9 +11,9 @@ use leasehold_test_servers::{RedisServers, Server, ServerOptions};
 
 use crate::common;
 
-const LIST: &str = include_str!("../../../deploy/leasehold.acl");
+const LIST: &str = include_str!("../../../../deploy/leasehold.acl");
 /// The list of a released version, which servers keep when newer clients connect.
-const RELEASED_LIST: &str = include_str!("../../../verify/released/e3ac7e3/data/leasehold.acl");
+const RELEASED_LIST: &str = include_str!("../../../../verify/released/e3ac7e3/data/leasehold.acl");
 const SERVICE: &str = "leasehold";
 const OPERATOR: &str = "leasehold-operator";
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use leasehold::{EndpointState, Lease};
 use leasehold_test_servers::{Data, Delay, Fault, LinkFault};
 
+use super::fixture::{Fixture, GONE, STRUCK, TTL};
 use crate::common;
-use crate::fixture::{Fixture, GONE, STRUCK, TTL};
 
 fn is_quarantined(state: &EndpointState) -> bool {
     matches!(state, EndpointState::Quarantined { .. })

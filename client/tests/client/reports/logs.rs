@@ -8,16 +8,15 @@ use crate::{common, log_lines};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_line_for_each_change_of_an_endpoints_state_with_its_reason() {
-    log_lines::record();
+    let log = log_lines::record();
     let mut servers = common::lasting_servers_with_ttl(Duration::from_secs(2)).await;
     let client = common::client(&servers).await;
     // The operator's client and this one each log that the endpoint is ready, slightly after the event.
-    let ready =
-        || log_lines::about(&servers.servers()[0]).iter().filter(|line| line.contains("is ready")).count();
+    let ready = || log.about(&servers.servers()[0]).iter().filter(|line| line.contains("is ready")).count();
     common::eventually("both have said that it is ready", || ready() == 2).await;
-    let before = log_lines::about(&servers.servers()[0]).len();
+    let before = log.about(&servers.servers()[0]).len();
     servers.server(0).restart(Data::Keep).unwrap();
-    let lines = || log_lines::about(&servers.servers()[0]).split_off(before);
+    let lines = || log.about(&servers.servers()[0]).split_off(before);
     let (begun, mut attempts) = (Instant::now(), 0);
     while attempts < 300 || !lines().iter().any(|line| line.contains("endpoint is ready")) {
         drop(client.lease(format!("job:{attempts}")).acquire().await.unwrap());

@@ -22,22 +22,31 @@ impl log::Log for Log {
     fn flush(&self) {}
 }
 
+/// The lines from some moment on. An earlier test of this process may have used the same port.
+#[derive(Clone, Copy)]
+pub(crate) struct Lines {
+    first: usize,
+}
+
 /// Starts to keep log lines. All tests in this process share one log.
-pub(crate) fn record() {
+pub(crate) fn record() -> Lines {
     static START: Once = Once::new();
     START.call_once(|| {
         log::set_logger(&LOG).unwrap();
         log::set_max_level(log::LevelFilter::Info);
     });
+    Lines { first: LOG.0.lock().unwrap().len() }
 }
 
-/// The lines that mention this server.
-pub(crate) fn about(server: &Server) -> Vec<String> {
-    about_port(server.port())
-}
+impl Lines {
+    /// The lines that mention this server.
+    pub(crate) fn about(self, server: &Server) -> Vec<String> {
+        self.about_port(server.port())
+    }
 
-/// The lines that mention this port.
-pub(crate) fn about_port(port: u16) -> Vec<String> {
-    let port = format!(":{port}");
-    LOG.0.lock().unwrap().iter().filter(|line| line.contains(&port)).cloned().collect()
+    /// The lines that mention this port.
+    pub(crate) fn about_port(self, port: u16) -> Vec<String> {
+        let port = format!(":{port}");
+        LOG.0.lock().unwrap()[self.first..].iter().filter(|line| line.contains(&port)).cloned().collect()
+    }
 }

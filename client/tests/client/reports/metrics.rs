@@ -199,7 +199,7 @@ async fn promtool_finds_nothing_wrong() {
 
 #[tokio::test]
 async fn the_documentation_lists_every_metric() {
-    let page = include_str!("../../../docs/observability.md");
+    let page = include_str!("../../../../docs/observability.md");
     let text = client(&MemoryEndpoints::new(3).unwrap()).await.metrics().to_string();
     for family in text.lines().filter_map(|line| line.strip_prefix("# TYPE leasehold_")?.split(' ').next()) {
         assert!(["`", "{"].iter().any(|end| page.contains(&format!("\n| `{family}{end}"))), "{family}");

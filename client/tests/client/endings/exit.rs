@@ -67,7 +67,10 @@ fn child() {
 /// Runs a child, calls `before_exit` when it is ready, and returns how long it then takes to exit.
 async fn exit_time(ending: &str, urls: &[String], before_exit: impl AsyncFnOnce()) -> Duration {
     let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--exact", "exit::child", "--nocapture"]).env("ENDING", ending).env("URLS", urls.join(","));
+    command
+        .args(["--exact", "endings::exit::child", "--nocapture"])
+        .env("ENDING", ending)
+        .env("URLS", urls.join(","));
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();

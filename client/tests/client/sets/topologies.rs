@@ -112,7 +112,7 @@ async fn a_proxy_before_each_server_changes_nothing() {
 /// server.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_address_that_leads_to_two_servers_is_told_of_when_somebody_waits() {
-    log_lines::record();
+    let log = log_lines::record();
     let (servers, other) = (common::servers().await, common::lone_server());
     let [first, second, third] = servers.servers();
     let way = Proxy::start(first.port()).unwrap();
@@ -121,7 +121,7 @@ async fn an_address_that_leads_to_two_servers_is_told_of_when_somebody_waits() {
     way.set_target(other.port());
     let _lease = client.lease("job").acquire().await.unwrap();
     let waiting = tokio::spawn(client.lease("job").wait(Duration::from_secs(60)).acquire());
-    let told = || log_lines::about_port(way.port()).iter().any(|line| line.contains("leads to one server"));
+    let told = || log.about_port(way.port()).iter().any(|line| line.contains("leads to one server"));
     common::eventually("it is logged", told).await;
     waiting.abort();
 }

@@ -67,7 +67,7 @@ struct Holder {
 impl Holder {
     /// Starts the first process above, and waits until it holds the lease. Returns the lease's token.
     fn start(servers: &RedisServers) -> (Self, u64) {
-        let mut holder = Self::start_as("holder::holds_a_lease_until_told", &servers.urls());
+        let mut holder = Self::start_as("failures::holder::holds_a_lease_until_told", &servers.urls());
         let line = holder.line();
         let fence = line.strip_prefix("held ").unwrap_or_else(|| panic!("{line:?}")).parse().unwrap();
         (holder, fence)
@@ -145,7 +145,8 @@ async fn stopped_while_answers_are_on_their_way() {
     for way in &slow {
         way.begin(LinkDirection::Both, LinkFault::Latency(Delay::Constant(LINK_DELAY)));
     }
-    let mut holder = Holder::start_as("holder::asks_once", &slow.iter().map(Proxy::url).collect::<Vec<_>>());
+    let mut holder =
+        Holder::start_as("failures::holder::asks_once", &slow.iter().map(Proxy::url).collect::<Vec<_>>());
     assert_eq!(holder.line(), "asks");
     let has_voted = |server: &Server| common::lock_value(server, "job").is_some();
     let votes = || servers.servers().iter().filter(|server| has_voted(server)).count();
