@@ -74,6 +74,7 @@ mod client;
 mod config;
 mod endpoint;
 mod error;
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 mod lease;

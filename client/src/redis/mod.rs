@@ -12,6 +12,7 @@ mod connection;
 mod credentials;
 mod dial;
 mod finder;
+#[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod library;
 mod notifications;
