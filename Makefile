@@ -1,7 +1,7 @@
 # What there is to do here. The work is in scripts/, so that it can be run without make as well.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo payments crashes check test long released providers python rollout semver prove fuzz bench alerts renewals chaos splits doc fmt lint package
+.PHONY: help demo payments crashes check test trials long released providers python rollout semver prove fuzz bench alerts renewals chaos splits doc fmt lint package
 
 # With it, `cd` prints the folder into the output of scripts.
 unexport CDPATH
@@ -30,6 +30,9 @@ check: ## Run what a change to the client needs: its tests, and the simulator
 
 test: ## Run everything that must hold: tests on real servers, examples, commands of the documentation
 	@$(WITH) all -- scripts/test
+
+trials: ## Run the longer tests on real servers: loadgen under each fault, splits, payments, the data of released versions
+	@$(WITH) all -- scripts/test --trials
 
 long: ## Run the tests that take longer: hours of outage, millions of rows
 	@$(WITH) all -- scripts/long

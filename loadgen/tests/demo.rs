@@ -27,6 +27,7 @@ fn row(table: &str, name: &str) -> [String; 2] {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn paused_holders_book_twice_with_the_naive_lock_and_never_with_leasehold() {
     let results = tempfile::tempdir().unwrap();
     let stdout = loadgen("demo --quiet --duration 10s --out", results.path());

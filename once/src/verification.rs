@@ -1,4 +1,4 @@
-//! Support for the harness in `verify/payments`: points at which it can end or pause a process, and rules
+//! Support for the harness in `once/payments`: points at which it can end or pause a process, and rules
 //! that it can break. Without the feature `verification`, this code does nothing.
 
 /// A rule that is broken on purpose. A test run must detect this.

@@ -64,6 +64,7 @@ impl Running {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn an_interrupt_ends_everything_and_leaves_an_incomplete_run() {
     let _machine = crate::machine();
     let mut running = Running::start();
@@ -79,6 +80,7 @@ fn an_interrupt_ends_everything_and_leaves_an_incomplete_run() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn an_interrupt_releases_the_leases_that_nodes_keep() {
     let _machine = crate::machine();
     let mut running = Running::of("run --nodes 4 --kept 10 --rate 20 --ttl 20s --warm-up 0s --duration 10m");
@@ -89,6 +91,7 @@ fn an_interrupt_releases_the_leases_that_nodes_keep() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn leases_that_outlast_an_interrupt_are_measured_with_the_latency() {
     let _machine = crate::machine();
     let load = "--nodes 4 --rate 100 --keys 1000000 --hold 5s --ttl 20s --warm-up 0s --duration 60s";
@@ -102,6 +105,7 @@ fn leases_that_outlast_an_interrupt_are_measured_with_the_latency() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn even_a_kill_leaves_no_process() {
     let _machine = crate::machine();
     let mut running = Running::start();

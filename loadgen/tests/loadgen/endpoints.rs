@@ -9,6 +9,7 @@ use leasehold_test_servers::{Server, ServerOptions};
 const SHORT: &str = "run --nodes 2 --rate 20 --warm-up 0s --duration 1s --cool-down 0s";
 
 #[test]
+#[ignore = "trial: make trials"]
 fn every_lock_takes_the_clients_spellings_and_its_password() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("a.sock").display().to_string();
@@ -38,6 +39,7 @@ fn every_lock_takes_the_clients_spellings_and_its_password() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn the_variables_do_not_apply_to_servers_that_loadgen_starts() {
     let run =
         Run::with(command(SHORT).env("LEASEHOLD_PASSWORD", "other").env("LEASEHOLD_NAMESPACE", "no good"));
@@ -45,6 +47,7 @@ fn the_variables_do_not_apply_to_servers_that_loadgen_starts() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_run_stays_out_of_the_names_and_the_namespace_of_others() {
     let server = Server::start(ServerOptions::default()).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -66,6 +69,7 @@ fn a_run_stays_out_of_the_names_and_the_namespace_of_others() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn the_servers_errors_are_quoted_and_held_means_held() {
     let server = Server::start(ServerOptions::default()).unwrap();
     server.command(&["CONFIG", "SET", "maxmemory", "1"]).unwrap();
@@ -81,6 +85,7 @@ fn the_servers_errors_are_quoted_and_held_means_held() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn rslock_does_not_call_a_dead_majority_held() {
     let scenario = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
     let fault = r#"fault = [{ kind = "kill-endpoint", endpoints = [1, 2], data = "keep", start = "0s", length = "1s" }]"#;
@@ -93,6 +98,7 @@ fn rslock_does_not_call_a_dead_majority_held() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn the_servers_own_processor_time_is_told_apart_from_that_of_other_programs() {
     let server = Server::start(ServerOptions::default()).unwrap();
     let used_s = || {

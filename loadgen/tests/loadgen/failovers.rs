@@ -26,6 +26,7 @@ fn topology(run: &Run) -> &Value {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn set_nx_grants_twice_when_a_replica_was_behind() {
     let run = run("--lock setnx", FAILOVER);
     assert_eq!(topology(&run), "replicas");
@@ -49,17 +50,19 @@ fn assert_safe_in_a_split(without_member_1: &str, refusal: &str) {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn leasehold_grants_nothing_twice_when_some_nodes_keep_the_old_primary() {
     assert_safe_in_a_split("[2]", "the old one may have granted leases");
 }
 
 #[test]
-#[ignore = "long: make long"]
+#[ignore = "trial: make trials"]
 fn leasehold_grants_nothing_twice_when_a_member_never_hears_of_the_new_primary() {
     assert_safe_in_a_split("[2, 3]", "votes only after every member has given up the old one");
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn faults_of_links_reach_the_primary_that_a_sentinel_names() {
     let cut = r#"{ kind = "partition", endpoints = [1, 2], start = "2s", length = "1s" }"#;
     let run = run("--servers sentinel --wait 0s", &format!("{FAILOVER}, {cut}"));
@@ -69,6 +72,7 @@ fn faults_of_links_reach_the_primary_that_a_sentinel_names() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_member_of_a_cluster_fails_over_and_another_one_moves() {
     let run = run("", &format!(r#"{FAILOVER}, {{ kind = "reshard", endpoints = [1], start = "2500ms" }}"#));
     assert_eq!(topology(&run), "cluster");
@@ -77,6 +81,7 @@ fn a_member_of_a_cluster_fails_over_and_another_one_moves() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn servers_that_cannot_have_a_fault_are_refused() {
     for (args, remedy) in [
         ("--scenario failover --servers single", "needs --servers replicas or sentinel or cluster"),

@@ -70,6 +70,7 @@ impl FaultRun {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn servers_hang_die_and_forget_while_the_quorum_goes_on() {
     let faulty = run_with(
         "quorum",
@@ -87,6 +88,7 @@ fn servers_hang_die_and_forget_while_the_quorum_goes_on() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_copy_of_a_servers_data_gives_no_second_majority() {
     let faulty = run_with(
         "quorum",
@@ -115,6 +117,7 @@ fn a_copy_of_a_servers_data_gives_no_second_majority() {
 
 /// One endpoint is killed, so that the nodes log warnings.
 #[test]
+#[ignore = "trial: make trials"]
 fn nodes_go_on_with_a_log_that_blocks_or_panics() {
     for log in ["blocked", "panics"] {
         let scenario = format!(
@@ -135,6 +138,7 @@ fn nodes_go_on_with_a_log_that_blocks_or_panics() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn without_a_majority_each_endpoint_and_its_reason_are_named() {
     let faulty = run_with(
         "quorum",
@@ -160,6 +164,7 @@ fn without_a_majority_each_endpoint_and_its_reason_are_named() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn releases_that_no_majority_confirmed_are_told() {
     let faulty = run_with(
         "quorum",
@@ -176,6 +181,7 @@ fn releases_that_no_majority_confirmed_are_told() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_server_that_forgets_gives_the_naive_lock_to_two() {
     let faulty = run_with(
         "setnx",
@@ -188,6 +194,7 @@ fn a_server_that_forgets_gives_the_naive_lock_to_two() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn links_fail_and_the_quorum_goes_on() {
     let faulty = run_with(
         "quorum",
@@ -235,6 +242,7 @@ fn links_fail_and_the_quorum_goes_on() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_lock_on_one_server_is_asked_until_the_wait_is_over() {
     let scenario = r#"
         fault = [
@@ -251,6 +259,7 @@ fn a_lock_on_one_server_is_asked_until_the_wait_is_over() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_killed_server_keeps_its_processor_time() {
     let faulty = run_with(
         "setnx",
@@ -267,6 +276,7 @@ fn a_killed_server_keeps_its_processor_time() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_late_delete_of_a_healed_partition_is_somebody_elses_lock() {
     let faulty = run_with(
         "setnx",
@@ -335,6 +345,7 @@ fn etcd_is_safe_and_a_session_paused_past_its_ttl_is_over() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn two_of_three_etcd_members_are_enough() {
     let scenario = r#"
         fault = [
@@ -362,6 +373,7 @@ fn builtin_scenarios_are_listed_and_printed() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_ramp_asks_for_more_and_a_node_that_rests_does_one_thing_at_a_time() {
     let run = Run::of(
         "--lock setnx --memory --nodes 4 --rate 20 --profile ramp:60 --keys 20 --warm-up 0s --duration 4s --cool-down 0s",

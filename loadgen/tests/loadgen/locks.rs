@@ -52,6 +52,7 @@ fn without_a_lock_the_checker_finds_overlaps_by_every_measure() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn in_memory_the_same_is_seen_with_simulated_pauses() {
     let quorum = Run::of(&format!("--lock quorum --memory {PAUSES} {LOAD}"));
     quorum.assert_complete();

@@ -1,4 +1,6 @@
 //! Tests the built program `loadgen` and its results.
+//!
+//! `make test` has one real run for each subcommand and lock. All other runs are marked for `make trials`.
 #![allow(clippy::unwrap_used, reason = "these are tests, helpers included")]
 
 #[cfg(target_os = "linux")]

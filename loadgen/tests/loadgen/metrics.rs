@@ -45,6 +45,7 @@ fn lint(text: &str) -> Option<Result<(), String>> {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_run_tells_prometheus_how_it_goes() {
     let _machine = crate::machine();
     let results = tempfile::tempdir().unwrap();
@@ -79,6 +80,7 @@ fn a_run_tells_prometheus_how_it_goes() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn the_last_scrape_has_the_final_counts() {
     let _machine = crate::machine();
     let results = tempfile::tempdir().unwrap();
@@ -99,6 +101,7 @@ fn the_last_scrape_has_the_final_counts() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn an_address_that_is_taken_is_named_before_anything_is_started() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap();

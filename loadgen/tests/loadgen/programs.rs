@@ -62,6 +62,7 @@ fn leasehold_in_a_paused_program_is_as_safe_as_the_built_in_one() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_slow_pipe_is_no_overlap() {
     let slow = r#"while read -r line; do sleep 0.05; printf '%s\n' "$line"; done"#;
     let run = Script::new(&format!(r#"{slow} | "$loadgen" adapter leasehold | {slow}"#)).run(SHORT);
@@ -73,6 +74,7 @@ fn a_slow_pipe_is_no_overlap() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn planted_defects_are_found() {
     let name_per_process = Script::new(r#"sed -u "s/txn/$$/" | "$loadgen" adapter leasehold"#).run(SHORT);
     assert!(name_per_process.seen("exclusion_violations") > 0);
@@ -82,6 +84,7 @@ fn planted_defects_are_found() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn faults_of_links_reach_a_program_and_its_errors_reach_the_report() {
     let script = Script::new(r#""$loadgen" adapter setnx"#);
     let scenario = script.0.path().join("cut.toml");
@@ -93,6 +96,7 @@ fn faults_of_links_reach_a_program_and_its_errors_reach_the_report() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_program_that_fails_the_handshake_is_named_without_passwords() {
     let server = Server::start(ServerOptions::default()).unwrap();
     server.command(&["CONFIG", "SET", "requirepass", "s3,cret"]).unwrap();
@@ -127,6 +131,7 @@ fn a_program_that_fails_the_handshake_is_named_without_passwords() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_crash_ends_the_run_at_once() {
     let script = Script::new(&format!("{GREET}; read -r _; echo out of memory >&2; exit 1"));
     let run = script.run("--nodes 1 --rate 10 --duration 10m");
@@ -137,6 +142,7 @@ fn a_crash_ends_the_run_at_once() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_program_that_hangs_is_named() {
     let script = Script::new(&format!("{GREET}; echo waiting for a mutex >&2; wait"));
     // It drives next to no load, so it need not wait for the machine.
@@ -151,6 +157,7 @@ fn a_program_that_hangs_is_named() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_killed_run_leaves_no_program_even_if_it_is_paused() {
     let script = Script::new(r#""$loadgen" adapter none; wait"#);
     let mut run = script.command(&format!("{PAUSES} --nodes 2 --rate 10 --duration 1m"));
@@ -164,6 +171,7 @@ fn a_killed_run_leaves_no_program_even_if_it_is_paused() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_suite_compares_a_program_under_its_label() {
     let _machine = crate::machine();
     let script = Script::new(r#""$loadgen" adapter setnx"#);
@@ -176,6 +184,7 @@ fn a_suite_compares_a_program_under_its_label() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_program_that_is_not_safe_fails_a_suite_beside_leasehold_and_a_peer_does_not() {
     let _machine = crate::machine();
     let script = Script::new(r#""$loadgen" adapter none"#);
@@ -193,6 +202,7 @@ fn a_program_that_is_not_safe_fails_a_suite_beside_leasehold_and_a_peer_does_not
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn faults_of_servers_that_a_program_does_not_use_show_nothing() {
     let _machine = crate::machine();
     let elsewhere = Server::start(ServerOptions::default()).unwrap();
@@ -210,6 +220,7 @@ fn faults_of_servers_that_a_program_does_not_use_show_nothing() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn deadlines_that_are_over_at_their_grant_show_nothing() {
     let _machine = crate::machine();
     let at_the_call = r#"sed -uE 's/("call_ns":("[0-9]+").*"valid_until_ns":)"[0-9]+"/\1\2/'"#;

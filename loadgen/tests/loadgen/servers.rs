@@ -55,6 +55,7 @@ fn servers_outlives_its_command_until_it_is_ended() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_quarantine_is_announced_with_its_reason() {
     let servers = RedisServers::start().unwrap();
     let urls = servers.urls().join(",");
@@ -93,6 +94,7 @@ fn a_suite_drives_its_locks_on_named_servers() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn all_locks_use_encrypted_servers() {
     let _machine = crate::machine();
     let files = tempfile::tempdir().unwrap();
@@ -123,6 +125,7 @@ fn all_locks_use_encrypted_servers() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_self_signed_certificate_serves_each_lock_but_rslock_which_is_named() {
     let _machine = crate::machine();
     let files = tempfile::tempdir().unwrap();
@@ -162,6 +165,7 @@ fn a_self_signed_certificate_serves_each_lock_but_rslock_which_is_named() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn an_interrupted_suite_reports_the_runs_that_finished() {
     let _machine = crate::machine();
     let servers = RedisServers::start().unwrap();
@@ -184,6 +188,7 @@ fn an_interrupted_suite_reports_the_runs_that_finished() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn the_endpoints_of_production_are_no_target() {
     let _machine = crate::machine();
     let results = tempfile::tempdir().unwrap();
@@ -204,6 +209,7 @@ fn the_endpoints_of_production_are_no_target() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_port_in_use_is_named() {
     let state = StateDir::new();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -215,6 +221,7 @@ fn a_port_in_use_is_named() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn one_endpoint_that_is_down_is_named_and_done_without() {
     let _machine = crate::machine();
     let mut servers = RedisServers::start().unwrap();

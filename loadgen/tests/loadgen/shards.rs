@@ -136,6 +136,7 @@ fn two_shards_on_one_set_are_one_run() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn shards_without_a_lock_whose_clocks_are_too_coarse_do_not_pass() {
     let _machine = crate::machine();
     let server = Server::start(ServerOptions::default()).unwrap();
@@ -164,6 +165,7 @@ fn shards_without_a_lock_whose_clocks_are_too_coarse_do_not_pass() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn what_cannot_be_shared_is_refused_before_anything_starts() {
     let refused = |args: &str, because: &str| {
         let output = loadgen(&format!("run {args}"));

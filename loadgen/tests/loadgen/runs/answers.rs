@@ -8,6 +8,7 @@ use super::loadgen_in;
 use crate::{Run, only_folder};
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_queue_looks_like_no_outage_and_no_lock_beats_the_perfect_queue() {
     let load = "--nodes 4 --rate 60 --arrivals constant --keys 1 --hold 25ms --wait 30s";
     let run = Run::of(&format!("--memory {load} --warm-up 2s --duration 2s --cool-down 0s"));
@@ -26,6 +27,7 @@ fn a_queue_looks_like_no_outage_and_no_lock_beats_the_perfect_queue() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn the_live_line_counts_leases_that_are_still_held() {
     let load = "--nodes 4 --rate 20 --arrivals constant --keys 1000000 --hold 6s --warm-up 0s --duration 6s";
     let run = Run::of(&format!("--lock none {load} --cool-down 0s"));

@@ -49,6 +49,7 @@ fn runs_are_compared_and_other_workloads_only_on_request() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn folders_of_suites_are_searched_and_a_regression_in_them_fails() {
     let run = Run::of(&format!("--lock setnx --memory {LOAD}"));
     let here = tempfile::tempdir().unwrap();
@@ -82,6 +83,7 @@ fn folders_of_suites_are_searched_and_a_regression_in_them_fails() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn the_files_of_a_run_tell_their_unit_validity_and_refusals() {
     let load =
         "--nodes 4 --rate 800 --keys 20 --hold 5ms --wait 0s --warm-up 0s --duration 2s --cool-down 0s";
@@ -140,6 +142,7 @@ fn table(middle: u32, most: u32) -> String {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn the_unit_of_other_tools_is_asked_for() {
     let here = tempfile::tempdir().unwrap();
     fs::write(here.path().join("a.hgrm"), table(1_000, 4_000)).unwrap();
@@ -163,6 +166,7 @@ fn the_unit_of_other_tools_is_asked_for() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn only_a_unit_that_contradicts_its_own_file_is_refused() {
     let here = tempfile::tempdir().unwrap();
     fs::write(here.path().join("vegeta"), table(2, 12).replace("Value", "Value(ms)")).unwrap();
@@ -180,6 +184,7 @@ fn only_a_unit_that_contradicts_its_own_file_is_refused() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_huge_file_or_count_is_refused() {
     let here = tempfile::tempdir().unwrap();
     fs::File::create(here.path().join("huge.hlog")).unwrap().set_len(1 << 36).unwrap();
@@ -196,6 +201,7 @@ fn a_huge_file_or_count_is_refused() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_fixed_bound_judges_a_tag_that_the_baseline_lacks() {
     let here = tempfile::tempdir().unwrap();
     let (fast, slow) = (table(1, 2), table(50, 90));
@@ -209,6 +215,7 @@ fn a_fixed_bound_judges_a_tag_that_the_baseline_lacks() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn any_percentile_of_a_run_comes_from_its_log() {
     let run = Run::of(&format!("--lock setnx --memory --hold 20ms {LOAD}"));
     let here = tempfile::tempdir().unwrap();
@@ -227,6 +234,7 @@ fn any_percentile_of_a_run_comes_from_its_log() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_packed_log_is_found_and_read() {
     let run = Run::of(&format!("--lock setnx --memory {LOAD}"));
     let here = tempfile::tempdir().unwrap();
@@ -242,6 +250,7 @@ fn a_packed_log_is_found_and_read() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn the_files_of_several_operations_are_no_runs_of_one() {
     let here = tempfile::tempdir().unwrap();
     for (side, slowest_read) in [("before", 2), ("after", 90)] {

@@ -22,6 +22,7 @@ fn run_scenario(scenario: &str, args: &str) -> Run {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_server_that_dies_unplanned_is_reported() {
     let _machine = crate::machine();
     let mut servers = RedisServers::start().unwrap();
@@ -45,6 +46,7 @@ fn a_server_that_dies_unplanned_is_reported() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_restarted_server_does_not_answer_and_then_does_not_vote() {
     let kill = r#"fault = [{ kind = "kill-endpoint", endpoints = [1], data = "discard", start = "1s", length = "1s" }]"#;
     let run = run_scenario(kill, "--duration 5s");
@@ -56,6 +58,7 @@ fn a_restarted_server_does_not_answer_and_then_does_not_vote() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn what_a_run_left_out_is_saved() {
     let scenario = r#"
         load = { pairs = "20%" }
@@ -81,6 +84,7 @@ fn what_a_run_left_out_is_saved() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_node_that_has_nothing_left_to_do_fails_no_pause() {
     let scenario = r#"fault = [{ kind = "pause-node", nodes = "0-9", start = "2s", length = "200ms" }]"#;
     let here = tempfile::tempdir().unwrap();
@@ -91,6 +95,7 @@ fn a_node_that_has_nothing_left_to_do_fails_no_pause() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn no_lock_is_faster_than_a_perfect_queue() {
     let run = Run::of(&format!("--memory {SHORT} --keys 1 --hold 5ms --wait 30s --duration 2s"));
     let latency = &run.json["latency_us"];
@@ -107,6 +112,7 @@ fn no_lock_is_faster_than_a_perfect_queue() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_suite_with_a_lock_that_granted_nothing_does_not_pass() {
     let servers = RedisServers::start().unwrap();
     servers.servers()[0].command(&["CONFIG", "SET", "maxmemory", "1"]).unwrap();
@@ -117,6 +123,7 @@ fn a_suite_with_a_lock_that_granted_nothing_does_not_pass() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn shards_that_used_other_names_on_the_servers_are_not_merged() {
     let here = tempfile::tempdir().unwrap();
     let released = concat!(env!("CARGO_MANIFEST_DIR"), "/../verify/released/e3ac7e3/data");

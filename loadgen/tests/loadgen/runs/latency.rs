@@ -12,6 +12,7 @@ fn median_us(run: &Run, row: &str) -> f64 {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn every_lock_waits_for_the_latency_on_any_servers() {
     for lock in ["leasehold", "leasehold --servers cluster", "rslock", "setnx"] {
         let run = Run::of(&format!("{LOAD} --latency 40ms --lock {lock}"));
@@ -25,6 +26,7 @@ fn every_lock_waits_for_the_latency_on_any_servers() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn latency_lengthens_the_perfect_queue_and_makes_another_workload() {
     let [near, far] = ["0s", "40ms"].map(|latency| Run::of(&format!("{LOAD} --keys 1 --latency {latency}")));
     assert!(near.json["round_trip_us"].is_null());

@@ -18,6 +18,7 @@ use crate::{PAUSES, Run, command, count, text};
 const LOAD: &str = "--nodes 5 --rate 150 --keys 20 --warm-up 200ms --duration 2s --cool-down 200ms";
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_seed_gives_every_lock_the_same_arrivals() {
     let none = Run::of(&format!("--lock none --seed 7 {LOAD}"));
     let memory = Run::of(&format!("--lock setnx --memory --seed 7 {LOAD}"));
@@ -35,6 +36,7 @@ fn a_seed_gives_every_lock_the_same_arrivals() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_name_that_is_held_for_a_tenth_of_a_second_is_granted_ten_times_a_second() {
     let load = "--keys 1 --hold 100ms --rate 50 --wait 1s --warm-up 0s --duration 2s --cool-down 0s";
     let run = Run::of(&format!("--lock setnx --memory {load}"));
@@ -74,6 +76,7 @@ fn a_run_leaves_its_folder_whole() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_run_that_nobody_watches_goes_on_to_its_end_and_says_only_where_its_results_are() {
     // Longer than a run waits for its last leases.
     let run = Run::of(
@@ -88,6 +91,7 @@ fn a_run_that_nobody_watches_goes_on_to_its_end_and_says_only_where_its_results_
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_bound_on_p99_needs_samples_and_granted_acquisitions() {
     let load = "--lock setnx --memory --nodes 5 --warm-up 0s --duration 2s --cool-down 0s";
     let refused = "--keys 1 --rate 600 --hold 50ms --wait 0s --min-granted 0%";
@@ -110,6 +114,7 @@ fn a_bound_on_p99_needs_samples_and_granted_acquisitions() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn results_that_cannot_be_written_are_printed_first() {
     let _machine = crate::machine();
     let parent = tempfile::tempdir().unwrap();
@@ -133,6 +138,7 @@ fn results_that_cannot_be_written_are_printed_first() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_closed_pipe_is_no_panic() {
     let mut listing = command("scenarios").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop(listing.stdout.take());

@@ -26,6 +26,7 @@ fn browse(browser: &Path, page: &Path) -> String {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_browser_draws_the_charts_of_a_run_a_comparison_and_a_log() {
     let Some(browser) = Tool::Chromium.or_skip() else { return };
     let load = "--nodes 6 --rate 300 --keys 4 --hold 20ms --warm-up 200ms --duration 4s";

@@ -11,6 +11,7 @@ const KEPT: &str =
     "--memory --nodes 4 --kept 100 --rate 20 --keys 2 --hold 20ms --warm-up 500ms --cool-down 0s";
 
 #[test]
+#[ignore = "trial: make trials"]
 fn leases_that_end_before_their_release_are_named_and_can_fail_a_pipeline() {
     let load = format!("{KEPT} --duration 2s --min-granted 1%");
     let [short, long] = ["1s", "30s"].map(|ttl| Run::of(&format!("--lock setnx {load} --ttl {ttl}")));
@@ -35,6 +36,7 @@ fn leases_that_end_before_their_release_are_named_and_can_fail_a_pipeline() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn a_suite_shows_what_the_smoothing_of_renewals_buys() {
     let here = tempfile::tempdir().unwrap();
     let locks = "--locks leasehold-no-smoothing,leasehold-no-bucket,leasehold";
@@ -63,6 +65,7 @@ fn a_suite_shows_what_the_smoothing_of_renewals_buys() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn rules_judge_the_share_and_the_peak_of_renewals_of_one_run_on_a_busy_machine() {
     let run = Run::of(&format!("{KEPT} --ttl 4s --duration 2s"));
     let here = tempfile::tempdir().unwrap();
@@ -85,6 +88,7 @@ fn rules_judge_the_share_and_the_peak_of_renewals_of_one_run_on_a_busy_machine()
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn more_kept_leases_than_a_run_can_check_are_refused() {
     let here = tempfile::tempdir().unwrap();
     for (load, remedy) in [("--kept 25001", "lower --kept"), ("--kept 1 --duration 1h", "shorten --duration")]

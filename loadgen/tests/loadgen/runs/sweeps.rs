@@ -18,6 +18,7 @@ fn runs(here: &Path) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn every_lock_has_a_point_at_every_rate_even_on_a_busy_machine() {
     let here = tempfile::tempdir().unwrap();
     let args = format!("rates {QUICK} --locks quorum,setnx --rates 600,1200 --duration 1s --wait 30s");

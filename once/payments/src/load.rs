@@ -11,8 +11,9 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 use crate::Error;
+use crate::bank::Behaviour;
 use crate::customers::{Customers, Habits};
-use crate::faults::{FaultCounts, Targets};
+use crate::faults::{FaultCounts, Mix, Targets};
 use crate::processes::{Services, start_bank, start_redis};
 use crate::service::Way;
 use crate::service::ledger::Ledger as _;
@@ -42,6 +43,9 @@ pub(crate) struct RunArgs {
     /// How long a lease outlives a crash
     #[arg(long, default_value_t = 2_000)]
     ttl_ms: u64,
+    /// Which faults there are
+    #[arg(long, default_value = "all")]
+    faults: Mix,
     /// The time between two faults
     #[arg(long, default_value_t = 700)]
     fault_every_ms: u64,
@@ -125,7 +129,11 @@ pub(crate) async fn play(args: &RunArgs) -> Result<Outcome, Error> {
         bank: bank_url.clone(),
         ttl: Duration::from_millis(args.ttl_ms),
         every: Duration::from_millis(args.fault_every_ms),
+        mix: args.faults,
     };
+    if args.faults == Mix::Redis {
+        targets.behave(Behaviour { silent_permille: 0, ..Behaviour::REAL }).await?;
+    }
 
     let began = Instant::now();
     let customers = Arc::new(Customers::with_coupons());

@@ -28,6 +28,16 @@ pub(crate) struct Targets {
     pub(crate) ttl: Duration,
     /// The time from the end of a fault to the start of the next one.
     pub(crate) every: Duration,
+    pub(crate) mix: Mix,
+}
+
+/// Which faults a run has. Customers always retry, and the bank is always slow at times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Mix {
+    /// Also those that separate a charge from its record, which no lock prevents
+    All,
+    /// Only faults of Redis, which a lock can bear. The bank answers every call
+    Redis,
 }
 
 /// A type of fault.
@@ -148,8 +158,9 @@ impl Targets {
     pub(crate) async fn inject_while(&self, goes_on: impl Fn() -> bool) -> Result<FaultCounts, Error> {
         let mut counts = FaultCounts::default();
         let began = Instant::now();
-        let possible: Vec<Fault> =
-            ORDER.into_iter().filter(|fault| self.redis.is_some() || !fault.needs_redis()).collect();
+        let is_possible =
+            |fault: &Fault| if fault.needs_redis() { self.redis.is_some() } else { self.mix == Mix::All };
+        let possible: Vec<Fault> = ORDER.into_iter().filter(is_possible).collect();
         for (number, &fault) in possible.iter().cycle().enumerate() {
             if !goes_on() && possible.iter().all(|fault| counts.0.contains_key(fault)) {
                 break;
@@ -162,7 +173,7 @@ impl Targets {
         Ok(counts)
     }
 
-    async fn behave(&self, behaviour: Behaviour) -> Result<(), Error> {
+    pub(crate) async fn behave(&self, behaviour: Behaviour) -> Result<(), Error> {
         Http::new()
             .post(&format!("{}/behaviour", self.bank), None, &behaviour, Duration::from_secs(10))
             .await
