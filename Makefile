@@ -1,7 +1,7 @@
 # What there is to do here. The work is in scripts/, so that it can be run without make as well.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo payments crashes check test trials long released providers python rollout semver prove fuzz bench alerts renewals chaos splits doc fmt lint package
+.PHONY: help demo payments crashes check test trials long released providers python rollout semver prove fuzz bench results alerts renewals chaos splits doc fmt lint package
 
 # With it, `cd` prints the folder into the output of scripts.
 unexport CDPATH
@@ -68,6 +68,10 @@ fuzz: ## Search for inputs that break what reads them, FUZZ_TIME (60) seconds a 
 bench: ## Measure, side by side with the peers, and write a table of each into results/ (a quarter of an hour)
 	@$(WITH) redis postgresql etcd -- scripts/bench
 
+results: ## Record the figures of results/README.md again (half an hour on a quiet machine)
+	@cargo build --release --locked -p loadgen
+	@$(WITH) redis -- scripts/results "$(TARGET)/release/loadgen"
+
 # How many payments `make payments` makes.
 PAYMENTS ?= 10000
 
@@ -79,7 +83,7 @@ crashes: ## End and stop a paying process at each of its steps, then break six r
 	@cargo build --release --locked -p leasehold-payments
 	@$(WITH) redis postgresql -- "$(TARGET)/release/payments" points
 
-alerts: ## Cause 11 of the 16 alerts on a real Prometheus, each by its fault, in two minutes (results/example-alerts)
+alerts: ## Cause 11 of the 16 alerts on a real Prometheus, each by its fault, in two minutes
 	@$(WITH) redis prometheus -- cargo run --locked --quiet -p leasehold-payments -- alerts
 
 # How long `make chaos` goes on.
@@ -89,7 +93,7 @@ chaos: ## Real servers under kill, stop, amnesia and a lossy network, judged, fo
 	@cargo build --release --locked -p loadgen
 	@$(WITH) redis -- "$(TARGET)/release/loadgen" run --scenario chaos --duration "$(CHAOS_TIME)"
 
-# What `make splits` plays: see verify/splits/README.md.
+# What `make splits` plays: see verify/splits/src/main.rs.
 SERVERS ?= cluster sentinel stable
 CLIENTS ?= this
 ROUNDS ?= 12

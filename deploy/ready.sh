@@ -6,6 +6,21 @@
 #   SPACE   the namespace and the database, by default lh@0
 #   TAGS    in a cluster, the hash tags in its members' keys; by default those of the default slots
 #   CLI     another command than redis-cli
+#
+# Mount it from a ConfigMap, and give the StatefulSet these settings:
+#
+#   spec:
+#     podManagementPolicy: Parallel # new pods become ready only together: a client must reach a majority first
+#     template:
+#       spec:
+#         containers:
+#           - name: redis
+#             readinessProbe:
+#               exec:
+#                 command: [sh, /probe/ready.sh] # options of redis-cli may follow
+#
+# The Service needs `publishNotReadyAddresses: true`. With passwords, the probe needs `--user leasehold-operator` and
+# `REDISCLI_AUTH`. Until a client has restored a server that lost its data, the probe says "Function not found".
 set -eu
 space="${SPACE:-lh@0}"
 

@@ -23,6 +23,21 @@ use crate::system::log_thread;
 
 /// A client of one set of endpoints. Clones are cheap. They share connections and tasks, which end when the
 /// last clone and everything made from it are dropped.
+///
+/// # Forks
+///
+/// A forked child must connect its own client, and may do so at once. Inherited clients and leases belong to the
+/// parent. In the child, their requests fail with `Forked`, the leases count as lost, and dropping them releases
+/// nothing.
+///
+/// The child has none of its parent's threads, so a mutex that such a thread held stays locked.
+///
+/// * leasehold shares none of its own mutexes with the child.
+/// * `fork` waits up to 250 ms while the client calls your `tracing` subscriber or your observer. So neither leaves
+///   a mutex locked, such as that of the standard output.
+/// * `fork` does not wait for a credentials callback, a logger of the crate `log`, the lookup of a host name, or
+///   your own threads. tokio's feature `parking_lot`, which `full` includes, also has process-wide mutexes. Forking
+///   before the first client is safe from all of these.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) inner: Arc<ClientInner>,

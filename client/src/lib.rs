@@ -35,6 +35,8 @@
 //!   few milliseconds before the deadline. [`Lease::expiring_soon`](LeaseHandle::expiring_soon) warns when a fifth
 //!   of the TTL is left.
 //!
+//! `docs/guarantees.md` in the repository lists every assumption.
+//!
 //! # Where to begin
 //!
 //! | you want | see |

@@ -2,7 +2,7 @@
 //! decides the request by its key.
 //!
 //! `cargo run -p leasehold-once --example by_hand -- transfers.db` leaves the decision to you.
-//! `leasehold-once list` shows the request, and docs/runbooks.md says what to do. Run the example again to
+//! `leasehold-once list` shows the request, and once/docs/runbooks.md says what to do. Run the example again to
 //! complete the request.
 
 use leasehold_once::{CallError, InSteps, Key, Leases, Once, Outcome, StepId, Steps, Tx};

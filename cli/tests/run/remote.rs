@@ -11,9 +11,8 @@ case $1 in
 esac"#;
 
 #[test]
-fn the_script_of_the_page_stops_a_container_in_time() {
-    let page = include_str!("../../../docs/command.md");
-    let script = page.split("```bash\n").nth(1).unwrap().split("```").next().unwrap();
+fn the_shipped_script_stops_a_container_in_time() {
+    let script = include_str!("../../../deploy/run-in-container");
     let mut scene = Scene::new();
     std::fs::write(scene.dir.path().join("docker"), DOCKER).unwrap();
     std::fs::write(scene.dir.path().join("run-in-container"), script).unwrap();

@@ -2,6 +2,23 @@
 //!
 //! Each renewal has a *latest* moment, after which the bucket no longer holds it back. The bucket fills fast enough to
 //! serve every lease by then, so renewals that are due together leave evenly, and none has to wait to the last.
+//!
+//! * A lease's first renewal is due at a random moment from 25 to 60 % of its TTL. So is one that follows a late
+//!   renewal. The others are due from 40 to 60 %.
+//! * Renewals that are due together pass a token bucket, earliest deadline first. It holds 32 renewals, or 100 ms'
+//!   worth if that is more. It fills at 1.5 times the rate that the leases need, or faster if their deadlines need
+//!   that.
+//! * The bucket holds no renewal back once 40 % of the TTL is left, or three rounds if that is more. After a long
+//!   outage, renewals therefore leave as fast as the servers answer.
+//! * Renewals go before the client's acquisitions. If the client still cannot send them in time, the lease is
+//!   `Expired`, and the log names the client's own queues. So do the errors of `release`, `renew` and `validate`.
+//! * The bucket fills fast enough to serve every lease by its latest moment, also those that are not due yet. If it
+//!   planned only for waiting renewals, its rate would rise too late, and exceed the peak without a bucket.
+//! * A round counts as at most the request timeout. A longer one shows an outage, and planning for it would
+//!   multiply the renewals afterwards. However slow rounds are, a lease renews about five times in a TTL at most.
+//! * A renewal starts only if a majority of links would send it with their next batch (`engine/renewals.rs`). So
+//!   the links bound the peak, and during an outage renewals take nothing from the bucket.
+//! * If a client holds more than 4,000 leases of 10 s, renewals wait up to 10 ms to share batches.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -1,4 +1,12 @@
 //! Measures how long rounds take, and derives the TTL from it.
+//!
+//! A short TTL grows on a slow network. Fast round trips never shorten it below `min_ttl`, because they do not show
+//! the pauses of a busy process.
+//!
+//! The client adapts after 100 rounds, from the next grant or renewal on. `min_ttl(1 s)` grows once rounds take
+//! about a quarter of a second. A round that waits for two hung servers counts with its whole length. So a hang of
+//! over 3 s can raise the default too, and longer ones up to 30 s. The TTL falls again after about a minute. If the
+//! process crashes meanwhile, its locks block others for that long, instead of 10 s.
 
 use super::time::Moment;
 use super::validity::adaptive_ttl_ms;

@@ -159,7 +159,7 @@ impl ClientBuilder {
     /// * `redis[s]-cluster://[[user]:password@]host[:port]`, which alone stands for three members in a cluster.
     ///
     /// The last two take more servers to ask as `node=host:port`. Servers may have replicas only with these, or
-    /// after [`admin::set_failovers`](crate::admin::set_failovers). `docs/failovers.md` says what is promised then.
+    /// after [`admin::set_failovers`](crate::admin::set_failovers). `docs/guarantees.md` says what is promised then.
     ///
     /// A URL may have the options `db`, `ssl_ca_certs`, `ssl_certfile`, `ssl_keyfile` and `ssl_cert_reqs` of redis-py.
     /// They apply to that URL alone, and win over [`tls`](Self::tls). Only `ssl_cert_reqs=none` or `CERT_NONE` is

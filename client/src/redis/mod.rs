@@ -7,6 +7,21 @@
 //!   server's data to disk.
 //! * `notifications`: the second connection, which wakes waiters.
 //! * `fuzzing`: entry points for fuzzing. `no_tls`: replaces `tls` in builds without TLS.
+//!
+//! # Connections
+//!
+//! The client has one connection to each endpoint for commands, and opens a second for notifications once a caller
+//! waits. The Redis crate, fred, would send a command again after a reconnect, and can stop reconnecting for good.
+//! So each connection is a new fred client.
+//!
+//! * A command is never written twice, and a call is never dropped before its reply or timeout.
+//! * A closed connection is replaced at once, then every 0.1 s, and after a minute every second. Idle connections
+//!   are pinged every 5 to 10 s, and replaced if that fails. A replica answers pings too, so in a set for failovers
+//!   an idle client also sends each member an empty batch every 5 s.
+//! * Requests wait for an endpoint that is still connecting, because its vote may decide.
+//! * `READONLY`, `LOADING`, `NOREPLICAS` and `CLUSTERDOWN` mean that the primary may have moved, even while
+//!   connecting or inside a batch's reply. The client looks for the primary again after 0.1 s, and then backs off
+//!   to once a second.
 
 mod connection;
 mod credentials;

@@ -3,6 +3,14 @@
 //! After a close, the kernel keeps sending what was written, for minutes if the network is away. A release should still
 //! arrive, also after the process has exited. But a request for a lock would arrive after its release, which went over the
 //! next connection, and would block the name for a TTL. A reset discards it.
+//!
+//! It discards pending releases too, so the client repeats them on the next connection. If the client exits first,
+//! those locks remain until their TTL ends. A late request remains possible in these cases:
+//!
+//! * A TCP proxy or a service mesh has accepted the request, and the outage is between it and the server.
+//! * The process exits or is killed within one request timeout of sending the request.
+//! * A forked child process still has the socket open.
+//! * The process has no `/dev/fd`, as in a Linux container without `/proc`.
 
 use std::net::SocketAddr;
 use std::os::fd::{BorrowedFd, RawFd};

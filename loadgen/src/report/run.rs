@@ -1,4 +1,36 @@
 //! The contents of `run.json`. Unknown fields are ignored.
+//!
+//! # Where a run differs from its scenario
+//!
+//! | what | in `run.json` |
+//! |---|---|
+//! | The servers that the lock used, and how long each did not answer or vote | `servers` |
+//! | The share of acquisitions that took two names, and whether the lock cannot take two | `parameters.pairs`, `pairs_left_out` |
+//! | Faults that the end of the run prevented or shortened | `parameters.faults_cut_off` |
+//! | Faults that do not apply to this lock | `parameters.faults_left_out` |
+//! | Nodes and endpoints that a fault names, and the run does not have | `parameters.targets_left_out` |
+//! | The latency that was added, and the measured round trip | `parameters.latency_us`, `round_trip_us` |
+//! | The mean pause between two attempts of a lock that polls | `parameters.poll_us` |
+//!
+//! # Why an acquisition was not granted
+//!
+//! | not granted | meaning |
+//! |---|---|
+//! | `held` | Another holder had the lease for the whole wait. |
+//! | `held_or_unreachable` | The lock cannot tell a holder from servers that do not answer. |
+//! | `no_quorum` | Too few servers voted. |
+//! | `validity_exhausted` | The grant came too late to be useful. |
+//! | `refused` | Any other refusal; with leasehold, usually overload. |
+//! | `unknown` | No answer came in time, or the connection broke. |
+//!
+//! # Folders of earlier versions
+//!
+//! | version | limit |
+//! |---|---|
+//! | run folders of 0.1.0 | They may lack `latency_us.acquire_of_sent`, `contention.met_a_holder`, `contention.names`, `safety.done_twice`, `unconfirmed_releases` and `granted_in_time`. |
+//! | run folders up to 0.1.1 | They lack `servers`, `valid_percentiles`, the perfect queue, and all fields of what really ran except `faults_left_out`. |
+//! | run folders up to 0.1.3 | They lack `safe`, `safety.expired_at_grant`, `usage.others_share`, `usage.steal_share` and `usage.request_bytes`. |
+//! | run folders up to 0.1.4 | They lack `leases_lost`, `kept`, `kept_lost` and `renewals.peak_per_100ms`. |
 
 use std::collections::BTreeMap;
 use std::thread;

@@ -1,4 +1,22 @@
 //! Whether the times of a run are the lock's, or may be those of a busy machine.
+//!
+//! `run.json` has each objection as a sentence in `invalid_because`, and as a code in `invalid_codes`. `valid`
+//! means that there is none, and `valid_percentiles` lists the percentiles without a mark.
+//!
+//! | code | objection | percentiles that are marked |
+//! |---|---|---|
+//! | `sent_late` | The p99 of the send lag is over 0.5 ms, and over a tenth of the median acquisition. | those below ten times the lag |
+//! | `busy_machine` | Other programs used over 25 % of the processor time. | all |
+//! | `not_sent` | Less than 99 % of the due acquisitions were sent. | all |
+//! | `trouble` | A worker or a fault failed. | all |
+//!
+//! With `--endpoints`, other programs make no run invalid, and fail none without a bound. loadgen reads your Redis
+//! servers' processor time from `INFO cpu`, which includes the work for their other clients. It subtracts the time
+//! of local servers from the time of other programs. If the rest is over 25 %, the machine counts as busy: the
+//! percentiles are marked, and a miss is undecided.
+//!
+//! On a virtual machine, *steal time* counts as that of other programs: a core had work, and the host did not run
+//! it. If it is over 10 % (`usage.steal_share`), the machine counts as busy in the same way.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,23 @@
 //! The verdicts on a run: served, fast, safe. They end every summary, begin every page, and determine the exit
 //! status.
+//!
+//! A run that could not have found a violation says `not shown`, and why:
+//!
+//! | why | exit status |
+//! |---|---|
+//! | Nothing was granted. | 2, for `served`; also for any lock of a suite |
+//! | The scenario breaks servers or links, and an adapter's lock never used them. | 2, on any machine |
+//! | On several machines, holds lasted at most as long as the error of the clocks. | 2, on any machine |
+//! | No acquisition met a holder, most leases had expired when they were granted, or no lease was held during any of the scenario's faults. | unchanged, because you may have chosen a light load to measure speed |
+//!
+//! Latency includes every delay, so a disturbance can put a miss in doubt, but not a bound that was met:
+//!
+//! | a complete run | with `--max-p99` | without it |
+//! |---|---|---|
+//! | passes | if it was served, and p99 is within the bound | if it was served, other programs used at most 25 % of the processor time, and the lag's p99 is at most 1 ms or a fifth of p99 |
+//! | misses | on a quiet machine, if it was not served, or p99 minus the lag's p99 is over the bound | on a quiet machine with such a lag, if it was not served |
+//!
+//! Any other run is undecided. So is one that was interrupted, or has the objection `not_sent` or `trouble`.
 
 use std::process::ExitCode;
 

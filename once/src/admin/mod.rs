@@ -2,6 +2,24 @@
 //!
 //! `requests`: finds requests. `decisions`: decides the outcome of outside calls. `removal`: removes finished
 //! requests. `retention`: changes how long they are kept. `events`: undelivered events.
+//!
+//! # Columns
+//!
+//! Times are milliseconds since 1970, by the database's clock.
+//!
+//! **Never change or delete an unfinished row of `leasehold_once`:** the payment could be made twice. These columns
+//! need more explanation:
+//!
+//! | column | meaning |
+//! |---|---|
+//! | `signature` | SHA-256 of the request, to detect a reused key |
+//! | `state` | `PENDING`: nothing was sent. `PROCESSING`: a call may have been made. `COMPLETED`, `FAILED`: final |
+//! | `request`, `effect`, `answer` | JSON: the input, the outside call's result, and what every retry gets |
+//! | `lease`, `token`, `leased_until_ms` | the lease's name, its largest token, and its end if the row itself is the lease (`Leases::database`) |
+//! | `step` | `RESERVED`: `reserve` has run. `NOT_DONE`: the last call did nothing. `ACCEPTED`: the outside party decides later |
+//! | `refusal`, with an `effect` | a person has reversed the effect |
+//! | `problem`, when completed | a second effect that was reported later |
+//! | `leasehold_outbox.xid` | the transaction that wrote the event, for compatibility |
 
 mod decisions;
 mod events;

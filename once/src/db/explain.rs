@@ -24,4 +24,4 @@ pub(super) fn explain(error: sqlx::Error) -> sqlx::Error {
 }
 
 const MISSING: &str = "the tables of leasehold-once are missing, changed, or those of another release; call leasehold_once::create_tables \
-                       when the service starts, or compare them with docs/databases.md";
+                       when the service starts, or compare them with once/docs/databases.md";

@@ -81,6 +81,27 @@ async fn version<D: OnceDb>(connection: &mut D::Connection) -> Result<usize, sql
 /// If the service's user may not create or alter tables, run [`OnceDb::SCHEMA`] through your own migrations,
 /// and [`OnceDb::MIGRATIONS`] after an update.
 ///
+/// The service needs `SELECT`, `INSERT`, `UPDATE` and `DELETE` on the three tables. A new instance refuses to work
+/// on old tables, so migrate first.
+///
+/// Each attempt blocks payments for at most 2 s. `create_tables` migrates one table at a time, so it cannot
+/// deadlock with payments. After an interruption, the next call continues.
+///
+/// If you run the script yourself, `SET lock_timeout = '2s'` first, and repeat the script if it fails. If the
+/// script runs in a single transaction, it blocks all payments until it ends.
+///
+/// # Tables of version 1
+///
+/// * `create_tables` migrates them to version 2. With your own migration tool, run `OnceDb::MIGRATIONS[0]`.
+/// * The migration builds two indexes, which blocks event writes for about a second per million events.
+/// * Before you convert a `Work` to `Steps`, deploy your service once with this version of the library.
+/// * Old and new relays can run side by side. An event that an old instance wrote keeps its number as its
+///   idempotency key, because an old relay may already have sent it. Only the holder of the old relays' lease
+///   delivers such events.
+/// * After a rollback, old relays deliver the events of new instances 10 minutes after they were written. By then,
+///   no new relay works on them.
+/// * The column `leasehold_outbox.xid` names the transaction that wrote an event. Only old relays need it.
+///
 /// # Errors
 /// Database errors.
 pub async fn create_tables<D: OnceDb>(pool: &Pool<D>) -> Result<(), sqlx::Error> {

@@ -47,6 +47,78 @@ const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
 
 /// Delivers the events of a database. Run one in each instance; a lease elects the one that delivers.
 ///
+/// # Delivery
+///
+/// * An event is delivered if and only if its transaction was committed. No other transaction on the server delays
+///   it.
+/// * Delivery is **at least once**. After a crash or a lost response, the event is sent again with the same
+///   idempotency key.
+/// * Events with the same topic and key are delivered in order. Each waits until the previous one is confirmed or
+///   given up.
+/// * One instance delivers at a time. Its successor repeats only the deliveries that were in progress.
+///
+/// # Order
+///
+/// Events are ordered by their numbers, which are assigned before the commit. On PostgreSQL, two concurrent
+/// transactions may therefore become visible in reverse order. To prevent this, lock a common row **before** you
+/// write the event.
+///
+/// # Receivers
+///
+/// | relay | sends | deduplicate by | time written |
+/// |---|---|---|---|
+/// | `HttpRelay` | a POST with a JSON CloudEvent | `id`, or the header `Idempotency-Key` | `time` |
+/// | `RedisStreamRelay` | an entry in the stream named after the topic | `idempotency_key` | `created_at_ms` |
+/// | `StdoutRelay` | a line of JSON | `idempotency_key` | `created_at_ms` |
+///
+/// Your own `Relay` finds the idempotency key and the time in `Event`. Never deduplicate by the event's number
+/// (`outboxid` in a CloudEvent, `id` elsewhere), because other databases use the same numbers. Payloads arrive
+/// unchanged, with all digits of their numbers.
+///
+/// **A Redis stream is trimmed** to about a million events, including unread ones. Raise `stream_len_max` if
+/// consumers may fall further behind.
+///
+/// Send access tokens with `HttpRelay::header`, not in the URL, which proxies log. The relay writes no headers,
+/// paths or queries to logs or tables.
+///
+/// Only one outbox delivers the events of a table; a second outbox with another name logs an error. For **two
+/// receivers**, write a `Relay` that calls both. If the second receiver fails, the first gets the event again and
+/// deduplicates it.
+///
+/// # When events wait
+///
+/// **A receiver is down.** Its events wait, and none is given up. The relay retries with exponential backoff, from
+/// 0.2 s up to `back_off_max` (2 minutes). A `Retry-After` header pauses deliveries for up to an hour; your own
+/// relay can return `RetryAfter`.
+///
+/// **One event fails.** A failure counts against the event only if the receiver has confirmed another event of that
+/// topic since the previous attempt. After `failures_max` (20) such failures, or one `Failure::refused`, the outbox
+/// gives the event up as a *dead letter*. It then delivers the next event of its key. `leasehold-once events` lists
+/// dead letters, and `--json` adds their payloads. `revive` delivers one again, out of order; `Outbox::revive` does
+/// so for all.
+///
+/// **A bad event on a quiet topic waits,** and so do the later events of its key. Without other events, the relay
+/// cannot tell a bad event from a receiver that is down. The alert `LeaseholdEventsLate` fires after 30 s. If your
+/// own `Relay` knows that an event can never succeed, return `Failure::refused`. `HttpRelay` never returns it,
+/// whatever the HTTP status.
+///
+/// **Other topics continue,** so give each receiver its own topic. The relay delivers `concurrency` (16) keys at
+/// once. A failing topic's retries use at most a quarter of these slots. The same limit holds for its new events
+/// until one succeeds.
+///
+/// **The database accepts no writes.** The relay remembers which events were confirmed, and pauses until it can
+/// write again.
+///
+/// # Polling
+///
+/// The outbox that delivers runs six statements a second while idle, and every other one runs one. A larger
+/// `poll_every` delays events, because a commit does not wake the outbox. The change saves few statements, because
+/// the outbox also renews its lease. Delivered events are removed after [`OutboxSettings::keep`].
+///
+/// Events that were waiting in a restored backup are delivered with their old idempotency keys, so receivers drop
+/// duplicates. Later events are missing from the table. New events get new keys, even if their numbers were used
+/// before.
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -70,5 +70,5 @@ async fn a_user_without_rights_is_told_which_ones_are_missing() {
 
     run("ALTER TABLE leasehold_once RENAME COLUMN unknown_count TO count".to_owned()).await;
     let refused = once.run(Key::new("8"), order("8", 100)).await.unwrap_err().to_string();
-    assert!(refused.contains("unknown_count") && refused.contains("docs/databases.md"), "{refused}");
+    assert!(refused.contains("unknown_count") && refused.contains("once/docs/databases.md"), "{refused}");
 }

@@ -10,6 +10,39 @@
 //! each at any time, in any order, or never. Time is stored as remaining ticks, so it may go on forever while
 //! the number of states stays finite.
 //!
+//! # Parts
+//!
+//! Each *configuration* bounds the numbers of clients, attempts and faults, and some also the number of steps. The
+//! model proves nothing beyond those bounds. States are compared by a 64-bit hash. `cargo run --release -p
+//! leasehold-model -- --histories` prints the shortest violation for each mutation.
+//!
+//! | part | explores | properties besides exclusion |
+//! |---|---|---|
+//! | `world` | three endpoints and up to three clients, with renewals, grace locks, the wait queue, claims, lost data and clocks | Tokens are unique and grow. The lock can always be granted again. |
+//! | `continuity` | one endpoint that loses data, evicts a lock, is promoted, is upgraded or is declared new | It never votes while a vote that it has forgotten may still count. |
+//! | `processes` | two servers that run with the data of one member | |
+//! | `failovers` | three members, each of which gets a new primary while the old one may keep running; clients may propose any roster | |
+//! | `records` | up to three sets in turn, with different longest TTLs; repeated losses of all data; disks and replicas that miss a set | Grants resume if a majority names the latest set. |
+//! | `membership` | up to five endpoints, clients with different lists, the creation and moves of sets, lost and old data | The set can always grant again. |
+//!
+//! # What it assumes and leaves out
+//!
+//! * Any two clients' lists share a majority of the set. One address leads to one server at a time. A server that
+//!   is declared gone stays off until the move has ended, and loses its data.
+//! * Nobody restores the current admission record by hand. An operator who declares a server new, or makes it
+//!   forget its set, makes no mistake.
+//! * In a set that is not made for failovers, a copy of a server's data can cause two holders. One client reaches
+//!   only members 1 and 2. Another reaches only member 3, and a copy of 1 at a known address. So stop a server
+//!   before another one starts on its data.
+//! * `membership` has no tokens, wait queue, grace locks, late votes or differing clocks. At most two operators'
+//!   commands run at once.
+//! * `failovers` has one successor for each member and at most four rosters. It has no renewals, tokens or moves,
+//!   and does not check progress; the simulator covers those.
+//! * `records` makes each move and each change of the roster a single step, and watches one lease. If a move
+//!   replaces servers, the members that stay keep their record.
+//! * `world` ignores whether a waiter listens for notifications, and how long a queue may be. Most configurations
+//!   with a queue begin while an earlier holder's release is under way.
+//!
 //! # Layout
 //!
 //! * [`rules`]: the parameters of the protocol, and the mutations.

@@ -6,6 +6,64 @@
 //! which a differential test compares with the function library. Sockets, tasks and timers are events in one
 //! queue, and the seed determines all of them.
 //!
+//! # What is simulated
+//!
+//! `loadgen simulate` runs it, and `--only SEED --trace` replays one seed.
+//!
+//! | share of seeds | what they simulate |
+//! |---|---|
+//! | about a sixth | clocks that exceed their bounds. Exclusion may then fail, and fencing must still hold. |
+//! | about a third | changes of the set: lists differ, operators move the set and crash, and old data returns |
+//! | a fifth | a set for failovers, with fail-backs and old primaries that keep serving some hosts; or a server that starts with a copy of a member's data |
+//! | a twentieth | hosts that disagree about the longest TTL; all servers lose their data, and some again; replicas miss a move or a new set |
+//! | a tenth | elections with leases of 10 s, and one fault at a time: an endpoint hangs, restarts or is cut off, or connections fall silent |
+//! | a tenth | a client with hundreds of leases, under mixed TTLs, heartbeats, pauses, hangs, slow links and floods of acquisitions |
+//!
+//! Besides losing, doubling and delaying messages, the network does two things that real servers have shown:
+//!
+//! * **A notification reaches a subscriber that its server did not count.** After a failover, half of the
+//!   subscriptions stay at the old primary for good.
+//! * **A request arrives seconds after its client gave up the connection.** The simulated host resets a connection
+//!   if an unanswered request may take a lock, as the client does. Other connections still deliver their requests.
+//!   In about a quarter of the seeds, a proxy delivers them in spite of the reset.
+//!
+//! The simulated faults stay within what is promised: at most one member at a time has two primaries, and never in
+//! a set of one. The summary of a run counts the sets for failovers, the copies, the subscriptions at old
+//! primaries, and late requests. Under the mutation `VoteTakenBack`, an endpoint undoes a hand-over if it counts no
+//! subscriber, which causes two holders. Under `NoReset`, the client never resets a connection, which leaves a lock
+//! without a holder. The simulator does not run the connection layer. Only tests on real servers show that the
+//! client resets a connection, or finds the right primary.
+//!
+//! # What is checked
+//!
+//! The checker has its own clock, and sees everything. Besides exclusion and fencing, it demands what users rely
+//! on:
+//!
+//! * A free lock is granted in time, and every client gets a lease after the faults. The checker exempts a client
+//!   that reaches two sets. It also exempts a client whose list lacks a member, if the set is made for failovers or
+//!   records other addresses. Such a client cannot introduce a new process.
+//! * A running holder learns of a loss before its deadline, and loses no lease that a majority still holds. A lock
+//!   granted to a claim counts once the holder has had time to ask again.
+//! * No lease expires if a majority answered for three rounds when its renewal could no longer wait. A fault before
+//!   or after those rounds is no excuse. An endpoint answers from its first timely reply after a fault, so the time
+//!   to reconnect does not count.
+//! * A long lease has its lock on every endpoint that has been healthy for two renewals, even while others wait.
+//!   The checker first lets a lock expire that a crash or a lost release left behind. It also exempts an endpoint
+//!   that missed a renewal because the client had to admit it again.
+//! * In the elections, no lease is lost.
+//! * A failed attempt or a release leaves no key.
+//!
+//! Behind a proxy, a late request may block its name for a TTL. The checker excuses only that: exclusion, fencing
+//! and the rules for losses still apply. A client may create a second set, which is a documented limit if all
+//! servers of its list were empty. Any other second set is a violation. From then on, the checker judges only the
+//! rules that need no single set. The summary counts such runs, and its bounds count only the grants that were
+//! judged.
+//!
+//! `plans.jsonl` keeps a shrunk plan for each rare situation in which the client or the checker has been wrong
+//! (`src/situation.rs`). A test asserts that the situation still occurs, and that no rule is broken.
+//!
+//! The test `overload` runs further simulations, in which all processes share a few cores.
+//!
 //! # Layout
 //!
 //! * [`plan`]: what a seed determines before its run, including a list of faults that can be shrunk. Its

@@ -52,7 +52,7 @@ fn a_fixed_range_of_seeds_finds_nothing() {
     assert!(counts.stranded > 10 && counts.resets > 10 && counts.late_locks > 0, "{counts:?}");
 }
 
-/// That gives two holders, as `docs/failovers.md` says.
+/// That gives two holders, as `docs/guarantees.md` says.
 #[test]
 fn no_plan_lets_the_only_member_of_a_set_have_two_primaries() {
     let is_single = |kind| matches!(kind, FaultKind::MoveSet { members, .. } if members.count_ones() == 1);

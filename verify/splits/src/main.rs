@@ -1,4 +1,62 @@
-//! Splits the network of real servers with replicas, and judges the leases of their clients. See README.md.
+//! Splits the network of real servers with replicas, and judges the leases of their clients.
+//!
+//! `splits` starts three primaries with a replica each, and nine clients. It then plays faults that a seed
+//! determines, and judges the clients' leases. It needs Linux and `cc`, but no privileges. All traffic stays on
+//! loopback.
+//!
+//! ```text
+//! make splits                                     # 12 faults on each kind of servers, about 4 minutes each
+//! make splits SERVERS=cluster ROUNDS=90 SEED=7    # about half an hour
+//! make splits CLIENTS="this b795f8ed"             # released clients among new ones; needs git history
+//! SERVERS=stable CLIENTS=b795f8ed scripts/splits --faults planned    # finds the two holders of 0.1.3
+//! cargo test -p leasehold-splits                  # the short form, which is part of `make trials`
+//! ```
+//!
+//! A run prints the line that repeats it. The seed determines the faults, but not how processes interleave, so a
+//! failure may need several tries.
+//!
+//! | exit code | meaning |
+//! |---|---|
+//! | 0 | passed |
+//! | 1 | a promise was broken |
+//! | 2 | the run could not be played, or has shown nothing: no failover happened, no grant met a holder, or no lock was handed over |
+//!
+//! A run that does not pass names a folder with its faults, its leases and the logs of all processes.
+//!
+//! # What is played
+//!
+//! | servers | a primary that is silent for 2 s is replaced by |
+//! |---|---|
+//! | `cluster` | the other nodes |
+//! | `sentinel` | two of three Sentinels |
+//! | `stable` | this program, as a provider would. An address changes only for new connections, and not for clients beside the old primary |
+//!
+//! `splits --help` lists the faults: planned failovers, kills, stops, restarts, splits, and clients that are cut
+//! off or hang. Four clients compete for four names, and two hold leases for up to a minute. Three wait once, and
+//! then stay idle across failovers until they are woken. Each is a process of `src/worker.rs`, which uses only the
+//! public interface.
+//!
+//! A fault ends before the next begins, though its quarantine may not. So only one member has two running primaries
+//! at a time, as the promise requires, and the checker knows no exception. `--faults split-two` breaks that
+//! condition on purpose, and must give two holders.
+//!
+//! # What is judged
+//!
+//! * No two leases on one name are valid at once, by their holders' clocks. A later lease has a larger token.
+//! * Within a minute after the servers have settled, all three members vote for every active client. A client that
+//!   wakes gets every contended name.
+//! * One TTL and a second after all work has ended, every name is granted without waiting.
+//!
+//! # Limits
+//!
+//! * Each pair of processes has its own proxy, to which a preloaded library leads them
+//!   (`verify/test-servers/src/network.rs`). A cut holds data back until it heals, as TCP does. Unlike with dropped
+//!   packets, `connect` succeeds during a cut, and a reset gets through.
+//! * An overloaded machine can cause a second failover during a split, which is beyond the promise. Check the logs
+//!   for that if a split gives two holders.
+//! * Sets of one, moving slots, changing addresses, access lists and TLS are not played.
+//!
+//! # Layout
 //!
 //! * `plan`: draws the rounds. `run`: plays them.
 //! * `servers`: the cluster, the Sentinels or the stable addresses. `clients`: the worker processes.

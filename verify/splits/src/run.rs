@@ -1,7 +1,7 @@
 //! Plays rounds on servers and clients.
 //!
 //! Only one member has two running primaries at a time, because a round ends when the servers have settled. So a run
-//! stays within the promise of docs/failovers.md, and the checker knows no exception. Only `SplitTwo` goes beyond it.
+//! stays within the promise of docs/guarantees.md, and the checker knows no exception. Only `SplitTwo` goes beyond it.
 
 use std::fs::{self, File};
 use std::io::Write as _;

@@ -118,7 +118,7 @@ impl Servers {
             match self.kind {
                 Kind::Cluster => drop(self.replica(member).ask("CLUSTER FAILOVER")),
                 Kind::Sentinel => {
-                    drop(self.sentinels()[0].command(&["SENTINEL", "FAILOVER", SERVICES[member]]))
+                    drop(self.sentinels()[0].command(&["SENTINEL", "FAILOVER", SERVICES[member]]));
                 }
                 Kind::Stable => drop(self.primary(member).ask("FAILOVER")),
             }

@@ -2,6 +2,8 @@
 //! It then settles the token and checks the remaining validity. A failed attempt releases its locks everywhere.
 //!
 //! `standing` has the table of its states while it collects votes. [`waiting`] decides when a waiter asks again.
+//!
+//! The error "held" needs replies from a majority, because it must not look like "down".
 
 mod messages;
 mod standing;

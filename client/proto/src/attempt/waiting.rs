@@ -3,6 +3,33 @@
 //! An attempt that finds the lock held joins the wait queue on each endpoint that it asked. When the lock is released, the
 //! endpoint grants it to the first waiter and notifies it. Notifications from a majority make a lease
 //! ([`Attempt`](super::Attempt)). A waiter that missed one asks again, and learns that it has the lock.
+//!
+//! * After the first notification, a waiter waits about a millisecond for the second, and then asks the other
+//!   endpoints. So a short lease usually takes two calls on each of two endpoints, whether it waited or not.
+//! * The endpoint first publishes an empty message. If no subscriber on that server receives it, the endpoint skips
+//!   the waiter as gone. Subscribers to all channels (`PSUBSCRIBE *`) do not count.
+//! * A notification is a vote. The endpoint never takes it back, because replicas and other nodes of a cluster
+//!   deliver it too. A client subscribes only at the server that gets its commands.
+//! * A waiter may be paused, so a lock that is handed over lasts for half of the TTL. The first renewal comes
+//!   early, and extends the lease to the full TTL.
+//! * The waiter cannot know when the endpoint granted the lock, so it counts its deadline from its last request. It
+//!   repeats that request within an eighth of the TTL, which also recovers a lost notification.
+//! * A crashed holder blocks its lock until the TTL ends. The first waiter asks at that moment.
+//! * A name has up to 1,024 waiters on an endpoint, and 16,384 in a process. Further callers poll every 2 to 64 ms.
+//!   If the ACL forbids notifications, all callers poll.
+//!
+//! # A missing lock
+//!
+//! After an outage, a holder may lack its lock on one endpoint, and a waiter wins the lock there. One vote is not a
+//! lease, so the waiter must release that lock. But a release would also remove the waiter from the queues. So the
+//! waiter first asks again under a new owner id and its old ticket, and then releases under the old id. A waiter
+//! that is cut off from one endpoint keeps its place in the same way.
+//!
+//! The lock then passes from waiter to waiter, and the holder would never find it free. So a holder whose renewal
+//! finds another owner's lock sends a *claim*. The next release grants the lock to the claim, before any waiter.
+//! The claim's owner may be gone, so a caller that finds the lock free gets the lock despite a claim. A claim, and
+//! the lock granted to it, expire one TTL after the renewal. A claim never removes or shortens a lock, because a
+//! delayed claim could then cause two holders.
 
 use crate::hash::spread;
 use crate::quorum::{EndpointId, EndpointSet, Quorum};

@@ -2,6 +2,9 @@
 //!
 //! A majority is enough for a lease. The other endpoints are asked only if a reply takes longer than usual, or is
 //! no grant. With three endpoints, this saves a third of the requests for a lease that is soon released.
+//!
+//! The client skips an endpoint with a much longer round trip, and measures that round trip again up to four times
+//! a second.
 
 use super::Engine;
 use super::link::Link;

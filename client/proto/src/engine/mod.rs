@@ -21,6 +21,17 @@
 //! An endpoint's *voter text* names the set and the member that it votes as. An endpoint that belongs
 //! to no set has none. Each batch names the text that the client knows, and runs only if they agree.
 //!
+//! # Limits
+//!
+//! | topic | rule | in `engine/` |
+//! |---|---|---|
+//! | batches | Up to 64 requests share a call, and up to 32 calls are in flight over a connection. A silent endpoint gets one at a time. | `link.rs` |
+//! | order | Renewals go first, earliest deadline first, and a retry takes the place of the request that it repeats. Releases and validations follow, then acquisitions. Every fourth place goes to the oldest request that is no renewal. So acquisitions never starve, and never overtake a release. | `request_queue.rs` |
+//! | timeouts | Each request has its own timeout, after which its vote counts as unknown. | `traffic.rs` |
+//! | overload | At most 4,096 attempts run at once, and fewer if they take much longer than a round trip. The client queues the other callers, and serves the oldest and the newest by turns. This limit never holds a renewal or release back. | `congestion.rs` |
+//! | cancellation | The client undoes a dropped acquisition, and releases a granted lease that its caller never picks up. | `leases.rs` |
+//! | silence | The client replaces a silent connection after twice the connect timeout. It does so earlier once a renewal has waited for a third of its lease's remaining time. Early replacement needs silence for four round trips and 100 ms. It spares a connection that has never replied, so a slow network causes no storm of connections. | `silence.rs` |
+//!
 //! # Layout
 //!
 //! * `messages`: inputs and outputs.

@@ -1,5 +1,20 @@
 //! The holder's side of a lease. One state machine handles renewal, loss and release, so that no renewal can
 //! follow a release.
+//!
+//! * A lease spreads to the endpoints that were not asked after 50 ms, or later on a slow network. After a
+//!   hand-over, the client does so at once if an endpoint is down, or much farther away than another. Waiters may
+//!   then ask different endpoints first.
+//! * Each try to renew is a *round* of votes. Rounds overlap, and the newest decides: on a slow network, giving up
+//!   the old round would give up every one. A round is repeated after a tenth to a seventh of the TTL, but not
+//!   before its replies can have arrived. It is repeated at once if it times out, or an endpoint returns. After
+//!   refusals, the last retries come closer together. The promise of three rounds counts from the next retry after
+//!   a refusal such as `BUSY`.
+//! * A lease on grace locks is *degraded* until a renewal succeeds. If an endpoint's quarantine blocks a renewal,
+//!   the client renews again when the quarantine ends. In a set for failovers, it requests no grace locks
+//!   meanwhile, because the next new primary would wait for them.
+//! * To revoke a lease, an operator forbids the owner to renew, on a majority of endpoints. The lease ends as soon
+//!   as one endpoint reports the revocation. The lock remains until the release or the TTL, so that the work can
+//!   clean up.
 
 mod messages;
 mod renewal;

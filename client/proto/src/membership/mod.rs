@@ -8,6 +8,53 @@
 //! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`set_move`]: moves endpoints to
 //! another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
 //! for failovers, it uses a [`roster`]. [`address`]: compares addresses. `ids`: random ids.
+//!
+//! # Rules
+//!
+//! These rules decide which servers vote together. Without any one of them, the model finds two valid leases, or a
+//! set that never grants again. That is why a move pauses all grants, and does not change members one by one.
+//!
+//! * Votes count only within one recorded set, and each member counts once, whatever its addresses. Owner ids are
+//!   unique, even after a fork.
+//! * A new set starts to vote when all its members have accepted it, and the longest of their quarantines is over.
+//!   Clients ask the members in one order, so two clients cannot each recruit some members for a different set.
+//! * An endpoint that lost all its data rejoins its set if a majority of that set still votes. It also rejoins if
+//!   each other member either votes or has lost its data too. The endpoint then serves a quarantine, even if an
+//!   operator has declared it new.
+//! * An endpoint without a set draws a new id after each loss of data, and requests must name that id. So a late
+//!   request cannot put the endpoint into an old set.
+//! * Only an operator's command moves endpoints to another set. The new set starts once every endpoint has left the
+//!   old one, or the operator has declared it gone for good. The endpoints that leave for good do so first. The
+//!   command checks all of them again just before the start, and records every old set that it saw.
+//! * A moved endpoint saves its data before the new set starts, so that a restart cannot bring the old set back.
+//!   Its quarantine begins when the new set starts, and lasts for the longest TTL of both sets.
+//! * A wait is shorter than 31 s only on grounds that cannot be out of date.
+//! * When a member learns that another process has replaced one of the members, clients ask all members again
+//!   before they count more votes.
+//!
+//! # Grounds for a shorter wait
+//!
+//! Only the wait of 31 s needs no record. A record can be out of date: a later set may have a longer TTL, and a set
+//! may still wait for the leases of an earlier one. So each shorter wait needs grounds that cannot be.
+//!
+//! | who | waits for | grounds |
+//! |---|---|---|
+//! | a running process, after a flush, an eviction, a vanished key, a wrong clock or `members forget` | its set's TTL | It has been in this set since it began to vote there, and no running wait is shortened. |
+//! | a member of an ordinary set that restarts with its record | the same, or the end of the quarantine in the record | `members move` and `members forget` save the data, so the disk holds no earlier set. A promoted replica, or the record of a set that had not started, waits 31 s. |
+//! | a blank server that returns to an ordinary set | the same, or the longest quarantine of the other members | A majority names the set, so no later one grants. Their quarantines outlast the leases of earlier sets. Without a majority, or with a client that sends no time, it keeps its 31 s. |
+//! | a new process in a set for failovers | the time that all other members name, and at least 5 s | All of them are confirmed, and have given up its predecessor. One is not enough: it may be an old primary that has missed a move. |
+//! | the processes that create a set for failovers | no more than the set's start | They have no predecessors in it. |
+//! | a first set | the longest quarantine of its members | Each is blank, or has left its set with a wait from this table. |
+//! | a moved set | the longest TTL of the old sets and the new one, or the longest quarantine of their servers | A majority names an old set, and every server that is silent or gone belongs to it. Otherwise the set waits 31 s. |
+//! | a process that replaces a copy | the set's TTL after the member's last vote | Each member counts its own votes. |
+//! | a server that is declared new | nothing | The operator's word. |
+//!
+//! An unconfirmed process, and a server whose move was interrupted, have no such grounds. They start a wait of 31 s
+//! when they give up their record, whether to a move, to `members forget` or to a client.
+//!
+//! The second row trusts the disk. A backup brings back the set that it names, with that set's TTL. So does a
+//! snapshot that is older than a set which clients have created, because clients cannot save; an append-only file
+//! is never that old. `docs/guarantees.md` names that exception.
 
 pub mod address;
 mod error;

@@ -5,6 +5,55 @@
 //! * [`store`]: one endpoint in Rust. `keyspace` stands in for Redis itself.
 //! * Every other module is the twin of the Lua file with its name. `head.lua`, `register.lua`, `upgrade.lua` and
 //!   `migration.lua` have none: they load a library, or need a cluster.
+//!
+//! # Keys
+//!
+//! | key | holds | expires |
+//! |---|---|---|
+//! | `lh:lock:NAME` | the lock: `OWNER:TOKEN` | with the lease |
+//! | `lh:grace:NAME` | the owner of a grace lock, which keeps a lease alive while renewals fail | after ten TTLs, at most the set's longest TTL |
+//! | `lh:fence:STRIPE` | the largest token drawn for any name in the stripe | never |
+//! | `lh:queue:NAME` | the clients that wait for the lock, oldest first | 15 s after the last request |
+//! | `lh:waiter:CLIENT:NAME` | the request of one waiter | after a quarter of its TTL |
+//! | `lh:member` | the admission record: this endpoint's identity, its set, and a random value that changes with every loss of data | after some 100,000 years |
+//! | `lh:revoked:OWNER` | why an operator revoked a lease | after the lease |
+//! | `lh:started:NAME`, `…@tick`, `…@open` | when a scheduled job last started, and for which scheduled time (`recipes/schedule.rs`) | within two of the job's periods |
+//! | `lh:run:NAME`, `lh:client:CLIENT` | a job's last run, and a client's host and process, for `leasehold status` | after 40 days, and 10 minutes after the client's last lease |
+//!
+//! `NAME` is percent-encoded. So it contains no space, `@` or brace. Spaces separate the fields of notifications,
+//! and a cluster reads braces as a hash tag.
+//!
+//! # Noticing a loss of data
+//!
+//! The record's expiry time is random, and serves as its fingerprint. The endpoint subtracts the record's `PTTL`
+//! from the expiry time in memory. If the record is unchanged, the result is the server's clock. If the result is
+//! not within 0.1 s after the last full check, the endpoint compares the two copies in full again.
+//!
+//! | event | the endpoint |
+//! |---|---|
+//! | backup, `BGSAVE`, `SCRIPT FLUSH`, a newer client's library | keeps voting |
+//! | restart, promotion from replica, `DEBUG RELOAD`, old data by replication, `FUNCTION LOAD REPLACE` by hand, `FLUSHALL`, `SWAPDB`, a changed record | goes into quarantine |
+//! | a key is evicted | goes into quarantine. A server that may evict reads its count of evicted keys before each vote |
+//! | a key moves to another node of its cluster, and the slot stays | goes into quarantine. The endpoint remembers when each key expires, and so notices a key that vanishes early (`server/migration.lua`) |
+//! | it gets a replica | refuses to vote, unless its set is made for failovers |
+//! | another server starts with a copy of its data | keeps voting; the copy can take over only after the original has stopped |
+//! | it was another member's replica | gets its own identity back from the set's record, and goes into quarantine |
+//!
+//! A server that may evict costs about 1.7 times the instructions for a grant and its release. A vote tells only
+//! how long a quarantine lasts. So a client that meets a new one looks once more, and its error names the reason.
+//!
+//! # The voter text
+//!
+//! Every request carries a string that identifies the endpoint's set, its member id, and what the endpoint knows of
+//! the other members. If any of these changes, the endpoint rejects the old string, and the client fetches the new
+//! one. So no client counts a vote without having seen the change.
+//!
+//! # Decisions
+//!
+//! | decision | instead of | reason |
+//! |---|---|---|
+//! | wait queues in keys | in the library's memory | Keys expire by themselves, and outlast an upgrade. Queues in memory would cost a server fewer instructions, but hardly shorten a hand-over. |
+//! | a member of a cluster remembers its keys | a quarantine after each `MIGRATE` | `INFO` counts for the whole server, so any rebalancing would end all leases. |
 
 mod acquire_release;
 mod batch;

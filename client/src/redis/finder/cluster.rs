@@ -2,6 +2,15 @@
 //!
 //! An address proves nothing: after a node is removed, a node of another cluster may get it. So the URL's nodes decide
 //! which cluster it is, and every other node proves by the node ids in its map that it belongs to that one.
+//!
+//! | when | the client |
+//! |---|---|
+//! | it starts | takes the cluster of a majority of the URL's nodes. If no majority answers within half of the connect timeout, it follows the nodes that did, provided they agree |
+//! | it asks a node, or connects to a primary | accepts the node only if its reply lists at least half of the nodes that the client saw last. Each connection refreshes that list every 10 s |
+//! | it reconnects, and finds a majority of the URL's nodes in another cluster and none in its own | switches all three members to that cluster, and logs a warning |
+//!
+//! If a cluster prefers host names, a node without one announces `?`. Clients then connect to that node's IP
+//! address.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,6 +3,10 @@
 //!
 //! Rosters decide which process of a set votes, so an outdated answer costs a set of three only time. They cannot help
 //! if the answer leads to another set, or if the set has a single member. So no server decides alone while others answer.
+//!
+//! The admission record names the Sentinel service or the hash slot, never a node. When the primary changes, the
+//! client closes its connection and opens another. The client follows no `MOVED` or `ASK`, because a new server's
+//! votes would then count as the old one's.
 
 mod cluster;
 mod logins;

@@ -1,6 +1,14 @@
 //! Finds the primary that a majority of the URL's Sentinels names. One that is cut off keeps naming an old primary.
 //!
 //! Their epochs would tell which one is right, but the rights that clients have there show only the address.
+//!
+//! It asks all of them once a second.
+//!
+//! | the URL's Sentinels | the client |
+//! |---|---|
+//! | a majority names one primary | uses that primary, and disconnects from any other |
+//! | fewer answer within half of the connect timeout, and agree | does the same. **With one primary, this can give two holders:** a client may reach only a stale Sentinel, whose old primary still runs |
+//! | none answers, or they disagree | keeps its connection, or reconnects to the same process. It does not let a new or restarted server vote. So a new client, or a primary that has restarted, waits for the Sentinels |
 
 use std::time::Duration;
 

@@ -1,6 +1,20 @@
 //! `loadgen capacity`: finds the highest rate that a lock sustains.
 //!
 //! - `search`: what the runs say about each rate, and which rate comes next. `answer`: the result, in words.
+//!
+//! The search begins at `--rate`, at the scenario's rate, or at 250 a second. A run measures 10 s, unless
+//! `--duration` or the scenario says otherwise. A p99 needs 1,000 grants, so runs at low rates take longer, up to
+//! two minutes.
+//!
+//! | the answer says | meaning | status |
+//! |---|---|---|
+//! | sustains N | N passed, and a rate at most 5 % higher missed. | 0 |
+//! | sustains at least N | N passed, and the next rate is undecided. A miss on a busy machine limits nothing. | 0 |
+//! | sustains none of these rates | Even a 32nd of the first rate missed. | 0 |
+//! | undecided | No rate passed, but the machine may be the cause. | 4 |
+//! | without that bound, grants at least N | A higher rate was granted in full, with the p99 that follows. | |
+//!
+//! The names, a server or this machine count as full from 70 % of the time on.
 
 mod answer;
 mod search;

@@ -1,4 +1,10 @@
 //! The first line of a comparison: what became of p99, and what else has changed.
+//!
+//! It speaks of ranges from five runs a side on. If they overlap, it says whether p99 still differs by more than
+//! noise, by a Mann-Whitney test of that figure alone at 5 %. It also says if a busy machine may be the cause. Runs
+//! count as *equally busy* if other programs' share of the processor time was within 10 points of the least that
+//! both sides met. The sides' medians must be within 5 points. With five such runs a side, the line also answers
+//! for those alone.
 
 use std::collections::BTreeSet;
 

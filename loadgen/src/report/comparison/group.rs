@@ -1,4 +1,8 @@
 //! Groups of runs.
+//!
+//! If both sides hold several locks, loadgen compares each lock's runs on one side with its runs on the other. The
+//! search goes six folders deep, and follows no symbolic links. Runs with a mark are left out if five others
+//! remain.
 
 use super::workload::{NotComparable, are_repeats, distinctions};
 use super::{Figure, Metric, RUNS_MIN, Reading, Sample, Side, median};

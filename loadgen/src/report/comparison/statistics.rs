@@ -2,6 +2,9 @@
 //!
 //! A claim rests on the Hodges-Lehmann estimate of their difference, and its exact Mann-Whitney interval. A rule of
 //! `--fail-if` asks only whether one figure rose, which takes less evidence.
+//!
+//! Between equal setups, 19 of 20 comparisons show no difference. Only a few figures are tested, because each test
+//! weakens the others.
 
 use super::ends;
 use super::metric::CLAIMED;

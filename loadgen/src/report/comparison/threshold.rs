@@ -1,4 +1,20 @@
 //! The rules of `--fail-if`.
+//!
+//! Rules about a measured figure use only valid runs, except for an upper bound on a percentile.
+//!
+//! A rule about a change tests only its own figure, in its own direction. It uses a rank test with Savage's scores,
+//! so one disturbed run in the baseline hides no regression.
+//!
+//! | valid runs on each side | equal setups fail the rule |
+//! |---|---|
+//! | four or more | in about 1 of 25 comparisons at most |
+//! | three | in about 1 of 20 at most |
+//! | two | in about 1 of 6 at most |
+//! | one | whenever they differ by more than the rule allows |
+//!
+//! If a change exceeds the bound but passes as noise, `compare` says so on standard error. A rule also fails if its
+//! figure has too few samples, or is unbounded on both sides. A rule about violations fails for a run that is "not
+//! shown" with status 2.
 
 use std::fmt;
 use std::str::FromStr;

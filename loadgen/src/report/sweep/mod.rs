@@ -1,6 +1,13 @@
 //! The latency of several locks against the rate, or against contention: as tables, and as a chart.
 //!
 //! - `chart`: draws the SVG.
+//!
+//! An option wins over `--scenario`, and a scenario wins over these defaults. A run measures 8 s, and up to two
+//! minutes if a p99 needs that for its 1,000 samples. A length that the scenario sets stays as it is.
+//!
+//! An undecided run is repeated twice (`--attempts`), so a busy machine triples the time. If all are undecided, the
+//! status is 4. A hollow point may be off. A cross marks a load at which more than 1 % of the acquisitions were not
+//! granted.
 
 mod chart;
 

@@ -9,6 +9,13 @@
 //! `payments`, `refunds`, `parcels`, `mails`: one type of work each, with one outside party. `returns`: direct
 //! debits that come back. `service`: the HTTP interface. `signature`: of webhooks. `bank` and `http`: calls to outside
 //! parties. `partners`: simulates these parties.
+//!
+//! Refund through the shop, not on the bank's website. The shop ignores webhooks about refunds, because it would
+//! otherwise count its own refunds twice.
+//!
+//! A direct debit can be reversed weeks later. The payment stays completed, so the return is a separate request,
+//! with the bank's number as its key (returns.rs). The order can then be paid with the next key, and is not shipped
+//! again.
 
 mod bank;
 mod http;

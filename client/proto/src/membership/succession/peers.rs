@@ -5,6 +5,12 @@
 //! other members. They count two members' votes together only if each knows the other's process. If two
 //! processes apply for one place, the one that clients already reach keeps it: those clients object when they
 //! learn of the other. The new process waits until all locks granted with the old one are over.
+//!
+//! * A new process replaces the old one when every lease granted with the old one has expired. After a restart,
+//!   those leases expire within the quarantine.
+//! * A client that still reaches the old process objects, and blocks the change. So an upgraded server waits until
+//!   the old one has stopped.
+//! * A new process at an unknown address may be a copy. It takes over only while all other members answer.
 
 use std::sync::Arc;
 

@@ -4,6 +4,43 @@
 //! Exclusion needs three things of a client. It counts votes together only if their processes agree on each other's
 //! entries. It confirms a roster only after it has seen every member accept it. And it shortens the new process's wait
 //! only to a time that all others have named since. What it proposes, and when, decides only how soon that process votes.
+//!
+//! # Rules
+//!
+//! Without any one of these, the model finds two valid leases.
+//!
+//! * Two votes count together only if each process has the other in its roster.
+//! * A new process votes only after every member has accepted a roster that names it, and a quarantine has
+//!   followed. The processes that created the set have no predecessors, and need not wait.
+//! * That quarantine is shorter than 31 s only if every other member accepts the roster, and then reports when its
+//!   votes expire. Only a confirmed process reports that time, which covers its locks and its own quarantine.
+//! * Rosters are numbered, and a process accepts only later ones. A member never accepts a process that it has
+//!   rejected, unless that process joins anew and waits again.
+//! * At most one member has two running primaries at a time. This is an assumption: no rule can enforce it.
+//!
+//! Rosters live only in memory. In the data, a lagging replica would bring back a process that the members have
+//! rejected.
+//!
+//! # How long a new primary waits
+//!
+//! Providers replace all primaries within seconds of each other, and most leases are much shorter than 31 s. Say
+//! the members are A, B and C, and A is replaced. Every lease that the old A voted for has the vote of B or C too.
+//! So B and C each report when their votes expire, and the new A waits only until the later time.
+//!
+//! * A process reports the end of the longest lock that it has written, or the end of its own quarantine if that is
+//!   later. The quarantine covers its predecessors' votes.
+//! * A process is *confirmed* once a client has told it that all members accepted its roster. An unconfirmed
+//!   process reports no time, because its predecessor may still vote. The new A then waits 31 s, whatever TTL its
+//!   record names.
+//! * The new A begins this wait only when it is confirmed, so no running wait is ever shortened.
+//! * A reported time depends on the reporting member's clock. If that clock has jumped forward, and clients notice
+//!   only later, the new A may vote too early.
+//!
+//! **A replica with an earlier record** has missed a move, or a new set after a loss of all data. It leaves that
+//! set for one that lists its address, and in which a majority has started. That majority may consist of such
+//! replicas too, and must not draw a member away from a set with other addresses. So it must name the replica's set
+//! as replaced, be confirmed, or have the same addresses. Only the first of these moves a confirmed process, such
+//! as an old primary that returns.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
