@@ -7,7 +7,7 @@ use leasehold_proto::LossReason;
 
 /// Receives reports about acquisitions, attempts, renewals and losses. By default, all methods do nothing.
 ///
-/// Calls run one at a time, on a thread that all observers of the process share.
+/// Calls run one at a time, in rounds of 10 ms, on a thread that all observers of the process share.
 /// With endpoints in memory, they run on the runtime that connected. A slow observer delays other observers,
 /// but no lease. When 65,536 reports are waiting, new ones are dropped. An observer that panics still gets
 /// later reports.

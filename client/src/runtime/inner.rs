@@ -138,7 +138,7 @@ impl ClientInner {
         };
         let handles = endpoints.iter().zip(receivers).map(handle).collect();
         let figures = Arc::new(Figures::new(endpoints.len()));
-        let observer = ObserverQueue::start(observer, &runtimes.callbacks);
+        let observer = ObserverQueue::start(observer, clock, &runtimes.callbacks);
         let driver = {
             // The driver's timer belongs to its runtime.
             let _runtime = runtimes.tasks.enter();
