@@ -54,7 +54,8 @@ pub(crate) struct Checker {
     /// Checked grants that a pending write may conflict with.
     remembered: BTreeMap<(u64, u64), GrantRecord>,
     horizon_ns: u64,
-    names: HashMap<u32, Name>,
+    /// Boxed, because a table of whole names would take a core for milliseconds whenever it grows.
+    names: HashMap<u32, Box<Name>>,
     resource: Resource,
     faults: FaultWindows,
     shares: Shares,
@@ -233,7 +234,7 @@ impl Checker {
     }
 
     fn names_in_demand(&self) -> Vec<NameCounts> {
-        let mut names: Vec<(&u32, &Name)> = self.names.iter().collect();
+        let mut names: Vec<(&u32, &Name)> = self.names.iter().map(|(key, name)| (key, &**name)).collect();
         names.retain(|(_, name)| name.counts.not_granted + name.counts.met_a_holder > 0);
         names.sort_unstable_by_key(|(key, Name { counts, .. })| {
             (Reverse((counts.not_granted, counts.met_a_holder, counts.acquisitions)), **key)
