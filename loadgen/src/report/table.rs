@@ -193,7 +193,11 @@ pub(crate) fn percent(share: Option<f64>) -> String {
     let Some(share) = share else { return NOTHING.to_owned() };
     match share * 100.0 {
         0.0 => "0 %".to_owned(),
-        percent if percent < 0.01 => format!("{percent:.1e} %"),
+        percent if percent < 0.01 => {
+            // Two significant digits, without an exponent.
+            let decimals = (4..15).find(|&decimals| percent * 10_f64.powi(decimals) >= 10.0).unwrap_or(15);
+            format!("{percent:.*} %", decimals.unsigned_abs() as usize)
+        }
         percent if percent < 1.0 => format!("{percent:.3} %"),
         percent if share < 1.0 => format!("{:.2} %", percent.min(99.99)),
         _ => "100 %".to_owned(),

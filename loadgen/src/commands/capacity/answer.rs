@@ -1,6 +1,6 @@
 //! The result of a search: its rates, the capacity, and what was full beyond it.
 
-use super::search::{Outcome, PRECISION, Search, Trial};
+use super::search::{AGREEING, Outcome, PRECISION, Search, Trial};
 use crate::locks::title;
 use crate::report::comparison::median;
 use crate::report::table::{DOUBT, Layout, MAY_BE_OFF, Table, UNDECIDED, ms, percent, whole};
@@ -27,7 +27,13 @@ pub(super) fn text(search: &Search<'_>, layout: Layout) -> String {
     let is_marked = table.rows.iter().flatten().any(|cell| cell.ends_with(DOUBT));
     let legend = if is_marked { format!(" A time with {DOUBT} {MAY_BE_OFF}.") } else { String::new() };
     let warning = disturbances(search.runs).map(|because| format!("Warning: {because}.{legend}"));
-    let remarks = warning.into_iter().chain(search.runs.first().and_then(debug_build));
+    let has_differing_runs = |trial: &Trial<'_>| trial.runs.len() > AGREEING;
+    let rule = search
+        .trials
+        .iter()
+        .any(has_differing_runs)
+        .then(|| "Two of three runs decide about a rate.".to_owned());
+    let remarks = rule.into_iter().chain(warning).chain(search.runs.first().and_then(debug_build));
     let remarks = Some(layout.lines(remarks) + "\n").filter(|remarks| remarks != "\n").unwrap_or_default();
     format!("{}\n{remarks}{}", layout.table(&table), layout.lines(answer(search)))
 }

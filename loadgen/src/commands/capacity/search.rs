@@ -10,7 +10,7 @@ use crate::report::{Exit, Run};
 
 const RUNS_MAX: usize = 48;
 /// How many runs must agree about a rate.
-const AGREEING: usize = 2;
+pub(super) const AGREEING: usize = 2;
 /// The search ends when it knows the rate this precisely.
 pub(super) const PRECISION: f64 = 0.05;
 /// The same on a busy machine, where rates that are closer differ only by chance.

@@ -75,6 +75,7 @@ fn one_run_of_three_decides_nothing() {
         });
         assert_eq!(rates(&runs), RATES.map(|rate| [rate; 3]).concat());
         assert!(said(&runs).contains("sustains 688"), "{}", said(&runs));
+        assert!(text(&Search::of(&runs), Layout::File).contains("Two of three runs decide"));
     }
 }
 

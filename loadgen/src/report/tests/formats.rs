@@ -112,3 +112,9 @@ fn the_interval_log_holds_what_was_recorded() {
     assert_eq!(acquire, timeline().total(Phase::Acquire));
     assert_eq!(hold, timeline().total(Phase::Hold));
 }
+
+#[test]
+fn small_shares_have_two_digits_and_no_exponent() {
+    let shown = [0.0, 7.6e-9, 7.61e-5, 1.2e-4, 0.5].map(|share| crate::report::table::percent(Some(share)));
+    assert_eq!(shown, ["0 %", "0.00000076 %", "0.0076 %", "0.012 %", "50.00 %"]);
+}
