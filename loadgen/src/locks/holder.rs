@@ -1,10 +1,11 @@
 //! What a node does with a lock: it acquires a lease, writes, works, writes again, and releases the lease.
 
 use std::future::pending;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, ready};
+use futures::future::{BoxFuture, Either, ready, select};
 use tokio_util::sync::CancellationToken;
 
 use super::{Cause, NotGranted};
@@ -21,6 +22,8 @@ pub(crate) struct Job {
     pub(crate) wait: Duration,
     /// How long the work takes.
     pub(crate) hold: Duration,
+    /// Whether a fault may pause the process during the work.
+    pub(crate) may_be_paused: bool,
     /// Ends the work early. A program does not learn of it.
     pub(crate) stop: Option<CancellationToken>,
 }
@@ -79,18 +82,12 @@ pub(crate) trait Client: Send + Sync {
     fn close(&self) -> BoxFuture<'_, ()>;
 }
 
-/// The result of an acquisition.
-pub(super) type Acquisition = Result<Box<dyn Held>, NotGranted>;
-
 /// A lock that is compiled into this program.
 pub(super) trait Lock: Send + Sync {
-    /// Tries to acquire `name`. Waits for about `wait` while another client holds it.
-    fn acquire<'a>(&'a self, name: &'a str, wait: Duration) -> BoxFuture<'a, Acquisition>;
+    type Grant: Held;
 
-    /// Acquires both names or none. Only called if the lock takes pairs.
-    fn acquire_pair<'a>(&'a self, names: [&'a str; 2], wait: Duration) -> BoxFuture<'a, Acquisition> {
-        self.acquire(names[0], wait)
-    }
+    /// Tries to acquire all of the job's names, or none. Waits for about its `wait` while another client holds one.
+    fn acquire(&self, job: &Job) -> impl Future<Output = Result<Self::Grant, NotGranted>> + Send;
 
     /// See [`Client::not_voting`].
     fn not_voting(&self) -> Vec<Cause> {
@@ -126,21 +123,18 @@ pub(super) trait Held: Send + Sync {
     }
 
     /// Resolves when the lock reports the loss.
-    fn lost(&self) -> BoxFuture<'static, ()> {
-        pending().boxed()
+    fn lost(&self) -> impl Future<Output = ()> + Send {
+        pending()
     }
 
     /// Releases the lease.
-    fn release(self: Box<Self>) -> BoxFuture<'static, ReleaseOutcome>;
+    fn release(self) -> impl Future<Output = ReleaseOutcome> + Send;
 }
 
 impl<L: Lock> Client for L {
     fn serve<'a>(&'a self, job: &'a Job, granted: OnGrant<'a>) -> BoxFuture<'a, Result<Holding, NotGranted>> {
         async move {
-            let held = match &job.second_name {
-                Some(second) => self.acquire_pair([&job.name, second], job.wait).await?,
-                None => self.acquire(&job.name, job.wait).await?,
-            };
+            let held = self.acquire(job).await?;
             let granted_ns = now_ns();
             granted(granted_ns);
             Ok(hold(held, granted_ns, job).await)
@@ -158,15 +152,17 @@ impl<L: Lock> Client for L {
 }
 
 /// Uses a lease: writes, works if the lease is still valid, writes again, and releases the lease.
-async fn hold(held: Box<dyn Held>, granted_ns: u64, job: &Job) -> Holding {
-    let (token, second_token) = (held.token(), held.second_token());
+async fn hold(held: impl Held, granted_ns: u64, job: &Job) -> Holding {
+    let token = held.token();
+    let second_token = job.second_name.as_ref().and_then(|_| held.second_token());
     // A write takes effect when the clock is read, so no pause can separate the two.
-    let mut writes_ns = vec![now_ns()];
+    let mut writes_ns = Vec::with_capacity(2);
+    writes_ns.push(now_ns());
     let mut lost_ns = None;
     let is_done = match &job.stop {
         _ if !held.is_valid() => false,
-        Some(stop) => stop.run_until_cancelled(work(&*held, job.hold, &mut lost_ns)).await.unwrap_or(false),
-        None => work(&*held, job.hold, &mut lost_ns).await,
+        Some(stop) => stop.run_until_cancelled(work(&held, job, &mut lost_ns)).await.unwrap_or(false),
+        None => work(&held, job, &mut lost_ns).await,
     };
     if is_done {
         writes_ns.push(now_ns());
@@ -190,23 +186,67 @@ async fn hold(held: Box<dyn Held>, granted_ns: u64, job: &Job) -> Holding {
 
 /// Works under the lease. The first half stops if the lock reports a loss. The second half cannot be
 /// stopped, like a payment that has been sent. Returns `false` if the work was stopped.
-async fn work(held: &dyn Held, length: Duration, lost_ns: &mut Option<u64>) -> bool {
-    let mut lost = held.lost();
-    let (start_ns, hold_ns) = (now_ns(), duration_ns(length));
-    tokio::select! {
-        biased;
-        () = &mut lost => {
-            *lost_ns = Some(now_ns());
+async fn work(held: &impl Held, job: &Job, lost_ns: &mut Option<u64>) -> bool {
+    let (start_ns, hold_ns) = (now_ns(), duration_ns(job.hold));
+    let (half_ns, end_ns) = (start_ns.saturating_add(hold_ns / 2), start_ns.saturating_add(hold_ns));
+    let mut lost = pin!(held.lost());
+    // Work that was paused in its first half is still there, whatever the clock says. Only that takes a timer.
+    if job.may_be_paused && comes_before(lost.as_mut(), half_ns).await {
+        *lost_ns = Some(now_ns());
+        return false;
+    }
+    if comes_before(lost, end_ns).await {
+        if *lost_ns.insert(now_ns()) < half_ns {
             return false;
         }
-        () = sleep_until(start_ns.saturating_add(hold_ns / 2)) => {}
+        sleep_until(end_ns).await;
     }
-    let mut second_half = std::pin::pin!(sleep_until(start_ns.saturating_add(hold_ns)));
-    loop {
-        tokio::select! {
-            biased;
-            () = &mut lost, if lost_ns.is_none() => *lost_ns = Some(now_ns()),
-            () = &mut second_half => return true,
+    true
+}
+
+/// Waits for an event until `end_ns`. Returns whether it has come. If both have, the event counts.
+async fn comes_before(event: Pin<&mut impl Future<Output = ()>>, end_ns: u64) -> bool {
+    matches!(select(event, sleep_until(end_ns)).await, Either::Left(_))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A lease that is found lost after its thread was paused for this long.
+    struct LostAfter(Duration);
+
+    impl Held for LostAfter {
+        fn lost(&self) -> impl Future<Output = ()> {
+            futures::future::lazy(|_| std::thread::sleep(self.0))
+        }
+
+        fn release(self) -> impl Future<Output = ReleaseOutcome> {
+            ready(ReleaseOutcome::Clean)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_loss_stops_only_work_that_is_in_its_first_half() {
+        let ms = Duration::from_millis;
+        for (length, lost_after, may_be_paused, writes) in [
+            (ms(60_000), ms(0), false, 1),
+            (ms(60_000), ms(0), true, 1),
+            (ms(40), ms(25), false, 2),
+            (ms(40), ms(25), true, 1),
+        ] {
+            let job = Job {
+                name: String::new(),
+                second_name: None,
+                wait: ms(0),
+                hold: length,
+                may_be_paused,
+                stop: None,
+            };
+            let Holding { granted_ns, writes_ns, lost_ns, .. } =
+                hold(LostAfter(lost_after), now_ns(), &job).await;
+            assert_eq!((writes_ns.len(), lost_ns.is_some()), (writes, true), "{job:?}");
+            assert!(writes_ns[1..].iter().all(|at_ns| at_ns - granted_ns >= duration_ns(length)), "{job:?}");
         }
     }
 }

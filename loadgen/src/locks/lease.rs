@@ -22,7 +22,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, interval_at, sleep};
 
 use super::poll::request_timeout;
-use super::{Acquisition, Driver, Failure, Held, Lock, Needs, NotGranted, Setup, preflight};
+use super::{Driver, Failure, Held, Job, Lock, Needs, NotGranted, Setup, preflight};
 use crate::checker::ReleaseOutcome;
 use crate::measure::{Phase, Probe};
 use crate::servers::{Backend, ConnectError, connection};
@@ -75,21 +75,6 @@ impl LeaseLock {
         let client = connection::connect(setup.first_endpoint()?).await?;
         let manager = Manager { client, base_ttl: setup.ttl, probe: setup.probe.clone() };
         Ok(Self { manager, node: setup.node, grants: AtomicU64::new(0) })
-    }
-
-    async fn acquire(&self, name: &str, wait: Duration) -> Acquisition {
-        let owner = format!("{}-{}", self.node, self.grants.fetch_add(1, Ordering::Relaxed));
-        let key = format!("lease:{name}");
-        let wait_end_ns = now_ns().saturating_add(duration_ns(wait));
-        let ttl = self.manager.acquire(&key, &owner, wait_end_ns).await?;
-        let lease = Arc::new(KeptLease {
-            manager: self.manager.clone(),
-            key,
-            owner,
-            expires_ns: AtomicU64::new(now_ns().saturating_add(duration_ns(ttl))),
-        });
-        let renewal = tokio::spawn(Arc::clone(&lease).keep(ttl)).abort_handle();
-        Ok(Box::new(LeaseGrant { lease, renewal }))
     }
 }
 
@@ -183,8 +168,21 @@ fn ms(duration: Duration) -> i64 {
 }
 
 impl Lock for LeaseLock {
-    fn acquire<'a>(&'a self, name: &'a str, wait: Duration) -> BoxFuture<'a, Acquisition> {
-        self.acquire(name, wait).boxed()
+    type Grant = LeaseGrant;
+
+    async fn acquire(&self, job: &Job) -> Result<LeaseGrant, NotGranted> {
+        let owner = format!("{}-{}", self.node, self.grants.fetch_add(1, Ordering::Relaxed));
+        let key = format!("lease:{}", job.name);
+        let wait_end_ns = now_ns().saturating_add(duration_ns(job.wait));
+        let ttl = self.manager.acquire(&key, &owner, wait_end_ns).await?;
+        let lease = Arc::new(KeptLease {
+            manager: self.manager.clone(),
+            key,
+            owner,
+            expires_ns: AtomicU64::new(now_ns().saturating_add(duration_ns(ttl))),
+        });
+        let renewal = tokio::spawn(Arc::clone(&lease).keep(ttl)).abort_handle();
+        Ok(LeaseGrant { lease, renewal })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
@@ -209,16 +207,13 @@ impl Held for LeaseGrant {
         Some(self.lease.expires_ns.load(Ordering::Relaxed))
     }
 
-    fn release(self: Box<Self>) -> BoxFuture<'static, ReleaseOutcome> {
+    async fn release(self) -> ReleaseOutcome {
         self.renewal.abort();
-        async move {
-            // GETDEL deletes like DEL, and returns the owner.
-            match self.lease.manager.client.getdel::<Option<String>, _>(&self.lease.key).await {
-                Ok(Some(owner)) if owner != self.lease.owner => ReleaseOutcome::Foreign,
-                Ok(_) => ReleaseOutcome::Clean,
-                Err(_) => ReleaseOutcome::Unknown,
-            }
+        // GETDEL deletes like DEL, and returns the owner.
+        match self.lease.manager.client.getdel::<Option<String>, _>(&self.lease.key).await {
+            Ok(Some(owner)) if owner != self.lease.owner => ReleaseOutcome::Foreign,
+            Ok(_) => ReleaseOutcome::Clean,
+            Err(_) => ReleaseOutcome::Unknown,
         }
-        .boxed()
     }
 }

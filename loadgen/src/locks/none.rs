@@ -1,12 +1,11 @@
 //! No lock: every acquisition is granted at once. It shows what the checker can find.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, ready};
+use futures::future::ready;
 
-use super::{Acquisition, Driver, Held, Lock, Needs};
+use super::{Driver, Held, Job, Lock, Needs, NotGranted};
 use crate::checker::ReleaseOutcome;
 use crate::servers::Backend;
 
@@ -28,15 +27,17 @@ pub(crate) const NONE: Driver = Driver {
 struct NoLock;
 
 impl Lock for NoLock {
-    fn acquire<'a>(&'a self, _name: &'a str, _wait: Duration) -> BoxFuture<'a, Acquisition> {
-        ready(Ok(Box::new(NoGrant) as Box<dyn Held>)).boxed()
+    type Grant = NoGrant;
+
+    fn acquire(&self, _job: &Job) -> impl Future<Output = Result<NoGrant, NotGranted>> {
+        ready(Ok(NoGrant))
     }
 }
 
 struct NoGrant;
 
 impl Held for NoGrant {
-    fn release(self: Box<Self>) -> BoxFuture<'static, ReleaseOutcome> {
-        ready(ReleaseOutcome::Clean).boxed()
+    fn release(self) -> impl Future<Output = ReleaseOutcome> {
+        ready(ReleaseOutcome::Clean)
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::{Client, Config, NoTls};
 
 use super::poll::{Poller, request_timeout};
-use super::{Acquisition, Driver, Failure, Held, Lock, Needs, NotGranted, Setup, preflight};
+use super::{Driver, Failure, Held, Job, Lock, Needs, NotGranted, Setup, preflight};
 use crate::checker::ReleaseOutcome;
 use crate::servers::{Backend, ConnectError};
 use crate::system::clock::{duration_ns, now_ns, time_until};
@@ -129,15 +129,6 @@ impl Postgres {
         Ok(session.insert(new).clone())
     }
 
-    async fn acquire(&self, name: &str, wait: Duration) -> Acquisition {
-        let wait_end_ns = now_ns().saturating_add(duration_ns(wait));
-        let key = key(name);
-        let own = Arc::clone(locked(&self.names).entry(key).or_default());
-        let own = timeout(time_until(wait_end_ns), own.lock_owned()).await.map_err(|_| Failure::Held)?;
-        let session = self.poller.until(wait_end_ns, || self.attempt(key, wait_end_ns)).await?;
-        Ok(Box::new(PostgresGrant { session, key, _own: own }))
-    }
-
     /// Returns the session that has got the lock.
     async fn attempt(&self, key: i64, wait_end_ns: u64) -> Result<PostgresSession, NotGranted> {
         let opened = timeout(request_timeout(wait_end_ns), self.session()).await;
@@ -167,8 +158,15 @@ fn key(name: &str) -> i64 {
 }
 
 impl Lock for Postgres {
-    fn acquire<'a>(&'a self, name: &'a str, wait: Duration) -> BoxFuture<'a, Acquisition> {
-        self.acquire(name, wait).boxed()
+    type Grant = PostgresGrant;
+
+    async fn acquire(&self, job: &Job) -> Result<PostgresGrant, NotGranted> {
+        let wait_end_ns = now_ns().saturating_add(duration_ns(job.wait));
+        let key = key(&job.name);
+        let own = Arc::clone(locked(&self.names).entry(key).or_default());
+        let own = timeout(time_until(wait_end_ns), own.lock_owned()).await.map_err(|_| Failure::Held)?;
+        let session = self.poller.until(wait_end_ns, || self.attempt(key, wait_end_ns)).await?;
+        Ok(PostgresGrant { session, key, _own: own })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
@@ -187,24 +185,18 @@ impl Held for PostgresGrant {
         !*self.session.broken.borrow()
     }
 
-    fn lost(&self) -> BoxFuture<'static, ()> {
+    async fn lost(&self) {
         let mut broken = self.session.broken.clone();
-        async move {
-            // If the sender was dropped without a message, its runtime has ended.
-            if broken.wait_for(|broken| *broken).await.is_err() {
-                pending::<()>().await;
-            }
+        // If the sender was dropped without a message, its runtime has ended.
+        if broken.wait_for(|broken| *broken).await.is_err() {
+            pending::<()>().await;
         }
-        .boxed()
     }
 
-    fn release(self: Box<Self>) -> BoxFuture<'static, ReleaseOutcome> {
-        async move {
-            match self.session.ask("SELECT pg_advisory_unlock($1)", self.key, RELEASE_TIMEOUT).await {
-                Ok(_) => ReleaseOutcome::Clean,
-                Err(_) => ReleaseOutcome::Unknown,
-            }
+    async fn release(self) -> ReleaseOutcome {
+        match self.session.ask("SELECT pg_advisory_unlock($1)", self.key, RELEASE_TIMEOUT).await {
+            Ok(_) => ReleaseOutcome::Clean,
+            Err(_) => ReleaseOutcome::Unknown,
         }
-        .boxed()
     }
 }

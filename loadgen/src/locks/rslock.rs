@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use leasehold::settings::endpoint;
 use redis::{ConnectionAddr, IntoConnectionInfo as _, RedisConnectionInfo};
 use rslock::{LockError, LockGuard, LockManager};
@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::poll::Poller;
-use super::{Acquisition, Cause, Driver, Failure, Held, Lock, Needs, NotGranted, Setup, preflight};
+use super::{Cause, Driver, Failure, Held, Job, Lock, Needs, NotGranted, Setup, preflight};
 use crate::checker::ReleaseOutcome;
 use crate::servers::{Backend, ConnectError, connection, is_looked_up, without_password};
 use crate::system::clock::{duration_ns, now_ns};
@@ -95,15 +95,6 @@ impl Redlock {
         Ok(lock)
     }
 
-    async fn poll(&self, name: &str, wait: Duration) -> Acquisition {
-        let key = format!("redlock:{name}");
-        let wait_end_ns = now_ns().saturating_add(duration_ns(wait));
-        match self.poller.until(wait_end_ns, || self.attempt(&key)).await {
-            Ok(grant) => Ok(Box::new(grant)),
-            Err(NotGranted { failure, .. }) => Err(NotGranted { failure, causes: self.errors().await }),
-        }
-    }
-
     async fn attempt(&self, key: &str) -> Result<RedlockGrant, NotGranted> {
         // The crate returns the time that is left, without saying since when. This is the deadline that it means.
         let drift = self.ttl / 100 + Duration::from_millis(2);
@@ -166,8 +157,15 @@ fn client(url: &str) -> Result<redis::Client, ConnectError> {
 }
 
 impl Lock for Redlock {
-    fn acquire<'a>(&'a self, name: &'a str, wait: Duration) -> BoxFuture<'a, Acquisition> {
-        self.poll(name, wait).boxed()
+    type Grant = RedlockGrant;
+
+    async fn acquire(&self, job: &Job) -> Result<RedlockGrant, NotGranted> {
+        let key = format!("redlock:{}", job.name);
+        let wait_end_ns = now_ns().saturating_add(duration_ns(job.wait));
+        match self.poller.until(wait_end_ns, || self.attempt(&key)).await {
+            Ok(grant) => Ok(grant),
+            Err(NotGranted { failure, .. }) => Err(NotGranted { failure, causes: self.errors().await }),
+        }
     }
 }
 
@@ -185,9 +183,10 @@ impl Held for RedlockGrant {
         now_ns() < self.valid_until_ns
     }
 
-    fn release(self: Box<Self>) -> BoxFuture<'static, ReleaseOutcome> {
+    async fn release(self) -> ReleaseOutcome {
         // The release deletes only the holder's own key, and returns no result.
-        self.guard.release().map(|()| ReleaseOutcome::Clean).boxed()
+        self.guard.release().await;
+        ReleaseOutcome::Clean
     }
 }
 

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use leasehold::memory::MemoryServer;
 
 use super::poll::{Poller, request_timeout};
-use super::{Acquisition, Driver, Failure, Held, Lock, Needs, NotGranted, Setup, preflight};
+use super::{Driver, Failure, Held, Job, Lock, Needs, NotGranted, Setup, preflight};
 use crate::checker::ReleaseOutcome;
 use crate::servers::{Backend, ConnectError, connection};
 use crate::system::clock::{duration_ns, now_ns};
@@ -56,17 +56,6 @@ impl Setnx {
         let poller = Poller::new(setup);
         Ok(Self { server, node: setup.node, ttl: setup.ttl, grants: AtomicU64::new(0), poller })
     }
-
-    async fn poll(&self, name: &str, wait: Duration) -> Acquisition {
-        let key = format!("setnx:{name}");
-        // The unique value shows later whose key the plain delete has removed.
-        let owner = format!("{}-{}", self.node, self.grants.fetch_add(1, Ordering::Relaxed));
-        let wait_end_ns = now_ns().saturating_add(duration_ns(wait));
-        self.poller.until(wait_end_ns, || self.server.set_nx_px(&key, &owner, self.ttl, wait_end_ns)).await?;
-        // As in the tutorials, the deadline counts from the reply, but the server's from the request.
-        let valid_until_ns = now_ns().saturating_add(duration_ns(self.ttl));
-        Ok(Box::new(SetnxGrant { server: self.server.clone(), key, owner, valid_until_ns }))
-    }
 }
 
 impl SetnxServer {
@@ -100,8 +89,17 @@ impl SetnxServer {
 }
 
 impl Lock for Setnx {
-    fn acquire<'a>(&'a self, name: &'a str, wait: Duration) -> BoxFuture<'a, Acquisition> {
-        self.poll(name, wait).boxed()
+    type Grant = SetnxGrant;
+
+    async fn acquire(&self, job: &Job) -> Result<SetnxGrant, NotGranted> {
+        let key = format!("setnx:{}", job.name);
+        // The unique value shows later whose key the plain delete has removed.
+        let owner = format!("{}-{}", self.node, self.grants.fetch_add(1, Ordering::Relaxed));
+        let wait_end_ns = now_ns().saturating_add(duration_ns(job.wait));
+        self.poller.until(wait_end_ns, || self.server.set_nx_px(&key, &owner, self.ttl, wait_end_ns)).await?;
+        // As in the tutorials, the deadline counts from the reply, but the server's from the request.
+        let valid_until_ns = now_ns().saturating_add(duration_ns(self.ttl));
+        Ok(SetnxGrant { server: self.server.clone(), key, owner, valid_until_ns })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
@@ -127,14 +125,11 @@ impl Held for SetnxGrant {
         Some(self.valid_until_ns)
     }
 
-    fn release(self: Box<Self>) -> BoxFuture<'static, ReleaseOutcome> {
-        async move {
-            match self.server.del(&self.key).await {
-                Ok(Some(owner)) if owner != self.owner => ReleaseOutcome::Foreign,
-                Ok(_) => ReleaseOutcome::Clean,
-                Err(_) => ReleaseOutcome::Unknown,
-            }
+    async fn release(self) -> ReleaseOutcome {
+        match self.server.del(&self.key).await {
+            Ok(Some(owner)) if owner != self.owner => ReleaseOutcome::Foreign,
+            Ok(_) => ReleaseOutcome::Clean,
+            Err(_) => ReleaseOutcome::Unknown,
         }
-        .boxed()
     }
 }

@@ -5,12 +5,13 @@
 //!   `links`, `relay`: the fault proxies. `recorder`: records the workers' reports. `progress`, `metrics`: display
 //!   them.
 //! - `worker`: runs nodes. `gate`: pauses a worker that is a thread. `pacer`: releases arrivals. `node`:
-//!   acquires leases. `outbox`: sends reports.
+//!   acquires leases. `backlog`: queues a node's arrivals. `outbox`: sends reports.
 //! - `log`: a log that fails. `link`: the messages between coordinator and workers.
 //! - `usage`: measures the resources used. `round_trip`: measures a delayed link. `arguments`: the command line.
 //!   `summary`: turns the records into results.
 
 mod arguments;
+mod backlog;
 mod coordinator;
 mod gate;
 mod injector;

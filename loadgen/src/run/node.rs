@@ -1,25 +1,21 @@
 //! One node: acquires, holds and releases a lease for each of its arrivals, and those that it keeps throughout.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use tokio::sync::{Semaphore, mpsc};
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use crate::checker::{Event, FailedAcquisition, GrantRecord, grant_id};
 use crate::locks::{Client, Failure, Holding, Job};
 use crate::measure::{Phase, Probe};
 use crate::run::Plan;
+use crate::run::backlog::{Admission, Backlog, Turn};
 use crate::run::link::Report;
 use crate::run::outbox::{Call, Gone, Outbox};
 use crate::run::schedule::Arrival;
 use crate::scenario::Load;
 use crate::system::clock::{duration_ns, now_ns, sleep_until, time_until};
-
-/// The most concurrent acquisitions of a node. Further arrivals are queued, and count as sent late.
-const UNDER_WAY_MAX: usize = 1_024;
-/// The most queued arrivals. Further ones are counted, but not sent.
-pub(crate) const QUEUE_MAX: usize = 4_096;
+use crate::system::locked;
 
 /// The due time of what counts as no acquisition of the load. It lies outside the measured part of any run.
 const UNMEASURED_NS: u64 = u64::MAX;
@@ -28,43 +24,48 @@ pub(crate) struct Node {
     pub(crate) id: u32,
     pub(crate) plan: Arc<Plan>,
     pub(crate) start_ns: u64,
+    /// Whether faults pause this node.
+    pub(crate) paused: bool,
     pub(crate) lock: Arc<dyn Client>,
     pub(crate) probe: Probe,
     pub(crate) outbox: Arc<Outbox>,
+    pub(crate) backlog: Mutex<Backlog>,
 }
 
 impl Node {
-    /// Serves arrivals until there are no more, and returns when the last lease has ended.
-    pub(crate) async fn run(self, mut arrivals: mpsc::Receiver<Arrival>) {
-        let node = Arc::new(self);
-        let think = node.plan.load.think;
-        // A node that pauses after each release makes one acquisition at a time.
-        let slots = Arc::new(Semaphore::new(if think.is_zero() { UNDER_WAY_MAX } else { 1 }));
-        let mut under_way = JoinSet::new();
-        let (mut grants, stop) = (node.plan.load.kept, CancellationToken::new());
-        for number in 0..grants {
-            let (node, stop) = (Arc::clone(&node), stop.child_token());
-            under_way.spawn(async move { node.keep(number, stop).await.unwrap_or_default() });
+    /// Starts a task for each lease that the node keeps throughout, or until it is stopped.
+    pub(crate) fn start(self: &Arc<Self>, tasks: &TaskTracker, stop: &CancellationToken) {
+        for number in 0..self.plan.load.kept {
+            let (node, stop) = (Arc::clone(self), stop.child_token());
+            tasks.spawn(async move { node.keep(number, stop).await.unwrap_or_default() });
         }
-        while let Some(arrival) = arrivals.recv().await {
-            let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { return };
+    }
+
+    /// Serves an arrival that is due, in a task of its own, or as soon as one of the node's tasks is free.
+    pub(crate) fn offer(self: &Arc<Self>, arrival: Arrival, tasks: &TaskTracker) {
+        let admission = locked(&self.backlog).admit(arrival);
+        match admission {
+            Admission::Now(first) => drop(tasks.spawn(Arc::clone(self).serve_from(first))),
+            Admission::Queued => {}
+            Admission::NoRoom => self.probe.not_sent(self.start_ns.saturating_add(arrival.due_ns)),
+        }
+    }
+
+    /// Serves this arrival, and then those that are queued.
+    async fn serve_from(self: Arc<Self>, first: Turn) {
+        let (think, mut next) = (self.plan.load.think, Some(first));
+        while let Some(Turn { arrival, number }) = next {
             // Arrivals that are due while a node pauses must wait, and do not count as late.
             let ready_ns = if think.is_zero() { 0 } else { now_ns() };
-            let (node, grant_id) = (Arc::clone(&node), grant_id(node.id, grants));
             // An arrival may take two names.
-            grants += 2;
-            under_way.spawn(async move {
-                // If the coordinator has gone, the worker is about to end.
-                node.serve(arrival, grant_id, ready_ns).await.unwrap_or_default();
-                if !think.is_zero() {
-                    sleep_until(now_ns().saturating_add(duration_ns(think))).await;
-                }
-                drop(slot);
-            });
-            while under_way.try_join_next().is_some() {}
+            let grant_id = grant_id(self.id, self.plan.load.kept + 2 * number);
+            // If the coordinator has gone, the worker is about to end.
+            self.serve(arrival, grant_id, ready_ns).await.unwrap_or_default();
+            if !think.is_zero() {
+                sleep_until(now_ns().saturating_add(duration_ns(think))).await;
+            }
+            next = locked(&self.backlog).finish();
         }
-        stop.cancel();
-        while under_way.join_next().await.is_some() {}
     }
 
     /// Takes one of the node's kept leases when the run starts, and holds it until the run ends or is stopped.
@@ -73,7 +74,14 @@ impl Node {
         let key = keys + self.id * kept + number;
         sleep_until(self.start_ns).await;
         let hold = time_until(self.start_ns + self.plan.load.length_ns());
-        let job = Job { name: self.plan.name(key), second_name: None, wait, hold, stop: Some(stop) };
+        let job = Job {
+            name: self.plan.name(key),
+            second_name: None,
+            wait,
+            hold,
+            may_be_paused: self.paused,
+            stop: Some(stop),
+        };
         self.work(&job, self.outbox.call(), key, None, grant_id(self.id, number), UNMEASURED_NS).await
     }
 
@@ -89,7 +97,14 @@ impl Node {
             u32::try_from(grant_id / 2 * 37 % 100).is_ok_and(|turn| f64::from(turn) < pairs * 100.0);
         let second = second.filter(|&key| is_pair && key != arrival.key && self.plan.lock.takes_pairs);
         let name = |key| self.plan.name(key);
-        let job = Job { name: name(arrival.key), second_name: second.map(name), wait, hold, stop: None };
+        let job = Job {
+            name: name(arrival.key),
+            second_name: second.map(name),
+            wait,
+            hold,
+            may_be_paused: self.paused,
+            stop: None,
+        };
         self.work(&job, call, arrival.key, second, grant_id, due_ns).await
     }
 

@@ -1,8 +1,5 @@
 //! Releases arrivals when they are due.
 
-use std::collections::HashMap;
-
-use tokio::sync::mpsc;
 use tokio::task::yield_now;
 
 use crate::run::schedule::Arrival;
@@ -26,20 +23,18 @@ fn spacing_ns(rate_per_s: f64) -> u64 {
     (((rate_per_s - from_per_s) / (to_per_s - from_per_s)).clamp(0.0, 1.0) * SPACING_NS_MAX) as u64
 }
 
-/// Passes each arrival to its node at `start_ns` plus its due time. Late arrivals are released at once, and
-/// keep their due times. If the node's queue is full, the arrival is passed to `not_sent`.
+/// Passes each arrival to `offer` at `start_ns` plus its due time. Late arrivals are released at once, and
+/// keep their due times.
 ///
 /// `rate_at` gives this machine's arrivals per second at a due time.
 pub(crate) async fn release(
     arrivals: impl Iterator<Item = Arrival>,
     start_ns: u64,
     rate_at: impl Fn(u64) -> f64,
-    nodes: &HashMap<u32, mpsc::Sender<Arrival>>,
-    not_sent: impl Fn(Arrival),
+    mut offer: impl FnMut(Arrival),
 ) {
     let (mut spin_ns, mut adjust_at_ns) = (SPIN_NS, 0);
     for arrival in arrivals {
-        let Some(node) = nodes.get(&arrival.node) else { continue };
         if arrival.due_ns >= adjust_at_ns {
             let spacing_ns = spacing_ns(rate_at(arrival.due_ns));
             merge_sleeps(spacing_ns);
@@ -51,15 +46,13 @@ pub(crate) async fn release(
         while now_ns() < due_ns {
             yield_now().await;
         }
-        if node.try_send(arrival).is_err() {
-            not_sent(arrival);
-        }
+        offer(arrival);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
+    use futures::FutureExt;
 
     use super::*;
 
@@ -69,22 +62,13 @@ mod tests {
 
     #[tokio::test]
     async fn no_arrival_is_released_before_its_time() {
-        let (queue, mut released_to) = mpsc::channel::<Arrival>(300);
         let start_ns = now_ns() + 1_000_000;
-        let watcher = tokio::spawn(async move {
-            let mut early = 0;
-            while let Some(arrival) = released_to.recv().await {
-                early += u32::from(now_ns() < start_ns + arrival.due_ns);
-            }
-            early
-        });
-        let nodes = HashMap::from([(0, queue)]);
         // The second half has merged timers.
         let rate_at = |due_ns| if due_ns < ADJUST_EVERY_NS { 500.0 } else { 12_000.0 };
-        release(arrivals(300, 700_000), start_ns, rate_at, &nodes, |_| panic!("there is room")).await;
-        assert!(now_ns() >= start_ns + 299 * 700_000);
-        drop(nodes);
-        assert_eq!(watcher.await.expect("the watcher lives"), 0);
+        let mut in_time = 0;
+        let offer = |arrival: Arrival| in_time += u32::from(now_ns() >= start_ns + arrival.due_ns);
+        release(arrivals(300, 700_000), start_ns, rate_at, offer).await;
+        assert_eq!(in_time, 300);
     }
 
     #[test]
@@ -96,22 +80,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_overdue_goes_out_at_once_and_what_finds_no_room_is_counted() {
-        let (queue, mut released_to) = mpsc::channel(3);
-        let nodes = HashMap::from([(0, queue)]);
-        let refused = Cell::new(0);
-        let an_hour_ago_ns = now_ns().saturating_sub(3_600_000_000_000);
-        release(
-            arrivals(5, 1_000_000_000),
-            an_hour_ago_ns,
-            |_| 1.0,
-            &nodes,
-            |_| refused.set(refused.get() + 1),
-        )
-        .await;
-        assert_eq!(refused.get(), 2);
-        let due: Vec<u64> =
-            std::iter::from_fn(|| released_to.try_recv().ok()).map(|arrival| arrival.due_ns).collect();
+    async fn what_is_overdue_goes_out_at_once() {
+        let (an_hour_ago_ns, mut due) = (now_ns().saturating_sub(3_600_000_000_000), Vec::new());
+        let releasing =
+            release(arrivals(3, 1_000_000_000), an_hour_ago_ns, |_| 1.0, |arrival| due.push(arrival.due_ns));
+        releasing.now_or_never().expect("it does not wait");
         assert_eq!(due, [0, 1_000_000_000, 2_000_000_000], "in order, with the times they were meant for");
     }
 }

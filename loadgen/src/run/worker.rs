@@ -1,6 +1,6 @@
 //! A worker runs some of a run's nodes, in a separate process, or in a thread if the endpoints are in memory.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::num::NonZero;
 use std::os::fd::AsFd;
@@ -15,17 +15,19 @@ use futures::{FutureExt, StreamExt};
 use leasehold::memory::MemoryEndpoints;
 use rustix::process::{Signal, getpid, kill_process_group};
 use tokio::runtime;
-use tokio::sync::mpsc;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use crate::locks::{Cause, Client, Setup};
 use crate::measure::Probe;
 use crate::run::Plan;
+use crate::run::backlog::Backlog;
 use crate::run::gate::Gate;
 use crate::run::link::{Frames, Order, Report, WorkerProgress, WorkerUsage, decode, frames, receive, send};
 use crate::run::log;
-use crate::run::node::{Node, QUEUE_MAX};
+use crate::run::node::Node;
 use crate::run::outbox::{Outbox, post};
 use crate::run::pacer::release;
 use crate::run::schedule::{Arrival, Schedule};
@@ -161,17 +163,10 @@ impl WorkerRun {
         let outbox = Arc::new(outbox);
         let posting = tokio::spawn(post(queue, sink));
 
-        let (mut nodes, queues) = self.start_nodes(&outbox);
-        let schedule = Schedule::new(&self.plan).map_err(io::Error::other)?;
-        let (start_ns, probe, plan) = (self.start_ns, self.probe.clone(), Arc::clone(&self.plan));
-        let kept_until_ns = if self.plan.load.kept > 0 { start_ns + self.plan.load.length_ns() } else { 0 };
-        // When this task ends, it closes the queues, and the nodes end.
-        let pacing = tokio::spawn(async move {
-            let not_sent = |arrival: Arrival| probe.not_sent(start_ns.saturating_add(arrival.due_ns));
-            release(schedule, start_ns, |due_ns| plan.offered_per_s(due_ns), &queues, not_sent).await;
-            sleep_until(kept_until_ns).await;
-        });
-        let Some(not_voting) = self.wait(&mut nodes, orders, &outbox, &pacing).await? else { return Ok(()) };
+        let tasks = TaskTracker::new();
+        let pacing = self.start(&outbox, &tasks)?;
+        tasks.close();
+        let Some(not_voting) = self.wait(&tasks, orders, &outbox, &pacing).await? else { return Ok(()) };
         // The system forgets what a program has used when it ends.
         let usage = Used::now(&self.plan).since(used_before);
         join_all(self.locks.iter().map(|(_, lock)| lock.close())).await;
@@ -185,30 +180,41 @@ impl WorkerRun {
         posting.await?
     }
 
-    fn start_nodes(&self, outbox: &Arc<Outbox>) -> (JoinSet<()>, HashMap<u32, mpsc::Sender<Arrival>>) {
-        let mut nodes = JoinSet::new();
-        let mut queues = HashMap::new();
+    /// Starts the nodes, and the task that releases their arrivals. The kept leases end with that task.
+    fn start(&self, outbox: &Arc<Outbox>, tasks: &TaskTracker) -> io::Result<JoinHandle<()>> {
+        let schedule = Schedule::new(&self.plan).map_err(io::Error::other)?;
+        let (start_ns, plan, stop) = (self.start_ns, Arc::clone(&self.plan), CancellationToken::new());
+        let mut nodes = BTreeMap::new();
         for (id, lock) in self.locks.iter().cloned() {
-            let (queue, arrivals) = mpsc::channel(QUEUE_MAX);
-            queues.insert(id, queue);
-            let node = Node {
+            let node = Arc::new(Node {
                 id,
-                plan: Arc::clone(&self.plan),
-                start_ns: self.start_ns,
+                plan: Arc::clone(&plan),
+                start_ns,
+                paused: self.paused,
                 lock,
                 probe: self.probe.clone(),
                 outbox: Arc::clone(outbox),
-            };
-            nodes.spawn(node.run(arrivals));
+                backlog: Backlog::new(plan.load.think).into(),
+            });
+            node.start(tasks, &stop);
+            nodes.insert(id, node);
         }
-        (nodes, queues)
+        let kept_until_ns = if plan.load.kept > 0 { start_ns + plan.load.length_ns() } else { 0 };
+        let (stop, serving) = (stop.drop_guard(), tasks.clone());
+        Ok(tasks.spawn(async move {
+            let own = schedule.filter(|arrival| nodes.contains_key(&arrival.node));
+            let offer = |arrival: Arrival| nodes[&arrival.node].offer(arrival, &serving);
+            release(own, start_ns, |due_ns| plan.offered_per_s(due_ns), offer).await;
+            sleep_until(kept_until_ns).await;
+            drop(stop);
+        }))
     }
 
-    /// Sends reports and handles orders until the last node has finished. Returns the changes of votes that
+    /// Sends reports and handles orders until the last task has finished. Returns the changes of votes that
     /// remain to be reported, or `None` if the coordinator ended first.
     async fn wait(
         &self,
-        nodes: &mut JoinSet<()>,
+        tasks: &TaskTracker,
         mut orders: SplitStream<Frames>,
         outbox: &Outbox,
         pacing: &JoinHandle<()>,
@@ -240,10 +246,7 @@ impl WorkerRun {
                         changes.push((now_ns(), now));
                     }
                 }
-                ended = nodes.join_next() => match ended {
-                    Some(ended) => ended?,
-                    None => return Ok(Some(changes)),
-                },
+                () = tasks.wait() => return Ok(Some(changes)),
             }
         }
     }

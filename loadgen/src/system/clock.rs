@@ -55,8 +55,10 @@ pub(crate) fn sleep_on_this_runtime() {
 }
 
 /// Sleeps until a time on the machine-wide clock, with a precision of microseconds.
-pub(crate) async fn sleep_until(end_ns: u64) {
-    alarm().sleep_until(Instant::now() + time_until(end_ns)).await;
+pub(crate) fn sleep_until(end_ns: u64) -> impl Future<Output = ()> + Unpin {
+    // In this order, a pause between the two readings cannot make the sleep end early.
+    let left = time_until(end_ns);
+    alarm().sleep_until(Instant::now() + left)
 }
 
 /// Lets all sleeps of this process end up to `spacing_ns` late, so that they share wake-ups.

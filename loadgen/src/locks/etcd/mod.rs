@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::poll::Poller;
-use super::{Acquisition, Driver, Failure, Held, Lock, Needs, NotGranted, Setup, preflight};
+use super::{Driver, Failure, Held, Job, Lock, Needs, NotGranted, Setup, preflight};
 use crate::checker::ReleaseOutcome;
 use crate::measure::{Phase, Probe};
 use crate::servers::{Backend, ConnectError};
@@ -164,12 +164,6 @@ impl Etcd {
         Ok(Arc::clone(session.insert(EtcdSession::open(&self.api, self.ttl, &self.probe).await?)))
     }
 
-    async fn acquire(&self, name: &str, wait: Duration) -> Acquisition {
-        let wait_end_ns = now_ns().saturating_add(duration_ns(wait));
-        // The next attempt uses another member, or another session.
-        Ok(Box::new(self.poller.until(wait_end_ns, || self.attempt(name, wait_end_ns)).await?))
-    }
-
     fn failed(&self, failure: Failure, error: &ApiError) -> NotGranted {
         failure.because(self.api.last_failed(), error.to_string())
     }
@@ -218,8 +212,12 @@ impl Etcd {
 }
 
 impl Lock for Etcd {
-    fn acquire<'a>(&'a self, name: &'a str, wait: Duration) -> BoxFuture<'a, Acquisition> {
-        self.acquire(name, wait).boxed()
+    type Grant = EtcdGrant;
+
+    async fn acquire(&self, job: &Job) -> Result<EtcdGrant, NotGranted> {
+        let wait_end_ns = now_ns().saturating_add(duration_ns(job.wait));
+        // The next attempt uses another member, or another session.
+        self.poller.until(wait_end_ns, || self.attempt(&job.name, wait_end_ns)).await
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
@@ -246,34 +244,28 @@ impl Held for EtcdGrant {
         !self.session.is_over()
     }
 
-    fn lost(&self) -> BoxFuture<'static, ()> {
+    async fn lost(&self) {
         let mut deadline_ns = self.session.deadline_ns.subscribe();
-        async move {
-            loop {
-                let until_ns = *deadline_ns.borrow_and_update();
-                if until_ns <= now_ns() {
-                    return;
-                }
-                tokio::select! {
-                    () = sleep(time_until(until_ns)) => {}
-                    changed = deadline_ns.changed() => if changed.is_err() { return },
-                }
+        loop {
+            let until_ns = *deadline_ns.borrow_and_update();
+            if until_ns <= now_ns() {
+                return;
+            }
+            tokio::select! {
+                () = sleep(time_until(until_ns)) => {}
+                changed = deadline_ns.changed() => if changed.is_err() { return },
             }
         }
-        .boxed()
     }
 
-    fn release(self: Box<Self>) -> BoxFuture<'static, ReleaseOutcome> {
-        async move {
-            match self.session.api.delete(&self.key).await {
-                Ok(()) => ReleaseOutcome::Clean,
-                Err(_) => {
-                    self.session.retire();
-                    ReleaseOutcome::Unknown
-                }
+    async fn release(self) -> ReleaseOutcome {
+        match self.session.api.delete(&self.key).await {
+            Ok(()) => ReleaseOutcome::Clean,
+            Err(_) => {
+                self.session.retire();
+                ReleaseOutcome::Unknown
             }
         }
-        .boxed()
     }
 }
 

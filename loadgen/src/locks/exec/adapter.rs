@@ -33,7 +33,7 @@ pub(crate) async fn adapt(lock: Driver) -> Result<(), Error> {
             Request::Acquire { id, name, wait_ms, hold_us } => {
                 let client = Arc::clone(client.as_ref().ok_or("the first request must be `hello`")?);
                 let (wait, hold) = (Duration::from_millis(wait_ms), Duration::from_micros(hold_us));
-                let job = Job { name, second_name: None, wait, hold, stop: None };
+                let job = Job { name, second_name: None, wait, hold, may_be_paused: true, stop: None };
                 tokio::spawn(async move { print(&serve(&*client, id, &job).await) });
             }
         }

@@ -16,7 +16,7 @@ use leasehold::{
     Observer, ReleaseError, RenewalReport, settings,
 };
 
-use super::{Acquisition, Cause, Driver, Failure, Held, Lock, Needs, NotGranted, Setup};
+use super::{Cause, Driver, Failure, Held, Job, Lock, Needs, NotGranted, Setup};
 use crate::checker::ReleaseOutcome;
 use crate::measure::{Phase, Probe};
 use crate::servers::{Backend, ConnectError, is_looked_up, variable};
@@ -83,27 +83,6 @@ impl Quorum {
         client.connected(CONNECT_TIMEOUT).await.map_err(ConnectError::of)?;
         Ok(Self { client, is_looked_up: endpoints.iter().any(|url| is_looked_up(url)), probe })
     }
-
-    async fn request(&self, request: LeaseRequest) -> Acquisition {
-        let (failure, endpoints) = match request.acquire().await {
-            Ok(lease) => return Ok(Box::new(QuorumGrant(lease))),
-            Err(AcquireError::Held { .. }) => return Err(Failure::Held.into()),
-            Err(AcquireError::NoQuorum { endpoints, .. }) => (Failure::NoQuorum, endpoints),
-            Err(AcquireError::ValidityExhausted { endpoints, .. }) => (Failure::ValidityExhausted, endpoints),
-            Err(_) => return Err(Failure::Refused.into()),
-        };
-        let endpoints = (0..).zip(endpoints.0).zip(self.client.endpoints());
-        let refusals = endpoints.filter(|((_, vote), _)| vote.reason != "granted");
-        let causes = refusals.map(|((endpoint, vote), status)| {
-            // Leave the time out, so that equal causes are counted together.
-            let reason = match status.state {
-                EndpointState::Quarantined { reason, .. } => format!("in quarantine: {reason}"),
-                _ => vote.reason,
-            };
-            Cause { endpoint, reason }
-        });
-        Err(NotGranted { failure, causes: causes.collect() })
-    }
 }
 
 /// Replaces the address by `localhost` on every second node, because users do not always write it in the same
@@ -136,12 +115,28 @@ fn builder(setup: &Setup, endpoints: &[String]) -> Result<ClientBuilder, Connect
 }
 
 impl Lock for Quorum {
-    fn acquire<'a>(&'a self, name: &'a str, wait: Duration) -> BoxFuture<'a, Acquisition> {
-        self.request(self.client.lease(name).wait(wait)).boxed()
-    }
+    type Grant = QuorumGrant;
 
-    fn acquire_pair<'a>(&'a self, names: [&'a str; 2], wait: Duration) -> BoxFuture<'a, Acquisition> {
-        self.request(self.client.lease(names[0]).and(names[1]).wait(wait)).boxed()
+    async fn acquire(&self, job: &Job) -> Result<QuorumGrant, NotGranted> {
+        let request = job.second_name.iter().fold(self.client.lease(&job.name), LeaseRequest::and);
+        let (failure, endpoints) = match request.wait(job.wait).acquire().await {
+            Ok(lease) => return Ok(QuorumGrant(lease)),
+            Err(AcquireError::Held { .. }) => return Err(Failure::Held.into()),
+            Err(AcquireError::NoQuorum { endpoints, .. }) => (Failure::NoQuorum, endpoints),
+            Err(AcquireError::ValidityExhausted { endpoints, .. }) => (Failure::ValidityExhausted, endpoints),
+            Err(_) => return Err(Failure::Refused.into()),
+        };
+        let endpoints = (0..).zip(endpoints.0).zip(self.client.endpoints());
+        let refusals = endpoints.filter(|((_, vote), _)| vote.reason != "granted");
+        let causes = refusals.map(|((endpoint, vote), status)| {
+            // Leave the time out, so that equal causes are counted together.
+            let reason = match status.state {
+                EndpointState::Quarantined { reason, .. } => format!("in quarantine: {reason}"),
+                _ => vote.reason,
+            };
+            Cause { endpoint, reason }
+        });
+        Err(NotGranted { failure, causes: causes.collect() })
     }
 
     fn not_voting(&self) -> Vec<Cause> {
@@ -190,19 +185,16 @@ impl Held for QuorumGrant {
         self.0.is_valid()
     }
 
-    fn lost(&self) -> BoxFuture<'static, ()> {
-        self.0.lost().map(drop).boxed()
+    async fn lost(&self) {
+        self.0.lost().await;
     }
 
-    fn release(self: Box<Self>) -> BoxFuture<'static, ReleaseOutcome> {
-        async move {
-            match self.0.release().await {
-                // A lost lease left nothing to remove, and the library removes only its own locks.
-                Ok(()) | Err(ReleaseError::Lost { .. }) => ReleaseOutcome::Clean,
-                Err(_) => ReleaseOutcome::Unknown,
-            }
+    async fn release(self) -> ReleaseOutcome {
+        match self.0.release().await {
+            // A lost lease left nothing to remove, and the library removes only its own locks.
+            Ok(()) | Err(ReleaseError::Lost { .. }) => ReleaseOutcome::Clean,
+            Err(_) => ReleaseOutcome::Unknown,
         }
-        .boxed()
     }
 }
 

@@ -14,9 +14,9 @@ use futures::future::BoxFuture;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
-use super::{LEASEHOLD, Quorum, builder};
+use super::{LEASEHOLD, Quorum, QuorumGrant, builder};
 use crate::checker::ReleaseOutcome;
-use crate::locks::{Acquisition, Driver, Held, Lock, Setup};
+use crate::locks::{Driver, Held, Job, Lock, NotGranted, Setup};
 use crate::servers::{ConnectError, connection};
 use crate::system::clock::duration_ns;
 
@@ -132,19 +132,6 @@ impl Mutated {
         Ok(Self { mutation, right, servers, forgetting, grants: AtomicU64::new(0), last_token })
     }
 
-    async fn acquire(&self, name: &str, wait: Duration) -> Acquisition {
-        let right = self.right.acquire(name, wait).await?;
-        let token = right.token().map(|token| self.token(token));
-        let key = format!("lh:lock:{name}");
-        Ok(Box::new(MutatedGrant {
-            mutation: self.mutation,
-            right,
-            token,
-            key,
-            servers: self.servers.clone(),
-        }))
-    }
-
     fn token(&self, right: u64) -> u64 {
         let nth = self.grants.fetch_add(1, Ordering::Relaxed);
         let before = self.last_token.swap(right, Ordering::Relaxed);
@@ -178,8 +165,13 @@ async fn delete_everywhere(servers: &[Client], key: &str) {
 }
 
 impl Lock for Mutated {
-    fn acquire<'a>(&'a self, name: &'a str, wait: Duration) -> BoxFuture<'a, Acquisition> {
-        self.acquire(name, wait).boxed()
+    type Grant = MutatedGrant;
+
+    async fn acquire(&self, job: &Job) -> Result<MutatedGrant, NotGranted> {
+        let right = self.right.acquire(job).await?;
+        let token = right.token().map(|token| self.token(token));
+        let key = format!("lh:lock:{}", job.name);
+        Ok(MutatedGrant { mutation: self.mutation, right, token, key, servers: self.servers.clone() })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
@@ -199,7 +191,7 @@ impl Lock for Mutated {
 
 struct MutatedGrant {
     mutation: Mutation,
-    right: Box<dyn Held>,
+    right: QuorumGrant,
     token: Option<u64>,
     key: String,
     servers: Vec<Client>,
@@ -220,20 +212,17 @@ impl Held for MutatedGrant {
         self.mutation == Mutation::ValidityOff || self.right.is_valid()
     }
 
-    fn lost(&self) -> BoxFuture<'static, ()> {
-        if self.mutation == Mutation::ValidityOff { pending().boxed() } else { self.right.lost() }
+    async fn lost(&self) {
+        if self.mutation == Mutation::ValidityOff { pending().await } else { self.right.lost().await }
     }
 
-    fn release(self: Box<Self>) -> BoxFuture<'static, ReleaseOutcome> {
-        let Self { mutation, right, key, servers, .. } = *self;
-        async move {
-            let outcome = right.release().await;
-            if mutation == Mutation::ReleaseWithoutOwnership {
-                sleep(DELETE_DELAY).await;
-                delete_everywhere(&servers, &key).await;
-            }
-            outcome
+    async fn release(self) -> ReleaseOutcome {
+        let Self { mutation, right, key, servers, .. } = self;
+        let outcome = right.release().await;
+        if mutation == Mutation::ReleaseWithoutOwnership {
+            sleep(DELETE_DELAY).await;
+            delete_everywhere(&servers, &key).await;
         }
-        .boxed()
+        outcome
     }
 }
