@@ -1,9 +1,11 @@
 //! Releases arrivals when they are due.
 
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::yield_now;
 
 use crate::run::schedule::Arrival;
 use crate::system::clock::{merge_sleeps, now_ns, sleep_until};
+use crate::system::process::wait_for_turns;
 
 /// How late sleeps typically end. This last part is spent in a busy loop; a longer one would take a core away
 /// from the servers.
@@ -23,6 +25,12 @@ fn spacing_ns(rate_per_s: f64) -> u64 {
     (((rate_per_s - from_per_s) / (to_per_s - from_per_s)).clamp(0.0, 1.0) * SPACING_NS_MAX) as u64
 }
 
+/// Whether the nodes have one thread, and the lock runs on others.
+fn has_own_thread() -> bool {
+    let runtime = Handle::current();
+    runtime.runtime_flavor() == RuntimeFlavor::MultiThread && runtime.metrics().num_workers() == 1
+}
+
 /// Passes each arrival to `offer` at `start_ns` plus its due time. Late arrivals are released at once, and
 /// keep their due times.
 ///
@@ -38,6 +46,11 @@ pub(crate) async fn release(
         if arrival.due_ns >= adjust_at_ns {
             let spacing_ns = spacing_ns(rate_at(arrival.due_ns));
             merge_sleeps(spacing_ns);
+            // Thousands of interruptions a second slow the lock's thread down, and gain an arrival nothing: it needs
+            // that thread next.
+            if has_own_thread() {
+                wait_for_turns(spacing_ns > 0);
+            }
             spin_ns = SPIN_NS.saturating_sub(spacing_ns);
             adjust_at_ns = arrival.due_ns + ADJUST_EVERY_NS;
         }
@@ -69,6 +82,28 @@ mod tests {
         let offer = |arrival: Arrival| in_time += u32::from(now_ns() >= start_ns + arrival.due_ns);
         release(arrivals(300, 700_000), start_ns, rate_at, offer).await;
         assert_eq!(in_time, 300);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn only_a_thread_that_runs_no_lock_waits_for_its_turn_and_only_at_high_rates() {
+        let waits = || {
+            let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+            // The policy is the 41st field.
+            stat.rsplit_once(')').unwrap().1.split_whitespace().nth(38).unwrap()
+                == libc::SCHED_BATCH.to_string()
+        };
+        for (threads, expected) in [(1, [false, true, false]), (2, [false; 3])] {
+            let runtime =
+                tokio::runtime::Builder::new_multi_thread().worker_threads(threads).build().unwrap();
+            let pacing = runtime.spawn(async move {
+                let (mut seen, rate_at) =
+                    (Vec::new(), |due_ns| if due_ns == ADJUST_EVERY_NS { 6_000.0 } else { 500.0 });
+                release(arrivals(3, ADJUST_EVERY_NS), 0, rate_at, |_| seen.push(waits())).await;
+                seen
+            });
+            assert_eq!(runtime.block_on(pacing).unwrap(), expected);
+        }
     }
 
     #[test]

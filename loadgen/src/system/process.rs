@@ -117,12 +117,24 @@ pub(crate) fn allow_open_files(needed: u64) -> Result<(), String> {
 /// the privilege (root, or an `rtprio` limit). Threads and processes that it starts have the normal priority.
 #[cfg(target_os = "linux")]
 pub(crate) fn raise_priority() -> bool {
-    let lowest = libc::sched_param { sched_priority: 1 };
-    let policy = libc::SCHED_FIFO | libc::SCHED_RESET_ON_FORK;
+    set_policy(libc::SCHED_FIFO | libc::SCHED_RESET_ON_FORK, 1)
+}
+
+/// Sets whether this thread, when it wakes and no core is free, waits for its turn instead of interrupting another
+/// thread. Its share of the processor time stays the same.
+#[cfg(target_os = "linux")]
+pub(crate) fn wait_for_turns(waits: bool) {
+    // A refusal costs only some speed.
+    set_policy(if waits { libc::SCHED_BATCH } else { libc::SCHED_OTHER }, 0);
+}
+
+#[cfg(target_os = "linux")]
+fn set_policy(policy: libc::c_int, sched_priority: libc::c_int) -> bool {
+    let parameter = libc::sched_param { sched_priority };
     #[expect(unsafe_code, reason = "rustix does not have this call")]
     // SAFETY: the system reads one `sched_param` from a reference that outlives the call, and keeps none of
     // it; zero is the calling thread. No memory of this program is written.
-    let refused = unsafe { libc::sched_setscheduler(0, policy, &raw const lowest) };
+    let refused = unsafe { libc::sched_setscheduler(0, policy, &raw const parameter) };
     refused == 0
 }
 
@@ -130,6 +142,9 @@ pub(crate) fn raise_priority() -> bool {
 pub(crate) fn raise_priority() -> bool {
     false
 }
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn wait_for_turns(_waits: bool) {}
 
 /// Signals that end a run early. While this value exists, they do not end the process by themselves.
 #[derive(Debug)]
