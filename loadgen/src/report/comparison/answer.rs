@@ -27,7 +27,8 @@ fn answer(before: &Group<'_>, after: &Group<'_>) -> String {
     // Speed is worth nothing then.
     let safety = after.is_unsafe().then(|| "NOT safe".to_owned());
     let parts = [safety, Some(speed(before, after)), ranges(before, after), changed(before, after)];
-    let busy = may_be_the_machine(before, after).then(|| machine(before, after));
+    let is_compared = p99_us(before).is_some() && p99_us(after).is_some();
+    let busy = (is_compared && may_be_the_machine(before, after)).then(|| machine(before, after));
     format!("{}: {}", after.name, parts.into_iter().flatten().chain(busy).collect::<Vec<_>>().join("; "))
 }
 
@@ -38,7 +39,9 @@ fn p99_us(group: &Group<'_>) -> Option<f64> {
 fn speed(before: &Group<'_>, after: &Group<'_>) -> String {
     let name = &before.name;
     let Some((from_us, to_us)) = p99_us(before).zip(p99_us(after)) else {
-        return format!("too few acquisitions to compare p99 with that of {name}");
+        return format!(
+            "too few acquisitions to compare p99 with that of {name}, so give a longer --duration"
+        );
     };
     let factor = to_us / from_us;
     let digits = match factor {

@@ -104,3 +104,17 @@ fn any_number_of_groups_fits_a_terminal_with_one_warning_each_and_three_doubts()
         );
     }
 }
+
+#[test]
+fn without_a_p99_the_line_has_a_remedy_and_does_not_judge_the_machine() {
+    let (mut before, mut after) = (runs(&BEFORE_US), runs(&BEFORE_US));
+    for run in &mut after {
+        (run.latency_us.acquire.p99, run.latency_us.acquire_of_sent) = (None, None);
+    }
+    for run in before.iter_mut().chain(&mut after) {
+        run.usage.others_share = Some(0.6);
+    }
+    let expected =
+        "after: too few acquisitions to compare p99 with that of before, so give a longer --duration";
+    assert_eq!(answer(&before, &after), expected);
+}
