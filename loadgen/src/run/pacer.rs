@@ -90,8 +90,7 @@ mod tests {
         let waits = || {
             let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
             // The policy is the 41st field.
-            stat.rsplit_once(')').unwrap().1.split_whitespace().nth(38).unwrap()
-                == libc::SCHED_BATCH.to_string()
+            crate::system::process::sum_of_fields(&stat, 41..=41).unwrap() == libc::SCHED_BATCH as u64
         };
         for (threads, expected) in [(1, [false, true, false]), (2, [false; 3])] {
             let runtime =

@@ -71,7 +71,7 @@ fn process_ticks(stat: &str) -> Option<u64> {
 }
 
 /// The name in field 2 may contain spaces and parentheses.
-fn sum_of_fields(stat: &str, numbers: RangeInclusive<usize>) -> Option<u64> {
+pub(crate) fn sum_of_fields(stat: &str, numbers: RangeInclusive<usize>) -> Option<u64> {
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     fields.get(numbers.start() - 3..=numbers.end() - 3)?.iter().map(|field| field.parse::<u64>().ok()).sum()
 }
