@@ -39,7 +39,8 @@ Environment of COMMAND:
 
 TIME is in seconds, or has a unit: 500ms, 30s, 5m, 2h, 1d.
 
-On Linux, all processes that COMMAND starts end with the lease, except daemons: those leave its session.
+On Linux, all processes that COMMAND starts end with the lease, except daemons: those leave its session. \
+Work that COMMAND hands to Docker, systemd or another machine goes on.
 
 If this whole machine is paused, nothing on it can stop COMMAND in time. So send the token \
 along with every write, and let the receiver reject tokens smaller than one it has already seen.
