@@ -84,7 +84,8 @@ crashes: ## End and stop a paying process at each of its steps, then break six r
 	@$(WITH) redis postgresql -- "$(TARGET)/release/payments" points
 
 alerts: ## Cause 11 of the 16 alerts on a real Prometheus, each by its fault, in two minutes
-	@$(WITH) redis prometheus -- cargo run --locked --quiet -p leasehold-payments -- alerts
+	@cargo build --release --locked -p leasehold-payments
+	@$(WITH) redis prometheus -- "$(TARGET)/release/payments" alerts
 
 # How long `make chaos` goes on.
 CHAOS_TIME ?= 5m
