@@ -43,6 +43,8 @@ pub enum Situation {
     OldPrimaryLeavesEarlierSet,
     /// An old primary returns with a set that the others do not know, so an operator moves the set.
     OldPrimaryOfUnknownSet,
+    /// Two waiters have the lock on a minority each, and a leftover lock blocks another endpoint. One must give way.
+    WaitersTie,
 }
 
 impl Situation {
@@ -50,6 +52,7 @@ impl Situation {
     const fn bias(self) -> Option<Bias> {
         match self {
             Self::SecondSet | Self::TwoSetsVote => Some(Bias::SharedServerEmptied),
+            Self::WaitersTie => Some(Bias::QueuesDiffer),
             _ => None,
         }
     }

@@ -1,8 +1,10 @@
 //! Runs a fixed range of seeds, and the saved plans.
 #![allow(missing_docs, reason = "a test")]
 
+use std::collections::BTreeSet;
+
 use leasehold_sim::plan::{Assumptions, Bias, FaultKind, Plan};
-use leasehold_sim::situation::SavedPlan;
+use leasehold_sim::situation::{SavedPlan, Situation};
 use leasehold_sim::swarm::Swarm;
 use leasehold_sim::world::{Options, simulate};
 
@@ -77,6 +79,27 @@ fn each_saved_plan_meets_its_situation_and_breaks_no_rule() {
             "find another plan: cargo run -p leasehold-sim --example save_plan {situation:?}"
         );
     }
+}
+
+/// The checker allows more time for each waiter, so a long tie among many would pass it.
+#[test]
+fn one_of_the_waiters_that_tie_soon_gets_the_lock() {
+    let mut tied = BTreeSet::new();
+    for seed in 0..120 {
+        let plan = Plan::draw_from(Some(Bias::QueuesDiffer), seed);
+        let outcome = simulate(&plan, Options::default());
+        assert_eq!(outcome.violations, [], "seed {seed}");
+        let idle_us = outcome.counts.starved_us_max;
+        let round_trip_us = 2 * plan.network.delay_us_min;
+        assert!(
+            idle_us < 2_000_000 + 60 * round_trip_us,
+            "seed {seed}: nobody got the lock for {idle_us} us"
+        );
+        if outcome.situations.contains(&Situation::WaitersTie) {
+            tied.insert((plan.endpoints, plan.network.delay_us_min));
+        }
+    }
+    assert_eq!(tied.len(), 6, "both sizes of a set must tie on links of all three speeds: {tied:?}");
 }
 
 #[test]

@@ -191,6 +191,14 @@ impl Attempt {
         self.is_queued() && self.votes().has_asked_for_yes
     }
 
+    /// The endpoints that have granted the lock to an attempt that had to ask again. If they are no majority, it may
+    /// be in [a tie](waiting#a-tie) with another waiter.
+    #[must_use]
+    pub fn tied(&self) -> EndpointSet {
+        let standing = self.standing();
+        if standing.is_refresh { standing.votes.yes } else { EndpointSet::EMPTY }
+    }
+
     /// Whether missing replies had their full timeout. If not, the other replies decided the attempt earlier.
     #[must_use]
     pub const fn is_timed_out(&self) -> bool {

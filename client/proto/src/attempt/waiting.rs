@@ -30,6 +30,18 @@
 //! The claim's owner may be gone, so a caller that finds the lock free gets the lock despite a claim. A claim, and
 //! the lock granted to it, expire one TTL after the renewal. A claim never removes or shortens a lock, because a
 //! delayed claim could then cause two holders.
+//!
+//! # A tie
+//!
+//! Each endpoint corrects a ticket from a wrong clock by its own clock, so the queues may have different orders. While
+//! one endpoint cannot grant the lock, the others may then hand it to different waiters, again and again. A waiter
+//! suspects a tie if it asks again and has the lock on a minority.
+//!
+//! * If it is queued on a majority, the tie looks like a missing lock, so the waiter keeps those places. But half of
+//!   the time it does not ask again where it had the lock, so that its release serves the next waiter. If it always
+//!   did so, two waiters on a slow link would keep swapping their locks.
+//! * Otherwise it leaves all queues, and returns with its old ticket. The more waiters were ahead of it, the longer it
+//!   stays away, up to 4 s. If all returned at once, each lock would only pass between the first two of its queue.
 
 use crate::hash::spread;
 use crate::quorum::{EndpointId, EndpointSet, Quorum};
@@ -119,6 +131,16 @@ impl Waiting {
         self.failures = self.failures.saturating_add(1);
         self.try_at = now.plus_ns(retry_delay_ns(self.failures, self.jitter_seed));
         self.hurry(now);
+    }
+
+    /// An attempt failed in [a tie](self#a-tie). The waiter stays away until the lock can have passed as many waiters
+    /// as were ahead of it on the other endpoints. `replies` has each endpoint's reply, in order.
+    pub fn handle_tie(&mut self, now: Moment, replies: &[Option<Reply>], round_trip_ns: u64) {
+        self.handle_failure(now);
+        // Each waiter is notified, waits for more notifications, asks again, and releases.
+        let turn_ns = round_trip_ns.saturating_mul(2).saturating_add(LONE_WAKE_NS_MAX);
+        let away_ns = turn_ns.saturating_mul(self.position(replies).ahead.into());
+        self.try_at = self.try_at.plus_ns(away_ns.min(POLL_NS_MAX));
     }
 
     /// An endpoint has granted the lock to this waiter, or may have done so without a notification.

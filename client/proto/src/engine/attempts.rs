@@ -46,8 +46,13 @@ impl Engine {
         }
         let Some(acquisition) = self.acquisitions.get(&id).expected() else { return };
         let (first, patience_ns) = self.choose(now, &acquisition.terms.name);
-        // An attempt that replaces a queued one takes over its places on all endpoints.
-        let first = if acquisition.attempt.is_some() { quorum.all() } else { first };
+        // An attempt that replaces a queued one takes over its places. In a tie, a random bit decides whether it leaves
+        // its part of the lock to the next waiter.
+        let first = match acquisition.attempt.and_then(|queued| self.attempts.get(&queued).expected()) {
+            Some(queued) if number.is_multiple_of(2) => quorum.all().difference(queued.machine.tied()),
+            Some(_) => quorum.all(),
+            None => first,
+        };
         let answers_until = now.plus_ns(self.answer_time_ns());
         let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         self.congestion.handle_begin();
@@ -284,7 +289,9 @@ impl Engine {
         let mut replies = attempt.machine.replies().to_vec();
         let ttl_ms = attempt.subject.ttl_ms;
         let asked = attempt.asked;
-        if !matches!(failure, AttemptFailure::Held { .. }) {
+        let is_held = matches!(failure, AttemptFailure::Held { .. });
+        let tie = (is_held && !attempt.machine.tied().is_empty()).then(|| replies.clone());
+        if !is_held {
             let is_timed_out = attempt.machine.is_timed_out();
             replies = self.explained(ReplyTo::Attempt(number), replies, asked, is_timed_out);
         }
@@ -294,7 +301,7 @@ impl Engine {
             Refusal::Attempt { failure, replies, ttl_ms }
         };
         let waits = self.acquisitions.get(&id).is_some_and(|acquisition| acquisition.terms.wait_ns > 0);
-        if waits && matches!(failure, AttemptFailure::Held { .. }) {
+        if waits && is_held {
             self.listen();
         }
         let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
@@ -315,8 +322,12 @@ impl Engine {
         }
         acquisition.failed = Some(Box::new(refusal));
         self.enqueue(id);
+        let round_trip_ns = self.round_trip_ns();
         if let Some(waiting) = self.waiting(id) {
-            waiting.handle_failure(now);
+            match tie {
+                Some(replies) => waiting.handle_tie(now, &replies, round_trip_ns),
+                None => waiting.handle_failure(now),
+            }
         }
         self.forget_attempt(number);
     }

@@ -55,6 +55,17 @@ fn queued_at_a_majority_it_waits_to_be_woken_and_polls_seldom() {
 }
 
 #[test]
+fn after_a_tie_it_stays_away_for_a_turn_of_each_waiter_ahead() {
+    for (ahead, round_trip_ms, away_ms) in [(0, 50, 0), (3, 0, 300), (3, 50, 600), (1_000, 0, 4_000)] {
+        let mut waiter = Waiting::new(three(), SEED, PHASE_NS);
+        let replies = [granted(5), waiting(9_000, ahead), unknown()].map(Some);
+        waiter.handle_tie(T0, &replies, round_trip_ms * NS_PER_MS);
+        let pause_ms = pause_ms(&waiter);
+        assert!((away_ms + 1..=away_ms + 2).contains(&pause_ms), "{pause_ms} ms with {ahead} before it");
+    }
+}
+
+#[test]
 fn waiters_of_one_client_ask_together_and_those_of_two_clients_do_not() {
     let moments = |phase_ns| {
         let moments = (0..200).map(|seed| {

@@ -63,6 +63,9 @@ pub enum Bias {
     CutOffOnGrace,
     /// All requests are lost for 5 to 14 s while callers wait, so that clients give up connections with requests in them.
     NetworkAway,
+    /// Clocks are so far apart that the endpoints' queues have different orders. One endpoint is down, or keeps a lock
+    /// whose release was lost.
+    QueuesDiffer,
     /// In a set for failovers, a holder keeps reaching an old primary and a second member, and another host reaches the
     /// new primary and the third member. Leases are long.
     NetworkSplits,
@@ -121,6 +124,7 @@ impl Plan {
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => network_away(self, &mut dice),
+            Bias::QueuesDiffer => queues_differ(self, &mut dice),
             Bias::TtlFalls => ttl_falls(self, &mut dice),
             Bias::CutOffOnGrace => cut_off_on_grace(self, &mut dice),
         }
@@ -543,6 +547,32 @@ fn network_away(plan: &mut Plan, dice: &mut Dice) {
     for turn in 0..3 {
         let at_us = turn * 30_000_000 + dice.between(2_000_000, 6_000_000);
         plan.cut(dice.between(1, 0b111), 0b111, Direction::Both, at_us, dice.between(5_000_000, 14_000_000));
+    }
+}
+
+fn queues_differ(plan: &mut Plan, dice: &mut Dice) {
+    plan.set_ttl(30_000, 30_000);
+    plan.terms.request_timeout_ms = 500;
+    // On a slow link, two waiters act before either can see what the other has done.
+    plan.set_delay(dice.pick(&[100, 1_000, 60_000]), dice.between(100, 500));
+    if dice.percent(50) {
+        plan.endpoints = 5;
+        plan.servers.extend([draw_server(dice), draw_server(dice)]);
+    }
+    for (server, offset_us) in plan.servers.iter_mut().zip([-300_000, 300_000].into_iter().cycle()) {
+        *server = ServerPlan { rate_ppm: 0, offset_us };
+    }
+    let host = HostPlan { wall_grain_us: 1, endpoints: first_endpoints(plan.endpoints), ..plan.hosts[0] };
+    let offsets_us = [0, -2_000_000, 0, 2_000_000].into_iter().cycle().take(dice.pick(&[3, 8]));
+    plan.hosts = offsets_us.map(|wall_offset_us| HostPlan { wall_offset_us, ..host }).collect();
+    plan.set_work(dice.between(10_000, 500_000), dice.between(100_000, 500_000));
+    plan.work.wait_ms = 30_000;
+    plan.length = At::from_ms(25_000);
+    let at_us = dice.between(3_000_000, 6_000_000);
+    if dice.percent(50) {
+        plan.cut(0b100, 0b100, Direction::Both, at_us, 18_000_000);
+    } else {
+        plan.add_fault(FaultKind::CrashServer { endpoint: 2, data: Data::Kept }, at_us, 18_000_000);
     }
 }
 

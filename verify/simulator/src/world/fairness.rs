@@ -2,6 +2,7 @@
 
 use super::{Event, World};
 use crate::checker::Rule;
+use crate::situation::Situation;
 use crate::time::{At, NS_PER_MS};
 
 /// How often to check a name with waiters.
@@ -49,6 +50,9 @@ impl World<'_> {
         let waited = self.now.ns_since(since.max(waits_since));
         self.counts.starved_us_max = self.counts.starved_us_max.max(waited / 1_000);
         self.counts.queues_judged += 1;
+        if self.is_tied(name) {
+            self.meet(Situation::WaitersTie);
+        }
         let bound_ms = self.waiting_bound_ms(name);
         if waited > bound_ms * NS_PER_MS {
             let what = format!(
@@ -102,6 +106,19 @@ impl World<'_> {
             waits && lock.starts_with(&host.client.to_string())
         };
         self.hosts.iter().any(is_asking)
+    }
+
+    /// Whether every endpoint has a lock for a name that nobody holds, and no client has a majority of them.
+    fn is_tied(&self, name: usize) -> bool {
+        let lock = |endpoint: usize| self.servers[endpoint].lock(&self.names[name], self.now);
+        let Some(locks) = (0..self.plan.endpoints).map(lock).collect::<Option<Vec<_>>>() else {
+            return false;
+        };
+        self.hosts.iter().all(|host| {
+            let client = host.client.to_string();
+            let own = locks.iter().filter(|lock| lock.starts_with(&client)).count();
+            own < host.engine.quorum().majority() as usize
+        })
     }
 
     /// How long it may take until a waiter gets a free lock. Each place ahead in the queue may cost a poll.
