@@ -43,7 +43,7 @@ pub enum Situation {
     OldPrimaryLeavesEarlierSet,
     /// An old primary returns with a set that the others do not know, so an operator moves the set.
     OldPrimaryOfUnknownSet,
-    /// Two waiters have the lock on a minority each, and a leftover lock blocks another endpoint. One must give way.
+    /// Callers wait for a name that is locked on every endpoint, but no client has a majority. One must give way.
     WaitersTie,
 }
 

@@ -11,6 +11,7 @@ mod machine;
 mod members;
 mod print;
 mod records;
+mod waiters;
 mod workload;
 
 pub use bias::Bias;
