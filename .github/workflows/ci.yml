@@ -54,7 +54,7 @@ jobs:
       - run: cargo build --locked -p leasehold -p leasehold-cli --all-features
       - run: cargo check --locked --workspace --all-targets
         if: matrix.rust == 'stable'
-      - run: cargo test --locked -p leasehold-proto
+      - run: cargo test --locked -p leasehold --test protocol
       - run: scripts/with-tools redis -- cargo test --locked -p leasehold-cli --test run exclusion
 
   wheels:

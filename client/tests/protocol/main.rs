@@ -1,4 +1,4 @@
-//! Tests the protocol without a clock, a socket or a server. There is one file per topic.
+//! Tests `leasehold-proto` without a clock, a socket or a server. There is one file per topic.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 mod attempt;
