@@ -31,7 +31,7 @@ check: ## Run what a change to the client needs: its tests, and the simulator
 test: ## Run everything that must hold: tests on real servers, examples, commands of the documentation
 	@$(WITH) all -- scripts/test
 
-trials: ## Run the longer tests: loadgen under each fault, splits, payments, the model, the data of released versions
+trials: ## Run the longer tests: loadgen under each fault, splits, payments, model, mutations, the data of released versions
 	@$(WITH) all -- scripts/test --trials
 
 long: ## Run the tests that take longer: hours of outage, millions of rows

@@ -281,6 +281,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "trial: make trials"]
     fn every_scenario_that_ships_breaks_nothing_in_virtual_time() {
         for builtin in BUILTIN.iter().filter(|builtin| {
             !builtin.name.starts_with("chaos")

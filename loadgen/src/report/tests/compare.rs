@@ -184,6 +184,7 @@ fn equal_runs(like: &Run, seed: u64) -> Vec<Run> {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn equal_runs_differ_in_one_comparison_of_twenty() {
     let like = run();
     let wrong = (0..400).filter(|&seed| {

@@ -117,6 +117,7 @@ fn a_rate_falls_although_one_baseline_run_was_slow() {
 }
 
 #[test]
+#[ignore = "trial: make trials"]
 fn equal_runs_pass_nineteen_times_of_twenty() {
     let mut all = runs(&[0.0; 20]);
     let mut random = generator(1, 0);
