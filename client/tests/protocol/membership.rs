@@ -28,19 +28,7 @@ impl Servers {
 
     fn lose_data(&mut self, address: &'static str) {
         self.blank += 1;
-        let reply = JoinReply {
-            server_time_us: 0,
-            library_version: 4,
-            voter: None,
-            id: MemberId::new(self.blank),
-            record: None,
-            quarantine: None,
-            trouble: None,
-            process: None,
-            peers: Vec::new(),
-            roster: None,
-            is_named: true,
-        };
+        let reply = JoinReply { library_version: 4, ..JoinReply::blank(MemberId::new(self.blank)) };
         self.servers.insert(address, reply);
     }
 

@@ -28,19 +28,7 @@ fn servers() -> Servers {
         let record = (id <= 3).then(|| old.clone());
         let voter = record.as_ref().map(|_| "voter".into());
         let id = MemberId::new(id);
-        let reply = JoinReply {
-            server_time_us: 0,
-            library_version: 1,
-            voter,
-            id,
-            record,
-            quarantine: None,
-            trouble: None,
-            process: None,
-            peers: Vec::new(),
-            roster: None,
-            is_named: true,
-        };
+        let reply = JoinReply { library_version: 1, voter, record, ..JoinReply::blank(id) };
         (address, reply)
     };
     [("a", 1), ("b", 2), ("c", 3), ("d", 4), ("e", 5)].into_iter().map(server).collect()
