@@ -182,6 +182,11 @@ impl Keyspace {
         self.queue(key, now_ms)?.first().copied()
     }
 
+    /// `ZRANGE RANK RANK`.
+    pub(super) fn queue_at(&mut self, key: &str, rank: usize, now_ms: u64) -> Option<ClientId> {
+        self.queue(key, now_ms)?.iter().nth(rank).map(|&(_, client)| client)
+    }
+
     /// `ZREMRANGEBYRANK -1 -1`.
     pub(super) fn queue_pop_last(&mut self, key: &str, now_ms: u64) -> Option<(u64, ClientId)> {
         let last = self.queue(key, now_ms)?.pop_last();

@@ -77,6 +77,17 @@ local function place_of(proposal, ticket)
   return min(max(place, now_us - TICKET_AGE_US_MAX), now_us + TICKET_SLACK_US)
 end
 
+-- Removes the clients from this rank on whose requests have expired, up to the first one that still waits. `step` is 1 to
+-- go towards the end of the queue, and -1 towards its front.
+local function remove_gone(name, queue, rank, step)
+  for _ = 1, QUEUE_LEN_MAX do
+    local client = rank >= 0 and call('ZRANGE', queue, rank, rank)[1]
+    if not client or read_text(space.waiter .. client .. ':' .. name) then return end
+    call('ZREM', queue, client)
+    rank = rank + min(step, 0)
+  end
+end
+
 -- Adds a waiter to the queue, or moves it, and stores its request. Returns how many waiters are ahead of it, or nil if it could not join.
 local function enqueue(name, owner, proposal, stripe, ttl, ticket)
   local queue, client = space.queue .. name, client_of(owner)
@@ -84,7 +95,14 @@ local function enqueue(name, owner, proposal, stripe, ttl, ticket)
   if type(added) ~= 'number' then return nil end
   remember_queue(name)
   call('PEXPIRE', queue, QUEUE_MS_TEXT)
-  if added == 1 and call('ZCARD', queue) > QUEUE_LEN_MAX then call('ZREMRANGEBYRANK', queue, -1, -1) end
+  local is_full = added == 1 and call('ZCARD', queue) > QUEUE_LEN_MAX
+  -- Waiters that ask again keep the queue alive, so they remove the dead ones beside them. Most waiters never do.
+  if added == 0 or is_full then
+    local rank = call('ZRANK', queue, client)
+    remove_gone(name, queue, rank + 1, 1)
+    remove_gone(name, queue, rank - 1, -1)
+  end
+  if is_full and call('ZCARD', queue) > QUEUE_LEN_MAX then call('ZREMRANGEBYRANK', queue, -1, -1) end
   local ahead = call('ZRANK', queue, client)
   if not ahead then return nil end
   -- The waiter may have stalled, so its grant lasts half of its TTL until it renews. It asks again before this request expires.

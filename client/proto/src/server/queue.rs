@@ -72,7 +72,13 @@ impl Batch<'_> {
         let added = self.keys.queue_add(&target.queue, place, client, now_ms).ok()?;
         self.remember_queue(&target.name);
         self.keys.expire(&target.queue, QUEUE_MS.into(), now_ms);
-        if added && self.keys.queue_len(&target.queue, now_ms) > QUEUE_LEN_MAX as usize {
+        let is_full =
+            |this: &mut Self| added && this.keys.queue_len(&target.queue, now_ms) > QUEUE_LEN_MAX as usize;
+        if !added || is_full(self) {
+            self.remove_gone(target, |rank| rank.checked_add(1));
+            self.remove_gone(target, |rank| rank.checked_sub(1));
+        }
+        if is_full(self) {
             self.keys.queue_pop_last(&target.queue, now_ms);
         }
         let ahead = self.keys.queue_rank(&target.queue, client, now_ms)?;
@@ -80,6 +86,17 @@ impl Batch<'_> {
         let lasts_ms = u64::from(request.provisional_ttl_ms / 2).max(1);
         self.keys.set(&key, Value::Text(request.text()), Some(lasts_ms), now_ms);
         u32::try_from(ahead).ok()
+    }
+
+    /// Removes the caller's neighbours on one side whose requests have expired, up to the first one that still waits.
+    fn remove_gone(&mut self, target: &Target, beside: impl Fn(usize) -> Option<usize>) {
+        let (queue, now_ms) = (&target.queue, self.now_ms);
+        while let Some(rank) = self.keys.queue_rank(queue, target.owner.client(), now_ms).and_then(&beside)
+            && let Some(client) = self.keys.queue_at(queue, rank, now_ms)
+            && !matches!(self.keys.text(&self.space.waiter_key(client, &target.name), now_ms), Ok(Some(_)))
+        {
+            self.keys.queue_remove(queue, client, now_ms);
+        }
     }
 
     fn remember_queue(&mut self, name: &LeaseName) {

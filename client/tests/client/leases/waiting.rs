@@ -163,9 +163,10 @@ async fn waiters_that_died_are_passed_over_at_once() {
     for server in servers.servers() {
         // Ten clients whose processes have ended, so nobody listens on their channels.
         for client in 0..10 {
-            server
-                .command(&["ZADD", "lh:queue:job", &client.to_string(), &format!("{client:016x}")])
-                .unwrap();
+            let (place, client) = (client.to_string(), format!("{client:016x}"));
+            server.command(&["ZADD", "lh:queue:job", &place, &client]).unwrap();
+            let (key, request) = (format!("lh:waiter:{client}:job"), format!("{client}{client} 1 1 5000"));
+            server.command(&["SET", &key, &request, "PX", "60000"]).unwrap();
         }
     }
     let waiting = tokio::spawn(waiter.lease("job").wait(Duration::from_secs(60)).acquire());
@@ -174,6 +175,22 @@ async fn waiters_that_died_are_passed_over_at_once() {
     let _lease = common::soon("the hand-over", waiting).await.unwrap().unwrap();
     // A majority grants the lease. The third endpoint may follow later.
     common::eventually("all are passed over", || queues_are(&servers, "job", 0)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiters_that_died_leave_the_queue_while_the_lock_stays_held() {
+    let (servers, holder) = common::connected().await;
+    let (waiter, _) = listener(&servers).await;
+    let _lease = everywhere(&holder, "job").await;
+    let _waiting = tokio::spawn(waiter.lease("job").wait(Duration::from_secs(60)).acquire());
+    common::eventually("it waits", || queues_are(&servers, "job", 1)).await;
+    for server in servers.servers() {
+        // Their requests have expired. Three are ahead of the waiter, and three behind it.
+        for (client, place) in ["1", "2", "3", "9e15", "9e15", "9e15"].into_iter().enumerate() {
+            server.command(&["ZADD", "lh:queue:job", place, &format!("{client:016x}")]).unwrap();
+        }
+    }
+    common::eventually("only the waiter is left", || queues_are(&servers, "job", 1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
