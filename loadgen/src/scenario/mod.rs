@@ -66,13 +66,15 @@ macro_rules! builtin {
     };
 }
 
-pub(crate) const BUILTIN: [Builtin; 17] = builtin![
+pub(crate) const BUILTIN: [Builtin; 19] = builtin![
     "calm",
     "gc-pause",
     "partition",
     "az-failure",
     "restart-amnesia",
     "slow-endpoint",
+    "far-endpoint",
+    "slower-network",
     "hung-endpoint",
     "clock-drift",
     "renewal-storm",
