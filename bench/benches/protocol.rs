@@ -29,6 +29,7 @@ fn attempt(criterion: &mut Criterion) {
                 first: quorum.all(),
                 patience_ns: 0,
                 patience_ns_max: 500_000_000,
+                late_ns: 0,
                 ttl_ms: 5_000,
                 proposal: black_box(PROPOSAL),
                 t0: T0,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use leasehold_proto::engine::Notification;
+use leasehold_proto::engine::{Notification, Silence};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::BatchReply;
@@ -47,8 +47,11 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     fn connection(&self) -> watch::Receiver<Connection>;
 
     /// Runs a batch in order. `voter` is the text that the endpoint must have. Ends within `timeout_ms`.
+    ///
+    /// With an `epoch`, it goes over that connection or not at all: the next one may lead to another server.
     fn run<'a>(
         &'a self,
+        epoch: Option<u64>,
         voter: &'a str,
         operations: &'a [Operation],
         timeout_ms: u32,
@@ -62,9 +65,9 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
         timeout_ms: u32,
     ) -> BoxFuture<'a, Result<JoinReply, CallError>>;
 
-    /// Replaces a connection that has been silent for too long. One side may not know that the other has
-    /// closed it.
-    fn reconnect(&self) {}
+    /// Starts or stops to dial because the endpoint is silent. One side may not know that the other has closed the
+    /// connection.
+    fn handle_silence(&self, _: Silence) {}
 
     /// Closes the connections for good. Later calls fail.
     fn close(&self) {}

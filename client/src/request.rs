@@ -217,6 +217,9 @@ impl LeaseRequest {
 
     /// Tries once to acquire the lease, like [`wait`](Self::wait) with zero.
     ///
+    /// Endpoints get four of their usual round trips to reply, and at least 0.1 s. So this can fail just when the network
+    /// becomes much slower.
+    ///
     /// You can drop the future at any point: the client cancels the request in the background.
     ///
     /// # Errors

@@ -13,6 +13,18 @@ const RESTART_NS_MAX: u64 = 60_000 * NS_PER_MS;
 const DELAY_NS_LATE: u64 = 1_000 * NS_PER_MS;
 /// The delay after refused logins grows up to this.
 const LOGIN_DELAY_NS_MAX: u64 = 10_000 * NS_PER_MS;
+/// The most dials to one endpoint at once. They cover the default connect timeout, and later the kernel repeats theirs.
+pub const DIALS_MAX: usize = 12;
+/// The first delay between those dials, and how much each further one grows.
+const BESIDE_NS_FIRST: u64 = 100 * NS_PER_MS;
+const BESIDE_NS_STEP: u64 = 10 * NS_PER_MS;
+
+/// The delay in nanoseconds, from 100 to 250 ms, between a dial that has `earlier` others beside it and the next one.
+#[must_use]
+pub fn beside_delay_ns(earlier: usize, random: u64) -> u64 {
+    let delay_ns = BESIDE_NS_FIRST + BESIDE_NS_STEP * earlier.min(DIALS_MAX) as u64;
+    delay_ns + random % (delay_ns / 8 + 1)
+}
 
 /// The delay in nanoseconds after the `failures`-th failed attempt (from 1) to connect to a server that has been
 /// away for `away_ns`. `random` holds random bits: clients that lost the server together should not return together.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use fred::prelude::Client;
 use leasehold_proto::trouble::Trouble;
-use tokio::sync::{Notify, SetOnce};
+use tokio::sync::SetOnce;
 
 use super::dial::{Dialer, Opened, ServerAddress};
 use super::reset::Unanswered;
@@ -17,9 +17,9 @@ pub(super) struct CommandConnection {
     pub(super) dialer: Dialer,
     pub(super) address: ServerAddress,
     pub(super) client: Client,
+    /// The number of this connection, once it is in use.
+    pub(super) epoch: u64,
     pub(super) unanswered: Unanswered,
-    /// Notify this to replace the connection at once, because the server is silent.
-    pub(super) end: Notify,
     /// Why the server does not serve as the primary. Setting this replaces the connection soon: a new one may lead to
     /// the server's successor.
     pub(super) outage: SetOnce<Trouble>,
@@ -34,8 +34,8 @@ impl CommandConnection {
             dialer,
             address,
             client: opened.client.clone(),
+            epoch: 0,
             unanswered: Unanswered::new(opened.socket),
-            end: Notify::new(),
             outage: SetOnce::new(),
             is_named: AtomicBool::new(true),
         };

@@ -21,6 +21,7 @@ impl RedisEndpoint {
     /// Runs a batch for this voter text. A server that is out of memory still renews and releases locks.
     pub(super) async fn run_batch(
         &self,
+        epoch: Option<u64>,
         voter: &str,
         operations: &[Operation],
         timeout_ms: u32,
@@ -30,13 +31,14 @@ impl RedisEndpoint {
         } else {
             (Function::Run, Arguments::encode(&self.space, voter, operations))
         };
-        let mut reply =
-            self.call_with(operations, "FCALL", values(function.name(), [], arguments), timeout_ms).await;
+        let mut reply = self
+            .call_with(epoch, operations, "FCALL", values(function.name(), [], arguments), timeout_ms)
+            .await;
         if matches!(reply, Err(CallError::OutOfMemory(_))) {
             let arguments = Arguments::encode(&self.space, voter, operations);
             let arguments = values(Function::RunOutOfMemory.name(), [], arguments);
             // Boxed, so that every other call's future is smaller.
-            reply = self.call_with(operations, "FCALL", arguments, timeout_ms).boxed().await;
+            reply = self.call_with(epoch, operations, "FCALL", arguments, timeout_ms).boxed().await;
         }
         match reply? {
             Value::Integer(number) => wire::decode_single(number, operations).map_err(no_reply),

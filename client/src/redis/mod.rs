@@ -1,7 +1,8 @@
 //! Endpoints on real servers. This is the only module that uses fred, whose defaults are unsafe for locks.
 //!
 //! * `dial`: opens a connection. `tls`, `credentials`: encrypt and authenticate it. `verifier`: which certificates it
-//!   accepts. `connection`: the one for commands. `reconnect`: replaces it. `finder`: asks a cluster or Sentinels where it
+//!   accepts. `connection`: the one for commands. `reconnect`: replaces it. `redial`: repeats a dial that
+//!   fails or is silent. `finder`: asks a cluster or Sentinels where it
 //!   must lead. `reset`: keeps its last requests from arriving late.
 //! * `library`: calls the endpoint's functions. `reply`: classifies replies and errors. `saving`: writes the
 //!   server's data to disk.
@@ -18,6 +19,7 @@
 //! * A closed connection is replaced at once, then every 0.1 s, and after a minute every second. Idle connections
 //!   are pinged every 5 to 10 s, and replaced if that fails. A replica answers pings too, so in a set for failovers
 //!   an idle client also sends each member an empty batch every 5 s.
+//! * A silent connection stays until a new one is open, and for good if it answers first.
 //! * Requests wait for an endpoint that is still connecting, because its vote may decide.
 //! * `READONLY`, `LOADING`, `NOREPLICAS` and `CLUSTERDOWN` mean that the primary may have moved, even while
 //!   connecting or inside a batch's reply. The client looks for the primary again after 0.1 s, and then backs off
@@ -32,6 +34,7 @@ pub(crate) mod fuzzing;
 mod library;
 mod notifications;
 mod reconnect;
+mod redial;
 mod reply;
 mod reset;
 mod saving;
@@ -52,7 +55,7 @@ use fred::prelude::{ClientLike as _, Error, ErrorKind, Options, Value};
 use fred::types::{ClusterHash, CustomCommand};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use leasehold_proto::engine::Notification;
+use leasehold_proto::engine::{Notification, Silence};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::server::library::Library;
 use leasehold_proto::trouble::Trouble;
@@ -106,6 +109,8 @@ pub(crate) struct RedisEndpoint {
     command_connection: watch::Receiver<Option<Arc<CommandConnection>>>,
     /// The state of that connection.
     state: watch::Receiver<Connection>,
+    /// Whether the engine wants a new one.
+    silence: watch::Sender<Silence>,
     /// The task that replaces lost connections while the endpoint is in use.
     connect: AbortOnDropHandle<()>,
     /// The task that refreshes the credentials while the endpoint is in use.
@@ -167,7 +172,8 @@ impl<'a> Connector<'a> {
         let (command_sender, command_connection) = watch::channel(None);
         let (state_sender, state) = watch::channel(Connection::Connecting);
         let finder = Finder::new(&dialer, &mut self.cluster);
-        let connect = keep_connected(dialer.clone(), finder, command_sender, state_sender);
+        let (silence, silences) = watch::channel(Silence::Over);
+        let connect = keep_connected(dialer.clone(), finder, silences, command_sender, state_sender);
         let refresh = credentials.as_ref().and_then(|source| source.refresh).map(|every| {
             AbortOnDropHandle::new(tokio::spawn(keep_authenticated(every, command_connection.clone())))
         });
@@ -181,6 +187,7 @@ impl<'a> Connector<'a> {
             dialer,
             command_connection,
             state,
+            silence,
             connect: AbortOnDropHandle::new(tokio::spawn(connect)),
             refresh,
         }
@@ -205,12 +212,13 @@ impl RedisEndpoint {
         arguments: Vec<Value>,
         timeout_ms: u32,
     ) -> Result<Value, CallError> {
-        self.call_with(&[], command, arguments, timeout_ms).await
+        self.call_with(None, &[], command, arguments, timeout_ms).await
     }
 
-    /// Makes a call that carries these operations.
+    /// Makes a call that carries these operations, over the connection with this epoch if there is one.
     async fn call_with(
         &self,
+        epoch: Option<u64>,
         operations: &[Operation],
         command: &'static str,
         arguments: Vec<Value>,
@@ -225,7 +233,13 @@ impl RedisEndpoint {
         };
         let command = CustomCommand::new_static(command, ClusterHash::FirstKey, false);
         let end = deadline(timeout_ms);
-        let open = self.wait_for_connection(end).await?;
+        let open = match epoch {
+            Some(epoch) => {
+                let open = self.command_connection.borrow().clone();
+                open.filter(|open| open.epoch == epoch).ok_or_else(|| CallError::Unknown(closed()))?
+            }
+            None => self.wait_for_connection(end).await?,
+        };
         let client = open.client.with_options(&options);
         let call = pin!(client.custom(command, arguments));
         let number = open.unanswered.handle_call(operations);
@@ -334,13 +348,14 @@ impl Endpoint for RedisEndpoint {
 
     fn run<'a>(
         &'a self,
+        epoch: Option<u64>,
         voter: &'a str,
         operations: &'a [Operation],
         timeout_ms: u32,
     ) -> BoxFuture<'a, Result<BatchReply, CallError>> {
         // With fred's state, this future has 6 KiB. If the memory comes first, it is built there instead of being copied.
         let memory = Box::new_uninit();
-        let call = Box::write(memory, self.run_batch(voter, operations, timeout_ms));
+        let call = Box::write(memory, self.run_batch(epoch, voter, operations, timeout_ms));
         Box::into_pin(call)
     }
 
@@ -352,10 +367,8 @@ impl Endpoint for RedisEndpoint {
         self.join_set(request, timeout_ms).boxed()
     }
 
-    fn reconnect(&self) {
-        if let Some(open) = &*self.command_connection.borrow() {
-            open.end.notify_one();
-        }
+    fn handle_silence(&self, silence: Silence) {
+        self.silence.send_replace(silence);
     }
 
     fn close(&self) {

@@ -2,24 +2,25 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use fred::interfaces::ClientLike as _;
 use fred::prelude::{Client, ErrorKind};
 use futures::FutureExt as _;
-use leasehold_proto::reconnect_delay::{delay_ns, login_delay_ns};
-use leasehold_proto::trouble::Trouble;
+use leasehold_proto::engine::Silence;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::CommandConnection;
 use super::dial::{Dialer, Opened};
 use super::finder::Finder;
+use super::redial::{Dialled, Redial, panicked, until_silence};
 use crate::endpoint::Connection;
 
 /// How often to ping, so that an idle connection is checked too.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
+/// How long to keep a silent connection while no new one can be opened. Unanswered calls pile up in it.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// A connection that ends sooner than this counts as a failed attempt.
 const LASTING: Duration = Duration::from_secs(1);
 /// The shortest stay at a server that does not serve. The longest is [`LASTING`].
@@ -38,83 +39,106 @@ impl Drop for GiveUp<'_> {
 /// the open connection, the second one its state for the engine.
 pub(super) async fn keep_connected(
     dialer: Dialer,
-    mut finder: Finder,
+    finder: Finder,
+    silence: watch::Receiver<Silence>,
     command_connection: watch::Sender<Option<Arc<CommandConnection>>>,
     state: watch::Sender<Connection>,
 ) {
-    // Attempts in a row that gave no lasting connection, and when the last lasting one ended.
-    let mut failures = 0_u32;
-    let mut away_since = Instant::now();
+    let mut redial = Redial::new(&dialer, silence.clone(), finder);
     // When a connection last ended that had lasted for longer than any stay.
     let mut served_at = Instant::now();
-    let refusals = || dialer.login.as_ref().map_or(0, |login| login.refusals.load(Relaxed));
+    let mut successor = None;
+    // The epoch tells the engine that this may be another server.
     for epoch in 1.. {
-        let refused_before = refusals();
+        let Dialled { mut connection, opened, mut finder } = match successor.take() {
+            Some(dialled) => dialled,
+            None => redial.until_open(|trouble| drop(state.send_replace(Connection::Down(trouble)))).await,
+        };
+        connection.epoch = epoch;
+        let (current, opened_at) = (Arc::new(connection), Instant::now());
+        command_connection.send_replace(Some(Arc::clone(&current)));
+        state.send_replace(Connection::Up { epoch });
         // An address usually follows its failover within moments.
         let stay = served_at.elapsed().clamp(STAY_MIN, LASTING);
-        // A logger may panic, and tokio does if it can start no thread for a name lookup.
-        let connection =
-            AssertUnwindSafe(connect_once(&dialer, &mut finder, epoch, stay, &command_connection, &state));
-        let ended = connection.catch_unwind().await;
-        command_connection.send_replace(None);
-        match ended {
-            Ok(Ok(lasted)) => {
-                state.send_replace(Connection::Connecting);
-                if lasted >= 2 * LASTING {
-                    served_at = Instant::now();
-                }
-                if lasted >= LASTING {
-                    failures = 0;
-                    away_since = Instant::now();
-                    // It lasted, so this is no failed attempt: connect again at once.
-                    continue;
-                }
-            }
-            Ok(Err(trouble)) => {
-                state.send_replace(Connection::Down(trouble));
-            }
-            Err(_) => {
-                state.send_replace(Connection::Down("a panic ended the connection".into()));
-            }
+        let beside = Redial::new(&dialer, silence.clone(), finder.fork());
+        // A logger may panic.
+        let ended =
+            AssertUnwindSafe(until_ended(&current, opened, &mut finder, beside, stay)).catch_unwind().await;
+        let lasted = opened_at.elapsed();
+        if lasted >= 2 * LASTING {
+            served_at = Instant::now();
         }
-        failures = failures.saturating_add(1);
-        let away_ns = u64::try_from(away_since.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        let refused = Some(refusals()).filter(|&now| now > refused_before).unwrap_or_default();
-        let delay_ns = delay_ns(failures, away_ns, rand::random()).max(login_delay_ns(refused));
-        sleep(Duration::from_nanos(delay_ns)).await;
+        redial.handle_end(finder, lasted >= LASTING);
+        let next = if ended.is_ok() { Connection::Connecting } else { Connection::Down(panicked()) };
+        successor = ended.ok().flatten();
+        if successor.is_none() {
+            command_connection.send_replace(None);
+            state.send_replace(next);
+        }
     }
 }
 
-/// Connects, and waits for the connection to end. Returns how long it lasted. `epoch` tells the engine that this may be
-/// another server. A connection to a server that does not serve lasts for `stay`.
-async fn connect_once(
-    dialer: &Dialer,
+/// Waits for a connection to end, and closes it. Returns its successor if it was silent. A connection to a server that
+/// does not serve lasts for `stay`.
+async fn until_ended(
+    current: &CommandConnection,
+    opened: Opened,
     finder: &mut Finder,
-    epoch: u64,
+    beside: Redial<'_>,
     stay: Duration,
-    command_connection: &watch::Sender<Option<Arc<CommandConnection>>>,
-    state: &watch::Sender<Connection>,
-) -> Result<Duration, Trouble> {
-    // Dropping `task` closes the connection.
-    let (current, Opened { mut task, .. }) = finder.connect(dialer).await?;
-    let (current, opened) = (Arc::new(current), Instant::now());
-    let _give_up = GiveUp(&current);
-    command_connection.send_replace(Some(Arc::clone(&current)));
-    state.send_replace(Connection::Up { epoch });
+) -> Option<Dialled> {
+    // Dropping `task` closes the connection, after its socket has been prepared.
+    let Opened { mut task, .. } = opened;
+    let _give_up = GiveUp(current);
+    let leave_at = Instant::now() + stay;
     let until_left = async {
         current.outage.wait().await;
         // Otherwise a client would keep connecting to a replica without a pause.
-        sleep_until(opened + stay).await;
+        sleep_until(leave_at).await;
     };
-    tokio::select! {
-        _ = &mut task => {}
-        () = current.end.notified() => {}
-        () = until_left => {}
-        () = finder.until_moved(&current) => {}
-        () = until_silent(&current.client) => {}
+    let successor = tokio::select! {
+        // A successor that was dialled before a move may lead to the old primary.
+        biased;
+        _ = &mut task => None,
+        () = until_left => None,
+        () = finder.until_moved(current) => None,
+        successor = until_replaced(&current.client, beside) => successor,
+    };
+    let endpoint = current.dialer.address.label();
+    match successor {
+        Some(_) => tracing::warn!(endpoint, "no replies on this connection; using a new one"),
+        None => tracing::debug!(endpoint, "the connection ended; reconnecting"),
     }
-    tracing::debug!(endpoint = current.dialer.address.label(), "the connection ended; reconnecting");
-    Ok(opened.elapsed())
+    successor
+}
+
+/// Dials whenever the connection is silent, until a new one opens before it answers. `None` if neither happens for long.
+async fn until_replaced(client: &Client, mut beside: Redial<'_>) -> Option<Dialled> {
+    let mut silence = beside.silence();
+    // The engine has not heard of this connection yet, so a silence is still that of the last one.
+    if *silence.borrow_and_update() != Silence::Over {
+        drop(silence.changed().await);
+    }
+    loop {
+        // Only the pings see that an idle connection is silent.
+        let is_idle = tokio::select! {
+            () = until_silence(&mut silence, |silence| silence != Silence::Over) => false,
+            () = until_silent(client) => true,
+        };
+        let answered = async {
+            if is_idle {
+                while is_ping_unanswered(client).await {}
+            } else {
+                until_silence(&mut silence, |silence| silence == Silence::Over).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = answered => beside.handle_answer(),
+            successor = beside.until_open(drop) => return Some(successor),
+            () = sleep(SILENCE_MAX) => return None,
+        }
+    }
 }
 
 /// Authenticates the open connection at regular intervals, until this is dropped.
@@ -137,8 +161,12 @@ pub(super) async fn keep_authenticated(
 async fn until_silent(client: &Client) {
     loop {
         sleep(PING_INTERVAL).await;
-        if client.ping::<()>(None).await.is_err_and(|error| *error.kind() == ErrorKind::Timeout) {
+        if is_ping_unanswered(client).await {
             return;
         }
     }
+}
+
+async fn is_ping_unanswered(client: &Client) -> bool {
+    client.ping::<()>(None).await.is_err_and(|error| *error.kind() == ErrorKind::Timeout)
 }

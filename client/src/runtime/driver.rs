@@ -242,14 +242,14 @@ impl Driver {
         has_called
     }
 
-    fn make(&mut self, Call { id, endpoint, timeout_ms, ask }: Call) {
+    fn make(&mut self, Call { id, endpoint, epoch, timeout_ms, ask }: Call) {
         let server = Arc::clone(&self.endpoints[endpoint.index()]);
         let asked = self.clock.now();
         let call = async move {
             let answer = match ask {
                 Ask::Join(request) => Answer::Join(caught(server.join(&request, timeout_ms)).await),
                 Ask::Run { voter, operations } => {
-                    Answer::Run(caught(server.run(&voter, &operations, timeout_ms)).await)
+                    Answer::Run(caught(server.run(epoch, &voter, &operations, timeout_ms)).await)
                 }
             };
             (endpoint, id, asked, answer)
@@ -308,11 +308,7 @@ impl Driver {
             Event::Attempted(summary) => self.reports.attempted(&summary),
             Event::Session { endpoint, state } => self.tell_session(endpoint, state),
             Event::Listen => self.listen(),
-            Event::Reconnect(endpoint) => {
-                let endpoint = &self.endpoints[endpoint.index()];
-                endpoint.reconnect();
-                tracing::warn!(endpoint = endpoint.label(), "no replies on this connection; reconnecting");
-            }
+            Event::Silence(endpoint, silence) => self.endpoints[endpoint.index()].handle_silence(silence),
             Event::ClockFault(endpoint) => {
                 let endpoint = self.endpoints[endpoint.index()].label();
                 tracing::warn!(endpoint, "the endpoint's clock was stepped, or drifts too fast");

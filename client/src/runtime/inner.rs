@@ -100,7 +100,6 @@ impl ClientInner {
                 ttl_ms_max: limits.ttl_ms_max,
                 failovers: config.failovers,
                 request_timeout_ms: limits.request_timeout_ms,
-                silence_ms_max: limits.connect_timeout_ms.saturating_mul(2),
                 // Tests of users look at endpoints in memory as soon as a lease is granted.
                 asks_all: config.is_in_memory(),
                 smoothing: config.smoothing,

@@ -59,6 +59,7 @@ mod connections {
     mod rights;
     mod rotation;
     mod self_signed;
+    mod silent_connections;
     mod spelling;
     mod tls;
 }
@@ -80,6 +81,7 @@ mod failures {
     mod holder;
     mod identity;
     mod killed_servers;
+    mod networks;
     mod one_holder;
     mod one_of_three;
     mod outages;

@@ -22,6 +22,7 @@ impl Played {
             first,
             patience_ns: 5_000_000,
             patience_ns_max: 500_000_000,
+            late_ns: 0,
             ttl_ms: TTL_MS,
             proposal: 100,
             t0: T0,

@@ -64,6 +64,7 @@ impl World {
             first: self.first,
             patience_ns: 1_000_000,
             patience_ns_max: 500_000_000,
+            late_ns: 0,
             ttl_ms: TTL_MS,
             proposal: TOKEN,
             t0: T0,

@@ -33,6 +33,8 @@ struct World {
     quarantined: Option<EndpointId>,
     /// The endpoint on which another owner has left a lock on every name.
     littered: Option<EndpointId>,
+    /// The endpoint that refuses every operation.
+    full: Option<EndpointId>,
     /// What each endpoint has run.
     run: Vec<(EndpointId, Operation)>,
     events: Vec<Event>,
@@ -57,7 +59,6 @@ impl World {
             endpoints: ["redis1", "redis2", "redis3"].map(Arc::from).to_vec(),
             ttl_ms_max: 30_000,
             request_timeout_ms,
-            silence_ms_max: 4_000,
             failovers: false,
             asks_all: false,
             smoothing: Smoothing::Full,
@@ -66,7 +67,18 @@ impl World {
         };
         let engine = Engine::new(T0, T0.as_nanos() / 1_000, params);
         let (hung, quarantined, run, events) = (Vec::new(), None, Vec::new(), Vec::new());
-        Self { engine, members, now: T0, delay_ms: 0, hung, quarantined, littered: None, run, events }
+        Self {
+            engine,
+            members,
+            now: T0,
+            delay_ms: 0,
+            hung,
+            quarantined,
+            littered: None,
+            full: None,
+            run,
+            events,
+        }
     }
 
     fn connect(&mut self, endpoint: EndpointId, connection: Connection) {
@@ -93,29 +105,37 @@ impl World {
         }
     }
 
-    /// Answers all calls to endpoints that do not hang. Requests to raise a token are lost.
+    /// Answers all calls.
     fn serve(&mut self) {
-        while let Some(Call { id: call, endpoint, ask, .. }) = self.engine.poll_call(self.now) {
-            let raises = |operation: &Operation| matches!(operation.action, Action::AdvanceToken { .. });
-            let is_lost = matches!(&ask, Ask::Run { operations, .. } if operations.iter().any(raises));
-            if is_lost || self.hung.contains(&endpoint) {
-                continue;
-            }
-            self.now = self.now.plus_ns(100_000).plus_ms(self.delay_ms);
-            let answer = match ask {
-                Ask::Join(_) => Answer::Join(Ok(self.member(endpoint))),
-                Ask::Run { operations, .. } => {
-                    let is_littered = self.littered == Some(endpoint);
-                    let replies =
-                        operations.iter().map(|operation| reply(endpoint, operation, is_littered)).collect();
-                    self.run.extend(operations.into_iter().map(|operation| (endpoint, operation)));
-                    let server_time_us = Some(self.now.as_nanos() / 1_000);
-                    Answer::Run(Ok(BatchReply::Done { server_time_us, replies }))
-                }
-            };
-            self.engine.handle_answer(self.now, endpoint, call, answer);
+        while let Some(call) = self.engine.poll_call(self.now) {
+            self.answer(call);
         }
         self.events.extend(std::iter::from_fn(|| self.engine.poll_event()));
+    }
+
+    /// Answers a call, unless its endpoint hangs. Requests to raise a token are lost.
+    fn answer(&mut self, Call { id: call, endpoint, ask, .. }: Call) {
+        let raises = |operation: &Operation| matches!(operation.action, Action::AdvanceToken { .. });
+        let is_lost = matches!(&ask, Ask::Run { operations, .. } if operations.iter().any(raises));
+        if is_lost || self.hung.contains(&endpoint) {
+            return;
+        }
+        self.now = self.now.plus_ns(100_000).plus_ms(self.delay_ms);
+        let answer = match ask {
+            Ask::Join(_) => Answer::Join(Ok(self.member(endpoint))),
+            Ask::Run { operations, .. } => {
+                let is_littered = self.littered == Some(endpoint);
+                let reply = |operation| match self.full == Some(endpoint) {
+                    true => Reply::Refused("its disk is full".into()),
+                    false => reply(endpoint, operation, is_littered),
+                };
+                let replies = operations.iter().map(reply).collect();
+                self.run.extend(operations.into_iter().map(|operation| (endpoint, operation)));
+                let server_time_us = Some(self.now.as_nanos() / 1_000);
+                Answer::Run(Ok(BatchReply::Done { server_time_us, replies }))
+            }
+        };
+        self.engine.handle_answer(self.now, endpoint, call, answer);
     }
 
     fn member(&self, endpoint: EndpointId) -> JoinReply {
@@ -450,4 +470,52 @@ fn calls_over_a_broken_connection_hold_back_none_over_the_next() {
     world.connect(broken, Connection::Up { epoch: 2 });
     world.command(Command::Release(LEASE));
     assert!(world.has_released(broken), "{:?}", world.run);
+}
+
+#[test]
+fn an_endpoint_that_refuses_costs_no_second_round_trip_and_is_relied_on_again_when_it_grants() {
+    let mut world = World::connected();
+    world.command(acquire());
+    world.full = Some(world.voters()[0]);
+    // How many endpoints are asked before any has replied.
+    let asked_at_once = |world: &mut World, number| {
+        world.engine.handle_command(world.now, Command::Acquire(LeaseId(number), Box::new(terms("job", 0))));
+        let calls: Vec<Call> = std::iter::from_fn(|| world.engine.poll_call(world.now)).collect();
+        let count = calls.len();
+        calls.into_iter().for_each(|call| world.answer(call));
+        world.serve();
+        count
+    };
+    assert_eq!([2, 3, 4].map(|number| asked_at_once(&mut world, number)), [2, 3, 3]);
+    world.full = None;
+    assert_eq!([5, 6].map(|number| asked_at_once(&mut world, number)), [3, 2]);
+}
+
+#[test]
+fn a_refused_release_is_repeated_with_pauses_until_it_runs() {
+    let mut world = World::connected();
+    world.command(acquire());
+    world.full = Some(world.voters()[0]);
+    world.command(Command::Release(LEASE));
+    world.run.clear();
+    world.pass_ms(1_050, |_| false);
+    assert_eq!(world.run.len(), 10, "{:?}", world.run);
+    world.full = None;
+    world.pass_ms(1_000, |_| false);
+    assert_eq!(world.run.len(), 11, "{:?}", world.run);
+}
+
+#[test]
+fn no_caller_is_refused_from_an_old_answer_to_another() {
+    let mut world = World::connected();
+    world.command(Command::Acquire(LeaseId(9), Box::new(terms("held", 5_000))));
+    // The first caller's next attempt stays open, so nobody knows whether the name is still held.
+    world.hung = vec![id(0), id(1), id(2)];
+    world.command(Command::Acquire(LEASE, Box::new(terms("held", 300))));
+    world.pass_ms(900, |_| false);
+    let failure = world.events.iter().find_map(|event| match event {
+        Event::NotGranted { lease: LEASE, refusal: Refusal::Attempt { failure, .. } } => Some(*failure),
+        _ => None,
+    });
+    assert_eq!(failure, Some(AttemptFailure::NoQuorum), "{:?}", world.events);
 }

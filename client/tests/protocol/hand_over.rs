@@ -20,6 +20,7 @@ fn params() -> AttemptParams {
         first: three().all(),
         patience_ns: 0,
         patience_ns_max: 500_000_000,
+        late_ns: 0,
         ttl_ms: TTL_MS,
         proposal: FIRST,
         t0: T0,
@@ -206,8 +207,11 @@ fn whoever_has_some_and_others_the_rest_gives_back_what_it_has() {
     assert!(waiter.machine.is_in_the_way(), "at first, another attempt may take over its place");
     waiter.refresh(60, 106);
     answer(&mut waiter, 61);
-    assert_eq!(waiter.lost(), AttemptFailure::Held { left_ms: 3_000 });
-    assert_eq!(waiter.undone(), set([0, 1, 2]), "from its place as well");
+    assert!(waiter.machine.is_in_the_way(), "and later too, or the lock would pass this waiter by");
+    assert_eq!(waiter.machine.classify(), AttemptFailure::Held { left_ms: 3_000 });
+    waiter.machine.handle_cancel();
+    waiter.listen();
+    assert_eq!(waiter.undone(), set([0, 1, 2]));
 }
 
 #[test]
@@ -252,9 +256,22 @@ fn who_has_a_part_of_the_lock_does_not_wait_long_for_an_endpoint_that_hangs() {
     assert_eq!(waiter.machine.outcome(), None, "the last one may complete a majority");
     assert_eq!(waiter.machine.poll_timeout(), Some(at(20)));
     waiter.machine.handle_timeout(at(20));
+    assert!(waiter.machine.is_in_the_way());
+    assert_eq!(waiter.machine.classify(), AttemptFailure::Held { left_ms: 3_000 });
+    waiter.machine.handle_cancel();
     waiter.listen();
-    assert_eq!(waiter.lost(), AttemptFailure::Held { left_ms: 3_000 });
     assert_eq!(waiter.undone(), set([0, 1, 2]));
+}
+
+#[test]
+fn who_has_a_part_of_the_lock_waits_for_an_endpoint_that_is_far_away() {
+    let params = AttemptParams { late_ns: 300_000_000, ..params() };
+    let mut waiter = Played::new(Attempt::waiting(params, FIRST, set([0, 1, 2])));
+    waiter.answer(1, 0, granted(5));
+    waiter.answer(1, 1, waiting());
+    assert_eq!(waiter.machine.poll_timeout(), Some(at(300)));
+    waiter.answer(150, 2, granted(5));
+    assert_eq!(waiter.won().voters, set([0, 2]));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests when a client connects to a server again.
 
-use leasehold_proto::reconnect_delay::delay_ns;
+use leasehold_proto::reconnect_delay::{DIALS_MAX, beside_delay_ns, delay_ns};
 
 const NS_PER_MS: u64 = 1_000_000;
 
@@ -20,5 +20,14 @@ fn a_server_that_may_be_restarting_is_tried_often_and_one_that_is_away_once_a_se
         assert_eq!(delay_ns(failures, away_ns, 0), least_ns);
         assert_eq!(delay_ns(failures, away_ns, least_ns / 8), least_ns * 9 / 8);
         assert!(delay_ns(failures, away_ns, u64::MAX) <= least_ns * 9 / 8);
+    }
+}
+
+#[test]
+fn a_silent_dial_is_followed_after_100_to_250_ms() {
+    for earlier in 0..=DIALS_MAX {
+        for random in [0, 7_654_321, 12_500_000, 27_500_000, u64::MAX] {
+            assert!((100_000_000..=250_000_000).contains(&beside_delay_ns(earlier, random)));
+        }
     }
 }

@@ -9,6 +9,8 @@ use proptest::prelude::{Just, Strategy, any, prop, prop_assert, prop_oneof, prop
 use crate::support::{T0, granted, held, id, three, unknown};
 
 const NS_PER_MS: u64 = 1_000_000;
+/// Slower than any wait for a second notification.
+const LATE_NS: u64 = 300 * NS_PER_MS;
 const SEED: u64 = 7;
 const PHASE_NS: u64 = 0x1234_5678_9abc_def0;
 
@@ -55,13 +57,14 @@ fn queued_at_a_majority_it_waits_to_be_woken_and_polls_seldom() {
 }
 
 #[test]
-fn after_a_tie_it_stays_away_for_a_turn_of_each_waiter_ahead() {
-    for (ahead, round_trip_ms, away_ms) in [(0, 50, 0), (3, 0, 300), (3, 50, 600), (1_000, 0, 4_000)] {
-        let mut waiter = Waiting::new(three(), SEED, PHASE_NS);
-        let replies = [granted(5), waiting(9_000, ahead), unknown()].map(Some);
-        waiter.handle_tie(T0, &replies, round_trip_ms * NS_PER_MS);
+fn on_a_fast_link_it_soon_follows_up_one_wake_up_and_later_with_each_tie() {
+    for (ties, late_ms, most_ms) in [(0, 0, 8), (0, 30, 30), (1, 0, 16), (3, 0, 64), (1_000, 0, 100)] {
+        let mut waiter = queued([granted(5), waiting(9_000, 1_000), unknown()]);
+        (0..ties).for_each(|_| waiter.handle_tie());
+        waiter.handle_wake(T0, id(0), late_ms * NS_PER_MS);
         let pause_ms = pause_ms(&waiter);
-        assert!((away_ms + 1..=away_ms + 2).contains(&pause_ms), "{pause_ms} ms with {ahead} before it");
+        assert!((most_ms / 2..=most_ms).contains(&pause_ms), "{pause_ms} ms after {ties} ties");
+        assert_eq!(waiter.is_tie_lasting(), ties >= 3);
     }
 }
 
@@ -86,11 +89,11 @@ fn waiters_of_one_client_ask_together_and_those_of_two_clients_do_not() {
 fn a_majority_of_wake_ups_sets_it_going_at_once() {
     let mut waiter = queued([waiting(9_000, 0), waiting(9_000, 0), waiting(9_000, 0)]);
     let now = T0.plus_ms(3);
-    waiter.handle_wake(now, id(2));
+    waiter.handle_wake(now, id(2), LATE_NS);
     assert!(waiter.poll_timeout() > now);
-    waiter.handle_wake(now, id(2));
+    waiter.handle_wake(now, id(2), LATE_NS);
     assert!(waiter.poll_timeout() > now, "twice the same endpoint is one");
-    waiter.handle_wake(now, id(0));
+    waiter.handle_wake(now, id(0), LATE_NS);
     assert!(waiter.poll_timeout() <= now);
 }
 
@@ -103,7 +106,7 @@ fn one_wake_up_alone_sets_it_going_after_a_while() {
             &[waiting(9_000, 0), waiting(9_000, 0), waiting(9_000, 0)].map(Some),
             TTL_MS,
         );
-        waiter.handle_wake(T0, id(1));
+        waiter.handle_wake(T0, id(1), LATE_NS);
         assert!((50..=100).contains(&pause_ms(&waiter)), "{}", pause_ms(&waiter));
     }
 }
@@ -112,14 +115,14 @@ fn one_wake_up_alone_sets_it_going_after_a_while() {
 fn wake_ups_during_an_attempt_count_for_the_next_and_those_before_it_do_not() {
     let replies = [waiting(9_000, 0), waiting(9_000, 0), waiting(9_000, 0)].map(Some);
     let mut waiter = queued([waiting(9_000, 0), waiting(9_000, 0), waiting(9_000, 0)]);
-    waiter.handle_wake(T0, id(0));
+    waiter.handle_wake(T0, id(0), LATE_NS);
     waiter.handle_start();
-    waiter.handle_wake(T0, id(1));
+    waiter.handle_wake(T0, id(1), LATE_NS);
     waiter.handle_queued(T0, &replies, TTL_MS);
     assert!(pause_ms(&waiter) >= 50, "one of the two is old");
     waiter.handle_start();
-    waiter.handle_wake(T0, id(1));
-    waiter.handle_wake(T0, id(2));
+    waiter.handle_wake(T0, id(1), LATE_NS);
+    waiter.handle_wake(T0, id(2), LATE_NS);
     waiter.handle_queued(T0, &replies, TTL_MS);
     assert!(waiter.poll_timeout() <= T0);
 }
@@ -174,7 +177,7 @@ fn a_single_endpoint_is_its_own_majority() {
     let mut waiter = Waiting::new(Quorum::new(1).unwrap(), SEED, PHASE_NS);
     waiter.handle_queued(T0, &[Some(waiting(9_000, 0))], TTL_MS);
     assert!(pause_ms(&waiter) >= 375);
-    waiter.handle_wake(T0, id(0));
+    waiter.handle_wake(T0, id(0), LATE_NS);
     assert!(waiter.poll_timeout() <= T0);
 }
 
@@ -259,7 +262,7 @@ proptest! {
                     prop_assert!(waiter.poll_timeout().ns_since(now) <= 4_000 * NS_PER_MS);
                 }
                 Input::Wake(index) => {
-                    waiter.handle_wake(now, id(index));
+                    waiter.handle_wake(now, id(index), LATE_NS);
                     prop_assert!(waiter.poll_timeout() <= before);
                     prop_assert!(waiter.poll_timeout().ns_since(now) <= 100 * NS_PER_MS);
                 }

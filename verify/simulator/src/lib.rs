@@ -18,6 +18,7 @@
 //! | a twentieth | hosts that disagree about the longest TTL; all servers lose their data, and some again; replicas miss a move or a new set |
 //! | a tenth | elections with leases of 10 s, and one fault at a time: an endpoint hangs, restarts or is cut off, or connections fall silent |
 //! | a tenth | a client with hundreds of leases, under mixed TTLs, heartbeats, pauses, hangs, slow links and floods of acquisitions |
+//! | a tenth | a steady stream of callers, on healthy links that take 0 to 150 ms each way, jitter and change; one server may die, hang, be cut off or have a full disk |
 //!
 //! Besides losing, doubling and delaying messages, the network does two things that real servers have shown:
 //!
@@ -42,6 +43,8 @@
 //! * A free lock is granted in time, and every client gets a lease after the faults. The checker exempts a client
 //!   that reaches two sets. It also exempts a client whose list lacks a member, if the set is made for failovers or
 //!   records other addresses. Such a client cannot introduce a new process.
+//! * On those links, each caller gets a free name within four round trips of the fastest majority plus 0.25 s. A name
+//!   with waiters stays free for at most twice as long, by the slowest link.
 //! * A running holder learns of a loss before its deadline, and loses no lease that a majority still holds. A lock
 //!   granted to a claim counts once the holder has had time to ask again.
 //! * No lease expires if a majority answered for three rounds when its renewal could no longer wait. A fault before
@@ -51,7 +54,7 @@
 //!   The checker first lets a lock expire that a crash or a lost release left behind. It also exempts an endpoint
 //!   that missed a renewal because the client had to admit it again.
 //! * In the elections, no lease is lost.
-//! * A failed attempt or a release leaves no key.
+//! * A failed attempt or a release leaves no key, also if the endpoint refused the release at first.
 //!
 //! Behind a proxy, a late request may block its name for a TTL. The checker excuses only that: exclusion, fencing
 //! and the rules for losses still apply. A client may create a second set, which is a documented limit if all

@@ -119,11 +119,17 @@ pub enum SimMutation {
     OutdatedStays,
     /// A client makes a server leave a set of which it lists no majority.
     SetTakenApart,
+    /// A client takes a slower network for an overload, and makes one attempt at a time.
+    OneAttemptWhenSlow,
+    /// A waiter that has won a minority stays away for seconds, and its callers get its old refusal.
+    TiedWaiterStaysAway,
+    /// A release that an endpoint has refused is never repeated.
+    RefusedReleaseForgotten,
 }
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 53] = [
+    pub const ALL: [Self; 56] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -177,6 +183,9 @@ impl SimMutation {
         Self::SuccessorTrustsRecord,
         Self::OutdatedStays,
         Self::SetTakenApart,
+        Self::OneAttemptWhenSlow,
+        Self::TiedWaiterStaysAway,
+        Self::RefusedReleaseForgotten,
     ];
 
     /// The bias for this mutation's seeds, if it needs one.
@@ -208,6 +217,9 @@ impl SimMutation {
             | Self::NoCatchingUp
             | Self::MarginSpent
             | Self::RenewalsBehindAcquisitions => Bias::Crowds,
+            Self::OneAttemptWhenSlow | Self::TiedWaiterStaysAway | Self::RefusedReleaseForgotten => {
+                Bias::LinksDiffer
+            }
             Self::ExtendShortens => Bias::TtlFalls,
             Self::ExtendDeletesGrace | Self::GraceIgnored => Bias::CutOffOnGrace,
             _ => return None,

@@ -46,6 +46,8 @@ pub enum Stream {
     Crowds = 18,
     /// Whether a plan has records that are out of date.
     Records = 19,
+    /// Whether a plan has a stream of callers, and when they ask.
+    Callers = 20,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

@@ -54,6 +54,9 @@ fn mutations_that_matter_in_few_histories_are_found_with_their_bias() {
         SimMutation::NoCatchingUp,
         SimMutation::MarginSpent,
         SimMutation::RenewalsBehindAcquisitions,
+        SimMutation::OneAttemptWhenSlow,
+        SimMutation::TiedWaiterStaysAway,
+        SimMutation::RefusedReleaseForgotten,
     ] {
         let detection = detect(mutation, 0, 400, 2);
         assert!(detection.found.is_some() && detection.unsound.is_empty(), "{detection:?}");
@@ -67,7 +70,9 @@ fn without_a_mutation_no_bias_finds_a_violation() {
     // Mutations with the same bias are adjacent.
     biases.dedup();
     // Ordinary seeds draw these too.
-    biases.retain(|bias| !matches!(bias, Bias::NetworkSplits | Bias::DataCopied | Bias::Crowds));
+    biases.retain(|bias| {
+        !matches!(bias, Bias::NetworkSplits | Bias::DataCopied | Bias::Crowds | Bias::LinksDiffer)
+    });
     for bias in biases {
         let seeds = if matches!(bias, Bias::WinnersAsleep | Bias::LocksRunOut) { 2 } else { 10 };
         let swarm = Swarm {

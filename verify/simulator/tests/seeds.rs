@@ -51,6 +51,7 @@ fn a_fixed_range_of_seeds_finds_nothing() {
         "{counts:?}"
     );
     assert!(counts.crowd_runs > 5 && counts.expiries_judged > 100, "{counts:?}");
+    assert!(counts.callers_judged > 5_000, "{counts:?}");
     assert!(counts.stranded > 10 && counts.resets > 10 && counts.late_locks > 0, "{counts:?}");
 }
 
@@ -91,10 +92,11 @@ fn one_of_the_waiters_that_tie_soon_gets_the_lock() {
         assert_eq!(outcome.violations, [], "seed {seed}");
         let idle_us = outcome.counts.starved_us_max;
         let round_trip_us = 2 * plan.network.delay_us_min;
-        assert!(
-            idle_us < 2_000_000 + 60 * round_trip_us,
-            "seed {seed}: nobody got the lock for {idle_us} us"
-        );
+        // If all clients correct their tickets, the queues agree.
+        let has_raw_tickets = plan.hosts.iter().any(|host| host.has_raw_tickets);
+        let bound_us =
+            if has_raw_tickets { 2_000_000 + 60 * round_trip_us } else { 250_000 + 8 * round_trip_us };
+        assert!(idle_us < bound_us, "seed {seed}: nobody got the lock for {idle_us} us");
         if outcome.situations.contains(&Situation::WaitersTie) {
             tied.insert((plan.endpoints, plan.network.delay_us_min));
         }

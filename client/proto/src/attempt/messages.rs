@@ -15,6 +15,8 @@ pub struct AttemptParams {
     pub patience_ns: u64,
     /// The limit of that wait, which grows if the lock is held. The others must reply before the caller gives up.
     pub patience_ns_max: u64,
+    /// After how long the reply of the slowest endpoint is late, in nanoseconds.
+    pub late_ns: u64,
     /// The requested TTL.
     pub ttl_ms: u32,
     /// The client's wall clock, in microseconds. Endpoints use it as the token if they can.

@@ -179,24 +179,25 @@ impl Attempt {
     /// Whether the lock is held and the attempt is waiting for it in the queue.
     #[must_use]
     pub const fn is_queued(&self) -> bool {
-        matches!(self.phase, Phase::Voting(Wait::Turn))
+        matches!(self.phase, Phase::Voting(Wait::Turn | Wait::Successor))
     }
 
-    /// Whether the attempt is queued, and found the lock free elsewhere. The holder probably lacks it there.
+    /// Whether the attempt is queued, and found the lock free elsewhere. The holder lacks it there, or another waiter has
+    /// the rest.
     ///
     /// The attempt must then be cancelled. A release of that lock alone could run after a later grant to the same
     /// owner. Another attempt can take over the caller's places first.
     #[must_use]
     pub fn is_in_the_way(&self) -> bool {
-        self.is_queued() && self.votes().has_asked_for_yes
+        matches!(self.phase, Phase::Voting(Wait::Successor))
+            || self.is_queued() && self.votes().has_asked_for_yes
     }
 
     /// The endpoints that have granted the lock to an attempt that had to ask again. If they are no majority, it may
     /// be in [a tie](waiting#a-tie) with another waiter.
     #[must_use]
     pub fn tied(&self) -> EndpointSet {
-        let standing = self.standing();
-        if standing.is_refresh { standing.votes.yes } else { EndpointSet::EMPTY }
+        if self.newest().round != VOTE { self.votes().yes } else { EndpointSet::EMPTY }
     }
 
     /// Whether missing replies had their full timeout. If not, the other replies decided the attempt earlier.
@@ -298,6 +299,12 @@ impl Attempt {
         }
     }
 
+    /// Updates a waiter's ticket, and [`AttemptParams::late_ns`]. The client learns of clocks and links while it waits.
+    pub fn update(&mut self, ticket: u64, late_ns: u64) {
+        self.ticket = self.ticket.map(|_| ticket);
+        self.params.late_ns = late_ns;
+    }
+
     /// Asks all endpoints again, as the same owner. An endpoint whose notification was lost then reports that
     /// it has granted the lock, and an endpoint that forgot this attempt, or was not asked first, queues it.
     /// Read `now` before the first byte is sent.
@@ -345,6 +352,8 @@ impl Attempt {
         }
         if matches!(self.phase, Phase::Voting(Wait::First | Wait::Holder | Wait::HandOver)) {
             self.ask_others(now);
+        } else if matches!(self.phase, Phase::Voting(Wait::Split)) && self.votes().places > 0 {
+            self.phase = Phase::Voting(Wait::Successor);
         } else {
             self.is_timed_out = true;
             let failure = match &self.phase {
@@ -439,7 +448,6 @@ impl Attempt {
             votes: self.votes(),
             asked: self.asked.len(),
             may_queue: self.ticket.is_some(),
-            is_refresh: self.newest().round != VOTE,
         }
     }
 

@@ -6,7 +6,7 @@
 //! | [`Verdict::Queued`], [`Wait::Turn`] | no majority is possible yet, but a majority granted the lock or queued the caller | for a hand-over or a refresh | |
 //! | [`Verdict::Refused`] | no majority is possible, and the reason is clear | no | fails |
 //! | [`Verdict::Short`] | those that were asked do not suffice | no | asks the others |
-//! | [`Wait::Split`] | all were asked, and a waiter has a part of the locks | 8 times its patience, at least 20 ms | gives its part back |
+//! | [`Wait::Split`] | all were asked, and it has a part of the locks | until the slowest reply is late, at least 20 ms | gives its part back |
 //! | [`Wait::All`] | all were asked | until the timeout | fails |
 //! | [`Wait::HandOver`] | one endpoint has handed the lock over | 0.5 ms | asks the others |
 //! | [`Wait::Holder`] | one endpoint says that the lock is held | 8 times its patience | asks the others |
@@ -31,8 +31,6 @@ pub(super) struct Standing {
     pub(super) asked: u32,
     /// Whether the caller may join queues.
     pub(super) may_queue: bool,
-    /// Whether the latest request repeats an earlier one.
-    pub(super) is_refresh: bool,
 }
 
 /// What the replies decide at once.
@@ -49,6 +47,8 @@ pub(super) enum Verdict {
 pub(super) enum Wait {
     /// Its turn in the queue.
     Turn,
+    /// A successor that takes over its places, because the missing replies of a split did not come.
+    Successor,
     /// The missing replies, while it and another client are in each other's way.
     Split,
     /// The missing replies, with nobody left to ask.
@@ -68,13 +68,10 @@ impl Standing {
         let Self { quorum, votes, .. } = *self;
         let out = votes.held + votes.unable;
         let is_blocked = out + votes.places > quorum.spare();
-        // If a refresh still finds the lock split between waiters, the queues disagree on who is first, and waiting
-        // would block everyone.
-        let queues_disagree = self.is_refresh && votes.has_asked_for_yes && votes.places < quorum.majority();
         let is_exhausted = votes.total() >= self.asked && !votes.is_handing_over(quorum);
         if votes.yes.len() >= quorum.majority() {
             Some(Verdict::Majority)
-        } else if is_blocked && self.may_queue && out <= quorum.spare() && !queues_disagree {
+        } else if is_blocked && self.may_queue && out <= quorum.spare() {
             Some(Verdict::Queued)
         } else if is_blocked && self.is_reason_clear() {
             Some(Verdict::Refused)
@@ -93,7 +90,7 @@ impl Standing {
     /// What an attempt that is not queued waits for.
     pub(super) const fn wait(&self) -> Wait {
         let has_asked_all = self.asked == self.quorum.endpoints();
-        if has_asked_all && self.may_queue && self.votes.is_split(self.quorum) {
+        if has_asked_all && self.votes.is_split(self.quorum) {
             Wait::Split
         } else if has_asked_all {
             Wait::All
@@ -113,8 +110,8 @@ impl Wait {
         let timeout_ns = params.reply_timeout_ns();
         let held_ns = params.patience_ns.saturating_mul(HELD_FACTOR);
         match self {
-            Self::Turn => None,
-            Self::Split => Some(held_ns.max(SPLIT_NS_MIN).min(timeout_ns)),
+            Self::Turn | Self::Successor => None,
+            Self::Split => Some(params.late_ns.max(SPLIT_NS_MIN).min(timeout_ns)),
             Self::All => Some(timeout_ns),
             Self::HandOver => Some(HAND_OVER_NS_MAX.min(timeout_ns)),
             Self::Holder => Some(held_ns.min(params.patience_ns_max)),

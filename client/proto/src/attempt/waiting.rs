@@ -5,7 +5,7 @@
 //! ([`Attempt`](super::Attempt)). A waiter that missed one asks again, and learns that it has the lock.
 //!
 //! * After the first notification, a waiter waits about a millisecond for the second, and then asks the other
-//!   endpoints. So a short lease usually takes two calls on each of two endpoints, whether it waited or not.
+//!   endpoints, or all again once their replies would be late. So a short lease usually takes two calls on each of two endpoints, whether it waited or not.
 //! * The endpoint first publishes an empty message. If no subscriber on that server receives it, the endpoint skips
 //!   the waiter as gone. Subscribers to all channels (`PSUBSCRIBE *`) do not count.
 //! * A notification is a vote. The endpoint never takes it back, because replicas and other nodes of a cluster
@@ -33,15 +33,13 @@
 //!
 //! # A tie
 //!
-//! Each endpoint corrects a ticket from a wrong clock by its own clock, so the queues may have different orders. While
-//! one endpoint cannot grant the lock, the others may then hand it to different waiters, again and again. A waiter
-//! suspects a tie if it asks again and has the lock on a minority.
+//! While one endpoint cannot grant the lock, two waiters can each win half of the others: their requests cross, or one
+//! arrives between the holder's releases. Each sees what a waiter sees of a missing lock, and does the same. Both are then
+//! in every queue when they release, so all endpoints hand the lock to the older one. Nobody leaves a queue.
 //!
-//! * If it is queued on a majority, the tie looks like a missing lock, so the waiter keeps those places. But half of
-//!   the time it does not ask again where it had the lock, so that its release serves the next waiter. If it always
-//!   did so, two waiters on a slow link would keep swapping their locks.
-//! * Otherwise it leaves all queues, and returns with its old ticket. The more waiters were ahead of it, the longer it
-//!   stays away, up to 4 s. If all returned at once, each lock would only pass between the first two of its queue.
+//! That needs queues in the same order, so the client corrects its tickets by the endpoints' clocks. Clients before
+//! 0.1.6 do not. So from its third tie on, half of the time a waiter does not ask again where it had the lock, and its
+//! release serves the next waiter. If it always did so, two waiters on a slow link would keep swapping their locks.
 
 use crate::hash::spread;
 use crate::quorum::{EndpointId, EndpointSet, Quorum};
@@ -71,9 +69,12 @@ const EXPIRY_NS_STEP: u64 = 50 * NS_PER_MS;
 /// The delays after failed attempts: the first one, and the longest.
 const RETRY_NS_FIRST: u64 = 2 * NS_PER_MS;
 const RETRY_NS_MAX: u64 = 64 * NS_PER_MS;
-/// How long a waiter waits for more notifications if it has fewer than a majority.
-const LONE_WAKE_NS_MIN: u64 = 50 * NS_PER_MS;
+/// How long a waiter waits for more notifications if it has fewer than a majority: until they are late, within these
+/// limits. The time doubles with each tie, because a missing lock lasts until its holder's claim.
+const LONE_WAKE_NS_MIN: u64 = 8 * NS_PER_MS;
 const LONE_WAKE_NS_MAX: u64 = 100 * NS_PER_MS;
+/// After this many ties, the queues probably have different orders.
+const LASTING_TIES: u32 = 3;
 
 /// The state machine of one waiter, from its first attempt until its grant.
 ///
@@ -95,6 +96,10 @@ pub struct Waiting {
     failures: u32,
     /// The endpoints that have sent a notification since the last attempt began.
     woken: EndpointSet,
+    /// After how long the other endpoints' notifications are late.
+    late_ns: u64,
+    /// How many times the waiter has given back a minority of the locks.
+    ties: u32,
     try_at: Moment,
 }
 
@@ -105,7 +110,7 @@ impl Waiting {
     pub const fn new(quorum: Quorum, jitter_seed: u64, phase_ns: u64) -> Self {
         let woken = EndpointSet::EMPTY;
         let try_at = Moment::from_nanos(0);
-        Self { quorum, jitter_seed, phase_ns, asked: 0, failures: 0, woken, try_at }
+        Self { quorum, jitter_seed, phase_ns, asked: 0, failures: 0, woken, late_ns: 0, ties: 0, try_at }
     }
 
     /// When the next attempt should begin.
@@ -133,18 +138,21 @@ impl Waiting {
         self.hurry(now);
     }
 
-    /// An attempt failed in [a tie](self#a-tie). The waiter stays away until the lock can have passed as many waiters
-    /// as were ahead of it on the other endpoints. `replies` has each endpoint's reply, in order.
-    pub fn handle_tie(&mut self, now: Moment, replies: &[Option<Reply>], round_trip_ns: u64) {
-        self.handle_failure(now);
-        // Each waiter is notified, waits for more notifications, asks again, and releases.
-        let turn_ns = round_trip_ns.saturating_mul(2).saturating_add(LONE_WAKE_NS_MAX);
-        let away_ns = turn_ns.saturating_mul(self.position(replies).ahead.into());
-        self.try_at = self.try_at.plus_ns(away_ns.min(POLL_NS_MAX));
+    /// The waiter gives back a minority of the locks, perhaps in [a tie](self#a-tie).
+    pub const fn handle_tie(&mut self) {
+        self.ties = self.ties.saturating_add(1);
     }
 
-    /// An endpoint has granted the lock to this waiter, or may have done so without a notification.
-    pub fn handle_wake(&mut self, now: Moment, endpoint: EndpointId) {
+    /// Whether the waiter has tied so often that it should give way at random.
+    #[must_use]
+    pub const fn is_tie_lasting(&self) -> bool {
+        self.ties >= LASTING_TIES
+    }
+
+    /// An endpoint has granted the lock to this waiter, or may have done so without a notification. Those of other
+    /// endpoints are late after `late_ns`.
+    pub fn handle_wake(&mut self, now: Moment, endpoint: EndpointId, late_ns: u64) {
+        self.late_ns = late_ns;
         self.woken.insert(endpoint);
         self.hurry(now);
     }
@@ -159,7 +167,11 @@ impl Waiting {
         let at = match self.woken.len() {
             0 => return,
             count if count >= self.quorum.majority() => now,
-            _ => now.plus_ns(self.draw(LONE_WAKE_NS_MIN, LONE_WAKE_NS_MAX)),
+            _ => {
+                let doubled_ns = LONE_WAKE_NS_MIN << self.ties.min(4);
+                let wait_ns = doubled_ns.max(self.late_ns).min(LONE_WAKE_NS_MAX);
+                now.plus_ns(self.draw(wait_ns / 2, wait_ns))
+            }
         };
         self.try_at = self.try_at.min(at);
     }

@@ -11,6 +11,9 @@ use crate::attempt::AttemptFailure;
 use crate::attempt::waiting::Waiting;
 use crate::time::{Moment, NS_PER_MS};
 
+/// How long a failed attempt tells why there is no lease: longer than a caller pauses before its next one.
+const FAILURE_NS_MAX: u64 = 100 * NS_PER_MS;
+
 /// A caller that wants a lease.
 #[derive(Debug)]
 pub(super) struct Acquisition {
@@ -25,8 +28,8 @@ pub(super) struct Acquisition {
     pub(super) waiting: Option<Waiting>,
     /// The current attempt, which may be queued on endpoints.
     pub(super) attempt: Option<u64>,
-    /// Why the last attempt failed.
-    pub(super) failed: Option<Box<Refusal>>,
+    /// When and why the last attempt failed.
+    pub(super) failed: Option<Box<(Moment, Refusal)>>,
     pub(super) timer: Option<Moment>,
 }
 
@@ -55,7 +58,7 @@ impl Engine {
             timer: None,
         };
         self.acquisitions.insert(id, acquisition);
-        if joins_queue || self.congestion.may_begin() {
+        if joins_queue || self.may_begin() {
             self.begin_or_queue(now, id);
         } else {
             self.hold_back(id);
@@ -65,16 +68,16 @@ impl Engine {
 
     /// Lets the caller ask the endpoints, or wait behind this client's other callers for the same name.
     pub(super) fn begin_or_queue(&mut self, now: Moment, id: LeaseId) {
-        let proposal = self.next_proposal(now);
+        let wall_us = self.next_wall_us(now);
         let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         if acquisition.waiting.is_none() {
-            acquisition.ticket = proposal.saturating_sub(acquisition.terms.waited_ns / 1_000);
+            acquisition.ticket = wall_us.saturating_sub(acquisition.terms.waited_ns / 1_000);
             if acquisition.terms.wait_ns > 0 && self.is_listening {
                 self.enqueue(id);
             }
         }
         if self.may_ask(id) {
-            self.begin_attempt(now, id, proposal);
+            self.begin_attempt(now, id, wall_us);
         }
     }
 
@@ -142,8 +145,8 @@ impl Engine {
                 Some(refusal) => self.refuse(now, id, refusal),
                 // Nobody can tell this caller why it has no lease, so it asks once, as if it did not wait.
                 None => {
-                    let proposal = self.next_proposal(now);
-                    self.begin_attempt(now, id, proposal);
+                    let wall_us = self.next_wall_us(now);
+                    self.begin_attempt(now, id, wall_us);
                 }
             },
             _ if self.is_due(now, id) => self.ask(now, id),
@@ -153,11 +156,16 @@ impl Engine {
     }
 
     /// Why a caller that is not asking has no lease, as far as this client knows: its last attempt failed, or somebody
-    /// else has the lease. The first in its queue may have learnt that.
-    pub(super) fn known_refusal(&mut self, now: Moment, id: LeaseId) -> Option<Refusal> {
-        let failed = self.acquisitions.get_mut(&id).expected()?.failed.take();
-        if let Some(failed) = failed.filter(|failed| **failed != Refusal::Overloaded) {
-            return Some(*failed);
+    /// else has the lease. The first in its queue may have learnt that. An old failure does not count, because the name
+    /// may be free by now.
+    pub(super) fn known_refusal(&self, now: Moment, id: LeaseId) -> Option<Refusal> {
+        let recent = |acquisition: &Acquisition| {
+            let (at, refusal) = acquisition.failed.as_deref()?;
+            (now.ns_since(*at) < FAILURE_NS_MAX).then(|| refusal.clone())
+        };
+        let failed = recent(self.acquisitions.get(&id).expected()?);
+        if let Some(failed) = failed.filter(|failed| *failed != Refusal::Overloaded) {
+            return Some(failed);
         }
         let name = &self.acquisitions.get(&id).expected()?.terms.name;
         let first = self.queues.get(name).and_then(BTreeSet::first);
@@ -169,7 +177,7 @@ impl Engine {
             let replies = machine.replies().to_vec();
             return Some(Refusal::Attempt { failure, replies, ttl_ms: subject.ttl_ms });
         }
-        self.held_here(now, name).or_else(|| first?.failed.as_deref().cloned())
+        self.held_here(now, name).or_else(|| recent(first?))
     }
 
     /// Sets the timer of an acquisition for its next step.
@@ -198,14 +206,17 @@ impl Engine {
     }
 
     /// How long a caller that does not wait gives endpoints to reply: at least a fifth of the request timeout,
-    /// with which users allow for the stalls that no measurement shows.
+    /// with which users allow for the stalls that no measurement shows. If a near endpoint hangs, a far one must
+    /// have time too.
     pub(super) fn answer_time_ns(&self) -> u64 {
-        self.late_ns().max(u64::from(self.params.request_timeout_ms) * NS_PER_MS / 5)
+        let timeout_ns = u64::from(self.params.request_timeout_ms) * NS_PER_MS;
+        let farthest_ns = self.slowest_late_ns().saturating_add(ANSWER_NS_MIN / 2).min(timeout_ns);
+        self.late_ns().max(timeout_ns / 5).max(farthest_ns)
     }
 
     /// After how long a majority's reply is late: much longer than it usually takes.
     pub(super) fn late_ns(&self) -> u64 {
-        let usual_ns = self.rounds.p99_ns().unwrap_or_else(|| self.round_trip_ns());
+        let usual_ns = self.rounds.p99_ns().unwrap_or_default().max(self.round_trip_ns());
         let limit_ns = u64::from(self.params.request_timeout_ms) * NS_PER_MS;
         usual_ns.saturating_mul(4).max(ANSWER_NS_MIN).min(limit_ns)
     }

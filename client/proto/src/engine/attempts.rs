@@ -4,9 +4,10 @@ use super::expected::Expected;
 use super::messages::{AttemptSummary, Event, LeaseId, Refusal};
 use super::request_queue::{Lane, ReplyTo};
 use super::{Engine, Subject};
+use crate::attempt::waiting::Waiting;
 use crate::attempt::{Attempt, AttemptFailure, AttemptParams};
 use crate::fence::OwnerId;
-use crate::quorum::{ENDPOINTS_MAX, EndpointId};
+use crate::quorum::EndpointId;
 use crate::time::{Moment, NS_PER_MS};
 use crate::validity::request_timeout_ms;
 use crate::wire::operation::{Reply, Round};
@@ -35,25 +36,32 @@ pub(super) struct ActiveAttempt {
 }
 
 impl Engine {
-    pub(super) fn begin_attempt(&mut self, now: Moment, id: LeaseId, proposal: u64) {
+    pub(super) fn begin_attempt(&mut self, now: Moment, id: LeaseId, wall_us: u64) {
         let longest_ms = self.ttl_ms_longest();
         let number = self.next_random();
         let heard = self.heard;
         let quorum = self.quorum();
-        if !self.congestion.may_begin() {
+        if !self.may_begin() {
             self.hold_back(id);
             return;
         }
         let Some(acquisition) = self.acquisitions.get(&id).expected() else { return };
         let (first, patience_ns) = self.choose(now, &acquisition.terms.name);
-        // An attempt that replaces a queued one takes over its places. In a tie, a random bit decides whether it leaves
-        // its part of the lock to the next waiter.
+        let (proposal, ticket) = self.proposal_and_ticket(now, wall_us, acquisition.ticket);
+        // An attempt that replaces a queued one takes over its places. In a tie that lasts, a random bit decides whether it
+        // leaves its part of the lock to the next waiter.
+        let gives_way =
+            acquisition.waiting.as_ref().is_some_and(Waiting::is_tie_lasting) && number.is_multiple_of(2);
         let first = match acquisition.attempt.and_then(|queued| self.attempts.get(&queued).expected()) {
-            Some(queued) if number.is_multiple_of(2) => quorum.all().difference(queued.machine.tied()),
+            Some(queued) if gives_way => quorum.all().difference(queued.machine.tied()),
             Some(_) => quorum.all(),
             None => first,
         };
-        let answers_until = now.plus_ns(self.answer_time_ns());
+        let answer_time_ns = self.answer_time_ns();
+        let answers_until = now.plus_ns(answer_time_ns);
+        // A caller that gives up unless it wins now gives the last vote more time, and joins no queue on endpoints.
+        let may_wait = acquisition.give_up() > now;
+        let late_ns = self.slowest_late_ns().max(if may_wait { 0 } else { answer_time_ns });
         let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         self.congestion.handle_begin();
         let ttl_ms = acquisition.terms.ttl.ms(&self.rounds, longest_ms);
@@ -65,18 +73,14 @@ impl Engine {
             first,
             patience_ns,
             patience_ns_max: (left_ns / 2).min(u64::from(timeout_ms) * NS_PER_MS),
+            late_ns,
             ttl_ms,
             proposal,
             t0: now,
             // A request may wait this long before it is sent, and again for its reply.
             reply_timeout_ms: timeout_ms.saturating_mul(2),
         };
-        // A caller that gives up unless it wins now must not join the queues on endpoints.
-        let machine = if acquisition.give_up() > now {
-            Attempt::waiting(params, acquisition.ticket, heard)
-        } else {
-            Attempt::new(params)
-        };
+        let machine = if may_wait { Attempt::waiting(params, ticket, heard) } else { Attempt::new(params) };
         if let Some(waiting) = &mut acquisition.waiting {
             waiting.handle_start();
         }
@@ -115,7 +119,8 @@ impl Engine {
     pub(super) fn admit_attempts(&mut self, now: Moment) {
         let timeout_ns = u64::from(self.params.request_timeout_ms) * NS_PER_MS;
         let answered_at = now.plus_ns(ANSWER_NS_MIN.min(timeout_ns / 2));
-        while self.congestion.may_begin()
+        while !self.held_back.is_empty()
+            && self.may_begin()
             && let Some(id) = self.congestion.next(&mut self.held_back)
         {
             let Some(acquisition) = self.acquisitions.get(&id).expected() else { continue };
@@ -130,15 +135,18 @@ impl Engine {
 
     /// Asks the endpoints on behalf of a waiter.
     pub(super) fn ask(&mut self, now: Moment, id: LeaseId) {
-        let proposal = self.next_proposal(now);
+        let wall_us = self.next_wall_us(now);
         let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         let Some(number) = acquisition.attempt else {
-            self.begin_attempt(now, id, proposal);
+            self.begin_attempt(now, id, wall_us);
             return;
         };
         if let Some(waiting) = &mut acquisition.waiting {
             waiting.handle_start();
         }
+        let ticket = acquisition.ticket;
+        let ((proposal, ticket), late_ns) =
+            (self.proposal_and_ticket(now, wall_us, ticket), self.slowest_late_ns());
         // For metrics, each request of an attempt in the queue counts as an attempt.
         self.report_attempt(now, number, Some(AttemptFailure::Held { left_ms: 0 }));
         if let Some(attempt) = self.attempts.get_mut(&number).expected() {
@@ -146,7 +154,10 @@ impl Engine {
             attempt.first_reply = None;
             attempt.last_reply = now;
         }
-        self.drive_attempt(now, number, |machine, now| machine.handle_refresh(now, proposal));
+        self.drive_attempt(now, number, |machine, now| {
+            machine.update(ticket, late_ns);
+            machine.handle_refresh(now, proposal);
+        });
     }
 
     pub(super) fn reply_to_attempt(
@@ -189,13 +200,14 @@ impl Engine {
         input(&mut attempt.machine, now);
         // Raising a token needs particular endpoints. One lost reply would hold others back for a whole timeout.
         let is_settled = !attempt.machine.is_voting() || attempt.machine.is_queued();
-        if is_settled && std::mem::take(&mut attempt.is_under_way) {
-            self.congestion.handle_end();
-        }
+        let has_settled = is_settled && std::mem::take(&mut attempt.is_under_way);
         if let Some(request) = attempt.machine.poll_request() {
             attempt.pending += request.endpoints.len();
             let subject = attempt.subject.clone();
             self.send(now, ReplyTo::Attempt(number), Lane::Acquisition, &subject, request);
+        }
+        if has_settled {
+            self.adapt_limit(now, number);
         }
     }
 
@@ -271,11 +283,14 @@ impl Engine {
         let failure = attempt.machine.classify();
         let waits = self.acquisitions.get(&id).is_some_and(|acquisition| acquisition.give_up() > now);
         // In an overload, callers that are held back have the next turn.
-        let is_replaced = waits && self.congestion.may_begin() && self.held_back.is_empty();
+        let is_replaced = waits && self.may_begin() && self.held_back.is_empty();
         if is_replaced {
             self.report_attempt(now, number, Some(failure));
-            let proposal = self.next_proposal(now);
-            self.begin_attempt(now, id, proposal);
+            if let Some(waiting) = self.waiting(id) {
+                waiting.handle_tie();
+            }
+            let wall_us = self.next_wall_us(now);
+            self.begin_attempt(now, id, wall_us);
         }
         self.drive_attempt(now, number, |machine, _| machine.handle_cancel());
         if !is_replaced {
@@ -290,7 +305,6 @@ impl Engine {
         let ttl_ms = attempt.subject.ttl_ms;
         let asked = attempt.asked;
         let is_held = matches!(failure, AttemptFailure::Held { .. });
-        let tie = (is_held && !attempt.machine.tied().is_empty()).then(|| replies.clone());
         if !is_held {
             let is_timed_out = attempt.machine.is_timed_out();
             replies = self.explained(ReplyTo::Attempt(number), replies, asked, is_timed_out);
@@ -308,8 +322,8 @@ impl Engine {
         acquisition.attempt = None;
         if failure == AttemptFailure::NoQuorum && asked < self.resumed_at {
             // Replies may be late only because this process was paused.
-            let proposal = self.next_proposal(now);
-            self.begin_attempt(now, id, proposal);
+            let wall_us = self.next_wall_us(now);
+            self.begin_attempt(now, id, wall_us);
             self.forget_attempt(number);
             return;
         }
@@ -320,14 +334,10 @@ impl Engine {
             }
             return;
         }
-        acquisition.failed = Some(Box::new(refusal));
+        acquisition.failed = Some(Box::new((now, refusal)));
         self.enqueue(id);
-        let round_trip_ns = self.round_trip_ns();
         if let Some(waiting) = self.waiting(id) {
-            match tie {
-                Some(replies) => waiting.handle_tie(now, &replies, round_trip_ns),
-                None => waiting.handle_failure(now),
-            }
+            waiting.handle_failure(now);
         }
         self.forget_attempt(number);
     }
@@ -356,21 +366,10 @@ impl Engine {
         if is_measure && !handed_over {
             self.rounds.record(now, if failure.is_none() { last_reply.ns_since(asked) } else { took_ns });
         }
-        if attempt.is_first_round() {
-            let round_trip_ns = self.round_trip_ns();
-            match failure {
-                None | Some(AttemptFailure::Held { .. }) if first_reply.is_some() => {
-                    if !attempt.machine.has_asked_others() {
-                        self.patience.handle_decision(last_reply.ns_since(asked));
-                    }
-                    self.congestion.handle_answer(now, asked, last_reply.ns_since(asked), round_trip_ns);
-                }
-                // This may be an overload: busy endpoints reply too late.
-                Some(AttemptFailure::NoQuorum) => {
-                    self.congestion.handle_failure(now, asked, took_ns, round_trip_ns);
-                }
-                _ => {}
-            }
+        let is_answered =
+            matches!(failure, None | Some(AttemptFailure::Held { .. })) && first_reply.is_some();
+        if is_answered && attempt.is_first_round() && !attempt.machine.has_asked_others() {
+            self.patience.handle_decision(last_reply.ns_since(asked));
         }
         let first_to_deciding_ns = first_reply.map(|first| last_reply.ns_since(first));
         let lease = attempt.lease;
@@ -393,15 +392,6 @@ impl Engine {
         let answering =
             replies.filter(|(reply, link)| has_answered(reply) || link.answered_at() > attempt.asked);
         answering.count() >= self.quorum().majority() as usize
-    }
-
-    /// How long the fastest majority takes to reply when idle.
-    pub(super) fn round_trip_ns(&self) -> u64 {
-        let mut round_trips = [u64::MAX; ENDPOINTS_MAX];
-        round_trips.iter_mut().zip(&self.links).for_each(|(slot, link)| *slot = link.round_trip_ns());
-        round_trips.sort_unstable();
-        let majority = self.quorum().majority() as usize;
-        round_trips.get(majority.saturating_sub(1)).copied().unwrap_or_default()
     }
 }
 

@@ -1,13 +1,24 @@
-//! Limits the concurrent attempts of one client, so that an overload leads to waiting instead of more work.
+//! Holds callers back in an overload, so that it leads to waiting instead of more work. Waiting in the client costs
+//! nothing.
 //!
-//! While replies arrive about as fast as the network allows, the limit is high. If they take much longer, the
-//! endpoints or this machine are overloaded. Then fewer attempts begin, and the other callers wait in the
-//! client, which costs nothing.
+//! | the client sees | it |
+//! |---|---|
+//! | a full batch waiting for most links | begins no attempt until there is room |
+//! | an attempt that times out, or slow replies that nearly do | cuts the number of concurrent attempts to a quarter |
+//! | a slow attempt that joins a queue, while it waits for many names | does the same, because slow replies keep locks held for longer, and each waiter adds requests |
+//! | any other attempt with replies from a majority | allows one more, or an eighth of one if the replies were slow |
+//!
+//! Slow replies alone are no overload. A link that jitters or has become slower looks just like a queue that many clients
+//! share, and sending less would not help. Batches grow with the delay, so a real queue makes each request cheaper.
 
 use std::collections::BTreeSet;
 
+use super::Engine;
+use super::expected::Expected;
 use super::messages::LeaseId;
 use crate::time::{Moment, NS_PER_MS};
+use crate::wire::BATCH_LEN_MAX;
+use crate::wire::operation::Reply;
 
 /// The highest limit: somewhat more than the links can have in flight. Further attempts would only time out in their
 /// queues, and keep the client's thread from its renewals.
@@ -17,13 +28,20 @@ const LIMIT_MIN: u32 = 1;
 /// An attempt is slow if it takes longer than this many round trips plus this time.
 const SLOW_ROUND_TRIPS: u64 = 4;
 const SLOW_NS: u64 = 50 * NS_PER_MS;
+/// Waiters for up to this many names are no load worth limiting.
+const FEW_NAMES: usize = 16;
 
-/// The limit on concurrent attempts. It adapts to how long they take.
+/// Replies nearly time out if they take this many fifths of the request timeout.
+const NEAR_FIFTHS: u64 = 4;
+/// The limit is counted in these parts of an attempt. A slow reply adds one.
+const PARTS: u32 = 8;
+
+/// The limit on concurrent attempts.
 #[derive(Debug)]
 pub(super) struct Congestion {
-    limit: u32,
+    limit_parts: u32,
     under_way: u32,
-    /// When the limit was last lowered. Slow attempts sent earlier do not lower it again.
+    /// When the limit was last lowered. Attempts sent earlier do not lower it again.
     lowered_at: Moment,
     /// Whether the last waiting caller taken was the oldest.
     was_oldest: bool,
@@ -31,12 +49,27 @@ pub(super) struct Congestion {
 
 impl Congestion {
     pub(super) const fn new() -> Self {
-        Self { limit: LIMIT_MAX, under_way: 0, lowered_at: Moment::from_nanos(0), was_oldest: false }
+        Self {
+            limit_parts: LIMIT_MAX * PARTS,
+            under_way: 0,
+            lowered_at: Moment::from_nanos(0),
+            was_oldest: false,
+        }
     }
 
-    /// Whether another attempt may begin.
-    pub(super) const fn may_begin(&self) -> bool {
-        self.under_way < self.limit
+    const fn limit(&self) -> u32 {
+        self.limit_parts / PARTS
+    }
+
+    fn raise(&mut self, parts: u32) {
+        self.limit_parts = (self.limit_parts + parts).min(LIMIT_MAX * PARTS);
+    }
+
+    fn lower(&mut self, now: Moment, asked: Moment) {
+        if asked >= self.lowered_at {
+            self.limit_parts = (self.limit().min(self.under_way) / 4).max(LIMIT_MIN) * PARTS;
+            self.lowered_at = now;
+        }
     }
 
     /// The next waiting caller: the oldest and the newest take turns. Nobody starves, and after an overload,
@@ -49,30 +82,53 @@ impl Congestion {
     pub(super) const fn handle_begin(&mut self) {
         self.under_way += 1;
     }
-
-    pub(super) const fn handle_end(&mut self) {
-        self.under_way = self.under_way.saturating_sub(1);
-    }
-
-    /// Handles the outcome of an attempt sent at `asked`, on a network with this round trip.
-    pub(super) fn handle_answer(&mut self, now: Moment, asked: Moment, took_ns: u64, round_trip_ns: u64) {
-        if !is_slow(took_ns, round_trip_ns) {
-            self.limit = self.limit.saturating_add(1).min(LIMIT_MAX);
-        } else if asked >= self.lowered_at {
-            self.limit = (self.limit.min(self.under_way + 1) / 2).max(LIMIT_MIN);
-            self.lowered_at = now;
-        }
-    }
-
-    /// Handles an attempt without a majority. This indicates an overload only if it took long: endpoints that
-    /// are down refuse at once.
-    pub(super) fn handle_failure(&mut self, now: Moment, asked: Moment, took_ns: u64, round_trip_ns: u64) {
-        if is_slow(took_ns, round_trip_ns) {
-            self.handle_answer(now, asked, took_ns, round_trip_ns);
-        }
-    }
 }
 
-const fn is_slow(took_ns: u64, round_trip_ns: u64) -> bool {
-    took_ns > round_trip_ns.saturating_mul(SLOW_ROUND_TRIPS).saturating_add(SLOW_NS)
+impl Engine {
+    /// Whether another attempt may begin. Without a majority that answers, it fails at once or waits for a connection.
+    pub(super) fn may_begin(&self) -> bool {
+        let majority = self.quorum().majority() as usize;
+        let responsive = self.links.iter().filter(|link| link.is_responsive());
+        let with_room = responsive.clone().filter(|link| link.queue.len() < BATCH_LEN_MAX);
+        let has_room = with_room.count() >= majority || responsive.count() < majority;
+        has_room && self.congestion.under_way < self.congestion.limit()
+    }
+
+    /// Handles an attempt that is no longer under way, because it is decided or queued, and adapts the limit.
+    pub(super) fn adapt_limit(&mut self, now: Moment, number: u64) {
+        let Some(attempt) = self.attempts.get(&number).expected() else { return };
+        let majority = self.quorum().majority() as usize;
+        let (asked, took_ns) = (attempt.asked, now.ns_since(attempt.asked));
+        let replies = attempt.machine.replies().iter().zip(&self.links);
+        let answered = replies.filter(|(reply, _)| reply.as_ref().is_some_and(Reply::is_answer));
+        let round_trip_ns =
+            answered.clone().map(|(_, link)| link.round_trip.least_ns()).max().unwrap_or_default();
+        if answered.count() < majority {
+            let count = |is_wanted: fn(&Reply) -> bool| {
+                attempt.machine.replies().iter().flatten().filter(|reply| is_wanted(reply)).count()
+            };
+            // Neither one endpoint that hangs, nor a request that waited for a connection, says anything about the load.
+            let is_timed_out = took_ns >= u64::from(attempt.subject.timeout_ms) * NS_PER_MS
+                && count(|reply| matches!(reply, Reply::Unknown(_))) > 0
+                && count(|reply| !reply.is_answer()) > self.quorum().spare() as usize;
+            if is_timed_out {
+                self.congestion.lower(now, asked);
+            }
+        } else if took_ns <= round_trip_ns.saturating_mul(SLOW_ROUND_TRIPS).saturating_add(SLOW_NS) {
+            self.congestion.raise(PARTS);
+        } else if self.is_near_timeout() || attempt.machine.is_queued() && self.waits_for_many() {
+            self.congestion.lower(now, asked);
+        } else {
+            self.congestion.raise(1);
+        }
+        self.congestion.under_way = self.congestion.under_way.saturating_sub(1);
+    }
+
+    fn is_near_timeout(&self) -> bool {
+        self.round_trip_ns() > u64::from(self.params.request_timeout_ms) * NS_PER_MS * NEAR_FIFTHS / 5
+    }
+
+    fn waits_for_many(&self) -> bool {
+        self.attempts.values().filter(|attempt| attempt.machine.is_queued()).nth(FEW_NAMES).is_some()
+    }
 }

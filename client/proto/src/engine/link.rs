@@ -1,15 +1,16 @@
 //! The link to one endpoint: its queue of requests, and the batches in flight.
 //!
 //! Batches grow with the load, not with the round trip. Enough batches are in flight to fill the round trip.
-//! Further requests wait, and leave together when the next reply arrives.
+//! Further requests wait, and leave together when the next reply arrives, or after a short gap.
 
 use std::collections::VecDeque;
 
-use super::messages::{CallId, SessionState};
+use super::messages::{CallId, SessionState, Silence};
 use super::request_queue::{QueuedRequest, ReplyTo, RequestQueue};
+use super::round_trip::RoundTrip;
 use super::session::Session;
 use crate::quorum::EndpointId;
-use crate::time::Moment;
+use crate::time::{Moment, NS_PER_MS};
 use crate::wire::BATCH_LEN_MAX;
 use crate::wire::operation::{Action, Reply, Round};
 
@@ -17,19 +18,16 @@ use crate::wire::operation::{Action, Reply, Round};
 /// one already waits at the server.
 const FLIGHTS_MIN: usize = 2;
 const FLIGHTS_MAX: usize = 32;
+/// With this many in flight, small batches are spread over the round trip.
+const UNPACED_MAX: usize = 8;
 /// One batch may be in flight for each 200 us of the round trip. More calls would delay the other requests by
 /// more than they save.
 const FLIGHT_NS: u64 = 200_000;
-/// Measure the round trip with batches of at most this size and nothing else in flight...
-const MEASURE_LEN_MAX: usize = 8;
-/// ...and at least this often while there are requests. A busy endpoint gets a short break for it.
-const MEASURE_MS: u64 = 5_000;
-/// A reply that is late by less than this part of the round trip confirms it. That spares a slow link the break, which
-/// would hold renewals back for two round trips.
-const CONFIRMING_PARTS: u64 = 8;
-/// Length of one measuring window. The fastest reply of the last two windows counts.
-const ROUND_TRIP_MS: u64 = 30_000;
-/// How often to try an endpoint that does not reply.
+/// Beyond that, a batch may follow the last one after this time, because the network may have become slower. Only a full
+/// batch follows soon: in an overload, the others must grow.
+const GAP_NS: u64 = 100 * NS_PER_MS;
+const FULL_GAP_NS: u64 = 10 * NS_PER_MS;
+/// How often to try an endpoint that does not reply, or that refuses releases.
 const PROBE_MS: u64 = 100;
 
 /// A reply for the state machine that sent the request.
@@ -57,8 +55,6 @@ pub(super) struct Flight {
     pub(super) sent: Moment,
     /// The connection used.
     pub(super) epoch: Option<u64>,
-    /// Whether the reply measures the round trip.
-    is_measure: bool,
     pub(super) requests: Vec<QueuedRequest>,
     /// The requests that have timed out, as a bit set.
     timed_out: u64,
@@ -69,8 +65,7 @@ pub(super) struct Flight {
 impl Flight {
     pub(super) fn new(call: CallId, sent: Moment, epoch: Option<u64>, requests: Vec<QueuedRequest>) -> Self {
         const { assert!(BATCH_LEN_MAX <= 64, "a bit for each request") };
-        let mut flight =
-            Self { call, sent, epoch, is_measure: false, requests, timed_out: 0, timeout_at: None };
+        let mut flight = Self { call, sent, epoch, requests, timed_out: 0, timeout_at: None };
         flight.plan_timeout();
         flight
     }
@@ -112,17 +107,18 @@ pub(super) struct Link {
     pub(super) alarm: u64,
     /// When the last batch was sent.
     sent_at: Moment,
-    /// The fastest reply in the current and the previous window, with nothing else in flight. An overload
-    /// that slows all replies for a while must not increase the number of calls in flight.
-    round_trips_ns: [Option<u64>; 2],
-    window_ends_at: Moment,
-    /// The latest moment for the next measurement.
-    measure_at: Moment,
+    pub(super) round_trip: RoundTrip,
+    /// The endpoint's time of day in its last reply, in microseconds, and when that request was sent.
+    pub(super) clock: Option<(Moment, u64)>,
     /// When the first unanswered call was sent. `None` if a later one was answered.
     silent_since: Option<Moment>,
     answered_at: Moment,
-    /// The connection that was given up because of silence.
-    given_up: Option<u64>,
+    /// When a lease last could not wait for a reply.
+    pub(super) doubted_at: Moment,
+    /// The silence that was last reported.
+    pub(super) silence: Silence,
+    /// Whether the endpoint refused the last request for a lock, as it does while its memory or its disk is full.
+    pub(super) is_refusing: bool,
     /// The session state that was last reported.
     pub(super) published: Option<SessionState>,
 }
@@ -137,12 +133,13 @@ impl Link {
             join: None,
             alarm: 0,
             sent_at: Moment::default(),
-            round_trips_ns: [None; 2],
-            window_ends_at: Moment::default(),
-            measure_at: Moment::default(),
+            round_trip: RoundTrip::default(),
+            clock: None,
             silent_since: None,
             answered_at: Moment::default(),
-            given_up: None,
+            doubted_at: Moment::default(),
+            silence: Silence::Over,
+            is_refusing: false,
             published: None,
         }
     }
@@ -164,6 +161,11 @@ impl Link {
         self.session.is_open() && self.silent_since.is_none()
     }
 
+    /// The same, or whether it is being admitted.
+    pub(super) const fn may_vote(&self) -> bool {
+        self.is_responsive() || self.session.is_up() && self.session.is_joining() && !self.is_silent()
+    }
+
     /// When the last reply arrived.
     pub(super) const fn answered_at(&self) -> Moment {
         self.answered_at
@@ -179,9 +181,14 @@ impl Link {
         self.silent_since.is_some()
     }
 
-    /// How long the fastest recent replies took. Zero before the first one.
-    pub(super) fn round_trip_ns(&self) -> u64 {
-        self.round_trips_ns.iter().flatten().min().copied().unwrap_or_default()
+    /// After how long a reply is late: twice as long as the last ones took.
+    pub(super) const fn late_ns(&self) -> u64 {
+        self.round_trip.recent_ns().saturating_mul(2)
+    }
+
+    /// What the endpoint's clock will show when a request arrives that is sent now, in microseconds.
+    pub(super) fn clock_us(&self, now: Moment) -> Option<u64> {
+        self.clock.map(|(sent, clock_us)| clock_us.saturating_add(now.ns_since(sent) / 1_000))
     }
 
     /// How long the oldest call in flight has been waiting for its reply.
@@ -194,16 +201,23 @@ impl Link {
         self.flights.front().map_or(now, |flight| flight.sent).ns_since(self.answered_at)
     }
 
-    /// Whether another batch may be sent.
-    pub(super) fn may_send(&self, now: Moment) -> bool {
-        if let Some(probe_at) = self.probe_at() {
-            return self.flights.is_empty() && probe_at <= now;
+    /// When the next batch may be sent. `None` if a call must end first.
+    pub(super) fn send_at(&self) -> Option<Moment> {
+        if self.is_silent() {
+            return self.flights.is_empty().then(|| self.sent_at.plus_ms(PROBE_MS));
         }
-        if now >= self.measure_at {
-            return self.awaited_len() == 0;
-        }
-        let limit = usize::try_from(self.round_trip_ns() / FLIGHT_NS).unwrap_or(FLIGHTS_MAX);
-        self.awaited_len() < limit.clamp(FLIGHTS_MIN, FLIGHTS_MAX)
+        let limit = usize::try_from(self.round_trip.least_ns() / FLIGHT_NS).unwrap_or(FLIGHTS_MAX);
+        let limit = limit.clamp(FLIGHTS_MIN, FLIGHTS_MAX);
+        let is_full = self.queue.len() >= BATCH_LEN_MAX;
+        let gap_ns = match self.awaited_len() {
+            FLIGHTS_MAX.. => return None,
+            len if len >= limit && is_full => FULL_GAP_NS,
+            len if len >= limit => GAP_NS,
+            // Small batches must not use up all places early in a long round trip, or requests would wait for its end.
+            UNPACED_MAX.. if !is_full => self.round_trip.least_ns() / (FLIGHTS_MAX - UNPACED_MAX) as u64,
+            _ => 0,
+        };
+        Some(self.sent_at.plus_ns(gap_ns))
     }
 
     /// The batches in flight over the current connection. Those of a broken one may end only with their timeout, and must
@@ -212,98 +226,54 @@ impl Link {
         self.flights.iter().filter(|flight| flight.epoch == self.session.epoch()).count()
     }
 
-    /// When to try a silent endpoint again.
-    fn probe_at(&self) -> Option<Moment> {
-        self.silent_since.map(|_| self.sent_at.plus_ms(PROBE_MS))
-    }
-
-    /// The largest size of the next batch.
-    pub(super) fn batch_len_max(&self, now: Moment) -> usize {
-        if now < self.measure_at || self.silent_since.is_some() { BATCH_LEN_MAX } else { MEASURE_LEN_MAX }
-    }
-
     /// Records a batch that is sent.
-    pub(super) fn handle_sent(&mut self, now: Moment, mut flight: Flight) {
-        flight.is_measure = self.awaited_len() == 0 && flight.requests.len() <= MEASURE_LEN_MAX;
+    pub(super) fn handle_sent(&mut self, now: Moment, flight: Flight) {
         self.sent_at = now;
         self.flights.push_back(flight);
     }
 
-    /// Records the reply to a batch.
-    pub(super) fn handle_flight(&mut self, now: Moment, flight: &Flight) {
+    /// Records the reply to any call.
+    pub(super) fn handle_reply(&mut self, now: Moment, sent: Moment) {
         self.silent_since = None;
         self.answered_at = now;
-        let (took_ns, round_trip_ns) = (now.ns_since(flight.sent), self.round_trip_ns());
-        if flight.is_measure {
-            self.measure(now, took_ns);
-        } else if took_ns < round_trip_ns + round_trip_ns / CONFIRMING_PARTS {
-            self.measure(now, took_ns.min(round_trip_ns));
+        self.round_trip.handle_reply(now, now.ns_since(sent));
+    }
+
+    /// Keeps a release that the endpoint has refused. It is repeated after a pause.
+    pub(super) fn keep_refused(&mut self, now: Moment, release: QueuedRequest) {
+        self.queue.keep(now, release);
+        self.queue.hold_kept_until(now.plus_ms(PROBE_MS));
+    }
+
+    /// Handles a call without a reply.
+    pub(super) fn handle_silence(&mut self, sent: Moment) {
+        if self.answered_at <= sent {
+            self.silent_since.get_or_insert(sent);
         }
     }
 
-    /// Records a reply that shows the round trip.
-    pub(super) fn measure(&mut self, now: Moment, took_ns: u64) {
-        self.silent_since = None;
-        self.answered_at = now;
-        if now >= self.window_ends_at {
-            self.round_trips_ns = [None, self.round_trips_ns[0]];
-            self.window_ends_at = now.plus_ms(ROUND_TRIP_MS);
-        }
-        let took_ns = took_ns.max(1);
-        // The first reply is to a request to join, which takes longer than a batch. Measure again soon.
-        self.measure_at = if self.round_trip_ns() == 0 { now } else { now.plus_ms(MEASURE_MS) };
-        let fastest_ns = self.round_trips_ns[0].get_or_insert(took_ns);
-        *fastest_ns = took_ns.min(*fastest_ns);
-    }
-
-    /// Handles a call without a reply. Returns `true` once per connection, when the silence has lasted for
-    /// `silence_ms_max` and the connection should be replaced.
-    pub(super) fn handle_silence(&mut self, now: Moment, sent: Moment, silence_ms_max: u32) -> bool {
-        if self.answered_at > sent {
-            return false;
-        }
-        let since = *self.silent_since.get_or_insert(sent);
-        let is_over = since.plus_ms(silence_ms_max.into()) <= now && !self.has_given_up();
-        if is_over {
-            self.give_up_connection();
-        }
-        is_over
-    }
-
-    /// Since when the client has been waiting for any reply over the current connection. `None` if it is not waiting,
-    /// or has given the connection up.
+    /// Since when the client has been waiting for any reply over the current connection. `None` if it is not waiting.
     pub(super) fn unanswered_since(&self) -> Option<Moment> {
         let epoch = self.session.epoch();
-        if !self.session.is_up() || self.has_given_up() {
-            return None;
-        }
         let batch = self.flights.iter().find(|flight| flight.epoch == epoch).map(|flight| flight.sent);
         let sent = [self.silent_since, batch, self.join.map(|(_, sent)| sent)].into_iter().flatten().min()?;
         Some(sent.max(self.answered_at))
-    }
-
-    /// Whether the current connection is being replaced, because it was silent.
-    pub(super) fn has_given_up(&self) -> bool {
-        self.given_up.is_some() && self.given_up == self.session.epoch()
-    }
-
-    /// Records that the current connection is being replaced.
-    pub(super) const fn give_up_connection(&mut self) {
-        self.given_up = self.session.epoch();
     }
 
     /// Handles a new connection. The end of the old one answers the calls in flight over it.
     pub(super) const fn handle_new_connection(&mut self) {
         self.join = None;
         self.silent_since = None;
-        // The new connection may take a different route.
-        self.round_trips_ns = [None; 2];
+        self.doubted_at = Moment::from_nanos(0);
+        self.round_trip.handle_new_connection();
     }
 
     /// When the link needs attention without any input.
     pub(super) fn poll_timeout(&self) -> Option<Moment> {
-        let probe_at = self.probe_at().filter(|_| self.flights.is_empty() && self.session.is_open());
+        let ready_at = if self.is_silent() { Some(Moment::default()) } else { self.queue.ready_at() };
+        let send_at =
+            ready_at.filter(|_| self.session.is_open()).and_then(|at| Some(self.send_at()?.max(at)));
         let timed_out = self.flights.iter().filter_map(|flight| flight.timeout_at).min();
-        [self.session.poll_timeout(), probe_at, timed_out].into_iter().flatten().min()
+        [self.session.poll_timeout(), send_at, timed_out].into_iter().flatten().min()
     }
 }

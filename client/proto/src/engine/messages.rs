@@ -29,8 +29,6 @@ pub struct EngineParams {
     pub failovers: bool,
     /// How long to wait for an endpoint's reply before its vote counts as unknown.
     pub request_timeout_ms: u32,
-    /// How long a connection may be silent before the engine asks for a new one, if no lease needs it sooner.
-    pub silence_ms_max: u32,
     /// Whether to ask all endpoints for a lease at once, rather than a majority first.
     pub asks_all: bool,
     /// How renewals that are due together are spread out.
@@ -138,6 +136,8 @@ pub struct Call {
     pub id: CallId,
     /// The endpoint.
     pub endpoint: EndpointId,
+    /// The connection over which the endpoint was admitted. A batch must go over no other.
+    pub epoch: Option<u64>,
     /// How long to wait for the reply.
     pub timeout_ms: u32,
     /// The request.
@@ -290,8 +290,8 @@ pub enum Event {
     /// Listen for hand-overs from all endpoints from now on, and pass them to
     /// [`Engine::handle_notification`](super::Engine::handle_notification). Sent once.
     Listen,
-    /// Replace the connection to this endpoint: it has been silent for too long.
-    Reconnect(EndpointId),
+    /// An endpoint's silence has changed, and with it the need for a new connection.
+    Silence(EndpointId, Silence),
     /// An endpoint's clock was stepped, or runs outside the drift bound.
     ClockFault(EndpointId),
     /// This machine's own clock stopped or jumped. All leases are over.
@@ -303,6 +303,17 @@ pub enum Event {
         /// That of the new set.
         new_ttl_ms: u32,
     },
+}
+
+/// Whether an endpoint should be dialled, because it does not answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Silence {
+    /// Keep an open connection, and stop any dial beside it.
+    Over,
+    /// Open a connection beside the open one, and then replace that.
+    Lasting,
+    /// The same, and a renewal is waiting. Dial again while a dial is silent, also if no connection is open.
+    Urgent,
 }
 
 /// What a client knows about an endpoint since its last reply.

@@ -28,9 +28,9 @@
 //! | batches | Up to 64 requests share a call, and up to 32 calls are in flight over a connection. A silent endpoint gets one at a time. | `link.rs` |
 //! | order | Renewals go first, earliest deadline first, and a retry takes the place of the request that it repeats. Releases and validations follow, then acquisitions. Every fourth place goes to the oldest request that is no renewal. So acquisitions never starve, and never overtake a release. | `request_queue.rs` |
 //! | timeouts | Each request has its own timeout, after which its vote counts as unknown. | `traffic.rs` |
-//! | overload | At most 4,096 attempts run at once, and fewer if they take much longer than a round trip. The client queues the other callers, and serves the oldest and the newest by turns. This limit never holds a renewal or release back. | `congestion.rs` |
+//! | overload | At most 4,096 attempts run at once, and fewer if the links are full or attempts time out. The client queues the other callers, and serves the oldest and the newest by turns. This limit never holds a renewal or release back. | `congestion.rs` |
 //! | cancellation | The client undoes a dropped acquisition, and releases a granted lease that its caller never picks up. | `leases.rs` |
-//! | silence | The client replaces a silent connection after twice the connect timeout. It does so earlier once a renewal has waited for a third of its lease's remaining time. Early replacement needs silence for four round trips and 100 ms. It spares a connection that has never replied, so a slow network causes no storm of connections. | `silence.rs` |
+//! | silence | The client dials beside a silent connection once a call has timed out, or a renewal has waited for a third of its lease's remaining time. Whichever connection answers first stays. | `silence.rs` |
 //!
 //! # Layout
 //!
@@ -39,8 +39,9 @@
 //!   wait for the same name.
 //! * `choice`: which endpoints an attempt asks first. `congestion`: the limit on concurrent attempts.
 //! * `leases`: held leases and validations. `renewals`: when their renewals start.
-//! * `link`: an endpoint's batches in flight. `request_queue`: the order of its requests. `session`: whether the
-//!   endpoint may be asked. `silence`: when its connection is replaced.
+//! * `link`: an endpoint's batches in flight. `request_queue`: the order of its requests. `round_trip`: how long its
+//!   replies take. `session`: whether the endpoint may be asked. `silence`: when it is dialled again.
+//! * `time_of_day`: proposals and tickets.
 //! * `traffic`: passes requests from the state machines to the links, and replies back. `timers`: their
 //!   timeouts.
 //! * `expected`: marks state that must exist.
@@ -55,8 +56,10 @@ mod link;
 mod messages;
 mod renewals;
 mod request_queue;
+mod round_trip;
 mod session;
 mod silence;
+mod time_of_day;
 mod timers;
 mod traffic;
 mod wait_queue;
@@ -71,7 +74,7 @@ use self::leases::{ActiveLease, PendingValidation};
 use self::link::{Delivery, Link};
 pub use self::messages::{
     Answer, Ask, AttemptSummary, Call, CallId, Command, EngineParams, Event, LeaseId, LeaseStatus,
-    LeaseTerms, Notification, Refusal, SessionState, Smoothing, ValidationId,
+    LeaseTerms, Notification, Refusal, SessionState, Silence, Smoothing, ValidationId,
 };
 use self::silence::Unconfirmed;
 use self::timers::{Timer, Timers};
@@ -94,14 +97,16 @@ pub struct Engine {
     params: EngineParams,
     /// A reading of the wall clock, and when it was taken.
     wall: (Moment, u64),
-    /// The last token proposal. Each is larger than the one before.
-    proposal: u64,
+    /// The last time of day that was used. Each is larger than the one before.
+    last_wall_us: u64,
     /// How many random numbers have been drawn from the seed.
     draws: u64,
     calls: u64,
     links: Vec<Link>,
     membership: Membership,
     clock_alarm: ClockAlarm,
+    /// When the engine last got an input.
+    ran_at: Moment,
     /// When this process last went on after a pause.
     resumed_at: Moment,
     /// How many times all leases and requests became invalid at once.
@@ -156,9 +161,10 @@ impl Engine {
             clock_alarm: ClockAlarm::default(),
             params,
             wall: (now, wall_us),
-            proposal: 0,
+            last_wall_us: 0,
             draws: 0,
             calls: 0,
+            ran_at: now,
             resumed_at: Moment::default(),
             invalidations: 0,
             were_responsive: EndpointSet::EMPTY,
@@ -289,6 +295,7 @@ impl Engine {
 
     /// Handles a command from a user's handle.
     pub fn handle_command(&mut self, now: Moment, command: Command) {
+        self.note_pause(now);
         match command {
             Command::Acquire(id, terms) => self.acquire(now, id, terms),
             Command::Cancel(id) => {
@@ -318,6 +325,7 @@ impl Engine {
 
     /// Handles a change of the connection to an endpoint.
     pub fn handle_connection(&mut self, now: Moment, endpoint: EndpointId, connection: Connection) {
+        self.note_pause(now);
         self.connect(now, endpoint, connection);
         self.settle(now);
     }
@@ -331,6 +339,7 @@ impl Engine {
 
     /// Handles a notification from an endpoint.
     pub fn handle_notification(&mut self, now: Moment, endpoint: EndpointId, notification: Notification) {
+        self.note_pause(now);
         self.notify(now, endpoint, notification);
         self.settle(now);
     }
@@ -346,8 +355,8 @@ impl Engine {
             }
         }
         self.time_out_requests(now);
-        self.replace_silent(now);
         self.settle(now);
+        self.publish_silences(now, true);
     }
 
     /// The next call to send, if any.
@@ -370,17 +379,23 @@ impl Engine {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Moment> {
         let links = self.links.iter().filter_map(Link::poll_timeout).min();
-        let silent = self.links.iter().filter_map(|link| self.replace_at(link)).min();
         let idle = self.links.iter().filter_map(|link| self.idle_check_at(link)).min();
-        [self.timers.next(), self.limiter.poll_timeout(), links, silent, idle].into_iter().flatten().min()
+        [self.timers.next(), self.limiter.poll_timeout(), links, self.next_urgent_at(), idle]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
-    /// Notes a pause of this process, which a late timer shows. Endpoints had no time to answer meanwhile.
+    /// Notes a pause of this process, which a late timer shows. Endpoints had no time to answer meanwhile. A timer that
+    /// was set to a past moment is late only from the input that set it.
     fn note_pause(&mut self, now: Moment) {
-        let silent = self.links.iter().filter_map(|link| self.replace_at(link));
-        if silent.chain(self.timers.next()).any(|due| now.ns_since(due) >= ANSWER_NS_MIN) {
+        let is_late = |due: Moment| now.ns_since(due) >= ANSWER_NS_MIN;
+        if is_late(self.ran_at)
+            && [self.next_urgent_at(), self.timers.next()].into_iter().flatten().any(is_late)
+        {
             self.resumed_at = now;
         }
+        self.ran_at = now;
     }
 
     /// Invalidates all votes so far: no current attempt can win, and every lease is told why.
@@ -393,15 +408,6 @@ impl Engine {
     /// The longest TTL that the set allows, as far as the client knows.
     fn ttl_ms_longest(&self) -> u32 {
         self.membership.set().map_or(self.params.ttl_ms_max, |set| set.ttl_ms)
-    }
-
-    /// The wall clock in microseconds, advanced if needed so that no two attempts of this client propose the
-    /// same token.
-    fn next_proposal(&mut self, now: Moment) -> u64 {
-        let (at, wall_us) = self.wall;
-        let wall_us = wall_us.saturating_add(now.ns_since(at) / 1_000);
-        self.proposal = wall_us.max(self.proposal.saturating_add(1));
-        self.proposal
     }
 
     /// Random bits, different in each call.

@@ -82,8 +82,10 @@ pub(super) struct RequestQueue {
     renewals: BTreeMap<(Moment, ReplyTo), QueuedRequest>,
     holders: VecDeque<QueuedRequest>,
     acquisitions: VecDeque<QueuedRequest>,
-    /// Unsent releases for an endpoint that is down. It may return before the locks expire.
+    /// Releases for an endpoint that is down, or has refused them. It may recover before the locks expire.
     late: VecDeque<QueuedRequest>,
+    /// When those may be sent.
+    late_from: Moment,
     pushed: u64,
     popped: u64,
 }
@@ -133,27 +135,34 @@ impl RequestQueue {
         }
     }
 
+    /// Lets other requests overtake the kept releases for a while, or an endpoint that refuses them would get nothing else.
+    pub(super) const fn hold_kept_until(&mut self, at: Moment) {
+        self.late_from = at;
+    }
+
     /// The next request to send.
     pub(super) fn pop(&mut self, now: Moment) -> Option<QueuedRequest> {
         let is_shared = self.popped % SHARE == SHARE - 1;
-        let request = if is_shared { None } else { self.pop_renewal() };
-        let request = request.or_else(|| self.pop_other(now, is_shared)).or_else(|| self.pop_renewal())?;
+        let request = if is_shared { None } else { self.pop_renewal(now) };
+        let request = request.or_else(|| self.pop_other(now, is_shared)).or_else(|| self.pop_renewal(now))?;
         self.popped += 1;
         Some(request)
     }
 
     /// A kept release of the same name goes first, or the renewal would find the lock of that earlier owner.
-    fn pop_renewal(&mut self) -> Option<QueuedRequest> {
+    fn pop_renewal(&mut self, now: Moment) -> Option<QueuedRequest> {
         let first = self.renewals.first_entry()?;
         match self.late.iter().position(|release| release.operation.name == first.get().operation.name) {
-            Some(place) => self.late.remove(place),
-            None => Some(first.remove()),
+            Some(place) if self.late_from <= now => self.late.remove(place),
+            _ => Some(first.remove()),
         }
     }
 
     /// Releases that were kept during an outage come first, unless they have expired.
     fn pop_other(&mut self, now: Moment, by_age: bool) -> Option<QueuedRequest> {
-        while let Some(request) = self.late.pop_front() {
+        while self.late_from <= now
+            && let Some(request) = self.late.pop_front()
+        {
             if request.expires > now {
                 return Some(request);
             }
@@ -181,9 +190,9 @@ impl RequestQueue {
         self.renewals.len() + self.holders.len() + self.acquisitions.len()
     }
 
-    /// Whether there is anything to send, including the releases that are kept for later.
-    pub(super) fn has_any(&self) -> bool {
-        self.len() > 0 || !self.late.is_empty()
+    /// From when there is anything to send, including the releases that are kept for later.
+    pub(super) fn ready_at(&self) -> Option<Moment> {
+        if self.len() > 0 { Some(Moment::default()) } else { self.late.front().map(|_| self.late_from) }
     }
 
     /// Whether a release is queued, other than one that is kept for later.

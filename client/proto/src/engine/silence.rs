@@ -1,25 +1,25 @@
-//! When a silent connection is replaced. It may be dead without either end knowing, while a new one would work.
+//! When the client dials an endpoint that is silent. Its connection may be dead without either end knowing, while a new
+//! one would work.
 //!
-//! Replacing it ends its calls, and costs several round trips. So the client waits for `silence_ms_max`, unless a
-//! lease needs a reply sooner.
+//! The silent connection stays until a new one is open, and for good if it answers first. So a needless dial costs no
+//! call, and the client need not tell a dead connection from a slow one.
 
 use std::collections::BTreeSet;
 
 use super::Engine;
+use super::attempts::ANSWER_NS_MIN;
 use super::link::Link;
-use super::messages::{Event, LeaseId};
+use super::messages::{Event, LeaseId, Silence};
 use crate::time::Moment;
 
-/// The round trips from replacing a connection to a confirmed renewal: TCP, TLS, login, admission and the renewal
-/// itself, with some to spare.
+/// The round trips from dialling to a confirmed renewal: TCP, TLS, login, admission and the renewal itself, with some
+/// to spare.
 const RECOVERY_ROUND_TRIPS: u64 = 12;
-/// A connection is silent only if a reply takes this many times as long as its round trip.
-const SILENT_ROUND_TRIPS: u64 = 4;
 
-/// Leases whose renewal is due and not yet confirmed, by the moment at which they stop waiting for silent connections.
+/// Leases whose renewal is due and not yet confirmed, by the moment at which they stop waiting for silent endpoints.
 pub(super) type Unconfirmed = BTreeSet<(Moment, LeaseId)>;
 
-/// How long a renewal that is due at `now` waits for a silent connection: a third of the time that the lease has left,
+/// How long a renewal that is due at `now` waits for a silent endpoint: a third of the time that the lease has left,
 /// or less if a new connection needs the rest.
 pub(super) fn patience_ends(now: Moment, deadline: Moment, round_trip_ns: u64) -> Moment {
     let latest = deadline.minus_ns(round_trip_ns.saturating_mul(RECOVERY_ROUND_TRIPS));
@@ -27,24 +27,43 @@ pub(super) fn patience_ends(now: Moment, deadline: Moment, round_trip_ns: u64) -
 }
 
 impl Engine {
-    /// When to replace a link's connection for the sake of a lease, unless a reply arrives first.
-    ///
-    /// Only a connection that has replied before is replaced early. So a slow network or a busy endpoint costs one
-    /// connection, after which the client knows the new round trip.
-    pub(super) fn replace_at(&self, link: &Link) -> Option<Moment> {
+    /// When a link's silence becomes urgent for a lease, unless a reply arrives first.
+    fn urgent_at(&self, link: &Link) -> Option<Moment> {
         let &(needed_at, _) = self.unconfirmed.first()?;
+        if !link.session.is_up() {
+            return Some(needed_at);
+        }
         // A reply may have arrived while this process was paused.
         let since = link.unanswered_since()?.max(self.resumed_at);
-        let silent_ns = self.late_ns().max(link.round_trip_ns().saturating_mul(SILENT_ROUND_TRIPS));
-        (link.round_trip_ns() > 0).then(|| since.plus_ns(silent_ns).max(needed_at))
+        Some(since.plus_ns(link.late_ns().max(ANSWER_NS_MIN)).max(needed_at))
     }
 
-    /// Replaces the silent connections that a lease cannot wait for.
-    pub(super) fn replace_silent(&mut self, now: Moment) {
+    /// When a silence gets worse without any input.
+    pub(super) fn next_urgent_at(&self) -> Option<Moment> {
+        let calm = self.links.iter().filter(|link| link.silence != Silence::Urgent);
+        calm.filter_map(|link| self.urgent_at(link)).min()
+    }
+
+    /// Reports each silence that has changed. Only a timeout may make one worse: replies are read before it.
+    pub(super) fn publish_silences(&mut self, now: Moment, is_timeout: bool) {
         for place in 0..self.links.len() {
-            if self.replace_at(&self.links[place]).is_some_and(|at| at <= now) {
-                self.links[place].give_up_connection();
-                self.events.push_back(Event::Reconnect(self.links[place].id));
+            let link = &self.links[place];
+            let was_urgent = link.silence == Silence::Urgent;
+            let is_doubted = link.is_silent() || link.doubted_at > link.answered_at();
+            let silence = if (is_timeout || was_urgent) && self.urgent_at(link).is_some_and(|at| at <= now) {
+                Silence::Urgent
+            } else if is_doubted && link.session.is_up() {
+                Silence::Lasting
+            } else {
+                Silence::Over
+            };
+            let link = &mut self.links[place];
+            if silence == Silence::Urgent && link.session.is_up() {
+                // The dial goes on when this lease ends, because the next one needs it too.
+                link.doubted_at = now;
+            }
+            if std::mem::replace(&mut link.silence, silence) != silence {
+                self.events.push_back(Event::Silence(link.id, silence));
             }
         }
     }

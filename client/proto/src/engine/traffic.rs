@@ -11,10 +11,9 @@ use crate::lease::HeldLease;
 use crate::membership::join::JoinReply;
 use crate::quorum::{EndpointId, EndpointSet};
 use crate::time::Moment;
-use crate::trouble::Trouble;
-use crate::wire::BatchReply;
 use crate::wire::call::{CallError, Connection};
 use crate::wire::operation::{Action, Operation, Reply, Request};
+use crate::wire::{BATCH_LEN_MAX, BatchReply};
 
 /// How many times to send a request to an endpoint whose voter text keeps changing.
 const REFUSALS_MAX: u8 = 2;
@@ -88,6 +87,7 @@ impl Engine {
             self.start_renewals(now);
             self.admit_attempts(now);
             if self.deliveries.is_empty() {
+                self.publish_silences(now, false);
                 return;
             }
         }
@@ -162,7 +162,7 @@ impl Engine {
                 link.join = Some((id, now));
                 link.session.handle_joining(request.clone());
                 let timeout_ms = self.params.request_timeout_ms;
-                Some(Call { id, endpoint, timeout_ms, ask: Ask::Join(request) })
+                Some(Call { id, endpoint, epoch: link.session.epoch(), timeout_ms, ask: Ask::Join(request) })
             }
             Readiness::Run(voter) => self.next_batch(now, place, voter),
         }
@@ -177,19 +177,18 @@ impl Engine {
             || link.is_silent()
             || self.doubts_distance(now, link)
             || self.idle_check_at(link).is_some_and(|at| at <= now);
-        if !link.queue.has_any() && !wants_probe {
+        if link.queue.ready_at().is_none_or(|at| at > now) && !wants_probe {
             return None;
         }
-        if !link.may_send(now) {
+        if link.send_at().is_none_or(|at| at > now) {
             if link.is_silent() {
                 let reply = Reply::NotSent(link.session.silence());
                 self.refuse_waiting(now, place, &reply);
             }
             return None;
         }
-        let len_max = link.batch_len_max(now);
-        let mut requests = Vec::with_capacity(link.queue.len().min(len_max));
-        while requests.len() < len_max
+        let mut requests = Vec::with_capacity(link.queue.len().min(BATCH_LEN_MAX));
+        while requests.len() < BATCH_LEN_MAX
             && let Some(request) = self.links[place].queue.pop(now)
         {
             if !request.is_outlived(now) && self.wants(endpoint, &request) {
@@ -205,9 +204,10 @@ impl Engine {
         let operations = requests.iter().map(|request| request.operation.clone()).collect();
         let link = &mut self.links[place];
         link.alarm = alarm;
-        link.handle_sent(now, Flight::new(id, now, link.session.epoch(), requests));
+        let epoch = link.session.epoch();
+        link.handle_sent(now, Flight::new(id, now, epoch, requests));
         let timeout_ms = self.params.request_timeout_ms;
-        Some(Call { id, endpoint, timeout_ms, ask: Ask::Run { voter, operations } })
+        Some(Call { id, endpoint, epoch, timeout_ms, ask: Ask::Run { voter, operations } })
     }
 
     /// When to ask a member that nothing else asks. A failover may leave the connection open, and the replica answers
@@ -250,6 +250,18 @@ impl Engine {
         }
     }
 
+    /// Passes an endpoint's reply on. A release that it has refused is kept too.
+    fn deliver(&mut self, now: Moment, endpoint: EndpointId, request: QueuedRequest, reply: Reply) {
+        let (action, is_refused) = (request.operation.action, matches!(reply, Reply::Refused(_)));
+        self.deliveries.push_back(request.answer(endpoint, reply));
+        let link = &mut self.links[endpoint.index()];
+        if action.may_take_lock() {
+            link.is_refusing = is_refused;
+        } else if action == Action::Release && is_refused {
+            link.keep_refused(now, request);
+        }
+    }
+
     const fn next_call_id(&mut self) -> CallId {
         self.calls += 1;
         CallId(self.calls)
@@ -276,12 +288,7 @@ impl Engine {
 
     /// Handles the result of any call.
     pub(super) fn take_answer(&mut self, now: Moment, endpoint: EndpointId, call: CallId, answer: Answer) {
-        // Replacing a silent connection ends its calls. The reason is still the silence.
-        let is_cut_short = answer.is_unknown() && self.links[endpoint.index()].has_given_up();
-        let silence = || CallError::Unknown(Trouble::unanswered());
         match answer {
-            Answer::Join(_) if is_cut_short => self.take_join(now, endpoint, call, Err(silence())),
-            Answer::Run(_) if is_cut_short => self.take_batch(now, endpoint, call, Err(silence())),
             Answer::Join(answer) => self.take_join(now, endpoint, call, answer),
             Answer::Run(answer) => self.take_batch(now, endpoint, call, answer),
         }
@@ -299,9 +306,10 @@ impl Engine {
         // The result of a call over an earlier connection says nothing about this one.
         let Some((_, sent)) = link.join.take_if(|(current, _)| *current == call) else { return };
         match &answer {
-            Err(CallError::Unknown(_)) => self.note_silence(now, endpoint, sent),
-            _ => link.measure(now, now.ns_since(sent)),
+            Err(CallError::Unknown(_)) => link.handle_silence(sent),
+            _ => link.handle_reply(now, sent),
         }
+        link.clock = answer.as_ref().ok().map(|reply| (sent, reply.server_time_us));
         let (generation, old_ttl_ms) = (self.membership.generation(), self.ttl_ms_longest());
         self.links[endpoint.index()].session.handle_join(sent, now, answer, &mut self.membership);
         let contradicted = self.membership.contradicted_by(now, endpoint);
@@ -327,7 +335,7 @@ impl Engine {
         let Some(flight) = link.flights.remove(place) else { return };
         let is_current = flight.epoch == link.session.epoch();
         if is_current && !matches!(answer, Err(CallError::Unknown(_))) {
-            link.handle_flight(now, &flight);
+            link.handle_reply(now, flight.sent);
         }
         match answer {
             Ok(BatchReply::Done { server_time_us, replies }) => {
@@ -339,12 +347,12 @@ impl Engine {
                     if self.membership.is_reason_wanted(endpoint) {
                         link.session.follow(now, &self.membership);
                     }
+                    link.clock = server_time_us.map(|clock_us| (flight.sent, clock_us)).or(link.clock);
                     let alarm = &mut self.clock_alarm;
                     link.session.handle_time(flight.sent, now, server_time_us, reply_timeout_ms, alarm)
                 };
-                for (request, reply) in flight.requests.iter().zip(replies) {
-                    let reply = if counts { reply } else { uncounted(reply) };
-                    self.deliveries.push_back(request.answer(endpoint, reply));
+                for (request, reply) in flight.requests.into_iter().zip(replies) {
+                    self.deliver(now, endpoint, request, if counts { reply } else { uncounted(reply) });
                 }
             }
             Ok(BatchReply::NotAdmitted(reason)) => {
@@ -367,13 +375,13 @@ impl Engine {
                 };
                 let is_unknown = matches!(error, CallError::Unknown(_));
                 if is_current && is_unknown {
-                    self.note_silence(now, endpoint, flight.sent);
+                    link.handle_silence(flight.sent);
                 }
                 for request in flight.requests {
                     if is_unknown {
                         self.give_up(now, endpoint, request, reply.clone());
                     } else {
-                        self.deliveries.push_back(request.answer(endpoint, reply.clone()));
+                        self.deliver(now, endpoint, request, reply.clone());
                     }
                 }
             }
@@ -401,13 +409,6 @@ impl Engine {
                 let displaced = self.links[endpoint.index()].queue.put_back(request);
                 self.answer_displaced(endpoint, displaced);
             }
-        }
-    }
-
-    fn note_silence(&mut self, now: Moment, endpoint: EndpointId, sent: Moment) {
-        let silence_ms_max = self.params.silence_ms_max;
-        if self.links[endpoint.index()].handle_silence(now, sent, silence_ms_max) {
-            self.events.push_back(Event::Reconnect(endpoint));
         }
     }
 

@@ -101,8 +101,9 @@ impl Engine {
     }
 
     fn wake(&mut self, now: Moment, endpoint: EndpointId, first: LeaseId) {
+        let late_ns = self.slowest_late_ns();
         if let Some(waiting) = self.waiting(first) {
-            waiting.handle_wake(now, endpoint);
+            waiting.handle_wake(now, endpoint, late_ns);
         }
         self.plan_acquisition(first);
     }

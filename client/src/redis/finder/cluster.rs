@@ -140,6 +140,7 @@ fn foreign() -> Trouble {
 }
 
 /// Finds the primary of one member's slot.
+#[derive(Clone)]
 pub(in crate::redis) struct SlotFinder {
     cluster: Arc<Cluster>,
     /// Opens connections to the nodes that are asked.
@@ -161,6 +162,11 @@ impl SlotFinder {
     pub(super) fn new(cluster: Arc<Cluster>, dialer: Dialer, slot: u16, all: [u16; 3]) -> Self {
         let moved = cluster.map.subscribe();
         Self { cluster, dialer, slot, all, turn: 0, primary: None, moved, neighbours: Vec::new() }
+    }
+
+    /// Its search begins with the next node.
+    pub(super) fn fork(&self) -> Self {
+        Self { turn: self.turn.saturating_add(1), ..self.clone() }
     }
 
     pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<(CommandConnection, Opened), Trouble> {

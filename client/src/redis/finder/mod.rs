@@ -57,6 +57,16 @@ impl Finder {
         }
     }
 
+    /// Another finder that knows what this one does, for a dial beside this one's. It shares no connection, because those
+    /// may be silent too.
+    pub(super) fn fork(&self) -> Self {
+        match self {
+            Self::Fixed => Self::Fixed,
+            Self::Slot(finder) => Self::Slot(finder.fork()),
+            Self::Service(sentinels) => Self::Service(sentinels.fork()),
+        }
+    }
+
     /// Opens a connection to the member's server. Nothing has been written there yet.
     pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<(CommandConnection, Opened), Trouble> {
         match self {

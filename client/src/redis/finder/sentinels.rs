@@ -50,6 +50,12 @@ impl Sentinels {
         Self { dialer, service: service.to_owned(), sentinels, named: None }
     }
 
+    pub(super) fn fork(&self) -> Self {
+        let locations: Vec<Location> =
+            self.sentinels.iter().map(|sentinel| sentinel.location.clone()).collect();
+        Self { named: self.named.clone(), ..Self::new(self.dialer.clone(), &self.service, &locations) }
+    }
+
     /// Connects to the primary that the Sentinels name. If they name none, only the process that they named last will
     /// do: another one at its address may be an old primary that has restarted.
     pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<(CommandConnection, Opened), Trouble> {

@@ -129,7 +129,7 @@ async fn a_flood_of_acquisitions_delays_no_renewal_or_release() {
     // The client has few calls in flight, because it has measured a fast link.
     set_round_trip(&scene.endpoints, ms(150));
     let flood = tokio::spawn(join_all(
-        (0..3_000).map(|number| scene.client.lease(format!("flood:{number}")).acquire()),
+        (0..30_000).map(|number| scene.client.lease(format!("flood:{number}")).acquire()),
     ));
     sleep(ms(200)).await;
     let (asked, last) = (Instant::now(), leases.pop().unwrap());
@@ -187,8 +187,9 @@ async fn losses(leases: Vec<Lease>) -> Vec<String> {
 async fn an_error_names_the_clients_own_queues_only_if_they_cost_the_lease() {
     let blames_queues = |text: &String| text.contains("this client's own queues") && !text.contains("paused");
     let scene = Scene::new(Duration::ZERO).await;
-    let leases = scene.hold(1_000, ms(900), Renewal::Auto).await;
-    set_round_trip(&scene.endpoints, ms(200));
+    let leases = scene.hold(5_000, ms(900), Renewal::Auto).await;
+    // A renewal that is sent before the holder's warning is confirmed in time.
+    set_round_trip(&scene.endpoints, ms(170));
     let texts = losses(leases).await;
     assert!(texts.len() > 100 && texts.iter().all(blames_queues), "{texts:#?}");
 

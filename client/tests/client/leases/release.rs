@@ -110,3 +110,28 @@ async fn the_lock_of_another_is_not_released() {
         assert_eq!(common::lock_value(server, "job").as_deref(), Some("somebody"));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_that_a_full_disk_has_refused_is_repeated() {
+    let server = common::lone_server();
+    let builder =
+        leasehold::Client::builder().endpoints([server.url()]).request_timeout(common::REQUEST_TIMEOUT);
+    let builder = builder.connect_timeout(Duration::from_secs(10));
+    leasehold::admin::declare_new(builder.clone()).await.unwrap();
+    let client = common::connect(builder).await;
+    let lease = client.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
+    // A folder in the place of the snapshot makes saving fail, after which the server refuses writes.
+    let setting = server.command(&["CONFIG", "GET", "dir"]).unwrap();
+    let leasehold_test_servers::Reply::Array(setting) = setting else { panic!("{setting}") };
+    let snapshot = std::path::Path::new(setting[1].text().unwrap()).join("dump.rdb");
+    drop(std::fs::remove_file(&snapshot));
+    std::fs::create_dir(snapshot).unwrap();
+    server.command(&["CONFIG", "SET", "save", "3600 1"]).unwrap();
+    server.command(&["BGSAVE"]).unwrap();
+    common::eventually("writes are refused", || server.command(&["DEL", "none"]).is_err()).await;
+    lease.release().await.unwrap();
+    assert!(common::lock_value(&server, "job").is_some());
+
+    server.command(&["CONFIG", "SET", "save", ""]).unwrap();
+    common::eventually("the release runs", || common::lock_value(&server, "job").is_none()).await;
+}

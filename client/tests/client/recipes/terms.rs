@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use leasehold::memory::MemoryEndpoints;
 use leasehold::{Client, Lease};
+use leasehold_proto::reconnect_delay::DIALS_MAX;
 use leasehold_test_servers::{Delay, LinkDirection, LinkFault, Proxy, RedisServers};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -127,7 +128,7 @@ async fn silent_connections_are_replaced_in_time_for_the_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_network_that_has_become_too_slow_costs_each_endpoint_one_connection() {
+async fn a_network_that_has_become_too_slow_causes_no_storm_of_connections() {
     let servers = common::servers().await;
     let (client, links) = behind_proxies(&servers).await;
     let request = |number| client.lease(format!("job{number}")).ttl(TTL).acquire();
@@ -138,6 +139,8 @@ async fn a_network_that_has_become_too_slow_costs_each_endpoint_one_connection()
     }
     common::soon("the losses", futures::future::join_all(leases.iter().map(|lease| lease.lost()))).await;
     for (link, before) in links.iter().zip(accepted) {
-        assert_eq!(link.accepted(), before + 1);
+        // A dial ends after the connect timeout, and the leases do not outlast two.
+        let dials = link.accepted() - before;
+        assert!((2..=2 * DIALS_MAX as u64).contains(&dials), "{dials} dials");
     }
 }

@@ -168,8 +168,12 @@ fn print_counts(counts: &Counts) {
         counts.stale_holder_overlaps,
     );
     println!(
-        "checked: {} free locks that had to be granted, {} losses, {} expiries for time to renew, {} leftover keys",
-        counts.due_grants, counts.losses_judged, counts.expiries_judged, counts.remains_judged
+        "checked: {} free locks that had to be granted, {} callers on unequal links, {} losses, {} expiries for time to renew, {} leftover keys",
+        counts.due_grants,
+        counts.callers_judged,
+        counts.losses_judged,
+        counts.expiries_judged,
+        counts.remains_judged
     );
     println!(
         "{} acquisitions waited, {} locks were handed over on an endpoint, {} of them without a notification; {} checks of a free lock with waiters, free for {} ms at most",

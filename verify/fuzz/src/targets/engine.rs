@@ -22,13 +22,11 @@ pub(super) fn run(bytes: &[u8]) {
     let endpoints = ["a", "b", "c"].map(Arc::from).to_vec();
     let ttl_ms_max = 30_000;
     let request_timeout_ms = 500;
-    let silence_ms_max = 4_000;
     let client = ClientId::new(7);
     let params = EngineParams {
         endpoints,
         ttl_ms_max,
         request_timeout_ms,
-        silence_ms_max,
         failovers: false,
         asks_all: false,
         smoothing: Smoothing::Full,

@@ -45,6 +45,8 @@ pub struct Counts {
     pub grace_renewals: u64,
     /// Attempts that had to succeed, because the lock was free and a majority healthy.
     pub due_grants: u64,
+    /// Callers of a steady stream whose wait was compared with the round trips of their links.
+    pub callers_judged: u64,
     /// Lost leases that were checked for a false loss.
     pub losses_judged: u64,
     /// Expired leases that were checked for three rounds in which they could have been renewed.
@@ -98,6 +100,7 @@ impl AddAssign<&Self> for Counts {
         self.renewals += other.renewals;
         self.grace_renewals += other.grace_renewals;
         self.due_grants += other.due_grants;
+        self.callers_judged += other.callers_judged;
         self.losses_judged += other.losses_judged;
         self.expiries_judged += other.expiries_judged;
         self.locks_judged += other.locks_judged;

@@ -63,7 +63,8 @@ pub enum Bias {
     CutOffOnGrace,
     /// All requests are lost for 5 to 14 s while callers wait, so that clients give up connections with requests in them.
     NetworkAway,
-    /// Clocks are so far apart that the endpoints' queues have different orders. One endpoint is down, or keeps a lock
+    /// Clocks are so far apart that the endpoints' queues have different orders, unless all clients correct their tickets.
+    /// One endpoint is down, or keeps a lock
     /// whose release was lost.
     QueuesDiffer,
     /// In a set for failovers, a holder keeps reaching an old primary and a second member, and another host reaches the
@@ -73,6 +74,8 @@ pub enum Bias {
     FailoversAnywhere,
     /// One host holds hundreds of leases, with mixed TTLs, heartbeats, pauses, hangs, slow links and floods.
     Crowds,
+    /// Links are unequal, jitter and change under a steady stream of callers. One server may be out.
+    LinksDiffer,
     /// All servers lose their data under a holder of long leases. A host with a shorter longest TTL creates the new set,
     /// whose members lose their data again.
     EmptyAgain,
@@ -117,6 +120,7 @@ impl Plan {
             Bias::NetworkSplits => self.draw_network_splits(&mut dice),
             Bias::FailoversAnywhere => self.draw_failovers(&mut dice),
             Bias::Crowds => self.draw_crowds(&mut dice),
+            Bias::LinksDiffer => self.draw_links(&mut dice),
             Bias::EmptyAgain => self.draw_empty_again(&mut dice),
             Bias::ReplicasBehind => self.draw_replicas_behind(&mut dice),
             Bias::ListsApart => self.draw_lists_apart(&mut dice),

@@ -37,6 +37,9 @@ impl Plan {
         } else if !plan.keeps_leases && Dice::new(seed, Stream::Records, 0).below(12) == 0 {
             // A twelfth of the rest is a twentieth of all.
             plan.apply(if dice.percent(40) { Bias::EmptyAgain } else { Bias::ReplicasBehind });
+        } else if !plan.keeps_leases && Dice::new(seed, Stream::Callers, 1).below(11) < 2 {
+            // Two elevenths of the rest are a tenth of all.
+            plan.apply(Bias::LinksDiffer);
         }
         plan
     }
@@ -68,6 +71,8 @@ impl Plan {
             machine: None,
             terms,
             network,
+            links: Vec::new(),
+            callers_per_s: 0,
             faults: Vec::new(),
         };
         plan.faults = draw_faults(&mut dice, &plan);
@@ -131,6 +136,7 @@ fn draw_network(dice: &mut Dice, terms: &Terms, has_proxy: bool) -> NetworkPlan 
     NetworkPlan {
         delay_us_min,
         delay_us_tail,
+        link_us_max: 0,
         lose_request_ppm: noise(35, 60_000),
         lose_reply_ppm: noise(35, 60_000),
         duplicate_ppm: noise(30, 60_000),
@@ -149,6 +155,7 @@ pub(super) fn draw_host(dice: &mut Dice, coarse: bool, endpoints: usize) -> Host
         wall_grain_us: if coarse { 60_000_000 } else { 1 },
         endpoints: first_endpoints(endpoints),
         is_twin: false,
+        has_raw_tickets: false,
         names: Names::Usual,
         ttl_ms_max: None,
     }

@@ -66,7 +66,7 @@ impl Plan {
             }
             _ => {
                 let endpoints = if dice.percent(50) { u32::MAX } else { mask(dice, self.endpoints) };
-                let replaced_ms = u64::from(TTL_MS + self.terms.silence_ms_max());
+                let replaced_ms = u64::from(TTL_MS + self.terms.request_timeout_ms);
                 (FaultKind::Silence { hosts, endpoints }, 0, replaced_ms)
             }
         }

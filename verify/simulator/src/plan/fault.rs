@@ -28,6 +28,8 @@ pub enum FaultKind {
     CrashHost { host: usize },
     /// The server is paused. It handles the requests that arrive meanwhile when the fault ends.
     HangServer { endpoint: usize },
+    /// The server cannot write to its disk, and refuses every call.
+    FullDisk { endpoint: usize },
     /// The server dies. It restarts with this part of its data when the fault ends.
     CrashServer { endpoint: usize, data: Data },
     /// All data of the running server is deleted.
@@ -124,7 +126,7 @@ pub enum Direction {
 }
 
 /// The names of the kinds, for counts. Disturbed messages come last.
-pub const KINDS: [&str; 28] = [
+pub const KINDS: [&str; 29] = [
     "pause-host",
     "crash-host",
     "hang-server",
@@ -151,6 +153,7 @@ pub const KINDS: [&str; 28] = [
     "silence",
     "flood",
     "replica-cut-off",
+    "full-disk",
     "quarantine",
     "message-lost",
 ];
@@ -191,6 +194,7 @@ impl FaultKind {
             Self::Silence { .. } => 23,
             Self::Flood { .. } => 24,
             Self::ReplicaCutOff { .. } => 25,
+            Self::FullDisk { .. } => 26,
         }
     }
 
@@ -257,6 +261,7 @@ impl FaultKind {
                 host < hosts_len && endpoint < endpoints_len
             }
             Self::HangServer { endpoint }
+            | Self::FullDisk { endpoint }
             | Self::CrashServer { endpoint, .. }
             | Self::Flush { endpoint }
             | Self::SwapData { endpoint }
@@ -283,6 +288,7 @@ impl fmt::Display for FaultKind {
                 write!(f, "{name} host={host}")
             }
             Self::HangServer { endpoint }
+            | Self::FullDisk { endpoint }
             | Self::Flush { endpoint }
             | Self::SwapData { endpoint }
             | Self::ReplicaCutOff { endpoint } => {

@@ -7,6 +7,7 @@ mod draw;
 mod elections;
 mod failovers;
 mod fault;
+mod links;
 mod machine;
 mod members;
 mod print;
@@ -18,6 +19,7 @@ pub use bias::Bias;
 pub use crowds::Crowd;
 pub use fault::{Data, Direction, Extra, Fault, FaultKind, KINDS};
 pub(crate) use fault::{MESSAGE, QUARANTINE};
+pub use links::Link;
 pub use machine::Machine;
 use serde::{Deserialize, Serialize};
 pub use workload::{WORKLOAD_HOSTS_MAX, WORKLOAD_TASKS_MAX, Workload};
@@ -57,6 +59,12 @@ pub struct Plan {
     pub machine: Option<Machine>,
     /// The network without faults.
     pub network: NetworkPlan,
+    /// The delays of single links, in the order in which they change.
+    #[serde(default)]
+    pub links: Vec<Link>,
+    /// How many callers a second ask any host for a name of their own, beside that work.
+    #[serde(default)]
+    pub callers_per_s: u64,
     /// The faults.
     pub faults: Vec<Fault>,
 }
@@ -86,6 +94,9 @@ pub struct HostPlan {
     /// Whether the process was forked from the first host's, or resumed from its snapshot. Both clients then
     /// start with the same state.
     pub is_twin: bool,
+    /// Whether the client leaves it to each endpoint to correct its tickets, like clients before 0.1.6.
+    #[serde(default)]
+    pub has_raw_tickets: bool,
     /// Which names the host uses for servers.
     pub names: Names,
     /// The longest TTL of a set that the host creates, if it is less than that of the [`Terms`].
@@ -127,12 +138,6 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// How long a connection may be silent before the client replaces it, if no lease needs it sooner.
-    #[must_use]
-    pub const fn silence_ms_max(&self) -> u32 {
-        4 * self.request_timeout_ms
-    }
-
     /// The longest time for two renewals: each begins after 0.6 of the TTL at the latest, on a clock that may be slow.
     #[must_use]
     pub const fn two_renewals_ms(&self) -> u64 {
@@ -176,6 +181,9 @@ pub struct NetworkPlan {
     pub delay_us_min: u64,
     /// The mean of the additional delay. Most are shorter, some several times as long.
     pub delay_us_tail: u64,
+    /// The longest delay that one of the plan's links adds.
+    #[serde(default)]
+    pub link_us_max: u64,
     /// Requests that are lost, per million.
     pub lose_request_ppm: u32,
     /// Replies that are lost, per million. Their requests still run.
@@ -196,7 +204,7 @@ impl NetworkPlan {
     /// The longest delay without faults.
     #[must_use]
     pub const fn delay_us_max(&self) -> u64 {
-        self.delay_us_min + 6 * self.delay_us_tail
+        self.delay_us_min + 6 * self.delay_us_tail + self.link_us_max
     }
 
     /// The same network, without lost, duplicated, stalled or late messages.

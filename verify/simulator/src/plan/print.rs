@@ -20,6 +20,12 @@ impl fmt::Display for Plan {
         if let Some(machine) = &self.machine {
             writeln!(f, "  {machine:?}")?;
         }
+        if self.callers_per_s > 0 {
+            writeln!(f, "  {} callers a second", self.callers_per_s)?;
+        }
+        for link in &self.links {
+            writeln!(f, "  {link:?}")?;
+        }
         for (place, host) in self.hosts.iter().enumerate() {
             writeln!(f, "  host {place}: {host:?}")?;
         }

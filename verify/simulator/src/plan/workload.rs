@@ -47,6 +47,7 @@ impl Workload {
         let network = NetworkPlan {
             delay_us_min,
             delay_us_tail: dice.spread(10, delay_us_min),
+            link_us_max: 0,
             lose_request_ppm: 0,
             lose_reply_ppm: 0,
             duplicate_ppm: 0,
@@ -96,6 +97,8 @@ impl Workload {
             crowds: Vec::new(),
             machine: None,
             network,
+            links: Vec::new(),
+            callers_per_s: 0,
             faults,
         }
     }

@@ -1,7 +1,8 @@
 //! Mutations between a client and its endpoints: calls and replies that are changed on their way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use leasehold_proto::attempt::waiting::TICKET_SLACK_US;
 use leasehold_proto::engine::{Answer, Ask};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation::{Action, HandOver, Operation, Reply};
@@ -12,6 +13,9 @@ use super::bad_limiters::Buckets;
 use crate::mutation::SimMutation;
 use crate::time::At;
 
+/// How long a waiter stays away after a tie, under one of the mutations.
+const AWAY_MS: u64 = 2_000;
+
 /// The state of the mutations for one host. Owners are keyed by the part of the id that differs within the
 /// client.
 #[derive(Default)]
@@ -20,6 +24,10 @@ pub(super) struct Edge {
     /// The first owner of each acquisition, keyed by ticket.
     firsts: BTreeMap<u64, OwnerId>,
     pub(super) buckets: Buckets,
+    /// The releases that were refused, by endpoint and owner.
+    pub(super) refused: BTreeSet<(usize, u64)>,
+    /// The name whose waiters stay away, and until when.
+    away: Option<(LeaseName, At)>,
 }
 
 struct Owner {
@@ -108,6 +116,19 @@ impl World<'_> {
         Some(Box::new(Changed { mutation, operations: asked, told }))
     }
 
+    /// Gives waiters the places that this endpoint would make of the host's own clock.
+    pub(super) fn use_raw_tickets(&self, host: usize, endpoint: usize, ask: &mut Ask) {
+        let Ask::Run { operations, .. } = ask else { return };
+        let clock_us = self.servers[endpoint].time_us(self.now);
+        let taken_us =
+            self.hosts[host].wall_us(self.now).clamp(clock_us - TICKET_SLACK_US, clock_us + TICKET_SLACK_US);
+        for operation in operations {
+            if let Action::AcquireOrWait { proposal, ticket, .. } = &mut operation.action {
+                *ticket = (*ticket + taken_us).saturating_sub(*proposal);
+            }
+        }
+    }
+
     /// The reply for an operation that is not sent.
     fn answer_instead(
         &mut self,
@@ -125,6 +146,20 @@ impl World<'_> {
             (SimMutation::NoUndo, Action::Release) if !has_won => Some(Reply::Missing),
             (SimMutation::NoUndoForUnknown, Action::Release) if !has_won && !has_answered => {
                 Some(Reply::Missing)
+            }
+            (SimMutation::RefusedReleaseForgotten, Action::Release) => {
+                edge.refused.contains(&(endpoint, operation.owner.attempt())).then_some(Reply::Missing)
+            }
+            (SimMutation::TiedWaiterStaysAway, Action::Release) => {
+                let is_tied = !has_won && owner.is_some_and(|owner| owner.fence.is_some());
+                if is_tied && self.names.contains(&operation.name) {
+                    self.hosts[host].edge.away = Some((operation.name.clone(), self.now.plus_ms(AWAY_MS)));
+                }
+                None
+            }
+            (SimMutation::TiedWaiterStaysAway, Action::AcquireOrWait { ttl_ms, .. }) => {
+                let is_away = |(name, until): &(LeaseName, At)| *name == operation.name && self.now < *until;
+                edge.away.as_ref().is_some_and(is_away).then_some(Reply::Held { left_ms: ttl_ms.into() })
             }
             (_, Action::Extend { .. } | Action::Grace { .. }) => self
                 .holds_back(mutation, host, endpoint, operation.owner)
@@ -254,5 +289,7 @@ const fn is_about_calls(mutation: SimMutation) -> bool {
             | SimMutation::MarginSpent
             | SimMutation::RenewalsBehindAcquisitions
             | SimMutation::HandOverForNewest
+            | SimMutation::TiedWaiterStaysAway
+            | SimMutation::RefusedReleaseForgotten
     )
 }

@@ -1,5 +1,6 @@
 //! Checks that waiters get a free lock.
 
+use super::callers::bound_ns;
 use super::{Event, World};
 use crate::checker::Rule;
 use crate::situation::Situation;
@@ -15,6 +16,8 @@ const POLL_MS_STEP: u64 = 25;
 const PLACE_MS: u64 = 200;
 /// How long a waiter with a single notification waits for others.
 const LONE_WAKE_MS: u64 = 100;
+/// How long a slow link may have held up a name that is free: longer than the bound on any link.
+const LINK_MEMORY_MS: u64 = 3_000;
 
 /// How long a name has been free while somebody waited for it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -121,8 +124,18 @@ impl World<'_> {
         })
     }
 
-    /// How long it may take until a waiter gets a free lock. Each place ahead in the queue may cost a poll.
+    /// How long it may take until a waiter gets a free lock. If notifications can be lost, each place ahead
+    /// in the queue may cost a poll.
     fn waiting_bound_ms(&self, name: usize) -> u64 {
+        if self.plan.callers_per_s > 0 {
+            // No notification is lost in these plans. The first waiter may have the slowest link, and may have to ask a
+            // second time after a tie.
+            let time = self.now.minus_ms(LINK_MEMORY_MS)..self.now;
+            let paths =
+                (0..self.hosts.len()).flat_map(|host| (0..self.servers.len()).map(move |to| (host, to)));
+            let round_trips_ns = paths.map(|(host, endpoint)| self.plan.round_trip_ns(host, endpoint, &time));
+            return 2 * bound_ns(round_trips_ns.max().unwrap_or(0)) / NS_PER_MS;
+        }
         let places = u64::from(self.busy[name].waiters) + self.hosts.len() as u64;
         let poll_ms = POLL_MS + POLL_MS_STEP * places;
         let round_ms = self.plan.network.delay_us_max() * 8 / 1_000 + 10;

@@ -90,7 +90,7 @@ impl World<'_> {
             }
             FaultKind::StepWall { host, ms } => self.hosts[host].wall_offset_us += ms * 1_000,
             FaultKind::RunOff { endpoint, rate_ppm } => self.servers[endpoint].set_rate(now, Some(rate_ppm)),
-            FaultKind::Partition { .. } | FaultKind::Slow { .. } => {}
+            FaultKind::Partition { .. } | FaultKind::Slow { .. } | FaultKind::FullDisk { .. } => {}
             FaultKind::Stall { host, endpoint } => {
                 // Half of the time, the client reconnects meanwhile. The messages in the old connection still
                 // arrive.
@@ -244,6 +244,7 @@ pub(super) fn touches_path(kind: FaultKind, from: usize, to: usize) -> bool {
             host == from
         }
         FaultKind::HangServer { endpoint }
+        | FaultKind::FullDisk { endpoint }
         | FaultKind::CrashServer { endpoint, .. }
         | FaultKind::Flush { endpoint }
         | FaultKind::SwapData { endpoint }

@@ -5,6 +5,21 @@ use leasehold_proto::round_times::Ttl;
 use leasehold_proto::{LeaseName, Renewal};
 
 use super::{Event, World};
+use crate::plan::Plan;
+
+/// The terms of a lease whose name nobody else requests.
+pub(super) fn single_use(plan: &Plan, id: LeaseId, wait_ns: u64) -> LeaseTerms {
+    LeaseTerms {
+        name: LeaseName::new(&format!("flood:{}", id.0)).unwrap_or_else(|error| unreachable!("{error}")),
+        ttl: Ttl::Fixed { ms: plan.terms.ttl_ms_high },
+        wait_ns,
+        waited_ns: 0,
+        renewal: Renewal::Auto,
+        hold_ns_min: 0,
+        hold_ns_max: None,
+        outlives_revocation: false,
+    }
+}
 
 impl World<'_> {
     /// Requests `count` leases, each of which waits for `wait_ns`.
@@ -14,21 +29,10 @@ impl World<'_> {
         }
         let ids: Vec<LeaseId> = (0..count).map(|_| LeaseId(self.next_serial())).collect();
         self.hosts[host].flood.extend(&ids);
-        let ttl = Ttl::Fixed { ms: self.plan.terms.ttl_ms_high };
+        let plan = self.plan;
         self.drive(host, |engine, now| {
             for id in ids {
-                let terms = LeaseTerms {
-                    name: LeaseName::new(&format!("flood:{}", id.0))
-                        .unwrap_or_else(|error| unreachable!("{error}")),
-                    ttl,
-                    wait_ns,
-                    waited_ns: 0,
-                    renewal: Renewal::Auto,
-                    hold_ns_min: 0,
-                    hold_ns_max: None,
-                    outlives_revocation: false,
-                };
-                engine.handle_command(now, Command::Acquire(id, Box::new(terms)));
+                engine.handle_command(now, Command::Acquire(id, Box::new(single_use(plan, id, wait_ns))));
             }
         });
     }

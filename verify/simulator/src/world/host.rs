@@ -103,7 +103,7 @@ impl Host {
     }
 
     /// The wall clock, in microseconds.
-    fn wall_us(&self, now: At) -> u64 {
+    pub(super) fn wall_us(&self, now: At) -> u64 {
         let wall_us = (BEGIN_US + now.0 / 1_000).saturating_add_signed(self.wall_offset_us);
         wall_us - wall_us % self.plan.wall_grain_us
     }
@@ -131,7 +131,6 @@ fn new_engine(
         endpoints: list.iter().map(|&server| Arc::from(listed(plan, host.names, server))).collect(),
         ttl_ms_max: host.ttl_ms_max.unwrap_or(plan.terms.ttl_ms_max),
         request_timeout_ms: plan.terms.request_timeout_ms,
-        silence_ms_max: plan.terms.silence_ms_max(),
         failovers: plan.failovers,
         asks_all: false,
         smoothing: Smoothing::Full,

@@ -8,7 +8,7 @@ use leasehold_proto::wire::operation::Operation;
 
 use super::{Event, Message, World};
 use crate::mutation::SimMutation;
-use crate::plan::FaultKind;
+use crate::plan::{Direction, FaultKind};
 use crate::time::{At, NS_PER_MS};
 
 /// The longest pause before the kernel sends again. Its pauses double, so they grow with the outage.
@@ -44,8 +44,42 @@ impl Backlog {
 }
 
 impl World<'_> {
+    /// Starts or stops to dial beside a silent connection.
+    pub(super) fn dial_beside(&mut self, host: usize, endpoint: usize, is_wanted: bool) {
+        let stamp = self.next_serial();
+        let dial = &mut self.paths[host][endpoint].dial;
+        if !is_wanted {
+            *dial = None;
+        } else if dial.is_none() {
+            *dial = Some(stamp);
+            self.plan_dial(host, endpoint, stamp);
+        }
+    }
+
+    fn plan_dial(&mut self, host: usize, endpoint: usize, stamp: u64) {
+        let pause_ms = self.paths[host][endpoint].dice.between(1, self.plan.network.reconnect_ms);
+        let round_trip_ns = 2 * self.delay_ns(host, endpoint, Direction::Both);
+        let at = self.now.plus_ms(pause_ms).plus_ns(round_trip_ns);
+        self.queue.plan(at, Event::Dialled { host, endpoint, stamp });
+    }
+
+    /// Replaces the silent connection if the dial has reached the server.
+    pub(super) fn handle_dialled(&mut self, host: usize, endpoint: usize, stamp: u64) {
+        let path = &self.paths[host][endpoint];
+        if path.dial != Some(stamp) {
+            return;
+        }
+        if !path.up || !self.servers[endpoint].is_well() || self.is_cut_off(host, endpoint) {
+            self.plan_dial(host, endpoint, stamp);
+            return;
+        }
+        self.paths[host][endpoint].dial = None;
+        self.give_up_connection(host, endpoint);
+        self.replace_connection(host, endpoint);
+    }
+
     /// Closes a silent connection, as the client's connection layer does.
-    pub(super) fn give_up_connection(&mut self, host: usize, endpoint: usize) {
+    fn give_up_connection(&mut self, host: usize, endpoint: usize) {
         let may_reset = !self.is_mutated(SimMutation::NoReset);
         let faults = self.active.iter().map(|&place| self.plan.faults[place]);
         let cuts = faults.filter(|fault| {
@@ -68,7 +102,6 @@ impl World<'_> {
         }
         self.counts.resets += u64::from(resets);
         self.note(|_| format!("host {host}: gives up its connection to {endpoint}; reset: {resets}"));
-        self.break_link(host, endpoint, false);
     }
 
     /// Handles a request that reaches its server's machine.
@@ -99,7 +132,7 @@ impl World<'_> {
             }
             if !held && holds(self, operation) && self.hosts[host].released.contains(&operation.owner) {
                 self.counts.late_locks += 1;
-                self.expect_no_lock(host, 1 << endpoint, operation);
+                self.expect_no_lock(host, 1 << endpoint, operation, self.now);
             }
         }
     }
@@ -110,7 +143,7 @@ impl World<'_> {
     }
 }
 
-fn operations(message: &Message) -> &[Operation] {
+pub(super) fn operations(message: &Message) -> &[Operation] {
     match &*message.ask {
         Ask::Run { operations, .. } => operations,
         Ask::Join(_) => &[],

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use leasehold_proto::FencingToken;
-use leasehold_proto::engine::{Command, Event as Told, LeaseId, LeaseStatus, Refusal};
+use leasehold_proto::engine::{Command, Event as Told, LeaseId, LeaseStatus, Refusal, Silence};
 use leasehold_proto::{AttemptFailure, LeaseEvent, LossReason, Moment, OwnerId, Renewal};
 
 use super::World;
@@ -89,6 +89,7 @@ impl World<'_> {
         match event {
             Told::Granted { lease, fence, status, handed_over } => {
                 self.end_flood_request(host, lease);
+                self.end_caller(lease, None);
                 self.end_waiting(host, lease);
                 let owner = self.hosts[host].engine.owner(lease);
                 if let Some(this) = self.hosts[host].leases.get_mut(&lease) {
@@ -104,6 +105,7 @@ impl World<'_> {
             }
             Told::NotGranted { lease, refusal } => {
                 self.end_flood_request(host, lease);
+                self.end_caller(lease, Some(&refusal));
                 self.end_waiting(host, lease);
                 self.judge_refusal(host, lease, &refusal);
                 if let Some(this) = self.hosts[host].leases.get_mut(&lease) {
@@ -136,9 +138,9 @@ impl World<'_> {
                 });
             }
             Told::Listen => self.listen(host),
-            Told::Reconnect(endpoint) => {
+            Told::Silence(endpoint, silence) => {
                 let endpoint = self.hosts[host].list[endpoint.index()];
-                self.give_up_connection(host, endpoint);
+                self.dial_beside(host, endpoint, silence != Silence::Over);
             }
             told @ (Told::ClockFault(_) | Told::OwnClockFault | Told::SetReplaced { .. }) => {
                 self.note(|_| format!("host {host}: {told:?}"));

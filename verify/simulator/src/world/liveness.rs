@@ -60,18 +60,19 @@ impl World<'_> {
     /// once no message can be pending.
     pub(super) fn look_for_remains(&mut self, host: usize, operation: &Operation) {
         if self.hosts[host].released.insert(operation.owner) {
-            self.expect_no_lock(host, u32::MAX, operation);
+            self.expect_no_lock(host, u32::MAX, operation, self.now);
         }
     }
 
-    /// Schedules a check that these servers, given as bits, have no lock of the operation's owner.
-    pub(super) fn expect_no_lock(&mut self, host: usize, endpoints: u32, operation: &Operation) {
+    /// Schedules a check that these servers, given as bits, have no lock of the operation's owner. Faults that end
+    /// before `since` are no excuse.
+    pub(super) fn expect_no_lock(&mut self, host: usize, endpoints: u32, operation: &Operation, since: At) {
         let timeout_ms = u64::from(self.plan.terms.request_timeout_ms);
         let delays_ns = self.plan.network.delay_us_max() * 4_000;
-        let at = self.now.plus_ms(timeout_ms * 3 + JOIN_RETRY_MS + 100).plus_ns(delays_ns);
+        let at = since.plus_ms(timeout_ms * 3 + JOIN_RETRY_MS + 100).plus_ns(delays_ns);
         // A lock that expires before the check proves nothing.
         if at.ns_since(self.now) < u64::from(self.plan.terms.ttl_ms_low) * NS_PER_MS * 9 / 10 {
-            let remains = Remains { host, endpoints, operation: operation.clone(), since: self.now };
+            let remains = Remains { host, endpoints, operation: operation.clone(), since };
             self.queue.plan(at, Event::Remains(Box::new(remains)));
         }
     }
@@ -113,7 +114,7 @@ impl World<'_> {
     }
 
     /// Whether there has been no fault between the host and the endpoint since this moment.
-    fn path_was_well(&self, host: usize, endpoint: usize, since: At) -> bool {
+    pub(super) fn path_was_well(&self, host: usize, endpoint: usize, since: At) -> bool {
         let path = &self.paths[host][endpoint];
         path.troubles == 0 && path.well_since < since && self.servers[endpoint].is_well()
     }
@@ -139,7 +140,9 @@ impl World<'_> {
 
     /// Whether replies arrive well before their timeout.
     pub(super) fn answers_in_time(&self) -> bool {
-        self.plan.network.delay_us_max() * 4 + 4_000 <= u64::from(self.timeout_ms()) * 1_000
+        let network = self.plan.network;
+        // A link's own delay has no tail.
+        network.delay_us_max() * 4 - network.link_us_max * 2 + 4_000 <= u64::from(self.timeout_ms()) * 1_000
     }
 
     /// The timeout of requests for the lease with the shortest TTL.

@@ -2,10 +2,12 @@
 //! faults. It uses one thread and one event queue, and all random numbers come from the seed.
 
 mod bad_limiters;
+mod callers;
 mod edge;
 mod fairness;
 mod faults;
 mod flood;
+mod full_disk;
 mod host;
 mod late;
 mod lease;
@@ -49,7 +51,7 @@ enum Event {
     Task { host: usize, task: usize, stamp: u64 },
     /// A task cancels its acquisition.
     Cancel { host: usize, task: usize, era: u64 },
-    /// A host releases a lease of a flood.
+    /// A host releases a lease that no task holds.
     Release { host: usize, lease: LeaseId },
     /// A request arrives at a server.
     Arrive(Box<Message>),
@@ -61,6 +63,8 @@ enum Event {
     Broken { host: usize, endpoint: usize, stamp: u64 },
     /// A host has connected, or must try again.
     Linked { host: usize, endpoint: usize, stamp: u64 },
+    /// A host has opened a connection beside a silent one, or must try again.
+    Dialled { host: usize, endpoint: usize, stamp: u64 },
     /// A host's connection for notifications is open, or must be tried again.
     Subscribe { host: usize, endpoint: usize, number: u64 },
     /// A notification arrives at a host.
@@ -79,6 +83,8 @@ enum Event {
     Calm(liveness::CalmStage),
     /// Somebody requests a lease.
     Request,
+    /// The next caller of the stream asks.
+    Caller,
     /// Another program has something to compute.
     Compute { process: usize },
     /// A process continues on its core.
@@ -96,6 +102,7 @@ impl Event {
             | Self::Answer { host, .. }
             | Self::CallTimeout { host, .. }
             | Self::Broken { host, .. }
+            | Self::Dialled { host, .. }
             | Self::Subscribe { host, .. }
             | Self::Notify { host, .. }
             | Self::Linked { host, .. } => Some(*host),
@@ -177,6 +184,7 @@ struct World<'a> {
     /// The processor cores, if the plan has a machine.
     cores: Option<machine::Cores>,
     requests: requests::Requests,
+    callers: callers::Callers,
     /// The requests that arrived at paused servers.
     inboxes: Vec<Vec<Message>>,
     /// The current request of the last stage, by its turn.
@@ -244,6 +252,7 @@ impl<'a> World<'a> {
             quarantines: Vec::new(),
             cores: plan.machine.as_ref().map(|machine| machine::Cores::new(plan, machine)),
             requests: requests::Requests::new(plan),
+            callers: callers::Callers::new(plan),
             inboxes: vec![Vec::new(); servers],
             probing: None,
             probes_put_off: 0,
@@ -269,6 +278,7 @@ impl<'a> World<'a> {
         }
         self.start_neighbours();
         self.start_requests();
+        self.handle_caller();
         self.queue.plan(self.plan.length, Event::Calm(liveness::CalmStage::Begin));
     }
 
@@ -301,6 +311,7 @@ impl<'a> World<'a> {
             Event::CallTimeout { host, endpoint } => self.handle_call_timeout(host, endpoint),
             Event::Broken { host, endpoint, stamp } => self.handle_broken(host, endpoint, stamp),
             Event::Linked { host, endpoint, stamp } => self.handle_linked(host, endpoint, stamp),
+            Event::Dialled { host, endpoint, stamp } => self.handle_dialled(host, endpoint, stamp),
             Event::Subscribe { host, endpoint, number } => self.handle_subscribe(host, endpoint, number),
             Event::Notify { host, endpoint, number, notification } => {
                 self.handle_notification(host, endpoint, number, *notification);
@@ -312,6 +323,7 @@ impl<'a> World<'a> {
             Event::Remains(remains) => self.handle_remains(&remains),
             Event::Calm(stage) => self.handle_calm(stage),
             Event::Request => self.handle_request(),
+            Event::Caller => self.handle_caller(),
             Event::Compute { process } => self.handle_compute(process),
             Event::Run { process } => self.handle_run(process),
         }

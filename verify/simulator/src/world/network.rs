@@ -30,7 +30,7 @@ pub(super) struct Path {
     epoch: u64,
     /// The server process that the current connection leads to.
     process: u64,
-    up: bool,
+    pub(super) up: bool,
     /// Whether messages sent over connections that broke still arrive.
     stale_arrives: bool,
     pub(super) backlog: Backlog,
@@ -40,6 +40,8 @@ pub(super) struct Path {
     reply_at: At,
     /// Identifies the latest attempt to connect.
     stamp: u64,
+    /// Identifies the dial beside a silent connection.
+    pub(super) dial: Option<u64>,
     /// Pending calls, in order.
     flights: VecDeque<Flight>,
     /// Whether a timeout for the oldest call is scheduled.
@@ -48,6 +50,8 @@ pub(super) struct Path {
     pub(super) troubles: u32,
     pub(super) well_since: At,
     pub(super) answering: Answering,
+    /// When the last request to join ended. [`At::NEVER`] while one is pending.
+    pub(super) admitted_at: At,
 }
 
 /// A pending call.
@@ -75,11 +79,13 @@ impl Path {
             request_at: At(0),
             reply_at: At(0),
             stamp: 0,
+            dial: None,
             flights: VecDeque::new(),
             is_timed: false,
             troubles: 0,
             well_since: At(0),
             answering: Answering::default(),
+            admitted_at: At::NEVER,
         }
     }
 
@@ -126,17 +132,23 @@ impl Path {
 impl World<'_> {
     /// Sends a call for a host's engine. The engine always gets exactly one reply.
     pub(super) fn make_call(&mut self, host: usize, call: Call) {
-        let Call { id, endpoint, timeout_ms, mut ask } = call;
+        let Call { id, endpoint, timeout_ms, mut ask, .. } = call;
         self.use_core_for_call();
         let endpoint = self.hosts[host].list[endpoint.index()];
         self.note(|_| format!("host {host}: call {} to {endpoint}: {}", id.0, words(&ask)));
         self.note_operations(host, &ask);
+        if self.hosts[host].plan.has_raw_tickets {
+            self.use_raw_tickets(host, endpoint, &mut ask);
+        }
         let changed =
             self.options.mutation.and_then(|mutation| self.change_call(mutation, host, endpoint, &mut ask));
         let moment = self.moment(host).plus_ms(timeout_ms.into());
         let timeout_at = self.hosts[host].clock.at(moment).plus_ns(NS_PER_MS / 10);
         let path = &mut self.paths[host][endpoint];
         let is_join = matches!(ask, Ask::Join(_));
+        if is_join {
+            path.admitted_at = At::NEVER;
+        }
         path.flights.push_back(Flight { call: id, sent: self.now, timeout_at, is_join, changed });
         if !std::mem::replace(&mut path.is_timed, true) {
             self.queue.plan(timeout_at, Event::CallTimeout { host, endpoint });
@@ -172,6 +184,9 @@ impl World<'_> {
 
     fn tell_answer(&mut self, host: usize, endpoint: usize, flight: &Flight, answer: Answer) {
         self.note_answer(host, endpoint, flight.sent, &answer);
+        if flight.is_join {
+            self.paths[host][endpoint].admitted_at = self.now;
+        }
         if let Some(id) = self.hosts[host].endpoint_id(endpoint) {
             self.drive(host, |engine, now| engine.handle_answer(now, id, flight.call, answer));
         }
@@ -313,7 +328,8 @@ impl World<'_> {
             // The owner may have released the lock already, and will not do so again.
             self.paths[host][endpoint].disturb(self.now.plus_ms(ttl_ms.into()));
         }
-        let answer = self.execute_for(host, endpoint, &message.ask);
+        let refusal = self.refuse_on_full_disk(&message);
+        let answer = refusal.unwrap_or_else(|| self.execute_for(host, endpoint, &message.ask));
         self.note_quarantine(endpoint, &answer);
         self.note_refusals(&message, &answer);
         self.tell_hand_overs(endpoint);
@@ -418,6 +434,9 @@ impl World<'_> {
         let plan = self.plan;
         let dice = &mut self.paths[host][endpoint].dice;
         let mut us = network.delay_us_min;
+        if let Some(link) = plan.link(host, endpoint, self.now) {
+            us += link.delay_us + dice.between(0, link.jitter_us);
+        }
         for &place in &self.active {
             if let FaultKind::Slow { hosts, endpoint: slow, direction, extra } = plan.faults[place].kind
                 && slow == endpoint
@@ -500,6 +519,7 @@ impl World<'_> {
         path.up = false;
         path.stamp = stamp;
         path.epoch = 0;
+        path.dial = None;
         path.is_timed = false;
         path.flights.clear();
     }
@@ -543,6 +563,19 @@ impl World<'_> {
             self.connect(host, endpoint, reconnect_ms.max(5));
             return;
         }
+        self.open_connection(host, endpoint);
+    }
+
+    /// Changes over to a new connection. The calls over the old one fail.
+    pub(super) fn replace_connection(&mut self, host: usize, endpoint: usize) {
+        let failed = std::mem::take(&mut self.paths[host][endpoint].flights);
+        self.open_connection(host, endpoint);
+        for flight in failed {
+            self.answer_unknown(host, endpoint, &flight, "the connection was replaced");
+        }
+    }
+
+    fn open_connection(&mut self, host: usize, endpoint: usize) {
         let process = self.servers[endpoint].process_for(host);
         let path = &mut self.paths[host][endpoint];
         path.end_connection(self.now);
@@ -567,6 +600,7 @@ impl World<'_> {
             match operation.action {
                 Action::Release => self.look_for_remains(host, operation),
                 Action::AdvanceToken { .. } => {
+                    self.callers.note_raise(&operation.name);
                     for lease in self.hosts[host].leases.values_mut() {
                         lease.is_raised |= self.names[lease.name] == operation.name;
                     }
