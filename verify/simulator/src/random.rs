@@ -48,6 +48,8 @@ pub enum Stream {
     Records = 19,
     /// Whether a plan has a stream of callers, and when they ask.
     Callers = 20,
+    /// Which hosts do not correct their clocks.
+    RawClocks = 21,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

@@ -93,9 +93,9 @@ fn one_of_the_waiters_that_tie_soon_gets_the_lock() {
         let idle_us = outcome.counts.starved_us_max;
         let round_trip_us = 2 * plan.network.delay_us_min;
         // If all clients correct their tickets, the queues agree.
-        let has_raw_tickets = plan.hosts.iter().any(|host| host.has_raw_tickets);
+        let has_raw_clock = plan.hosts.iter().any(|host| host.has_raw_clock);
         let bound_us =
-            if has_raw_tickets { 2_000_000 + 60 * round_trip_us } else { 250_000 + 8 * round_trip_us };
+            if has_raw_clock { 2_000_000 + 60 * round_trip_us } else { 250_000 + 8 * round_trip_us };
         assert!(idle_us < bound_us, "seed {seed}: nobody got the lock for {idle_us} us");
         if outcome.situations.contains(&Situation::WaitersTie) {
             tied.insert((plan.endpoints, plan.network.delay_us_min));

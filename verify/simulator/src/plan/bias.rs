@@ -290,6 +290,7 @@ fn locks_run_out(plan: &mut Plan, dice: &mut Dice) {
     // Propose tokens from days ago, so that each endpoint draws a token from its own clock.
     for host in &mut plan.hosts {
         host.wall_offset_us = -400_000_000_000;
+        host.has_raw_clock = true;
         host.wall_grain_us = 1;
     }
     for (server, offset_us) in plan.servers.iter_mut().zip([-300_000, 300_000, 0]) {

@@ -80,6 +80,8 @@ impl Plan {
         plan.draw_members();
         plan.draw_revocations();
         plan.draw_names();
+        let mut dice = Dice::new(seed, Stream::RawClocks, 0);
+        plan.hosts.iter_mut().for_each(|host| host.has_raw_clock = dice.percent(60));
         plan
     }
 
@@ -155,7 +157,7 @@ pub(super) fn draw_host(dice: &mut Dice, coarse: bool, endpoints: usize) -> Host
         wall_grain_us: if coarse { 60_000_000 } else { 1 },
         endpoints: first_endpoints(endpoints),
         is_twin: false,
-        has_raw_tickets: false,
+        has_raw_clock: false,
         names: Names::Usual,
         ttl_ms_max: None,
     }

@@ -61,8 +61,13 @@ impl Plan {
         }
         let hosts = dice.pick(&[1, 1, 2, 4, 8]);
         let endpoints = first_endpoints(self.endpoints);
-        self.hosts =
-            self.hosts.iter().cycle().take(hosts).map(|&host| HostPlan { endpoints, ..host }).collect();
+        self.hosts = self
+            .hosts
+            .iter()
+            .cycle()
+            .take(hosts)
+            .map(|&host| HostPlan { endpoints, has_raw_clock: false, ..host })
+            .collect();
         if dice.percent(60) {
             self.hosts.iter_mut().for_each(|host| (host.wall_offset_us, host.wall_grain_us) = (0, 1));
             self.servers.iter_mut().for_each(|server| server.offset_us = 0);

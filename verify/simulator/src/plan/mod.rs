@@ -94,9 +94,10 @@ pub struct HostPlan {
     /// Whether the process was forked from the first host's, or resumed from its snapshot. Both clients then
     /// start with the same state.
     pub is_twin: bool,
-    /// Whether the client leaves it to each endpoint to correct its tickets, like clients before 0.1.6.
+    /// Whether the client leaves it to each endpoint to correct its proposals and tickets, like clients before 0.1.6.
+    /// Endpoints then draw different tokens, and their queues have different orders.
     #[serde(default)]
-    pub has_raw_tickets: bool,
+    pub has_raw_clock: bool,
     /// Which names the host uses for servers.
     pub names: Names,
     /// The longest TTL of a set that the host creates, if it is less than that of the [`Terms`].

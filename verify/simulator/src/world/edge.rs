@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use leasehold_proto::attempt::waiting::TICKET_SLACK_US;
 use leasehold_proto::engine::{Answer, Ask};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation::{Action, HandOver, Operation, Reply};
@@ -116,15 +115,23 @@ impl World<'_> {
         Some(Box::new(Changed { mutation, operations: asked, told }))
     }
 
-    /// Gives waiters the places that this endpoint would make of the host's own clock.
-    pub(super) fn use_raw_tickets(&self, host: usize, endpoint: usize, ask: &mut Ask) {
+    /// How far the times are off that a host sends, although its engine has corrected them.
+    pub(super) fn raw_offset_us(&self, host: usize) -> i64 {
+        let plan = self.hosts[host].plan;
+        if plan.has_raw_clock { plan.wall_offset_us } else { 0 }
+    }
+
+    /// Puts that error into a call.
+    pub(super) fn use_raw_clock(&self, host: usize, ask: &mut Ask) {
         let Ask::Run { operations, .. } = ask else { return };
-        let clock_us = self.servers[endpoint].time_us(self.now);
-        let taken_us =
-            self.hosts[host].wall_us(self.now).clamp(clock_us - TICKET_SLACK_US, clock_us + TICKET_SLACK_US);
+        let shift = |time_us: &mut u64| *time_us = time_us.saturating_add_signed(self.raw_offset_us(host));
         for operation in operations {
-            if let Action::AcquireOrWait { proposal, ticket, .. } = &mut operation.action {
-                *ticket = (*ticket + taken_us).saturating_sub(*proposal);
+            match &mut operation.action {
+                Action::Acquire { proposal, .. } => shift(proposal),
+                Action::AcquireOrWait { proposal, ticket, .. } => {
+                    [proposal, ticket].into_iter().for_each(shift)
+                }
+                _ => {}
             }
         }
     }

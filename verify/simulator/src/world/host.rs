@@ -103,7 +103,7 @@ impl Host {
     }
 
     /// The wall clock, in microseconds.
-    pub(super) fn wall_us(&self, now: At) -> u64 {
+    fn wall_us(&self, now: At) -> u64 {
         let wall_us = (BEGIN_US + now.0 / 1_000).saturating_add_signed(self.wall_offset_us);
         wall_us - wall_us % self.plan.wall_grain_us
     }

@@ -137,11 +137,9 @@ impl World<'_> {
         let endpoint = self.hosts[host].list[endpoint.index()];
         self.note(|_| format!("host {host}: call {} to {endpoint}: {}", id.0, words(&ask)));
         self.note_operations(host, &ask);
-        if self.hosts[host].plan.has_raw_tickets {
-            self.use_raw_tickets(host, endpoint, &mut ask);
-        }
         let changed =
             self.options.mutation.and_then(|mutation| self.change_call(mutation, host, endpoint, &mut ask));
+        self.use_raw_clock(host, &mut ask);
         let moment = self.moment(host).plus_ms(timeout_ms.into());
         let timeout_at = self.hosts[host].clock.at(moment).plus_ns(NS_PER_MS / 10);
         let path = &mut self.paths[host][endpoint];

@@ -153,6 +153,7 @@ impl World<'_> {
         match &mut notification {
             // A notification read before the connection broke may be handled afterwards.
             Notification::HandOver(word) => {
+                word.proposal = word.proposal.saturating_add_signed(-self.raw_offset_us(host));
                 if let Some(mutation) = self.options.mutation {
                     self.change_hand_over(mutation, host, word);
                 }
