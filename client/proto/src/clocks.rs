@@ -71,11 +71,12 @@ impl ClockWatch {
 fn compare(base: &Sample, sample: &Sample) -> Pace {
     let us = |ns: u64| i64::try_from(ns / 1_000).unwrap_or(i64::MAX);
     let slack_us = us(2 * NS_PER_MS);
-    let least_us = us(sample.sent.ns_since(base.received));
+    // Negative if both requests were in flight at once. The client may have read their replies in either order.
+    let least_us = us(sample.sent.ns_since(base.received)) - us(base.received.ns_since(sample.sent));
     let most_us = us(sample.received.ns_since(base.sent));
     let there_us = i64::try_from(sample.server_us).unwrap_or(i64::MAX)
         - i64::try_from(base.server_us).unwrap_or(i64::MAX);
-    let low_us = least_us - least_us / 100 - slack_us;
+    let low_us = least_us - least_us.abs() / 100 - slack_us;
     let high_us = most_us + most_us / 100 + slack_us;
     if there_us > high_us {
         Pace::Off { by_us: there_us - high_us }

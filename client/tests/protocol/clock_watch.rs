@@ -62,3 +62,15 @@ proptest! {
         }
     }
 }
+
+/// A busy client reads the replies of one connection in any order, and a call is repeated if the server's memory is full.
+#[test]
+fn replies_that_are_read_in_another_order_than_they_ran_are_no_jump() {
+    let at = |ms: u64| Moment::from_nanos(ms * 1_000_000);
+    for (back_ms, is_steady) in [(30, true), (300, false)] {
+        let mut watch = ClockWatch::default();
+        watch.handle_sample(at(1_030), at(1_080), 9_031_000);
+        let pace = watch.handle_sample(at(1_000), at(1_080), 9_031_000 - back_ms * 1_000);
+        assert_eq!(pace == Pace::Steady, is_steady, "{back_ms} ms");
+    }
+}

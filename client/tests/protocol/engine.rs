@@ -334,6 +334,37 @@ fn a_short_lease_after_a_wait_costs_the_third_endpoint_nothing_unless_one_is_far
 }
 
 #[test]
+fn the_nearest_majority_is_asked_first_if_all_three_differ() {
+    let mut world = World::new(3, REQUEST_TIMEOUT_MS);
+    for (index, delay_ms) in [(0, 0), (1, 10), (2, 20)] {
+        world.delay_ms = delay_ms;
+        world.connect(id(index), Connection::Up { epoch: 1 });
+    }
+    for number in 0..20 {
+        let terms = Box::new(terms(&format!("job:{number}"), 0));
+        world.engine.handle_command(world.now, Command::Acquire(LeaseId(number), terms));
+    }
+    let asked: Vec<_> =
+        std::iter::from_fn(|| world.engine.poll_call(world.now)).map(|call| call.endpoint).collect();
+    assert_eq!(asked, [id(0), id(1)]);
+}
+
+#[test]
+fn a_burst_begins_with_two_batches_of_attempts() {
+    let mut world = World::connected();
+    for number in 0..1_000 {
+        let terms = Box::new(terms(&format!("job:{number}"), 1_000));
+        world.engine.handle_command(world.now, Command::Acquire(LeaseId(number), terms));
+    }
+    let calls: Vec<_> = std::iter::from_fn(|| world.engine.poll_call(world.now)).collect();
+    let len = |call: &Call| if let Ask::Run { operations, .. } = &call.ask { operations.len() } else { 0 };
+    assert!(calls.iter().map(len).sum::<usize>() <= 2 * 128);
+    calls.into_iter().for_each(|call| world.answer(call));
+    world.serve();
+    assert_eq!(world.events.iter().filter(|event| matches!(event, Event::Granted { .. })).count(), 1_000);
+}
+
+#[test]
 fn an_endpoint_that_was_slow_once_is_asked_first_again() {
     let mut world = World::new(3, REQUEST_TIMEOUT_MS);
     for (index, delay_ms) in [(2, 0), (1, 0), (0, 30)] {
@@ -518,4 +549,16 @@ fn no_caller_is_refused_from_an_old_answer_to_another() {
         _ => None,
     });
     assert_eq!(failure, Some(AttemptFailure::NoQuorum), "{:?}", world.events);
+}
+
+#[test]
+fn a_waiter_asks_seldom_during_an_outage_and_at_once_after_it() {
+    let mut world = World::connected();
+    (0..2).for_each(|index| world.connect(id(index), Connection::Down("connection refused".into())));
+    world.command(Command::Acquire(LEASE, Box::new(terms("job", 9_000))));
+    world.pass_ms(2_000, |_| false);
+    assert!(world.events.iter().filter(|event| matches!(event, Event::Attempted(_))).count() <= 5);
+    world.connect(id(0), Connection::Up { epoch: 2 });
+    world.pass_ms(1, |_| false);
+    assert!(world.events.iter().any(|event| matches!(event, Event::Granted { .. })), "{:?}", world.events);
 }

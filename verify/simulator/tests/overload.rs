@@ -14,13 +14,18 @@ const WAIT_MS: u64 = 2_000;
 
 /// Requests leases at these rates, and returns the outcome for each second. No lease may be lost.
 fn play(seed: u64, clients: usize, neighbours: usize, rates: Vec<u64>) -> Vec<Second> {
+    play_on(200, seed, clients, neighbours, rates)
+}
+
+/// The same for this many names.
+fn play_on(names: usize, seed: u64, clients: usize, neighbours: usize, rates: Vec<u64>) -> Vec<Second> {
     // After a second for connecting and one for each rate, the last callers wait.
     let length = At::from_ms((1 + rates.len() as u64) * 1_000 + WAIT_MS);
     let workload = Workload {
         hosts: clients,
         tasks: 1,
         endpoints: 3,
-        names: 200,
+        names,
         ttl_ms: 5_000,
         request_timeout_ms: 500,
         think_us: 0,
@@ -70,6 +75,14 @@ fn of_twice_as_many_almost_as_many_are_granted_and_all_a_second_after_the_overlo
         assert!(after[1].wait_ms_max < 1_000, "{seconds:#?}");
         assert!(after[2].wait_ms_max < 50, "{seconds:#?}");
     }
+}
+
+/// Nobody joins a queue here, so only timeouts show the overload.
+#[test]
+fn of_four_times_as_many_for_free_names_almost_as_many_are_granted() {
+    let length = 6;
+    let seconds = play_on(200_000, 2, CLIENTS, 0, vec![4 * CAPACITY; length]);
+    assert!(granted(&seconds) >= CAPACITY * length as u64 * 9 / 10, "{seconds:#?}");
 }
 
 /// Replies are slow here however few requests there are, so refusing requests would not help.

@@ -138,6 +138,12 @@ impl Waiting {
         self.hurry(now);
     }
 
+    /// An attempt failed because most endpoints do not answer. The waiter is woken when they do, so it polls seldom:
+    /// thousands that poll would keep a busy machine from recovering.
+    pub fn handle_outage(&mut self, now: Moment) {
+        self.try_at = now.plus_ns(self.draw(POLL_NS, 2 * POLL_NS));
+    }
+
     /// The waiter gives back a minority of the locks, perhaps in [a tie](self#a-tie).
     pub const fn handle_tie(&mut self) {
         self.ties = self.ties.saturating_add(1);
@@ -157,8 +163,8 @@ impl Waiting {
         self.hurry(now);
     }
 
-    /// Another caller of this client has used the waiter's place in the queues. It asks again at once.
-    pub fn handle_lost_place(&mut self, now: Moment) {
+    /// The waiter asks again at once: an outage has ended, or another caller of this client has used its place in the queues.
+    pub fn ask_now(&mut self, now: Moment) {
         self.try_at = self.try_at.min(now);
     }
 

@@ -239,7 +239,7 @@ impl Engine {
                 if let Some(Acquisition { attempt: Some(_), waiting: Some(waiting), .. }) =
                     self.acquisitions.get_mut(&next)
                 {
-                    waiting.handle_lost_place(now);
+                    waiting.ask_now(now);
                 }
                 self.plan_acquisition(next);
             }

@@ -336,8 +336,9 @@ impl Engine {
         }
         acquisition.failed = Some(Box::new((now, refusal)));
         self.enqueue(id);
+        let is_outage = !is_held && !self.majority_is_responsive();
         if let Some(waiting) = self.waiting(id) {
-            waiting.handle_failure(now);
+            if is_outage { waiting.handle_outage(now) } else { waiting.handle_failure(now) }
         }
         self.forget_attempt(number);
     }

@@ -3,7 +3,7 @@
 //! A majority is enough for a lease. The other endpoints are asked only if a reply takes longer than usual, or is
 //! no grant. With three endpoints, this saves a third of the requests for a lease that is soon released.
 //!
-//! The client skips an endpoint with a much longer round trip, and measures that round trip again up to four times
+//! The client skips an endpoint with a clearly longer round trip, and measures that round trip again up to four times
 //! a second. An endpoint that has refused the last request is asked in addition, so that the client sees it recover.
 
 use super::Engine;
@@ -15,8 +15,10 @@ use crate::name::LeaseName;
 use crate::quorum::{ENDPOINTS_MAX, EndpointId, EndpointSet};
 use crate::time::{Moment, NS_PER_MS};
 
-/// An endpoint is asked last if its round trip exceeds twice the majority's by more than this.
+/// An endpoint is asked last if its round trip exceeds twice the majority's by more than this...
 const FAR_NS: u64 = NS_PER_MS;
+/// ...or exceeds it by a quarter plus this. Less may be the noise of a busy machine, on which clients would disagree.
+const NOISE_NS: u64 = 5 * NS_PER_MS;
 /// An endpoint that this client has not asked for this long may have failed since. The client then waits for only
 /// two round trips before it asks the others. It sends few requests, so the additional ones hardly matter.
 const RECENT_NS: u64 = 250 * NS_PER_MS;
@@ -154,6 +156,6 @@ impl Engine {
 }
 
 /// The longest round trip that is not far beside this one.
-const fn near_ns(round_trip_ns: u64) -> u64 {
-    round_trip_ns.saturating_mul(2).saturating_add(FAR_NS)
+fn near_ns(round_trip_ns: u64) -> u64 {
+    round_trip_ns.saturating_add(round_trip_ns.saturating_add(FAR_NS).min(round_trip_ns / 4 + NOISE_NS))
 }

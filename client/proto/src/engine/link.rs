@@ -113,6 +113,8 @@ pub(super) struct Link {
     /// When the first unanswered call was sent. `None` if a later one was answered.
     silent_since: Option<Moment>,
     answered_at: Moment,
+    /// When the latest call was sent that has been answered.
+    answered_sent: Moment,
     /// When a lease last could not wait for a reply.
     pub(super) doubted_at: Moment,
     /// The silence that was last reported.
@@ -137,6 +139,7 @@ impl Link {
             clock: None,
             silent_since: None,
             answered_at: Moment::default(),
+            answered_sent: Moment::default(),
             doubted_at: Moment::default(),
             silence: Silence::Over,
             is_refusing: false,
@@ -221,9 +224,11 @@ impl Link {
     }
 
     /// The batches in flight over the current connection. Those of a broken one may end only with their timeout, and must
-    /// not hold renewals back meanwhile.
+    /// not hold renewals back meanwhile. Nor must those that a later reply has overtaken.
     fn awaited_len(&self) -> usize {
-        self.flights.iter().filter(|flight| flight.epoch == self.session.epoch()).count()
+        let is_awaited =
+            |flight: &&Flight| flight.epoch == self.session.epoch() && flight.sent >= self.answered_sent;
+        self.flights.iter().filter(is_awaited).count()
     }
 
     /// Records a batch that is sent.
@@ -236,6 +241,7 @@ impl Link {
     pub(super) fn handle_reply(&mut self, now: Moment, sent: Moment) {
         self.silent_since = None;
         self.answered_at = now;
+        self.answered_sent = self.answered_sent.max(sent);
         self.round_trip.handle_reply(now, now.ns_since(sent));
     }
 

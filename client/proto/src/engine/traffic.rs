@@ -17,6 +17,8 @@ use crate::wire::{BATCH_LEN_MAX, BatchReply};
 
 /// How many times to send a request to an endpoint whose voter text keeps changing.
 const REFUSALS_MAX: u8 = 2;
+/// The most requests in a batch to a silent endpoint. If it is overloaded, a full one would time out again.
+const PROBE_LEN_MAX: usize = 8;
 /// How often an idle client asks each member of a set for failovers.
 const IDLE_CHECK_MS: u64 = 5_000;
 /// Why a request that is no longer wanted was not sent.
@@ -83,6 +85,7 @@ impl Engine {
             // Each endpoint that returns may complete a lease's majority.
             if !responsive.difference(earlier).is_empty() && self.majority_is_responsive() {
                 self.resume_renewals(now);
+                self.resume_waiters(now);
             }
             self.start_renewals(now);
             self.admit_attempts(now);
@@ -187,8 +190,9 @@ impl Engine {
             }
             return None;
         }
-        let mut requests = Vec::with_capacity(link.queue.len().min(BATCH_LEN_MAX));
-        while requests.len() < BATCH_LEN_MAX
+        let len_max = if link.is_silent() { PROBE_LEN_MAX } else { BATCH_LEN_MAX };
+        let mut requests = Vec::with_capacity(link.queue.len().min(len_max));
+        while requests.len() < len_max
             && let Some(request) = self.links[place].queue.pop(now)
         {
             if !request.is_outlived(now) && self.wants(endpoint, &request) {

@@ -47,6 +47,18 @@ impl Engine {
         self.acquisitions.get_mut(&id).expected()?.waiting.as_mut()
     }
 
+    /// Lets the callers ask again whose attempts have failed, because an endpoint has returned.
+    pub(super) fn resume_waiters(&mut self, now: Moment) {
+        let failed =
+            self.acquisitions.iter().filter(|(_, one)| one.attempt.is_none() && one.failed.is_some());
+        for id in failed.map(|(&id, _)| id).collect::<Vec<_>>() {
+            if let Some(waiting) = self.waiting(id) {
+                waiting.ask_now(now);
+            }
+            self.plan_acquisition(id);
+        }
+    }
+
     /// Starts to listen for hand-overs, when the client first finds a lock held.
     pub(super) fn listen(&mut self) {
         if !std::mem::replace(&mut self.is_listening, true) {

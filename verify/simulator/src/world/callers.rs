@@ -2,7 +2,7 @@
 //! and answers, a free name is granted within four of that majority's round trips plus 0.25 s.
 //!
 //! A caller that does not wait is refused if the replies take much longer than the client expects. So its refusal counts
-//! once the client has had ten grants since the network changed.
+//! once the client has had ten grants since the network changed, or it admitted an endpoint.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -151,6 +151,7 @@ impl World<'_> {
     fn knows_network(&self, caller: &Caller) -> bool {
         let changes = self.plan.links.iter().map(|link| link.from);
         let changes = changes.chain(self.plan.faults.iter().map(|fault| fault.from));
+        let changes = changes.chain(self.paths[caller.host].iter().map(|path| path.admitted_at));
         let changed = changes.filter(|&at| at <= self.now).max().unwrap_or_default();
         let since = self.callers.granted[caller.host].iter().rev().take_while(|&&called| called > changed);
         since.take(GRANTS_TO_LEARN).count() == GRANTS_TO_LEARN

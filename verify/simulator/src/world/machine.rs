@@ -78,6 +78,8 @@ impl World<'_> {
         let Some(cores) = &mut self.cores else { return Some(event) };
         let process = match &event {
             Event::Arrive(message) => self.hosts.len() + message.endpoint,
+            // A new connection is open when its server has answered the login.
+            Event::Dialled { endpoint, .. } => self.hosts.len() + endpoint,
             Event::Compute { process } => *process,
             _ => match event.host() {
                 Some(host) => host,
