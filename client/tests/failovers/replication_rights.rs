@@ -179,6 +179,9 @@ async fn a_hand_over_stays_on_its_node_if_both_users_may_use_shard_channels() {
         let is_queued = || command(node, "KEYS lh:*:waiter:*").matches("waiter").count() == 3;
         let listens = || command(node, "PUBSUB CHANNELS").matches("wake").count() == 3;
         common::eventually("the waiter is queued, and listens", || is_queued() && listens()).await;
+        // Until the holder has every member, the waiter may win the last one, and hand it over to itself.
+        common::eventually("the holder has all locks", || contest.votes() == 3).await;
+        command(node, "CONFIG RESETSTAT");
 
         contest.hand_over().await;
         // A probe, and then the vote, on two members at least.

@@ -94,6 +94,11 @@ impl Contest {
         assert!(self.held.is_valid() && !self.rival.is_finished(), "{:?}", self.held);
     }
 
+    /// How many members have the lease's lock.
+    pub(crate) fn votes(&self) -> u32 {
+        self.held.votes()
+    }
+
     /// Renews the lease in a single round.
     pub(crate) async fn renew(&self) {
         self.held.renew().await.unwrap();
