@@ -22,8 +22,7 @@ pub(crate) const READING_TIME: Duration = Duration::from_millis(1);
 
 /// A server that votes.
 ///
-/// Run the returned futures to their end. If one is dropped, its command may remain in a queue and be sent
-/// later.
+/// A call is queued when its future is first polled. Dropping the future does not take it back.
 pub(crate) trait Endpoint: Send + Sync + 'static {
     /// The label to show to people: host and port, the path of a socket, a slot or a service. Never contains a password.
     fn label(&self) -> &str;

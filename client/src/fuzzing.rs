@@ -1,3 +1,4 @@
-//! Entry points for fuzzing: parsers of servers' replies that are otherwise private. No promise of stability.
+//! Entry points for fuzzing and tests: parsers of servers' replies and a connection, which are otherwise private. No
+//! promise of stability.
 
-pub use crate::redis::fuzzing::{Element, batch_reply, join_reply, server_error, wake};
+pub use crate::redis::fuzzing::{BareEndpoint, Element, batch_reply, join_reply, server_error, stream, wake};

@@ -15,7 +15,7 @@ use leasehold::{
     AcquireError, AttemptReport, Client, ClientBuilder, ConnectError, EndpointState, Lease, LossReason,
     Observer, ReleaseError, RenewError, ValidateError,
 };
-use leasehold_test_servers::RedisServers;
+use leasehold_test_servers::{RedisServers, Server};
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::prelude::*;
 
@@ -194,6 +194,35 @@ fn a_fork_that_exits_neither_waits_nor_releases_its_parents_lease() {
     let fastest = (0..5).map(exit_time).min().unwrap();
     assert!(fastest < Duration::from_millis(250), "{fastest:?}");
     assert!(common::is_locked_everywhere(&servers, "job") && lease.unwrap().is_valid());
+}
+
+#[test]
+fn a_fork_that_drops_a_client_leaves_its_parents_connections_alone() {
+    let (servers, client) = runtime().block_on(common::connected());
+    let connections = || {
+        let of = |server: &Server| {
+            let list = server.ask("CLIENT LIST").unwrap();
+            let own = list.lines().filter(|line| line.contains("cmd=fcall") || line.contains("cmd=set"));
+            own.map(|line| line.split(' ').next().unwrap().to_owned()).collect::<Vec<_>>()
+        };
+        servers.servers().each_ref().map(of)
+    };
+    let before = connections();
+    let mut client = Some(client);
+    in_fork(HANGS_S, || {
+        let client = client.take().unwrap();
+        runtime().block_on(async {
+            client.lease("job").acquire().await.unwrap_err();
+            client.shutdown(Duration::ZERO).await;
+        });
+    });
+    runtime().block_on(async {
+        let lease = client.as_ref().unwrap().lease("job").try_acquire().await.unwrap();
+        common::eventually("all have the lock", || common::is_locked_everywhere(&servers, "job")).await;
+        assert!(before.iter().all(|ids| !ids.is_empty()));
+        assert!(connections().iter().zip(&before).all(|(now, before)| now.last() == before.last()));
+        lease.release().await.unwrap();
+    });
 }
 
 #[test]

@@ -46,6 +46,8 @@ async fn lines_have_their_level_module_and_fields_and_are_written_when_shutdown_
     let token = lease.fencing_token();
     lease.renew().await.unwrap();
     client.lease("job").try_acquire().await.unwrap_err();
+    // The first waiter makes fred subscribe.
+    client.lease("job").wait(Duration::from_millis(100)).acquire().await.unwrap_err();
     lease.release().await.unwrap();
     let on_heartbeat =
         |number| client.lease(format!("many:{number}")).renewal(Renewal::OnHeartbeat).acquire();

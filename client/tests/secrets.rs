@@ -47,6 +47,10 @@ async fn no_password_is_logged() {
         });
     let client = common::connect(builder.clone()).await;
     let lease = client.lease("job").acquire().await.unwrap();
+    // The first waiter makes fred log in too, to subscribe.
+    client.lease("job").wait(Duration::from_millis(100)).acquire().await.unwrap_err();
+    let has_subscribed = || servers.servers().iter().all(|server| server.says("PUBSUB CHANNELS", "wake"));
+    common::eventually("it has subscribed", has_subscribed).await;
     for server in servers.servers() {
         server.command(&["CONFIG", "SET", "requirepass", second]).unwrap();
     }

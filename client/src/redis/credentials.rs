@@ -1,17 +1,15 @@
-//! Authenticates connections, when they are set up and again later.
+//! Fetches credentials from the user's callback.
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
-use fred::interfaces::AuthInterface as _;
-use fred::prelude::{Client, Error, ErrorKind, Server};
+use fred::prelude::{Error, ErrorKind, Server};
 use fred::types::config::CredentialProvider;
 use futures::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::reply::trouble;
 use crate::config::{CredentialSource, Credentials, Destination};
 use crate::system::threads;
 
@@ -28,7 +26,7 @@ pub(super) struct Login {
 
 impl Login {
     /// Fetches the current credentials. The user's callback runs on a separate thread, so no lease depends on it.
-    async fn fetch(&self) -> Result<Credentials, Arc<str>> {
+    pub(super) async fn fetch(&self) -> Result<Credentials, Arc<str>> {
         let source = self.source.clone();
         let destination = self.destination.clone();
         let callbacks =
@@ -40,12 +38,6 @@ impl Login {
             Ok(Err(_)) => Err("no credentials: their callback panicked".into()),
             Err(_) => Err(format!("no credentials within {:?}", self.timeout).into()),
         }
-    }
-
-    /// Authenticates an open connection again. If the server refuses, the connection keeps its old user.
-    pub(super) async fn renew(&self, client: &Client) -> Result<(), Arc<str>> {
-        let Credentials { username, password } = self.fetch().await?;
-        client.auth(username, password).await.map_err(|error| trouble(&error).to_string().into())
     }
 }
 

@@ -1,37 +1,24 @@
-//! Connects to a server: tries its addresses, authenticates, and configures fred explicitly.
+//! What all connections to a server share: its addresses, their race, and the reasons for failures.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use fred::interfaces::{ClientLike as _, EventInterface as _};
-use fred::prelude::{
-    Client, Config, ConnectionConfig, Error, ErrorKind, PerformanceConfig, Server, ServerConfig, TcpConfig,
-};
+use fred::prelude::{Error, ErrorKind};
 use fred::socket2::TcpKeepalive;
-use fred::types::RespVersion;
-use fred::types::config::{CredentialProvider, UnresponsiveConfig};
-use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use futures::{StreamExt as _, TryFutureExt as _};
 use leasehold_proto::trouble::{Kind, Trouble, UNANSWERED};
 use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::credentials::Login;
 use super::reply::{IS_IT_RUNNING, closed, is_hang_up, trouble};
-use super::reset::Socket;
 use super::tls::Encryption;
 use crate::config::{Address, Location, Origin};
 use crate::error::scheme_of;
 
-/// The longest queue of commands in fred for one connection. The engine keeps at most 32
-/// batches and one request to join in flight.
-const COMMAND_BUFFER_LEN_MAX: usize = 64;
-/// The most unread messages. Further ones are lost, which is detected.
-const MESSAGES_LEN_MAX: usize = 256;
 /// The most addresses to try for one name.
 const ADDRESSES_LEN_MAX: usize = 8;
 /// How long to wait for one address before trying the next one in parallel.
@@ -53,16 +40,11 @@ pub(super) enum ServerAddress {
     Unix(PathBuf),
 }
 
-/// An open connection. Dropping it closes the connection, and ends all its calls.
-pub(super) struct Opened {
-    pub(super) client: Client,
-    /// fred's task for this connection. It ends with the connection.
-    pub(super) task: AbortOnDropHandle<Result<(), Error>>,
-    /// `None` for a Unix socket.
-    pub(super) socket: Option<Socket>,
+pub(super) fn keepalive() -> TcpKeepalive {
+    TcpKeepalive::new().with_time(KEEPALIVE_IDLE)
 }
 
-/// Opens connections to one server.
+/// The settings for connections to one server.
 #[derive(Clone)]
 pub(super) struct Dialer {
     pub(super) address: Address,
@@ -73,16 +55,17 @@ pub(super) struct Dialer {
     pub(super) origin: Origin,
     /// The timeout of each step.
     pub(super) timeout: Duration,
-    /// Whether to select the database. A Sentinel has none.
-    pub(super) selects: bool,
 }
 
 impl Dialer {
-    /// Connects to the first address that answers. Returns this address too.
-    pub(super) async fn dial(&self) -> Result<(ServerAddress, Opened), Trouble> {
-        let addresses = self.addresses().await?;
-        let dial = |address| async move { self.open(&address).await.map(|opened| (address, opened)) };
-        first_success(addresses.into_iter().map(dial).collect(), self.timeout).await
+    /// Opens a connection to the first address that answers. Returns this address too.
+    pub(super) async fn race<T, F: Future<Output = Result<T, Trouble>>>(
+        &self,
+        open: impl Fn(ServerAddress) -> F,
+    ) -> Result<(ServerAddress, T), Trouble> {
+        let dial = |address: ServerAddress| open(address.clone()).map_ok(|opened| (address, opened));
+        let dials = self.addresses().await?.into_iter().map(dial).collect();
+        first_success(dials, self.timeout).await
     }
 
     /// The same settings for another server.
@@ -92,45 +75,29 @@ impl Dialer {
         Self { address, login, ..self.clone() }
     }
 
-    /// Connects to one address, and sets up the connection.
-    pub(super) async fn open(&self, address: &ServerAddress) -> Result<Opened, Trouble> {
-        let performance = PerformanceConfig {
-            default_command_timeout: self.timeout,
-            broadcast_channel_capacity: MESSAGES_LEN_MAX,
-            ..PerformanceConfig::default()
-        };
+    /// The timeout for a name lookup, or for TCP and TLS. It is a little less than a caller waits for the client, so
+    /// that the caller gets the reason.
+    pub(super) fn socket_timeout(&self) -> Duration {
+        self.timeout * 7 / 8
+    }
+
+    /// Reads certificates and keys again, if they are in files.
+    pub(super) async fn refresh_tls(&self) {
         if let Some(encryption) = &self.encryption {
             encryption.refresh().await;
         }
-        let socket = match address {
-            ServerAddress::Tcp(peer) => Some(Socket::to(*peer)),
-            ServerAddress::Unix(_) => None,
-        };
-        // Do not use fred's reconnecting: it stops for good when its queue is full, and tries only one
-        // address.
-        let client =
-            Client::new(self.server(address), Some(performance), Some(self.connection(socket)), None);
-        // Subscribe before connecting, so that the event is not missed.
-        let mut set_up = client.reconnect_rx();
-        let mut task = AbortOnDropHandle::new(client.connect());
-        let ended = tokio::select! {
-            ended = &mut task => ended,
-            _ = set_up.recv() => {
-                if let Some(login) = &self.login {
-                    login.refusals.store(0, Relaxed);
-                }
-                return Ok(Opened { client, task, socket });
+    }
+
+    /// Counts the refused logins in a row, and explains a failure to set up a connection.
+    pub(super) fn conclude<T>(&self, outcome: Result<T, Error>) -> Result<T, Trouble> {
+        match (&self.login, &outcome) {
+            (Some(login), Ok(_)) => login.refusals.store(0, Relaxed),
+            (Some(login), Err(error)) if *error.kind() == ErrorKind::Auth => {
+                login.refusals.fetch_add(1, Relaxed);
             }
-        };
-        if let (Some(login), Ok(Err(error))) = (&self.login, &ended)
-            && *error.kind() == ErrorKind::Auth
-        {
-            login.refusals.fetch_add(1, Relaxed);
+            _ => {}
         }
-        Err(match ended {
-            Ok(Err(error)) => self.origin.reword(self.explain(&error)),
-            _ => closed(),
-        })
+        outcome.map_err(|error| self.origin.reword(self.explain(&error)))
     }
 
     /// Why a connection was not set up. Some errors only hint at a wrong scheme in the URL.
@@ -168,62 +135,12 @@ impl Dialer {
         format!("{scheme}-{kind}://{}", self.address.location.label())
     }
 
-    fn server(&self, address: &ServerAddress) -> Config {
-        let Address { database, login, .. } = &self.address;
-        let mut config = Config {
-            server: match address {
-                ServerAddress::Tcp(address) => ServerConfig::Centralized {
-                    server: Server::new(address.ip().to_string(), address.port()),
-                },
-                ServerAddress::Unix(path) => ServerConfig::new_unix_socket(path),
-            },
-            username: login.as_ref().and_then(|login| login.username.clone()),
-            password: login.as_ref().map(|login| login.password.clone()),
-            credential_provider: self
-                .login
-                .clone()
-                .map(|login| -> Arc<dyn CredentialProvider> { Arc::new(login) }),
-            database: self.selects.then_some(*database),
-            version: RespVersion::RESP2,
-            fail_fast: true,
-            ..Config::default()
-        };
-        if let (Some(encryption), Location::Tcp { host, .. }) = (&self.encryption, &self.address.location) {
-            encryption.apply(&mut config, host);
-        }
-        config
-    }
-
-    fn connection(&self, socket: Option<Socket>) -> ConnectionConfig {
-        let idle = TcpKeepalive::new().with_time(KEEPALIVE_IDLE);
-        let keepalive = socket.map(|socket| idle.with_interval(socket.keepalive_interval));
-        ConnectionConfig {
-            // Time out slightly before the caller that waits for the client, so that the caller gets the
-            // reason.
-            connection_timeout: self.timeout * 7 / 8,
-            // This also limits the set-up of a new connection. It catches a server that accepts the
-            // connection but never replies.
-            internal_command_timeout: self.timeout,
-            max_command_attempts: 1,
-            max_redirections: 1,
-            max_command_buffer_len: COMMAND_BUFFER_LEN_MAX,
-            // If the server refuses a new password, keep the connection with its old user.
-            reconnect_on_auth_error: false,
-            auto_client_setname: false,
-            // Callers detect a dead connection by their timeouts, and `reconnect` detects an idle one.
-            unresponsive: UnresponsiveConfig { max_timeout: None, ..UnresponsiveConfig::default() },
-            tcp: TcpConfig { nodelay: Some(true), keepalive, ..TcpConfig::default() },
-            ..ConnectionConfig::default()
-        }
-    }
-
     /// The server's addresses, in order of preference.
     pub(super) async fn addresses(&self) -> Result<Vec<ServerAddress>, Trouble> {
         match &self.address.location {
             Location::Unix { path } => Ok(vec![ServerAddress::Unix(path.clone())]),
             Location::Tcp { host, port, .. } => {
-                // A little less than the caller waits, so that the reason arrives in time.
-                let addresses = timeout(self.timeout * 7 / 8, lookup_host((host.as_str(), *port)))
+                let addresses = timeout(self.socket_timeout(), lookup_host((host.as_str(), *port)))
                     .await
                     .map_err(|_| Trouble::new("its name was not resolved in time", NAME_SERVICE))?
                     .map_err(|error| {

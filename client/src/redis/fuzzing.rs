@@ -1,13 +1,18 @@
-//! Entry points for fuzzing: replies, errors and messages in the form that fred returns them.
+//! Entry points for fuzzing and tests: replies, errors and messages, and an endpoint without an engine.
 
+use bytes::BytesMut;
 use fred::prelude::{Error, ErrorKind, Value};
 use leasehold_proto::HandOver;
 use leasehold_proto::membership::join::JoinReply;
+use leasehold_proto::wire::operation::Operation;
 use leasehold_proto::wire::{self, BatchReply};
 
 use super::notifications::hand_over;
+use super::pipeline::{Command, Reader, Reply};
 use super::reply::{call_error, decode};
-use crate::endpoint::CallError;
+use super::{Connector, RedisEndpoint};
+use crate::endpoint::{CallError, Connection, Endpoint as _};
+use crate::{ClientBuilder, ConfigError};
 
 /// A value from a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +38,77 @@ impl From<Element> for Value {
             Element::Null => Self::Null,
             Element::Array(elements) => Self::Array(elements.into_iter().map(Self::from).collect()),
         }
+    }
+}
+
+fn element(value: Value) -> Element {
+    match value {
+        Value::Integer(number) => Element::Int(number),
+        Value::String(text) => Element::Text(text.to_string()),
+        Value::Bytes(bytes) => Element::Bytes(bytes.into()),
+        Value::Array(values) => Element::Array(values.into_iter().map(element).collect()),
+        _ => Element::Null,
+    }
+}
+
+/// Reads a stream that arrives in these parts. Returns its replies, and why the rest cannot be read.
+pub fn stream<'a>(
+    parts: impl Iterator<Item = &'a [u8]>,
+) -> (Vec<Result<Element, CallError>>, Option<CallError>) {
+    let (mut reader, mut input, mut replies) = (Reader::default(), BytesMut::new(), Vec::new());
+    let convert = |reply: Reply| reply.map(element).map_err(|error| call_error(&error));
+    for part in parts {
+        input.extend_from_slice(part);
+        while let Some(read) = reader.read(&mut input).transpose() {
+            match read {
+                Ok(reply) => replies.push(convert(reply)),
+                Err(error) => return (replies, Some(call_error(&error))),
+            }
+        }
+    }
+    (replies, None)
+}
+
+/// An endpoint that sends any command. Its tasks run on the runtime that has created it.
+#[expect(missing_debug_implementations, reason = "its buffers may hold a password")]
+pub struct BareEndpoint(RedisEndpoint);
+
+impl BareEndpoint {
+    /// Starts to connect to the builder's first endpoint.
+    ///
+    /// # Errors
+    /// [`ConfigError`] if the settings are invalid.
+    pub fn connect(builder: &ClientBuilder) -> Result<Self, ConfigError> {
+        let config = builder.check()?;
+        Ok(Self(Connector::new(&config)?.connect(&config.addresses[0])))
+    }
+
+    /// The state of the connection, as the engine would learn it.
+    #[must_use]
+    pub fn connection(&self) -> Connection {
+        self.0.connection().borrow().clone()
+    }
+
+    /// Sends commands as one call, and returns the reply to the last one.
+    ///
+    /// # Errors
+    /// [`CallError`] says what is then known about the call.
+    pub async fn call(&self, commands: &[&[&str]], timeout_ms: u32) -> Result<Element, CallError> {
+        let commands: Vec<_> = commands.iter().map(|words| Command::new(words)).collect();
+        self.0.call_all(&commands, timeout_ms).await.map(element)
+    }
+
+    /// Sends a batch for no member, over the connection with this epoch if there is one.
+    ///
+    /// # Errors
+    /// [`CallError`] says what is then known about the batch.
+    pub async fn run(
+        &self,
+        epoch: Option<u64>,
+        operations: &[Operation],
+        timeout_ms: u32,
+    ) -> Result<BatchReply, CallError> {
+        self.0.run(epoch, "nobody", operations, timeout_ms).await
     }
 }
 

@@ -2,20 +2,20 @@
 
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
-use fred::clients::Pipeline;
-use fred::prelude::{Client, ClientLike as _, Value};
-use fred::types::{ClusterHash, CustomCommand};
-use futures::FutureExt as _;
+use fred::prelude::Value;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::operation::Operation;
 use leasehold_proto::wire::{self, Arguments, BatchReply, Function};
 use leasehold_proto::{LeaseName, LockRecord};
 
-use super::reply::{call_error, decode, no_reply};
+use super::pipeline::Command;
+use super::reply::{decode, no_reply, outage_in_batch};
 use super::{RedisEndpoint, deadline};
 use crate::endpoint::CallError;
+
+/// The number of keys in each `FCALL`: they are among the function's own arguments.
+const NO_KEYS: &str = "0";
 
 impl RedisEndpoint {
     /// Runs a batch for this voter text. A server that is out of memory still renews and releases locks.
@@ -26,23 +26,35 @@ impl RedisEndpoint {
         operations: &[Operation],
         timeout_ms: u32,
     ) -> Result<BatchReply, CallError> {
+        let end = deadline(timeout_ms);
+        let open = match epoch {
+            Some(epoch) => self.connection_with(epoch)?,
+            None => self.wait_for_connection(end).await?,
+        };
+        let may_take_lock = operations.iter().any(|operation| operation.action.may_take_lock());
+        let run = async |function: Function, arguments: Arguments, end| {
+            let words = ["FCALL", function.name(), NO_KEYS];
+            self.call_on(&open, &[Command { words: &words, arguments: Some(&arguments), may_take_lock }], end)
+                .await
+        };
+        let encode_batch = || Arguments::encode(&self.space, voter, operations);
         let (function, arguments) = if self.has_single_functions.load(Ordering::Relaxed) {
             Arguments::encode_shortest(&self.space, voter, operations)
         } else {
-            (Function::Run, Arguments::encode(&self.space, voter, operations))
+            (Function::Run, encode_batch())
         };
-        let mut reply = self
-            .call_with(epoch, operations, "FCALL", values(function.name(), [], arguments), timeout_ms)
-            .await;
+        let mut reply = run(function, arguments, end).await;
         if matches!(reply, Err(CallError::OutOfMemory(_))) {
-            let arguments = Arguments::encode(&self.space, voter, operations);
-            let arguments = values(Function::RunOutOfMemory.name(), [], arguments);
-            // Boxed, so that every other call's future is smaller.
-            reply = self.call_with(epoch, operations, "FCALL", arguments, timeout_ms).boxed().await;
+            reply = run(Function::RunOutOfMemory, encode_batch(), deadline(timeout_ms)).await;
         }
         match reply? {
             Value::Integer(number) => wire::decode_single(number, operations).map_err(no_reply),
-            reply => decode(&reply, |fields| wire::decode_batch(fields, operations.len())),
+            reply => {
+                if let Some(outage) = outage_in_batch(&reply).filter(|_| !operations.is_empty()) {
+                    drop(open.outage.set(outage));
+                }
+                decode(&reply, |fields| wire::decode_batch(fields, operations.len()))
+            }
         }
     }
 
@@ -109,8 +121,7 @@ impl RedisEndpoint {
     }
 
     async fn try_join(&self, request: &JoinRequest, timeout_ms: u32) -> Result<JoinReply, CallError> {
-        let arguments = values("lh_join", [self.space_value()], Arguments::encode_join(request));
-        let reply = self.call("FCALL", arguments, timeout_ms).await?;
+        let reply = self.call_function("lh_join", &Arguments::encode_join(request), timeout_ms).await?;
         decode(&reply, |fields| wire::decode_join(fields))
     }
 
@@ -120,18 +131,23 @@ impl RedisEndpoint {
         names: &[LeaseName],
         timeout_ms: u32,
     ) -> Result<Vec<LockRecord>, CallError> {
-        let arguments = values("lh_show", [self.space_value()], Arguments::encode_names(names));
-        let reply = self.call("FCALL", arguments, timeout_ms).await?;
+        let reply = self.call_function("lh_show", &Arguments::encode_names(names), timeout_ms).await?;
         decode(&reply, |fields| wire::decode_lock_records(fields, names.len()))
     }
 
-    fn space_value(&self) -> Value {
-        Value::Bytes(self.space_text.clone())
+    /// Calls a function whose first argument is the space.
+    async fn call_function(
+        &self,
+        name: &str,
+        arguments: &Arguments,
+        timeout_ms: u32,
+    ) -> Result<Value, CallError> {
+        let words = ["FCALL", name, NO_KEYS, &self.space_text];
+        self.call_all(&[Command { arguments: Some(arguments), ..Command::new(&words) }], timeout_ms).await
     }
 
     async fn load_library(&self, timeout_ms: u32) -> Result<(), CallError> {
-        let arguments = vec![Value::from_static_str("LOAD"), Value::from_static_str(self.library.text)];
-        match self.call("FUNCTION", arguments, timeout_ms).await {
+        match self.call(&["FUNCTION", "LOAD", self.library.text], timeout_ms).await {
             Ok(_) => Ok(()),
             // Another client loaded it first.
             Err(CallError::Refused(trouble)) if trouble.kind == Kind::LibraryExists => Ok(()),
@@ -147,44 +163,13 @@ impl RedisEndpoint {
     /// quarantine.
     async fn upgrade_library(&self, timeout_ms: u32) -> Result<(), CallError> {
         let nonce = format!("{:016x}", rand::random::<u64>());
-        let connection = self.wait_for_connection(deadline(timeout_ms)).await?;
-        let transaction = connection.client.pipeline();
-        let hand_over = |function| {
-            values(function, [self.space_value(), Value::from(nonce.as_str())], Arguments::default())
-        };
-        queue(&transaction, "MULTI", Vec::new()).await?;
-        queue(&transaction, "FCALL", hand_over("lh_depart")).await?;
-        let load = ["LOAD", "REPLACE", self.library.text].map(Value::from_static_str).to_vec();
-        queue(&transaction, "FUNCTION", load).await?;
-        queue(&transaction, "FCALL", hand_over("lh_arrive")).await?;
-        queue(&transaction, "EXEC", Vec::new()).await?;
-        transaction.last::<Value>().await.map(drop).map_err(|error| call_error(&error))
+        let transaction: [&[&str]; 5] = [
+            &["MULTI"],
+            &["FCALL", "lh_depart", NO_KEYS, &self.space_text, &nonce],
+            &["FUNCTION", "LOAD", "REPLACE", self.library.text],
+            &["FCALL", "lh_arrive", NO_KEYS, &self.space_text, &nonce],
+            &["EXEC"],
+        ];
+        self.call_all(&transaction.map(Command::new), timeout_ms).await.map(drop)
     }
-}
-
-/// Adds a command to a pipeline. Nothing is sent until the last one.
-async fn queue(
-    pipeline: &Pipeline<Client>,
-    command: &'static str,
-    arguments: Vec<Value>,
-) -> Result<(), CallError> {
-    let command = CustomCommand::new_static(command, ClusterHash::FirstKey, false);
-    pipeline.custom::<Value, _>(command, arguments).await.map(drop).map_err(|error| call_error(&error))
-}
-
-/// The arguments of `FCALL`. The number of keys is 0: they are among the function's own arguments.
-fn values<const COUNT: usize>(function: &'static str, first: [Value; COUNT], rest: Arguments) -> Vec<Value> {
-    let (bytes, ends) = rest.into_parts();
-    let mut bytes = Bytes::from(bytes);
-    let mut values = Vec::with_capacity(2 + COUNT + ends.len());
-    values.push(Value::from_static_str(function));
-    values.push(Value::from_static_str("0"));
-    values.extend(first);
-    let mut start = 0;
-    for end in ends {
-        values.push(Value::Bytes(bytes.split_to(end - start)));
-        start = end;
-    }
-    debug_assert!(bytes.is_empty(), "every argument ends where the next begins");
-    values
 }

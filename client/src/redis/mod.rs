@@ -1,21 +1,21 @@
-//! Endpoints on real servers. This is the only module that uses fred, whose defaults are unsafe for locks.
+//! Endpoints on real servers. This is the only module that uses fred.
 //!
-//! * `dial`: opens a connection. `tls`, `credentials`: encrypt and authenticate it. `verifier`: which certificates it
-//!   accepts. `connection`: the one for commands. `reconnect`: replaces it. `redial`: repeats a dial that
-//!   fails or is silent. `finder`: asks a cluster or Sentinels where it
-//!   must lead. `reset`: keeps its last requests from arriving late.
+//! * `connection`: the client's own connection, for commands. `pipeline`: writes its calls, and reads their replies.
+//!   `reconnect`: replaces it. `redial`: repeats a dial that fails or is silent. `finder`: asks a cluster or Sentinels
+//!   where it must lead.
+//! * `side_connection`: fred's connections, for all else. `notifications`: the one that wakes waiters.
+//! * `dial`: what both kinds share. `tls`, `credentials`: encrypt and authenticate them. `verifier`: which
+//!   certificates they accept.
 //! * `library`: calls the endpoint's functions. `reply`: classifies replies and errors. `saving`: writes the
 //!   server's data to disk.
-//! * `notifications`: the second connection, which wakes waiters.
 //! * `fuzzing`: entry points for fuzzing. `no_tls`: replaces `tls` in builds without TLS.
 //!
 //! # Connections
 //!
 //! The client has one connection to each endpoint for commands, and opens a second for notifications once a caller
-//! waits. The Redis crate, fred, would send a command again after a reconnect, and can stop reconnecting for good.
-//! So each connection is a new fred client.
+//! waits. Whatever vouches for the server that votes goes over the first, because another may lead to another process.
 //!
-//! * A command is never written twice, and a call is never dropped before its reply or timeout.
+//! * A command is never written twice. Only a batch that a full server has refused is sent again, on its connection.
 //! * A closed connection is replaced at once, then every 0.1 s, and after a minute every second. Idle connections
 //!   are pinged every 5 to 10 s, and replaced if that fails. A replica answers pings too, so in a set for failovers
 //!   an idle client also sends each member an empty batch every 5 s.
@@ -33,26 +33,22 @@ mod finder;
 pub(crate) mod fuzzing;
 mod library;
 mod notifications;
+mod pipeline;
 mod reconnect;
 mod redial;
 mod reply;
-mod reset;
 mod saving;
+mod side_connection;
 #[cfg_attr(not(any(feature = "tls", feature = "tls-aws-lc")), path = "no_tls.rs")]
 mod tls;
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
 mod verifier;
 
-use std::future::poll_fn;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
-use fred::prelude::{ClientLike as _, Error, ErrorKind, Options, Value};
-use fred::types::{ClusterHash, CustomCommand};
+use fred::prelude::{Error, Value};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use leasehold_proto::engine::{Notification, Silence};
@@ -63,24 +59,25 @@ use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation::Operation;
 use leasehold_proto::{ClientId, LeaseName, LockRecord, Space};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::connection::CommandConnection;
 use self::credentials::Login;
 use self::dial::Dialer;
 use self::finder::{Cluster, Finder};
+use self::pipeline::Command;
 use self::reconnect::{keep_authenticated, keep_connected};
-use self::reply::{call_error, closed, is_closed, outage_in_batch, outage_of};
+use self::reply::{call_error, closed, outage_of};
 use self::tls::Encryption;
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
 pub(crate) use self::tls::to_rustls;
 use crate::config::{Address, Config, TlsParts, UNVERIFIED};
-use crate::endpoint::{CallError, Connection, Endpoint, READING_TIME, ServerFacts};
+use crate::endpoint::{CallError, Connection, Endpoint, ServerFacts};
 use crate::error::ConfigError;
 
 /// The number of keys that a server checks in one step of a scan. A step takes less than a millisecond.
-const SCAN_LEN: u32 = 1_000;
+const SCAN_LEN: &str = "1000";
 
 /// Connects to the endpoints of one client.
 pub(crate) struct Connector<'a> {
@@ -99,7 +96,7 @@ pub(crate) struct RedisEndpoint {
     /// The space on the server. In a cluster, its namespace ends with the member's hash tag.
     space: Space,
     /// The space in the format of the functions' first argument.
-    space_text: Bytes,
+    space_text: String,
     /// The library to load if the server has none, or an older one.
     library: Library,
     /// Whether the server's library has functions for one operation, as it last said.
@@ -167,7 +164,6 @@ impl<'a> Connector<'a> {
             login,
             origin: self.config.origin,
             timeout,
-            selects: true,
         };
         let (command_sender, command_connection) = watch::channel(None);
         let (state_sender, state) = watch::channel(Connection::Connecting);
@@ -179,7 +175,7 @@ impl<'a> Connector<'a> {
         });
         RedisEndpoint {
             label,
-            space_text: Bytes::from(space.to_string()),
+            space_text: space.to_string(),
             namespace,
             space,
             library: self.config.library,
@@ -206,78 +202,57 @@ fn tls_options(config: &Config) -> Vec<&TlsParts> {
 }
 
 impl RedisEndpoint {
-    async fn call(
-        &self,
-        command: &'static str,
-        arguments: Vec<Value>,
-        timeout_ms: u32,
-    ) -> Result<Value, CallError> {
-        self.call_with(None, &[], command, arguments, timeout_ms).await
+    async fn call(&self, words: &[&str], timeout_ms: u32) -> Result<Value, CallError> {
+        self.call_all(&[Command::new(words)], timeout_ms).await
     }
 
-    /// Makes a call that carries these operations, over the connection with this epoch if there is one.
-    async fn call_with(
-        &self,
-        epoch: Option<u64>,
-        operations: &[Operation],
-        command: &'static str,
-        arguments: Vec<Value>,
-        timeout_ms: u32,
-    ) -> Result<Value, CallError> {
-        let options = Options {
-            // Never send a command twice: a lock command replayed after a reconnect would acquire a lock for
-            // nobody.
-            max_attempts: Some(1),
-            timeout: Some(Duration::from_millis(timeout_ms.into())),
-            ..Options::default()
-        };
-        let command = CustomCommand::new_static(command, ClusterHash::FirstKey, false);
+    /// Sends commands with no others between them. Returns the reply to the last one.
+    async fn call_all(&self, commands: &[Command<'_>], timeout_ms: u32) -> Result<Value, CallError> {
         let end = deadline(timeout_ms);
-        let open = match epoch {
-            Some(epoch) => {
-                let open = self.command_connection.borrow().clone();
-                open.filter(|open| open.epoch == epoch).ok_or_else(|| CallError::Unknown(closed()))?
-            }
-            None => self.wait_for_connection(end).await?,
-        };
-        let client = open.client.with_options(&options);
-        let call = pin!(client.custom(command, arguments));
-        let number = open.unanswered.handle_call(operations);
-        let answer: Result<_, Error> = answer_first(end, call).await;
-        match &answer {
-            Ok(_) => open.unanswered.handle_reply(number),
-            Err(error) if *error.kind() == ErrorKind::Timeout => open.unanswered.give_up(),
-            Err(_) => {}
+        self.call_on(&self.wait_for_connection(end).await?, commands, end).await
+    }
+
+    async fn call_on(
+        &self,
+        open: &Arc<CommandConnection>,
+        commands: &[Command<'_>],
+        end: Instant,
+    ) -> Result<Value, CallError> {
+        match open.pipeline.call(commands, end).await {
+            Ok(reply) => Ok(reply),
+            // Boxed, so that every other call's future is smaller.
+            Err(error) => Err(self.handle_error(open, error, end).boxed().await),
         }
-        if answer.as_ref().is_err_and(|error| is_closed(error) || *error.kind() == ErrorKind::IO) {
-            // Let the engine learn first that the connection has ended. Then the failure of this call says
-            // nothing about the endpoint.
-            let mut current = self.command_connection.clone();
-            let is_other = |now: &Option<Arc<CommandConnection>>| {
-                !now.as_ref().is_some_and(|now| Arc::ptr_eq(now, &open))
-            };
-            drop(timeout_at(end, current.wait_for(is_other)).await);
-            // The client itself has closed the connection, so report its reason.
-            if let Some(outage) = open.outage.get() {
-                return Err(CallError::Unknown(outage.clone()));
-            }
-        }
-        let outage = match &answer {
-            Ok(_) if operations.is_empty() => None,
-            Ok(reply) => outage_in_batch(reply),
-            Err(error) => outage_of(error),
-        };
-        if let Some(outage) = outage {
+    }
+
+    async fn handle_error(&self, open: &Arc<CommandConnection>, error: Error, end: Instant) -> CallError {
+        if let Some(outage) = outage_of(&error) {
             // The first reason stays.
             drop(open.outage.set(outage));
         }
-        answer.map_err(|error| call_error(&error))
+        let error = call_error(&error);
+        if !matches!(error, CallError::Unknown(_)) || !open.pipeline.has_ended() {
+            return error;
+        }
+        // Let the engine learn first that the connection has ended. Then the failure of this call says nothing about
+        // the endpoint.
+        let mut current = self.command_connection.clone();
+        let is_other =
+            |now: &Option<Arc<CommandConnection>>| !now.as_ref().is_some_and(|now| Arc::ptr_eq(now, open));
+        drop(timeout_at(end, current.wait_for(is_other)).await);
+        // If the client itself has closed the connection, report its reason.
+        open.outage.get().cloned().map_or(error, CallError::Unknown)
     }
 
     /// A setting of the server. `None` if this user may not read it.
-    async fn setting(&self, name: &'static str, timeout_ms: u32) -> Option<String> {
-        let reply = self.call("CONFIG", ["GET", name].map(Value::from_static_str).to_vec(), timeout_ms).await;
-        reply.ok()?.convert::<Vec<String>>().ok()?.pop()
+    async fn setting(&self, name: &str, timeout_ms: u32) -> Option<String> {
+        self.call(&["CONFIG", "GET", name], timeout_ms).await.ok()?.convert::<Vec<String>>().ok()?.pop()
+    }
+
+    /// The open connection, if it has this epoch.
+    fn connection_with(&self, epoch: u64) -> Result<Arc<CommandConnection>, CallError> {
+        let open = self.command_connection.borrow().clone();
+        open.filter(|open| open.epoch == epoch).ok_or_else(|| CallError::Unknown(closed()))
     }
 
     /// The open connection. Waits if one is being set up.
@@ -311,20 +286,6 @@ fn deadline(timeout_ms: u32) -> Instant {
     Instant::now() + Duration::from_millis(timeout_ms.into())
 }
 
-/// Waits for `call` until `end`. After a pause of this process, it reads a reply that has already arrived
-/// before it reports a timeout.
-async fn answer_first<T>(end: Instant, mut call: Pin<&mut impl Future<Output = T>>) -> T {
-    let in_time = poll_fn(|context| match Instant::now() < end {
-        true => call.as_mut().poll(context).map(Some),
-        false => Poll::Ready(None),
-    });
-    if let Some(answer) = in_time.await {
-        return answer;
-    }
-    sleep(READING_TIME).await;
-    call.await
-}
-
 impl Endpoint for RedisEndpoint {
     fn label(&self) -> &str {
         &self.label
@@ -353,10 +314,7 @@ impl Endpoint for RedisEndpoint {
         operations: &'a [Operation],
         timeout_ms: u32,
     ) -> BoxFuture<'a, Result<BatchReply, CallError>> {
-        // With fred's state, this future has 6 KiB. If the memory comes first, it is built there instead of being copied.
-        let memory = Box::new_uninit();
-        let call = Box::write(memory, self.run_batch(epoch, voter, operations, timeout_ms));
-        Box::into_pin(call)
+        self.run_batch(epoch, voter, operations, timeout_ms).boxed()
     }
 
     fn join<'a>(
@@ -394,9 +352,10 @@ impl Endpoint for RedisEndpoint {
         timeout_ms: u32,
     ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>> {
         let pattern = format!("{}*", self.stored_key(prefix));
-        let arguments = [cursor.to_string(), "MATCH".into(), pattern, "COUNT".into(), SCAN_LEN.to_string()];
         async move {
-            let page = self.call("SCAN", arguments.map(Value::from).to_vec(), timeout_ms).await?;
+            let page = self
+                .call(&["SCAN", &cursor.to_string(), "MATCH", &pattern, "COUNT", SCAN_LEN], timeout_ms)
+                .await?;
             let unreadable = |_| CallError::Unknown("unexpected reply to SCAN".into());
             let (cursor, keys): (String, Vec<String>) = page.convert().map_err(unreadable)?;
             let key = |stored: &String| {
@@ -414,19 +373,18 @@ impl Endpoint for RedisEndpoint {
         ttl_ms: u64,
         timeout_ms: u32,
     ) -> BoxFuture<'_, Result<(), CallError>> {
-        let arguments =
-            [self.stored_key(&key), text, "PX".into(), ttl_ms.to_string()].map(Value::from).to_vec();
-        async move { self.call("SET", arguments, timeout_ms).await.map(drop) }.boxed()
+        let (key, ttl_ms) = (self.stored_key(&key), ttl_ms.to_string());
+        async move { self.call(&["SET", &key, &text, "PX", &ttl_ms], timeout_ms).await.map(drop) }.boxed()
     }
 
     fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>> {
         let key = self.stored_key(&key);
-        async move { Ok(self.call("GET", vec![Value::from(key)], timeout_ms).await?.into_string()) }.boxed()
+        async move { Ok(self.call(&["GET", &key], timeout_ms).await?.into_string()) }.boxed()
     }
 
     fn facts(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Option<ServerFacts>, CallError>> {
         async move {
-            let info = self.call("INFO", Vec::new(), timeout_ms).await?.into_string().unwrap_or_default();
+            let info = self.call(&["INFO"], timeout_ms).await?.into_string().unwrap_or_default();
             let save = self.setting("save", timeout_ms).await;
             let full_coverage = self.setting("cluster-require-full-coverage", timeout_ms).await;
             let open = self.wait_for_connection(deadline(timeout_ms)).await?;

@@ -1,7 +1,10 @@
 //! Replaces `tls` in builds without the feature: requests for encryption fail with an error.
 
+use fred::prelude::Error;
 use fred::types::config::Config;
+use tokio::net::TcpStream;
 
+use super::pipeline::Socket;
 use crate::config::Tls;
 use crate::error::ConfigError;
 
@@ -20,6 +23,10 @@ impl Encryption {
     }
 
     pub(super) async fn refresh(&self) {
+        match *self {}
+    }
+
+    pub(super) async fn connect(&self, _: TcpStream, _: &str) -> Result<Box<dyn Socket>, Error> {
         match *self {}
     }
 

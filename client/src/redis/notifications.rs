@@ -22,8 +22,8 @@ use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 use super::connection::CommandConnection;
-use super::dial::Opened;
 use super::reply::trouble;
+use super::side_connection::SideConnection;
 
 /// The most unread notifications.
 const NOTIFICATIONS_LEN_MAX: usize = 256;
@@ -97,7 +97,8 @@ impl Subscriber {
     /// Subscribes at the server of a command connection, and forwards notifications until they stop arriving. `Err` is
     /// the reason if none ever did.
     async fn subscribe(&self, open: &CommandConnection, is_heard: &mut bool) -> Result<(), Trouble> {
-        let Opened { client, mut task, .. } = open.dialer.open(&open.address).await?;
+        let SideConnection { client, mut task } =
+            SideConnection::open_at(&open.dialer, &open.address).await?;
         let messages = client.message_rx();
         if open.dialer.address.slot().is_some() {
             // A shard channel spares the other nodes. Older libraries, and users without its rights, need the usual one.
@@ -150,13 +151,13 @@ impl Subscriber {
 async fn check(open: &CommandConnection, subscriber: &Client, channel: &str) -> Result<(), Trouble> {
     let mut messages = subscriber.message_rx();
     for _ in 0..MESSAGES_MAX {
-        match open.client.publish::<i64, _, _>(channel, "").await {
+        match open.call(&["PUBLISH", channel, ""]).await {
             Err(error) if error.details().starts_with("NOPERM") => {
                 return Err(Trouble::new(error.details(), "allow the channel"));
             }
             Err(error) => return Err(trouble(&error)),
             // A replica, or another node of a cluster, gets the message too. But the server would skip its waiters.
-            Ok(0) => sleep(MESSAGE_TIME).await,
+            Ok(Value::Integer(0)) => sleep(MESSAGE_TIME).await,
             Ok(_) if timeout(MESSAGE_TIME, messages.recv()).await.is_ok() => return Ok(()),
             Ok(_) => {}
         }
@@ -171,7 +172,7 @@ async fn check(open: &CommandConnection, subscriber: &Client, channel: &str) -> 
 pub(super) async fn find_trouble(open: &CommandConnection, space: &Space) -> Option<Trouble> {
     let channel = space.wake_channel(ClientId::new(rand::random()));
     let subscribe = async {
-        let opened = open.dialer.open(&open.address).await?;
+        let opened = SideConnection::open_at(&open.dialer, &open.address).await?;
         opened.client.subscribe(channel.as_str()).await.map_err(|error| trouble(&error))?;
         check(open, &opened.client, &channel).await
     };

@@ -4,15 +4,14 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fred::interfaces::ClientLike as _;
-use fred::prelude::{Client, ErrorKind};
+use fred::prelude::ErrorKind;
 use futures::FutureExt as _;
 use leasehold_proto::engine::Silence;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::CommandConnection;
-use super::dial::{Dialer, Opened};
+use super::dial::Dialer;
 use super::finder::Finder;
 use super::redial::{Dialled, Redial, panicked, until_silence};
 use crate::endpoint::Connection;
@@ -26,12 +25,12 @@ const LASTING: Duration = Duration::from_secs(1);
 /// The shortest stay at a server that does not serve. The longest is [`LASTING`].
 const STAY_MIN: Duration = Duration::from_millis(100);
 
-/// Prepares a connection's socket for its end when this is dropped, which also happens with the endpoint.
+/// Closes a connection when this is dropped, which also happens with the endpoint. Calls still refer to it then.
 struct GiveUp<'a>(&'a CommandConnection);
 
 impl Drop for GiveUp<'_> {
     fn drop(&mut self) {
-        self.0.unanswered.give_up();
+        self.0.pipeline.close();
     }
 }
 
@@ -50,7 +49,7 @@ pub(super) async fn keep_connected(
     let mut successor = None;
     // The epoch tells the engine that this may be another server.
     for epoch in 1.. {
-        let Dialled { mut connection, opened, mut finder } = match successor.take() {
+        let Dialled { mut connection, mut finder } = match successor.take() {
             Some(dialled) => dialled,
             None => redial.until_open(|trouble| drop(state.send_replace(Connection::Down(trouble)))).await,
         };
@@ -62,8 +61,7 @@ pub(super) async fn keep_connected(
         let stay = served_at.elapsed().clamp(STAY_MIN, LASTING);
         let beside = Redial::new(&dialer, silence.clone(), finder.fork());
         // A logger may panic.
-        let ended =
-            AssertUnwindSafe(until_ended(&current, opened, &mut finder, beside, stay)).catch_unwind().await;
+        let ended = AssertUnwindSafe(until_ended(&current, &mut finder, beside, stay)).catch_unwind().await;
         let lasted = opened_at.elapsed();
         if lasted >= 2 * LASTING {
             served_at = Instant::now();
@@ -82,13 +80,10 @@ pub(super) async fn keep_connected(
 /// does not serve lasts for `stay`.
 async fn until_ended(
     current: &CommandConnection,
-    opened: Opened,
     finder: &mut Finder,
     beside: Redial<'_>,
     stay: Duration,
 ) -> Option<Dialled> {
-    // Dropping `task` closes the connection, after its socket has been prepared.
-    let Opened { mut task, .. } = opened;
     let _give_up = GiveUp(current);
     let leave_at = Instant::now() + stay;
     let until_left = async {
@@ -99,10 +94,10 @@ async fn until_ended(
     let successor = tokio::select! {
         // A successor that was dialled before a move may lead to the old primary.
         biased;
-        _ = &mut task => None,
+        () = current.pipeline.until_ended() => None,
         () = until_left => None,
         () = finder.until_moved(current) => None,
-        successor = until_replaced(&current.client, beside) => successor,
+        successor = until_replaced(current, beside) => successor,
     };
     let endpoint = current.dialer.address.label();
     match successor {
@@ -113,7 +108,7 @@ async fn until_ended(
 }
 
 /// Dials whenever the connection is silent, until a new one opens before it answers. `None` if neither happens for long.
-async fn until_replaced(client: &Client, mut beside: Redial<'_>) -> Option<Dialled> {
+async fn until_replaced(current: &CommandConnection, mut beside: Redial<'_>) -> Option<Dialled> {
     let mut silence = beside.silence();
     // The engine has not heard of this connection yet, so a silence is still that of the last one.
     if *silence.borrow_and_update() != Silence::Over {
@@ -123,11 +118,11 @@ async fn until_replaced(client: &Client, mut beside: Redial<'_>) -> Option<Diall
         // Only the pings see that an idle connection is silent.
         let is_idle = tokio::select! {
             () = until_silence(&mut silence, |silence| silence != Silence::Over) => false,
-            () = until_silent(client) => true,
+            () = until_silent(current) => true,
         };
         let answered = async {
             if is_idle {
-                while is_ping_unanswered(client).await {}
+                while is_ping_unanswered(current).await {}
             } else {
                 until_silence(&mut silence, |silence| silence == Silence::Over).await;
             }
@@ -158,15 +153,15 @@ pub(super) async fn keep_authenticated(
 }
 
 /// Returns when the server stops answering pings.
-async fn until_silent(client: &Client) {
+async fn until_silent(current: &CommandConnection) {
     loop {
         sleep(PING_INTERVAL).await;
-        if is_ping_unanswered(client).await {
+        if is_ping_unanswered(current).await {
             return;
         }
     }
 }
 
-async fn is_ping_unanswered(client: &Client) -> bool {
-    client.ping::<()>(None).await.is_err_and(|error| *error.kind() == ErrorKind::Timeout)
+async fn is_ping_unanswered(current: &CommandConnection) -> bool {
+    current.call(&["PING"]).await.is_err_and(|error| *error.kind() == ErrorKind::Timeout)
 }

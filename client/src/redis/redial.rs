@@ -17,13 +17,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::connection::CommandConnection;
-use super::dial::{Dialer, Opened};
+use super::dial::Dialer;
 use super::finder::Finder;
 
 /// A connection that has carried no request yet, and the finder that knows where it leads.
 pub(super) struct Dialled {
     pub(super) connection: CommandConnection,
-    pub(super) opened: Opened,
     pub(super) finder: Finder,
 }
 
@@ -89,9 +88,9 @@ impl<'a> Redial<'a> {
             tokio::select! {
                 biased;
                 Some((finder, outcome)) = dials.next() => match outcome {
-                    Ok((connection, opened)) => {
+                    Ok(connection) => {
                         self.was_refused = false;
-                        return Dialled { connection, opened, finder };
+                        return Dialled { connection, finder };
                     }
                     Err::<_, Trouble>(trouble) => {
                         // Refusals of the credentials callback have no kind.
@@ -126,7 +125,7 @@ impl<'a> Redial<'a> {
 }
 
 /// Dials once, and gives the finder back.
-async fn dial(dialer: &Dialer, mut finder: Finder) -> (Finder, Result<(CommandConnection, Opened), Trouble>) {
+async fn dial(dialer: &Dialer, mut finder: Finder) -> (Finder, Result<CommandConnection, Trouble>) {
     // A logger may panic, and tokio does if it can start no thread for a name lookup.
     let outcome = AssertUnwindSafe(finder.connect(dialer)).catch_unwind().await;
     (finder, outcome.unwrap_or_else(|_| Err(panicked())))

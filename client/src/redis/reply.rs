@@ -1,4 +1,4 @@
-//! Classifies fred's replies and errors by what they prove.
+//! Classifies replies and errors by what they prove.
 
 use fred::prelude::{Error, ErrorKind, Value};
 use leasehold_proto::trouble::{Kind, Trouble};
@@ -31,10 +31,13 @@ pub(super) fn trouble(error: &Error) -> Trouble {
     if *error.kind() == ErrorKind::Timeout {
         return Trouble::unanswered();
     }
+    if *error.kind() == ErrorKind::Protocol {
+        return Trouble::new(text, "see what answers at its address, and whether it speaks TLS there");
+    }
     if let Some(refusal) = CallError::of_server(text) {
         return refusal.trouble();
     }
-    // For an operating system error, fred keeps the debug text, which contains the message.
+    // For an operating system error, fred's type keeps the debug text, which contains the message.
     let message = ["message: \"", "error: \""].iter().find_map(|before| text.split_once(before));
     let message = message.and_then(|(_, rest)| rest.split_once('"'));
     let advice = match OS_ERRORS.iter().find(|(kind, _)| text.contains(kind)) {
@@ -81,7 +84,7 @@ const OS_ERRORS: [(&str, &str); 5] = [
 ];
 const START: &str = "start the server, or correct its address or the network";
 
-/// fred's errors for a call whose connection has ended.
+/// fred's own errors for a call whose connection has ended.
 const CLOSED_ERRORS: [&str; 5] = [
     "Connection closed.",
     "Failed to route command.",
@@ -91,7 +94,7 @@ const CLOSED_ERRORS: [&str; 5] = [
 ];
 
 /// Whether a call failed because its connection ended.
-pub(super) fn is_closed(error: &Error) -> bool {
+fn is_closed(error: &Error) -> bool {
     *error.kind() == ErrorKind::Canceled || CLOSED_ERRORS.contains(&error.details())
 }
 

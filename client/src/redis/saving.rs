@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use fred::prelude::Value;
 use leasehold_proto::trouble::Trouble;
 use tokio::time::sleep;
 
@@ -51,7 +50,7 @@ impl RedisEndpoint {
         } else {
             ("BGSAVE", "rdb_last_bgsave_status:ok")
         };
-        if let Err(error) = self.call(command, Vec::new(), timeout_ms).await {
+        if let Err(error) = self.call(&[command], timeout_ms).await {
             return self.check_own_writes(timeout_ms, command, has_file, error).await;
         }
         if self.written(timeout_ms).await?.has(status) {
@@ -64,7 +63,7 @@ impl RedisEndpoint {
     async fn replicated(&self, timeout_ms: u32) -> Result<(), CallError> {
         let mut wanted = None;
         for _ in 0..REPLICA_POLLS_MAX {
-            let info = self.call("INFO", vec![Value::from("replication")], timeout_ms).await?;
+            let info = self.call(&["INFO", "replication"], timeout_ms).await?;
             let info = info.into_string().unwrap_or_default();
             let number = |text: &str, name: &str| {
                 text.split_once(name)?.1.split([',', '\r']).next()?.parse::<u64>().ok()
@@ -128,7 +127,7 @@ impl RedisEndpoint {
     }
 
     async fn persistence(&self, timeout_ms: u32) -> Result<Persistence, CallError> {
-        let info = self.call("INFO", vec![Value::from("persistence")], timeout_ms).await?;
+        let info = self.call(&["INFO", "persistence"], timeout_ms).await?;
         Ok(Persistence(info.into_string().unwrap_or_default()))
     }
 }

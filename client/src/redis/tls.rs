@@ -3,8 +3,9 @@
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use fred::prelude::{Error, ErrorKind};
 use fred::rustls_native_certs::load_native_certs;
-use fred::types::config::{Config, ServerConfig, TlsConfig, TlsConnector};
+use fred::types::config::{Config, ServerConfig};
 use rustls::client::{ClientConfig, WantsClientCert};
 #[cfg(feature = "tls-aws-lc")]
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -13,9 +14,13 @@ use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ConfigBuilder, RootCertStore};
+use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
+use super::pipeline::Socket;
 use super::verifier::{Trust, Verifier};
 use crate::config::Tls;
 use crate::error::ConfigError;
@@ -35,7 +40,7 @@ pub(super) struct Encryption(Arc<Settings>);
 struct Settings {
     /// What the connector was made from. Locked while files are read.
     source: Mutex<Source>,
-    connector: Mutex<TlsConfig>,
+    connector: Mutex<TlsConnector>,
     has_files: bool,
     server_name: Option<String>,
 }
@@ -84,12 +89,31 @@ impl Encryption {
         }
     }
 
-    /// Enables TLS for a connection. The server must prove that it is `host`, unless the user has named another.
+    /// Encrypts a connection to `host`.
+    pub(super) async fn connect(&self, stream: TcpStream, host: &str) -> Result<Box<dyn Socket>, Error> {
+        let name = ServerName::try_from(self.server_name(host).to_owned())
+            .map_err(|_| Error::new(ErrorKind::Tls, "TLS: no certificate can have its name"))?;
+        let handshake = lock(&self.0.connector).connect(name, stream);
+        Ok(Box::new(handshake.await?))
+    }
+
+    /// Makes fred encrypt a connection to `host`.
     pub(super) fn apply(&self, config: &mut Config, host: &str) {
         if let ServerConfig::Centralized { server } = &mut config.server {
-            server.tls_server_name = Some(self.0.server_name.as_deref().unwrap_or(host).into());
+            server.tls_server_name = Some(self.server_name(host).into());
         }
-        config.tls = Some(lock(&self.0.connector).clone());
+        config.tls = Some(lock(&self.0.connector).clone().into());
+    }
+
+    /// The server must prove that it is `host`, unless the user has named another.
+    fn server_name<'a>(&'a self, host: &'a str) -> &'a str {
+        self.0.server_name.as_deref().unwrap_or(host)
+    }
+}
+
+impl Socket for TlsStream<TcpStream> {
+    fn set_reset(&self, resets: bool) {
+        self.get_ref().0.set_reset(resets);
     }
 }
 
@@ -121,8 +145,8 @@ impl Settings {
     }
 }
 
-fn connector(tls: &Tls) -> Result<TlsConfig, ConfigError> {
-    Ok(TlsConnector::from(to_rustls(tls)?.0).into())
+fn connector(tls: &Tls) -> Result<TlsConnector, ConfigError> {
+    Ok(Arc::new(to_rustls(tls)?.0).into())
 }
 
 /// The configuration of rustls, and the host to verify if the user has named one.

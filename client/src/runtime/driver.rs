@@ -430,7 +430,7 @@ impl Driver {
     }
 }
 
-/// Makes a call, and turns a panic into an unknown result: fred logs too, and a logger may panic.
+/// Makes a call, and turns a panic into an unknown result: a call may log, and a logger may panic.
 async fn caught<T>(call: impl Future<Output = Result<T, CallError>>) -> Result<T, CallError> {
     let interrupted = |_| Err(CallError::Unknown("a panic interrupted the call".into()));
     AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(interrupted)

@@ -9,9 +9,8 @@
 //!   this client is.
 //!
 //! The client's thread also acquires free locks, although the caller's task could. The caller's runtime may block
-//! before fred writes a request. An undo would find no lock, and the late request would then hold the lock for a
+//! before it writes a request. An undo would find no lock, and the late request would then hold the lock for a
 //! whole TTL. The task would also panic on a runtime without I/O, which `connect` accepts and tokio cannot detect.
-//! Latency would fall, but stay above that of the Redlock crate rslock.
 
 pub(crate) mod acquisition;
 mod descriptions;

@@ -56,6 +56,7 @@ mod connections {
     #[cfg(target_os = "linux")]
     mod late_requests;
     mod passwords;
+    mod pipelines;
     mod rights;
     mod rotation;
     mod self_signed;

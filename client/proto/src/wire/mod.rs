@@ -42,7 +42,7 @@ pub enum Function {
 /// The first version of the library with functions for one operation.
 pub const SINGLE_SINCE: u32 = 5;
 
-/// The arguments of a batch, in one buffer, so that passing them on needs no copy of each.
+/// The arguments of a batch, in one buffer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Arguments {
     bytes: Vec<u8>,
@@ -182,16 +182,10 @@ impl Arguments {
         arguments
     }
 
-    /// The buffer, and the end of each argument in it.
-    #[must_use]
-    pub fn into_parts(self) -> (Vec<u8>, Vec<usize>) {
-        (self.bytes, self.ends)
-    }
-
     /// The arguments, in order.
-    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        let starts = std::iter::once(0).chain(self.ends.iter().copied());
-        starts.zip(&self.ends).map(|(start, &end)| &self.bytes[start..end])
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        let mut start = 0;
+        self.ends.iter().map(move |&end| &self.bytes[std::mem::replace(&mut start, end)..end])
     }
 
     fn push_operation(&mut self, operation: &Operation) {

@@ -24,7 +24,8 @@ use super::poll::{gather, majority, verdict};
 use super::slot_map::SlotMap;
 use crate::config::{Location, NODES_LEN_MAX};
 use crate::redis::connection::CommandConnection;
-use crate::redis::dial::{Dialer, Opened, first_success};
+use crate::redis::dial::{Dialer, first_success};
+use crate::redis::side_connection::SideConnection;
 
 /// How often to read the map of a member's primary. Nodes come and go while a connection lasts.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
@@ -85,7 +86,9 @@ impl Cluster {
         let ask = async |seed: &Location| {
             // A name often has the addresses of many nodes.
             let dialer = dialer.to(seed.clone());
-            let ask = async |address| SlotMap::read(&dialer.open(&address).await?.client, seed).await;
+            let ask = async |address| {
+                SlotMap::of_node(SideConnection::open_at(&dialer, &address).await?, seed).await
+            };
             let asks = dialer.addresses().await?.into_iter().map(ask).collect();
             Ok(choose(asks, &dialer, known.as_deref()).await?.0)
         };
@@ -169,19 +172,19 @@ impl SlotFinder {
         Self { turn: self.turn.saturating_add(1), ..self.clone() }
     }
 
-    pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<(CommandConnection, Opened), Trouble> {
+    pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<CommandConnection, Trouble> {
         let slot = self.slot;
         let map = self.find().await?;
         let unserved =
             || Trouble::new(format!("no node serves slot {slot}"), "see `redis-cli --cluster check`");
         let primary = map.primary_of(slot).ok_or_else(|| at("node", &map.source, unserved()))?;
         let checked = async {
-            let (connection, opened) = CommandConnection::open(dialer.to(primary.clone())).await?;
+            let connection = CommandConnection::open(dialer.to(primary.clone())).await?;
             // A cluster names the address of a dead primary until its failover.
-            let own = SlotMap::read(&opened.client, primary).await?;
+            let own = SlotMap::of_primary(&connection).await?;
             self.moved.mark_unchanged();
             self.primary = self.cluster.learn(own)?.primary_of(slot).cloned();
-            Ok((connection, opened))
+            Ok(connection)
         };
         let connected = checked.await.map_err(|trouble| at("primary", primary, trouble))?;
         self.note_neighbours(&map, primary);
@@ -199,7 +202,7 @@ impl SlotFinder {
             loop {
                 sleep(REFRESH_INTERVAL).await;
                 // Calls and pings find out whether a server that does not answer is gone.
-                let Ok(map) = SlotMap::read(&connection.client, connection.location()).await else {
+                let Ok(map) = SlotMap::of_primary(connection).await else {
                     continue;
                 };
                 if !cluster.learn(map).is_ok_and(|map| map.primary_of(*slot) == primary.as_ref()) {
@@ -227,8 +230,8 @@ impl SlotFinder {
         let first = turn % nodes.len();
         nodes.rotate_left(first);
         let ask = async |node: &Location| {
-            let (_, opened) = self.dialer.to(node.clone()).dial().await?;
-            self.cluster.learn(SlotMap::read(&opened.client, node).await?)
+            let connection = SideConnection::open(&self.dialer.to(node.clone())).await?;
+            self.cluster.learn(SlotMap::of_node(connection, node).await?)
         };
         let asks =
             nodes.into_iter().map(async |node| ask(node).await.map_err(|trouble| at("node", node, trouble)));

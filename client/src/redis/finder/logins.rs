@@ -6,13 +6,14 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use fred::prelude::Client;
 use futures::future::join_all;
 use leasehold_proto::trouble::Trouble;
 use tokio::time::sleep;
 
-use super::{at, call};
+use super::at;
 use crate::config::Location;
+use crate::redis::connection::CommandConnection;
+use crate::redis::side_connection::SideConnection;
 
 /// How much later than its last `PONG` a Sentinel must have got another reply. It notes the two times separately, so
 /// they can differ a little for one reply.
@@ -23,21 +24,21 @@ const WATCH_TIME: Duration = Duration::from_millis(2_500);
 
 /// Checks these Sentinels, which all name `primary`.
 pub(super) async fn check(
-    sentinels: &[(&Location, &Client)],
+    sentinels: &[(&Location, &SideConnection)],
     service: &str,
-    primary: &Client,
+    primary: &CommandConnection,
 ) -> Vec<Trouble> {
     let remedy = format!(
         "set `sentinel auth-user {service} USER` and `sentinel auth-pass {service} PASSWORD` on the Sentinel, for a user like `sentinel` in deploy/leasehold.acl"
     );
-    let replies = join_all(sentinels.iter().map(|(_, client)| gets_errors(client, service))).await;
+    let replies = join_all(sentinels.iter().map(|(_, sentinel)| gets_errors(sentinel, service))).await;
     let those_with = |wanted: Option<bool>| -> Vec<&Location> {
         let all = sentinels.iter().zip(&replies);
         all.filter(|(_, reply)| **reply == wanted).map(|((location, _), _)| *location).collect()
     };
     let (mut refused, unknown) = (those_with(Some(true)), those_with(None));
     // A primary that is busy, or cannot write to its disk, gives everybody errors.
-    if !refused.is_empty() && call(primary, "PING", &[]).await.is_err() {
+    if !refused.is_empty() && primary.call(&["PING"]).await.is_err() {
         return Vec::new();
     }
     if refused.is_empty()
@@ -61,9 +62,9 @@ pub(super) async fn check(
 }
 
 /// Whether the primary answers this Sentinel's `PING` with errors. `None` if the Sentinel does not tell.
-async fn gets_errors(sentinel: &Client, service: &str) -> Option<bool> {
+async fn gets_errors(sentinel: &SideConnection, service: &str) -> Option<bool> {
     let state: HashMap<String, String> =
-        call(sentinel, "SENTINEL", &["master", service]).await.ok()?.convert().ok()?;
+        sentinel.call("SENTINEL", &["master", service]).await.ok()?.convert().ok()?;
     let age_ms = |name: &str| state.get(name)?.parse::<u64>().ok();
     Some(age_ms("last-ok-ping-reply")?.saturating_sub(age_ms("last-ping-reply")?) >= ERRORS_MS_MIN)
 }
@@ -79,16 +80,16 @@ struct Counters {
 
 impl Counters {
     /// The counters, if all refusals keep growing. Waits only if the primary has ever made such refusals.
-    async fn while_refusing(primary: &Client) -> Option<Self> {
+    async fn while_refusing(primary: &CommandConnection) -> Option<Self> {
         let first = Self::read(primary).await.filter(|first| !first.refusals.contains(&0))?;
         sleep(WATCH_TIME).await;
         let second = Self::read(primary).await?;
         first.refusals.iter().zip(&second.refusals).all(|(first, second)| second > first).then_some(second)
     }
 
-    async fn read(primary: &Client) -> Option<Self> {
+    async fn read(primary: &CommandConnection) -> Option<Self> {
         let info =
-            call(primary, "INFO", &["stats", "commandstats", "errorstats"]).await.ok()?.into_string()?;
+            primary.call(&["INFO", "stats", "commandstats", "errorstats"]).await.ok()?.into_string()?;
         let count = |line_start: &str, name: &str| {
             let fields = info.lines().find_map(|line| line.strip_prefix(line_start))?;
             fields.split(',').find_map(|field| field.strip_prefix(name))?.parse().ok()

@@ -16,8 +16,7 @@ mod slot_map;
 
 use std::sync::Arc;
 
-use fred::prelude::{Client, ClientLike as _, Error, Value};
-use fred::types::{ClusterHash, CustomCommand};
+use fred::prelude::Value;
 use leasehold_proto::trouble::Trouble;
 
 pub(super) use self::cluster::Cluster;
@@ -25,7 +24,7 @@ use self::cluster::SlotFinder;
 use self::sentinels::Sentinels;
 pub(super) use self::slot_map::hash_tag;
 use super::connection::CommandConnection;
-use super::dial::{Dialer, Opened};
+use super::dial::Dialer;
 use crate::config::{Location, Target};
 
 /// The advice for a server that is not of the kind that its URL says.
@@ -43,7 +42,7 @@ impl Finder {
     /// `cluster` is what the client's members share. The first one creates it.
     pub(super) fn new(dialer: &Dialer, cluster: &mut Option<Arc<Cluster>>) -> Self {
         let Some(lookup) = &dialer.address.lookup else { return Self::Fixed };
-        let mut dialer = Dialer { selects: false, ..dialer.clone() };
+        let mut dialer = dialer.clone();
         match &lookup.target {
             Target::Slot { slot, all } => {
                 let cluster = cluster.get_or_insert_with(|| Arc::new(Cluster::new(lookup.nodes.clone())));
@@ -68,7 +67,7 @@ impl Finder {
     }
 
     /// Opens a connection to the member's server. Nothing has been written there yet.
-    pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<(CommandConnection, Opened), Trouble> {
+    pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<CommandConnection, Trouble> {
         match self {
             Self::Fixed => CommandConnection::open(dialer.clone()).await,
             Self::Slot(finder) => finder.connect(dialer).await,
@@ -92,11 +91,6 @@ impl Finder {
             Self::Service(sentinels) => sentinels.until_moved(connection).await,
         }
     }
-}
-
-async fn call(client: &Client, command: &'static str, arguments: &[&str]) -> Result<Value, Error> {
-    let command = CustomCommand::new_static(command, ClusterHash::FirstKey, false);
-    client.custom(command, arguments.iter().copied().map(Value::from).collect()).await
 }
 
 /// Adds the server to a problem, because the endpoint's label names none.

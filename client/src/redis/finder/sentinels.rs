@@ -12,18 +12,18 @@
 
 use std::time::Duration;
 
-use fred::prelude::Client;
 use futures::future::join_all;
 use leasehold_proto::trouble::{Kind, Trouble};
 use tokio::time::sleep;
 
 use super::logins;
 use super::poll::{gather, majority, verdict};
-use super::{PLAIN, at, call, location};
+use super::{PLAIN, at, location};
 use crate::config::Location;
 use crate::redis::connection::CommandConnection;
-use crate::redis::dial::{Dialer, Opened};
+use crate::redis::dial::Dialer;
 use crate::redis::reply::trouble;
+use crate::redis::side_connection::SideConnection;
 
 /// How often to ask the Sentinels whether they still name the same primary.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ pub(in crate::redis) struct Sentinels {
 
 struct Sentinel {
     location: Location,
-    connection: Option<Opened>,
+    connection: Option<SideConnection>,
 }
 
 impl Sentinels {
@@ -58,19 +58,19 @@ impl Sentinels {
 
     /// Connects to the primary that the Sentinels name. If they name none, only the process that they named last will
     /// do: another one at its address may be an old primary that has restarted.
-    pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<(CommandConnection, Opened), Trouble> {
+    pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<CommandConnection, Trouble> {
         match self.poll(None).await {
             Ok(primary) => {
-                let (connection, opened, run_id) = open(dialer, &primary).await?;
+                let (connection, run_id) = open(dialer, &primary).await?;
                 self.named = run_id.map(|run_id| (primary, run_id));
-                Ok((connection, opened))
+                Ok(connection)
             }
             Err(trouble) => {
                 let Some((primary, named_id)) = &self.named else { return Err(trouble) };
                 match open(dialer, primary).await {
-                    Ok((connection, opened, Some(run_id))) if run_id == *named_id => {
+                    Ok((connection, Some(run_id))) if run_id == *named_id => {
                         connection.set_named(false);
-                        Ok((connection, opened))
+                        Ok(connection)
                     }
                     _ => Err(trouble),
                 }
@@ -115,11 +115,10 @@ impl Sentinels {
         for (sentinel, outcome) in sentinels.iter().zip(outcomes) {
             match outcome {
                 Some(trouble) => troubles.push(trouble),
-                None => agreeing
-                    .extend(sentinel.connection.as_ref().map(|open| (&sentinel.location, &open.client))),
+                None => agreeing.extend(sentinel.connection.as_ref().map(|open| (&sentinel.location, open))),
             }
         }
-        troubles.extend(logins::check(&agreeing, service, &primary.client).await);
+        troubles.extend(logins::check(&agreeing, service, primary).await);
         troubles
     }
 
@@ -156,9 +155,9 @@ impl Sentinel {
         let named = async {
             let opened = match &mut self.connection {
                 Some(opened) => opened,
-                none => none.insert(dialer.to(self.location.clone()).dial().await?.1),
+                none => none.insert(SideConnection::open(&dialer.to(self.location.clone())).await?),
             };
-            primary(&opened.client, service, &self.location).await
+            primary(opened, service, &self.location).await
         };
         named.await.map_err(|mut trouble| {
             self.connection = None;
@@ -170,8 +169,12 @@ impl Sentinel {
     }
 }
 
-async fn primary(client: &Client, service: &str, sentinel: &Location) -> Result<Location, Trouble> {
-    let reply = call(client, "SENTINEL", &["get-master-addr-by-name", service]).await;
+async fn primary(
+    connection: &SideConnection,
+    service: &str,
+    sentinel: &Location,
+) -> Result<Location, Trouble> {
+    let reply = connection.call("SENTINEL", &["get-master-addr-by-name", service]).await;
     let reply = reply.map_err(|error| match error.details() {
         text if text.contains("unknown command") => Trouble::new("it is no Sentinel", PLAIN),
         _ => trouble(&error),
@@ -181,14 +184,11 @@ async fn primary(client: &Client, service: &str, sentinel: &Location) -> Result<
 }
 
 /// Connects to a primary, and reads its run id if it shows one.
-async fn open(
-    dialer: &Dialer,
-    primary: &Location,
-) -> Result<(CommandConnection, Opened, Option<String>), Trouble> {
+async fn open(dialer: &Dialer, primary: &Location) -> Result<(CommandConnection, Option<String>), Trouble> {
     let opened = CommandConnection::open(dialer.to(primary.clone())).await;
-    let (connection, opened) = opened.map_err(|trouble| at("primary", primary, trouble))?;
-    let info = call(&opened.client, "INFO", &["server"]).await.ok().and_then(|info| info.into_string());
+    let connection = opened.map_err(|trouble| at("primary", primary, trouble))?;
+    let info = connection.call(&["INFO", "server"]).await.ok().and_then(|info| info.into_string());
     let run_id =
         info.and_then(|info| Some(info.lines().find_map(|line| line.strip_prefix("run_id:"))?.to_owned()));
-    Ok((connection, opened, run_id))
+    Ok((connection, run_id))
 }

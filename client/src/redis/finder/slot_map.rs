@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use fred::prelude::{Client, Value};
+use fred::prelude::Value;
 use leasehold_proto::trouble::Trouble;
 
-use super::{PLAIN, call, location};
+use super::{PLAIN, location};
 use crate::config::Location;
+use crate::redis::connection::CommandConnection;
+use crate::redis::pipeline::Reply;
 use crate::redis::reply::trouble;
+use crate::redis::side_connection::SideConnection;
 
 /// Which nodes serve which slots.
 #[derive(Clone)]
@@ -22,8 +25,17 @@ pub(super) struct SlotMap {
 }
 
 impl SlotMap {
-    pub(super) async fn read(client: &Client, source: &Location) -> Result<Self, Trouble> {
-        let reply = call(client, "CLUSTER", &["SLOTS"]).await.map_err(|error| match error.details() {
+    /// Asks the server that votes, over the connection that carries the votes.
+    pub(super) async fn of_primary(connection: &CommandConnection) -> Result<Self, Trouble> {
+        Self::parse(connection.call(&["CLUSTER", "SLOTS"]).await, connection.location())
+    }
+
+    pub(super) async fn of_node(connection: SideConnection, node: &Location) -> Result<Self, Trouble> {
+        Self::parse(connection.call("CLUSTER", &["SLOTS"]).await, node)
+    }
+
+    fn parse(reply: Reply, source: &Location) -> Result<Self, Trouble> {
+        let reply = reply.map_err(|error| match error.details() {
             text if text.contains("cluster support disabled") => {
                 Trouble::new("it is not in a cluster", PLAIN)
             }

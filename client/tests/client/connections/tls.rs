@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use crate::common;
 
 /// A certificate authority.
-struct Authority {
+pub(super) struct Authority {
     root: String,
     issuer: Issuer<'static, KeyPair>,
 }
@@ -28,7 +28,7 @@ struct Issued {
 }
 
 impl Authority {
-    fn new(name: &str) -> Self {
+    pub(super) fn new(name: &str) -> Self {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -49,12 +49,12 @@ impl Authority {
         Issued { certificate, key: key.serialize_pem() }
     }
 
-    fn tls(&self) -> Tls {
+    pub(super) fn tls(&self) -> Tls {
         Tls::new().roots_pem(self.root.as_str())
     }
 
     /// The options of a server with a certificate for `name`, and the folder of their files.
-    fn server_options(&self, name: &str, client_certificates: bool) -> (TempDir, ServerOptions) {
+    pub(super) fn server_options(&self, name: &str, client_certificates: bool) -> (TempDir, ServerOptions) {
         let Issued { certificate, key } = self.issue(name);
         let files = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {

@@ -1,7 +1,7 @@
 //! The targets.
 //!
 //! - `urls`, `passwords`, `settings`: input from users of the library.
-//! - `replies`, `records`, `engine`: replies from endpoints, and their data.
+//! - `streams`, `replies`, `records`, `engine`: replies from endpoints, and their data.
 //! - `adapter`, `histograms`: what loadgen reads from programs and from other tools' files.
 
 mod adapter;
@@ -11,6 +11,7 @@ mod passwords;
 mod records;
 mod replies;
 mod settings;
+mod streams;
 mod urls;
 
 /// Code that reads input, and the properties that it must have.
@@ -35,10 +36,11 @@ impl Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 9] = [
+pub const TARGETS: [Target; 10] = [
     Target::new("urls", |bytes| urls::run(&text(bytes))),
     Target::new("passwords", |bytes| passwords::run(&text(bytes))),
     Target::new("settings", |bytes| settings::run(&text(bytes))),
+    Target::new("streams", streams::run),
     Target::new("replies", |bytes| replies::run(&text(bytes))),
     Target::new("server-errors", |bytes| replies::errors(&text(bytes))),
     Target::new("records", |bytes| records::run(&text(bytes))),

@@ -1,0 +1,206 @@
+//! Carries calls over one socket. `calls`: which of them are written, answered or late. `resp`: their format.
+//! `socket`: the stream, and how it ends.
+//!
+//! Callers encode their commands into one buffer. A task writes whatever has gathered there at once, matches replies in
+//! order, and has one timer for all deadlines.
+//!
+//! * Commands are written once, in the order of their calls, and on no other socket.
+//! * A call that times out before its first byte is written is never written. Any other is written to its end and keeps
+//!   its place, and its reply is skipped.
+//! * Only the runtime's tasks touch the socket. A forked child runs none of them.
+
+mod calls;
+mod resp;
+mod socket;
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+
+use bytes::BytesMut;
+use fred::prelude::Error;
+use tokio::io::AsyncReadExt as _;
+use tokio::sync::SetOnce;
+use tokio::time::{Instant, Sleep, sleep_until};
+
+use self::calls::Calls;
+pub(super) use self::calls::timed_out;
+pub(super) use self::resp::{Command, Reader, Reply};
+pub(super) use self::socket::Socket;
+use crate::endpoint::READING_TIME;
+use crate::system::sync::lock;
+
+/// The least room for one read, in bytes.
+const READ_LEN_MIN: usize = 4_096;
+
+/// A connection that carries calls. Dropping it closes it. It has no `Debug`, because its buffer may hold a password.
+pub(super) struct Pipeline(Arc<Shared>);
+
+/// What callers share with the task.
+struct Shared {
+    /// The open connection, or why it has ended.
+    open: Mutex<Result<Open, Error>>,
+    has_ended: SetOnce<()>,
+}
+
+struct Open {
+    socket: Box<dyn Socket>,
+    calls: Calls,
+    input: BytesMut,
+    reader: Reader,
+    timer: Pin<Box<Sleep>>,
+    /// When the timer fired, while the socket gets time to read what has arrived.
+    overdue_at: Option<Instant>,
+    /// Whether closing the socket resets the connection.
+    resets: bool,
+    task: Option<Waker>,
+}
+
+impl Pipeline {
+    /// Starts the task. Must be called on a runtime.
+    pub(super) fn start(socket: Box<dyn Socket>) -> Self {
+        let open = Open {
+            socket,
+            calls: Calls::default(),
+            input: BytesMut::new(),
+            reader: Reader::default(),
+            timer: Box::pin(sleep_until(Instant::now())),
+            overdue_at: None,
+            resets: false,
+            task: None,
+        };
+        let shared = Arc::new(Shared { open: Mutex::new(Ok(open)), has_ended: SetOnce::new() });
+        // The task has a handle too, so the connection ends if it panics or its runtime shuts down.
+        let own = Self(Arc::clone(&shared));
+        tokio::spawn(async move {
+            let poll = |context: &mut Context<'_>| match &mut *lock(&own.0.open) {
+                Ok(open) => open.poll(context).map_or_else(Poll::Ready, |()| Poll::Pending),
+                Err(error) => Poll::Ready(error.clone()),
+            };
+            own.end(poll_fn(poll).await);
+        });
+        Self(shared)
+    }
+
+    /// Queues commands, with no others between them, and returns the reply to the last one. Fails at `end`.
+    pub(super) async fn call(&self, commands: &[Command<'_>], end: Instant) -> Reply {
+        let reply = {
+            let mut open = lock(&self.0.open);
+            let open = open.as_mut().map_err(|error| error.clone())?;
+            open.task.iter().for_each(Waker::wake_by_ref);
+            open.calls.push(commands, end)?
+        };
+        reply.await.unwrap_or_else(|_| Err(Error::new_canceled()))
+    }
+
+    /// Closes the socket before it returns, and fails all calls.
+    pub(super) fn close(&self) {
+        self.end(Error::new_canceled());
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.0.has_ended.initialized()
+    }
+
+    pub(super) async fn until_ended(&self) {
+        self.0.has_ended.wait().await;
+    }
+
+    fn end(&self, error: Error) {
+        let mut state = lock(&self.0.open);
+        // The first reason stays.
+        if state.is_ok()
+            && let Ok(mut open) = std::mem::replace(&mut *state, Err(error.clone()))
+        {
+            open.set_reset(true);
+            let _ = self.0.has_ended.set(());
+            open.task.iter().for_each(Waker::wake_by_ref);
+            open.calls.fail(&error);
+        }
+    }
+}
+
+impl Drop for Pipeline {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+impl Open {
+    /// Does all that is possible without waiting. `Err` ends the connection.
+    fn poll(&mut self, context: &mut Context<'_>) -> Result<(), Error> {
+        self.task.get_or_insert_with(|| context.waker().clone());
+        let written = self.write(context);
+        // A peer that has hung up may have said why.
+        self.read(context)?;
+        written?;
+        let has_timed_out = self.time_out(context);
+        // The process may exit after a timeout, and then nothing closes the connection but the kernel.
+        self.set_reset(self.resets || has_timed_out);
+        Ok(())
+    }
+
+    fn write(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        // TLS has a buffer too, from which a call cannot be taken back. So it gets more only when it is empty.
+        while Pin::new(&mut *self.socket).poll_flush(context)?.is_ready() && !self.calls.output().is_empty() {
+            self.calls.drop_late(Instant::now());
+            let output = self.calls.output();
+            match Pin::new(&mut *self.socket).poll_write(context, output)? {
+                Poll::Ready(0) if !output.is_empty() => return Err(io::ErrorKind::WriteZero.into()),
+                Poll::Ready(len) => self.calls.handle_written(len),
+                Poll::Pending => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// The runtime's budget for a task bounds this loop.
+    fn read(&mut self, context: &mut Context<'_>) -> Result<(), Error> {
+        loop {
+            self.input.reserve(READ_LEN_MIN);
+            match pin!(self.socket.read_buf(&mut self.input)).poll(context) {
+                Poll::Pending => return Ok(()),
+                Poll::Ready(Ok(1..)) => {}
+                // For TLS, a plain end of the stream is an error.
+                Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                    return Err(error.into());
+                }
+                Poll::Ready(_) => return Err(Error::new_canceled()),
+            }
+            while let Some(reply) = self.reader.read(&mut self.input)? {
+                self.calls.handle_reply(reply)?;
+            }
+        }
+    }
+
+    /// Fails the calls that are late. Returns whether any of them was written.
+    ///
+    /// After a pause of this process, the timer fires before the runtime has looked at the socket. So it fires twice.
+    fn time_out(&mut self, context: &mut Context<'_>) -> bool {
+        let mut is_any = false;
+        while let Some(end) = self.calls.first_end() {
+            let due = self.overdue_at.map_or(end, |at| at + READING_TIME);
+            if self.timer.deadline() != due {
+                self.timer.as_mut().reset(due);
+            }
+            if self.timer.as_mut().poll(context).is_pending() {
+                break;
+            }
+            match self.overdue_at.take() {
+                Some(at) => is_any |= self.calls.handle_timeout(at),
+                None => self.overdue_at = Some(Instant::now()),
+            }
+        }
+        is_any
+    }
+
+    /// Arms the reset if the connection is in doubt while a request for a lock is on its way, and disarms it otherwise.
+    fn set_reset(&mut self, is_in_doubt: bool) {
+        let resets = is_in_doubt && self.calls.is_locking();
+        if std::mem::replace(&mut self.resets, resets) != resets {
+            self.socket.set_reset(resets);
+        }
+    }
+}
