@@ -1,16 +1,17 @@
 //! What the client requires of an endpoint, whether it is a real server or in memory.
 
 use std::sync::Arc;
+use std::task::Context;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use leasehold_proto::engine::{Notification, Silence};
+use leasehold_proto::engine::{CallId, Notification, Silence};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::BatchReply;
 pub(crate) use leasehold_proto::wire::call::{CallError, Connection};
 use leasehold_proto::wire::operation::Operation;
-use leasehold_proto::{ClientId, LeaseName, LockRecord};
+use leasehold_proto::{ClientId, LeaseName, LockRecord, Moment};
 use tokio::sync::{mpsc, watch};
 
 /// The most names in one call to [`Endpoint::show`].
@@ -22,7 +23,7 @@ pub(crate) const READING_TIME: Duration = Duration::from_millis(1);
 
 /// A server that votes.
 ///
-/// A call is queued when its future is first polled. Dropping the future does not take it back.
+/// Poll the returned futures on the runtime that has created the endpoint. Dropping one does not take its call back.
 pub(crate) trait Endpoint: Send + Sync + 'static {
     /// The label to show to people: host and port, the path of a socket, a slot or a service. Never contains a password.
     fn label(&self) -> &str;
@@ -46,15 +47,17 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     fn connection(&self) -> watch::Receiver<Connection>;
 
     /// Runs a batch in order. `voter` is the text that the endpoint must have. Ends within `timeout_ms`.
-    ///
-    /// With an `epoch`, it goes over that connection or not at all: the next one may lead to another server.
     fn run<'a>(
         &'a self,
-        epoch: Option<u64>,
         voter: &'a str,
         operations: &'a [Operation],
         timeout_ms: u32,
     ) -> BoxFuture<'a, Result<BatchReply, CallError>>;
+
+    /// The way for a driver's batches. Without one, the driver uses [`run`](Self::run).
+    fn batches(self: Arc<Self>) -> Option<Box<dyn Batches>> {
+        None
+    }
 
     /// Sends a request to join a set, or to report the endpoint's state. Each call to the server ends within
     /// `timeout_ms`.
@@ -113,6 +116,30 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     /// Authenticates open connections again. `Err` is the reason for a failure; the connections then keep
     /// their old user.
     fn reauthenticate(&self) -> BoxFuture<'_, Result<(), Arc<str>>>;
+}
+
+/// A driver's batches to one endpoint. A future for each would add 8 % to the client's work for a grant.
+pub(crate) trait Batches: Send {
+    /// Queues a batch. It goes over the connection with its epoch or not at all: the next one may lead to another server.
+    fn send(&mut self, batch: Batch);
+
+    /// Writes the queued batches, in order.
+    fn flush(&mut self);
+
+    /// A batch that has ended, and its result. If there is none, the next one wakes this task.
+    fn poll_answer(&mut self, context: &mut Context<'_>) -> Option<(Batch, Result<BatchReply, CallError>)>;
+}
+
+/// A call of the engine that runs operations.
+pub(crate) struct Batch {
+    pub(crate) id: CallId,
+    pub(crate) asked: Moment,
+    /// The connection over which the endpoint was admitted.
+    pub(crate) epoch: Option<u64>,
+    pub(crate) voter: Arc<str>,
+    pub(crate) operations: Vec<Operation>,
+    /// It must be the same for all batches of a driver, because only the oldest one is polled.
+    pub(crate) timeout_ms: u32,
 }
 
 /// What a server reports about itself.

@@ -148,7 +148,7 @@ impl Servers {
             (waiter, Action::Release),
         ];
         let operations = actions.map(|(owner, action)| Operation { name: name.clone(), owner, action });
-        let error = match endpoint.run(None, voter, &operations, self.timeout_ms).await {
+        let error = match endpoint.run(voter, &operations, self.timeout_ms).await {
             Ok(BatchReply::Done { replies, .. }) => replies.into_iter().find_map(|reply| match reply {
                 Reply::Refused(reason) => CallError::of_server(&reason),
                 _ => None,

@@ -126,8 +126,7 @@ impl Servers {
             };
             let operations = jobs.iter().flat_map(|job| [job.clone(), marked(job, TICK)].map(operation));
             let operations: Vec<Operation> = operations.collect();
-            let BatchReply::Done { replies, .. } =
-                endpoint.run(None, voter, &operations, self.timeout_ms).await?
+            let BatchReply::Done { replies, .. } = endpoint.run(voter, &operations, self.timeout_ms).await?
             else {
                 return Ok(());
             };

@@ -143,7 +143,6 @@ impl Endpoint for MemoryEndpoint {
 
     fn run<'a>(
         &'a self,
-        _epoch: Option<u64>,
         voter: &'a str,
         operations: &'a [Operation],
         timeout_ms: u32,

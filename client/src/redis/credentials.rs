@@ -42,8 +42,8 @@ impl Login {
 }
 
 impl CredentialProvider for Login {
-    // This is the signature that `async_trait` generates. fred calls it while it sets up a connection, within
-    // that timeout.
+    // This is the signature that `async_trait` generates. fred calls it while it sets up a side connection,
+    // within that timeout.
     fn fetch<'a, 'b, 'c>(
         &'a self,
         _server: Option<&'b Server>,

@@ -1,17 +1,23 @@
 //! Entry points for fuzzing and tests: replies, errors and messages, and an endpoint without an engine.
 
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+
 use bytes::BytesMut;
 use fred::prelude::{Error, ErrorKind, Value};
-use leasehold_proto::HandOver;
+use leasehold_proto::engine::CallId;
 use leasehold_proto::membership::join::JoinReply;
 use leasehold_proto::wire::operation::Operation;
 use leasehold_proto::wire::{self, BatchReply};
+use leasehold_proto::{HandOver, Moment};
 
+use super::batches::InFlight;
 use super::notifications::hand_over;
 use super::pipeline::{Command, Reader, Reply};
 use super::reply::{call_error, decode};
 use super::{Connector, RedisEndpoint};
-use crate::endpoint::{CallError, Connection, Endpoint as _};
+use crate::endpoint::{Batch, Batches as _, CallError, Connection, Endpoint as _};
 use crate::{ClientBuilder, ConfigError};
 
 /// A value from a server.
@@ -71,7 +77,7 @@ pub fn stream<'a>(
 
 /// An endpoint that sends any command. Its tasks run on the runtime that has created it.
 #[expect(missing_debug_implementations, reason = "its buffers may hold a password")]
-pub struct BareEndpoint(RedisEndpoint);
+pub struct BareEndpoint(Arc<RedisEndpoint>);
 
 impl BareEndpoint {
     /// Starts to connect to the builder's first endpoint.
@@ -80,7 +86,7 @@ impl BareEndpoint {
     /// [`ConfigError`] if the settings are invalid.
     pub fn connect(builder: &ClientBuilder) -> Result<Self, ConfigError> {
         let config = builder.check()?;
-        Ok(Self(Connector::new(&config)?.connect(&config.addresses[0])))
+        Ok(Self(Arc::new(Connector::new(&config)?.connect(&config.addresses[0]))))
     }
 
     /// The state of the connection, as the engine would learn it.
@@ -98,17 +104,27 @@ impl BareEndpoint {
         self.0.call_all(&commands, timeout_ms).await.map(element)
     }
 
-    /// Sends a batch for no member, over the connection with this epoch if there is one.
+    /// Sends a batch for no member, as a driver does, over the connection with this epoch.
     ///
     /// # Errors
     /// [`CallError`] says what is then known about the batch.
     pub async fn run(
         &self,
-        epoch: Option<u64>,
+        epoch: u64,
         operations: &[Operation],
         timeout_ms: u32,
     ) -> Result<BatchReply, CallError> {
-        self.0.run(epoch, "nobody", operations, timeout_ms).await
+        let mut batches = InFlight::new(Arc::clone(&self.0));
+        batches.send(Batch {
+            id: CallId(0),
+            asked: Moment::default(),
+            epoch: Some(epoch),
+            voter: "nobody".into(),
+            operations: operations.to_vec(),
+            timeout_ms,
+        });
+        batches.flush();
+        poll_fn(|context| batches.poll_answer(context).map_or(Poll::Pending, Poll::Ready)).await.1
     }
 }
 

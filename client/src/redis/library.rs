@@ -1,63 +1,22 @@
-//! Calls the endpoint's functions, and loads their library.
+//! Calls the endpoint's functions that carry no batch, and loads their library.
 
 use std::sync::atomic::Ordering;
 
 use fred::prelude::Value;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::trouble::{Kind, Trouble};
-use leasehold_proto::wire::operation::Operation;
-use leasehold_proto::wire::{self, Arguments, BatchReply, Function};
+use leasehold_proto::wire::{self, Arguments};
 use leasehold_proto::{LeaseName, LockRecord};
 
+use super::RedisEndpoint;
 use super::pipeline::Command;
-use super::reply::{decode, no_reply, outage_in_batch};
-use super::{RedisEndpoint, deadline};
+use super::reply::decode;
 use crate::endpoint::CallError;
 
 /// The number of keys in each `FCALL`: they are among the function's own arguments.
-const NO_KEYS: &str = "0";
+pub(super) const NO_KEYS: &str = "0";
 
 impl RedisEndpoint {
-    /// Runs a batch for this voter text. A server that is out of memory still renews and releases locks.
-    pub(super) async fn run_batch(
-        &self,
-        epoch: Option<u64>,
-        voter: &str,
-        operations: &[Operation],
-        timeout_ms: u32,
-    ) -> Result<BatchReply, CallError> {
-        let end = deadline(timeout_ms);
-        let open = match epoch {
-            Some(epoch) => self.connection_with(epoch)?,
-            None => self.wait_for_connection(end).await?,
-        };
-        let may_take_lock = operations.iter().any(|operation| operation.action.may_take_lock());
-        let run = async |function: Function, arguments: Arguments, end| {
-            let words = ["FCALL", function.name(), NO_KEYS];
-            self.call_on(&open, &[Command { words: &words, arguments: Some(&arguments), may_take_lock }], end)
-                .await
-        };
-        let encode_batch = || Arguments::encode(&self.space, voter, operations);
-        let (function, arguments) = if self.has_single_functions.load(Ordering::Relaxed) {
-            Arguments::encode_shortest(&self.space, voter, operations)
-        } else {
-            (Function::Run, encode_batch())
-        };
-        let mut reply = run(function, arguments, end).await;
-        if matches!(reply, Err(CallError::OutOfMemory(_))) {
-            reply = run(Function::RunOutOfMemory, encode_batch(), deadline(timeout_ms)).await;
-        }
-        match reply? {
-            Value::Integer(number) => wire::decode_single(number, operations).map_err(no_reply),
-            reply => {
-                if let Some(outage) = outage_in_batch(&reply).filter(|_| !operations.is_empty()) {
-                    drop(open.outage.set(outage));
-                }
-                decode(&reply, |fields| wire::decode_batch(fields, operations.len()))
-            }
-        }
-    }
-
     /// Sends a request to join a set. Loads the function library if it is missing, or replaces an older
     /// version.
     pub(super) async fn join_set(
@@ -170,6 +129,8 @@ impl RedisEndpoint {
             &["FCALL", "lh_arrive", NO_KEYS, &self.space_text, &nonce],
             &["EXEC"],
         ];
+        // The library is large, and no lease waits for this.
+        let timeout_ms = timeout_ms.max(self.dialer.timeout.as_millis().try_into().unwrap_or(u32::MAX));
         self.call_all(&transaction.map(Command::new), timeout_ms).await.map(drop)
     }
 }

@@ -6,8 +6,8 @@
 //! * `side_connection`: fred's connections, for all else. `notifications`: the one that wakes waiters.
 //! * `dial`: what both kinds share. `tls`, `credentials`: encrypt and authenticate them. `verifier`: which
 //!   certificates they accept.
-//! * `library`: calls the endpoint's functions. `reply`: classifies replies and errors. `saving`: writes the
-//!   server's data to disk.
+//! * `batches`, `library`: call the endpoint's functions. `reply`: classifies replies and errors. `saving`: writes
+//!   the server's data to disk.
 //! * `fuzzing`: entry points for fuzzing. `no_tls`: replaces `tls` in builds without TLS.
 //!
 //! # Connections
@@ -25,6 +25,7 @@
 //!   connecting or inside a batch's reply. The client looks for the primary again after 0.1 s, and then backs off
 //!   to once a second.
 
+mod batches;
 mod connection;
 mod credentials;
 mod dial;
@@ -62,6 +63,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
+use self::batches::InFlight;
 use self::connection::CommandConnection;
 use self::credentials::Login;
 use self::dial::Dialer;
@@ -73,7 +75,7 @@ use self::tls::Encryption;
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
 pub(crate) use self::tls::to_rustls;
 use crate::config::{Address, Config, TlsParts, UNVERIFIED};
-use crate::endpoint::{CallError, Connection, Endpoint, ServerFacts};
+use crate::endpoint::{Batches, CallError, Connection, Endpoint, READING_TIME, ServerFacts};
 use crate::error::ConfigError;
 
 /// The number of keys that a server checks in one step of a scan. A step takes less than a millisecond.
@@ -209,22 +211,14 @@ impl RedisEndpoint {
     /// Sends commands with no others between them. Returns the reply to the last one.
     async fn call_all(&self, commands: &[Command<'_>], timeout_ms: u32) -> Result<Value, CallError> {
         let end = deadline(timeout_ms);
-        self.call_on(&self.wait_for_connection(end).await?, commands, end).await
-    }
-
-    async fn call_on(
-        &self,
-        open: &Arc<CommandConnection>,
-        commands: &[Command<'_>],
-        end: Instant,
-    ) -> Result<Value, CallError> {
+        let open = self.wait_for_connection(end).await?;
         match open.pipeline.call(commands, end).await {
             Ok(reply) => Ok(reply),
-            // Boxed, so that every other call's future is smaller.
-            Err(error) => Err(self.handle_error(open, error, end).boxed().await),
+            Err(error) => Err(self.handle_error(&open, error, end).await),
         }
     }
 
+    /// Classifies the error of a call that was due by `end`, and leaves a server that does not serve.
     async fn handle_error(&self, open: &Arc<CommandConnection>, error: Error, end: Instant) -> CallError {
         if let Some(outage) = outage_of(&error) {
             // The first reason stays.
@@ -235,7 +229,8 @@ impl RedisEndpoint {
             return error;
         }
         // Let the engine learn first that the connection has ended. Then the failure of this call says nothing about
-        // the endpoint.
+        // the endpoint. After a pause of this process, `end` has passed.
+        let end = end.max(Instant::now() + READING_TIME);
         let mut current = self.command_connection.clone();
         let is_other =
             |now: &Option<Arc<CommandConnection>>| !now.as_ref().is_some_and(|now| Arc::ptr_eq(now, open));
@@ -247,12 +242,6 @@ impl RedisEndpoint {
     /// A setting of the server. `None` if this user may not read it.
     async fn setting(&self, name: &str, timeout_ms: u32) -> Option<String> {
         self.call(&["CONFIG", "GET", name], timeout_ms).await.ok()?.convert::<Vec<String>>().ok()?.pop()
-    }
-
-    /// The open connection, if it has this epoch.
-    fn connection_with(&self, epoch: u64) -> Result<Arc<CommandConnection>, CallError> {
-        let open = self.command_connection.borrow().clone();
-        open.filter(|open| open.epoch == epoch).ok_or_else(|| CallError::Unknown(closed()))
     }
 
     /// The open connection. Waits if one is being set up.
@@ -309,12 +298,15 @@ impl Endpoint for RedisEndpoint {
 
     fn run<'a>(
         &'a self,
-        epoch: Option<u64>,
         voter: &'a str,
         operations: &'a [Operation],
         timeout_ms: u32,
     ) -> BoxFuture<'a, Result<BatchReply, CallError>> {
-        self.run_batch(epoch, voter, operations, timeout_ms).boxed()
+        self.run_batch(voter, operations, timeout_ms).boxed()
+    }
+
+    fn batches(self: Arc<Self>) -> Option<Box<dyn Batches>> {
+        Some(Box::new(InFlight::new(self)))
     }
 
     fn join<'a>(

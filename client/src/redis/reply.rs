@@ -37,7 +37,7 @@ pub(super) fn trouble(error: &Error) -> Trouble {
     if let Some(refusal) = CallError::of_server(text) {
         return refusal.trouble();
     }
-    // For an operating system error, fred's type keeps the debug text, which contains the message.
+    // For an operating system error, fred's `Error` keeps the debug text, which contains the message.
     let message = ["message: \"", "error: \""].iter().find_map(|before| text.split_once(before));
     let message = message.and_then(|(_, rest)| rest.split_once('"'));
     let advice = match OS_ERRORS.iter().find(|(kind, _)| text.contains(kind)) {

@@ -2,7 +2,6 @@
 //! holds no protocol state. A caller that has gone needs no reply, so failed sends are ignored.
 
 use std::collections::{BTreeSet, HashMap};
-use std::future::pending;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 use crate::config::Config;
-use crate::endpoint::{CallError, Endpoint, READING_TIME};
+use crate::endpoint::{Batch, Batches, CallError, Endpoint, READING_TIME};
 use crate::runtime::descriptions::{Description, Descriptions};
 use crate::runtime::inbox::{Inbox, Input, Validated};
 use crate::runtime::metrics::Outcome;
@@ -52,6 +51,8 @@ pub(crate) struct Driver {
     /// The buffer for inputs from the inbox. Empty between polls.
     inputs: Vec<Input>,
     endpoints: Vec<Arc<dyn Endpoint>>,
+    batches: Vec<(EndpointId, Box<dyn Batches>)>,
+    /// All other calls in flight.
     calls: FuturesUnordered<BoxFuture<'static, (EndpointId, CallId, Moment, Answer)>>,
     leases: Arc<Registry>,
     /// Notifies holders if this task is blocked. `None` for endpoints in memory.
@@ -90,6 +91,8 @@ impl Driver {
         let descriptions =
             Descriptions::new(config.identity.clone(), &config.space, engine.client(), endpoints.len());
         let logged = vec![EndpointState::Connecting.name(); endpoints.len()];
+        let batches = |(id, endpoint): (_, &Arc<dyn Endpoint>)| Some((id, Arc::clone(endpoint).batches()?));
+        let batches = engine.quorum().ids().zip(&endpoints).filter_map(batches).collect();
         Self {
             engine,
             clock: config.clock.clone(),
@@ -97,9 +100,8 @@ impl Driver {
             inbox,
             inputs: Vec::new(),
             endpoints,
-            // The set wakes its task again whenever one poll has reached all of its futures, as after each new
-            // request. One that never ends prevents that.
-            calls: FuturesUnordered::from_iter([pending().boxed()]),
+            batches,
+            calls: FuturesUnordered::new(),
             leases,
             watchdog,
             validations: HashMap::new(),
@@ -133,19 +135,31 @@ impl Driver {
     /// Polls the calls in flight. Returns whether any has ended.
     fn take_answers(&mut self, context: &mut Context<'_>) -> bool {
         let mut is_any = false;
-        while let Poll::Ready(Some((endpoint, call, asked, answer))) = self.calls.poll_next_unpin(context) {
-            let now = self.clock.now();
-            self.reports.figures.count_request(endpoint.index(), now.ns_since(asked));
-            if answer.is_unknown() {
-                // A connection that ends also ends its calls. The engine must learn of the connection first, or
-                // it takes a healthy endpoint for one that does not answer.
-                let connection = self.endpoints[endpoint.index()].connection().borrow().clone();
-                self.engine.handle_connection(now, endpoint, connection);
+        for place in 0..self.batches.len() {
+            while let Some((batch, reply)) = self.batches[place].1.poll_answer(context) {
+                self.take_answer(self.batches[place].0, batch.id, batch.asked, Answer::Run(reply));
+                is_any = true;
             }
-            self.engine.handle_answer(now, endpoint, call, answer);
+        }
+        while !self.calls.is_empty()
+            && let Poll::Ready(Some((endpoint, call, asked, answer))) = self.calls.poll_next_unpin(context)
+        {
+            self.take_answer(endpoint, call, asked, answer);
             is_any = true;
         }
         is_any
+    }
+
+    fn take_answer(&mut self, endpoint: EndpointId, call: CallId, asked: Moment, answer: Answer) {
+        let now = self.clock.now();
+        self.reports.figures.count_request(endpoint.index(), now.ns_since(asked));
+        if answer.is_unknown() {
+            // A connection that ends also ends its calls. The engine must learn of the connection first, or
+            // it takes a healthy endpoint for one that does not answer.
+            let connection = self.endpoints[endpoint.index()].connection().borrow().clone();
+            self.engine.handle_connection(now, endpoint, connection);
+        }
+        self.engine.handle_answer(now, endpoint, call, answer);
     }
 
     /// Handles the engine's timeout if it is due, and sets the timer otherwise. Returns whether the time has come.
@@ -214,9 +228,14 @@ impl Driver {
     /// Carries out the engine's outputs. Returns whether there were any calls.
     fn give_outputs(&mut self) -> bool {
         let mut has_called = false;
-        while let Some(call) = self.engine.poll_call(self.clock.now()) {
-            self.make(call);
+        loop {
+            let now = self.clock.now();
+            let Some(call) = self.engine.poll_call(now) else { break };
+            self.make(call, now);
             has_called = true;
+        }
+        if has_called {
+            self.batches.iter_mut().for_each(|(_, batches)| batches.flush());
         }
         while let Some(event) = self.engine.poll_event() {
             // A logger of the `log` crate may panic. This costs one line: holders are notified before
@@ -242,14 +261,19 @@ impl Driver {
         has_called
     }
 
-    fn make(&mut self, Call { id, endpoint, epoch, timeout_ms, ask }: Call) {
+    fn make(&mut self, Call { id, endpoint, epoch, timeout_ms, ask }: Call, asked: Moment) {
+        let ask = match (ask, self.batches.iter_mut().find(|(id, _)| *id == endpoint)) {
+            (Ask::Run { voter, operations }, Some((_, batches))) => {
+                return batches.send(Batch { id, asked, epoch, voter, operations, timeout_ms });
+            }
+            (ask, _) => ask,
+        };
         let server = Arc::clone(&self.endpoints[endpoint.index()]);
-        let asked = self.clock.now();
         let call = async move {
             let answer = match ask {
                 Ask::Join(request) => Answer::Join(caught(server.join(&request, timeout_ms)).await),
                 Ask::Run { voter, operations } => {
-                    Answer::Run(caught(server.run(epoch, &voter, &operations, timeout_ms)).await)
+                    Answer::Run(caught(server.run(&voter, &operations, timeout_ms)).await)
                 }
             };
             (endpoint, id, asked, answer)

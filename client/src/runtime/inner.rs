@@ -369,7 +369,12 @@ impl ClientInner {
 
     /// Authenticates all connections again. Returns the endpoints where this failed.
     pub(crate) async fn reauthenticate(&self) -> EndpointReasons {
-        let outcomes = join_all(self.endpoints.iter().map(|endpoint| endpoint.server.reauthenticate())).await;
+        let reauthenticate = |endpoint: &EndpointHandle| {
+            let server = Arc::clone(&endpoint.server);
+            let task = self.tasks.spawn(async move { server.reauthenticate().await });
+            task.map(|outcome| outcome.unwrap_or_else(|error| Err(error.to_string().into())))
+        };
+        let outcomes = join_all(self.endpoints.iter().map(reauthenticate)).await;
         let failed = self.endpoints.iter().zip(outcomes).filter_map(|(endpoint, outcome)| {
             let reason = outcome.err()?.to_string();
             Some(EndpointReason { endpoint: endpoint.server.label().to_owned(), reason })

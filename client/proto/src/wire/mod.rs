@@ -55,12 +55,7 @@ impl Arguments {
     #[must_use]
     pub fn encode(space: &Space, voter: &str, operations: &[Operation]) -> Self {
         let mut arguments = Self::with_capacity(operations.len());
-        arguments.add_space(space);
-        arguments.end();
-        arguments.push(voter.as_bytes());
-        for operation in operations {
-            arguments.push_operation(operation);
-        }
+        arguments.push_batch(space, voter, operations);
         arguments
     }
 
@@ -68,35 +63,44 @@ impl Arguments {
     /// [`SINGLE_SINCE`] has [`Function::Run`] only.
     #[must_use]
     pub fn encode_shortest(space: &Space, voter: &str, operations: &[Operation]) -> (Function, Self) {
-        let [Operation { name, owner, action }] = operations else {
-            return (Function::Run, Self::encode(space, voter, operations));
+        let mut arguments = Self::with_capacity(operations.len());
+        (arguments.set_shortest(space, voter, operations), arguments)
+    }
+
+    /// Like [`encode_shortest`](Self::encode_shortest), but reuses this buffer.
+    pub fn set_shortest(&mut self, space: &Space, voter: &str, operations: &[Operation]) -> Function {
+        self.bytes.clear();
+        self.ends.clear();
+        let (Operation { name, owner, .. }, taking) = match operations {
+            [only] if only.action == Action::Release || acquires(only.action).is_some() => {
+                (only, acquires(only.action))
+            }
+            _ => {
+                self.push_batch(space, voter, operations);
+                return Function::Run;
+            }
         };
-        let taking = acquires(*action);
-        if taking.is_none() && *action != Action::Release {
-            return (Function::Run, Self::encode(space, voter, operations));
-        }
-        let mut arguments = Self::with_capacity(1);
-        arguments.add_space(space);
-        arguments.add(b" ");
-        arguments.push(voter.as_bytes());
-        arguments.add(space.namespace.as_bytes());
-        arguments.add(b":lock:");
-        arguments.push(name.key().as_bytes());
-        arguments.add(&owner.hex());
-        arguments.add(b":");
+        self.add_space(space);
+        self.add(b" ");
+        self.push(voter.as_bytes());
+        self.add(space.namespace.as_bytes());
+        self.add(b":lock:");
+        self.push(name.key().as_bytes());
+        self.add(&owner.hex());
+        self.add(b":");
         let Some((ttl_ms, proposal, ticket)) = taking else {
-            arguments.end();
-            return (Function::Release, arguments);
+            self.end();
+            return Function::Release;
         };
-        arguments.push_numbers([proposal]);
-        arguments.add(space.namespace.as_bytes());
-        arguments.add(b":fence:");
-        arguments.push_numbers([name.stripe().into(), ttl_ms.into()]);
+        self.push_numbers([proposal]);
+        self.add(space.namespace.as_bytes());
+        self.add(b":fence:");
+        self.push_numbers([name.stripe().into(), ttl_ms.into()]);
         // The ticket of a new waiter equals the proposal, and is left out. Zero means: do not wait.
         if ticket != Some(proposal) {
-            arguments.push_numbers([ticket.unwrap_or_default()]);
+            self.push_numbers([ticket.unwrap_or_default()]);
         }
-        (Function::Acquire, arguments)
+        Function::Acquire
     }
 
     /// The arguments of a request to join, without the space.
@@ -186,6 +190,15 @@ impl Arguments {
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
         let mut start = 0;
         self.ends.iter().map(move |&end| &self.bytes[std::mem::replace(&mut start, end)..end])
+    }
+
+    fn push_batch(&mut self, space: &Space, voter: &str, operations: &[Operation]) {
+        self.add_space(space);
+        self.end();
+        self.push(voter.as_bytes());
+        for operation in operations {
+            self.push_operation(operation);
+        }
     }
 
     fn push_operation(&mut self, operation: &Operation) {

@@ -50,18 +50,13 @@ impl Call {
 }
 
 impl Calls {
-    /// Queues all of these commands, or none. The receiver gets the reply to the last one.
-    pub(super) fn push(
-        &mut self,
-        commands: &[Command<'_>],
-        end: Instant,
-    ) -> Result<oneshot::Receiver<Reply>, Error> {
+    /// Queues all of these commands, or none. The caller gets the reply to the last one.
+    pub(super) fn push(&mut self, commands: &[Command<'_>], end: Instant, caller: oneshot::Sender<Reply>) {
         let start = self.output.len();
         if self.begun.len() + self.unwritten.len() >= CALLS_MAX || start >= UNWRITTEN_BYTES_MAX {
-            return Err(Error::new(ErrorKind::Backpressure, "too many calls"));
+            return drop(caller.send(Err(Error::new(ErrorKind::Backpressure, "too many calls"))));
         }
         commands.iter().for_each(|command| command.encode(&mut self.output));
-        let (caller, reply) = oneshot::channel();
         self.unwritten.push_back(Call {
             len: self.output.len() - start,
             unanswered: commands.len(),
@@ -70,7 +65,6 @@ impl Calls {
             caller: Some(caller),
         });
         self.first_end = Some(self.first_end.map_or(end, |first| first.min(end)));
-        Ok(reply)
     }
 
     /// The bytes to write. Call [`drop_late`](Self::drop_late) first.
@@ -141,6 +135,11 @@ impl Calls {
             call.end > now
         });
         self.output.truncate(kept_len);
+    }
+
+    /// Whether no further call fits until the server replies.
+    pub(super) fn is_full(&self) -> bool {
+        self.begun.len() >= CALLS_MAX
     }
 
     /// Whether a request for a lock may still be on its way to the server.

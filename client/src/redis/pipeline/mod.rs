@@ -1,12 +1,12 @@
 //! Carries calls over one socket. `calls`: which of them are written, answered or late. `resp`: their format.
 //! `socket`: the stream, and how it ends.
 //!
-//! Callers encode their commands into one buffer. A task writes whatever has gathered there at once, matches replies in
-//! order, and has one timer for all deadlines.
+//! Callers encode their commands into one buffer, and write them together. A task writes what the socket did not take,
+//! matches replies in order, and has one timer for all deadlines.
 //!
 //! * Commands are written once, in the order of their calls, and on no other socket.
 //! * A call that times out before its first byte is written is never written. Any other is written to its end and keeps
-//!   its place, and its reply is skipped.
+//!   its place, and its reply is skipped. What TLS has taken counts as written, like what the kernel has.
 //! * Only the runtime's tasks touch the socket. A forked child runs none of them.
 
 mod calls;
@@ -22,7 +22,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::BytesMut;
 use fred::prelude::Error;
 use tokio::io::AsyncReadExt as _;
-use tokio::sync::SetOnce;
+use tokio::sync::{SetOnce, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::calls::Calls;
@@ -33,10 +33,13 @@ use crate::endpoint::READING_TIME;
 use crate::system::sync::lock;
 
 /// The least room for one read, in bytes.
-const READ_LEN_MIN: usize = 4_096;
+const READ_LEN_MIN: usize = 1_024;
 
 /// A connection that carries calls. Dropping it closes it. It has no `Debug`, because its buffer may hold a password.
 pub(super) struct Pipeline(Arc<Shared>);
+
+/// The reply to a call that has been queued.
+pub(super) struct Pending(oneshot::Receiver<Reply>);
 
 /// What callers share with the task.
 struct Shared {
@@ -48,6 +51,8 @@ struct Shared {
 struct Open {
     socket: Box<dyn Socket>,
     calls: Calls,
+    /// Why writing has failed. Nobody knows how much was written then, so nothing more is.
+    write_error: Option<io::Error>,
     input: BytesMut,
     reader: Reader,
     timer: Pin<Box<Sleep>>,
@@ -64,7 +69,8 @@ impl Pipeline {
         let open = Open {
             socket,
             calls: Calls::default(),
-            input: BytesMut::new(),
+            write_error: None,
+            input: BytesMut::with_capacity(8 * READ_LEN_MIN),
             reader: Reader::default(),
             timer: Box::pin(sleep_until(Instant::now())),
             overdue_at: None,
@@ -84,15 +90,36 @@ impl Pipeline {
         Self(shared)
     }
 
-    /// Queues commands, with no others between them, and returns the reply to the last one. Fails at `end`.
+    /// Queues commands, with no others between them, until the next [`flush`](Self::flush). The call fails at `end`.
+    pub(super) fn queue(&self, commands: &[Command<'_>], end: Instant) -> Pending {
+        let (caller, reply) = oneshot::channel();
+        match &mut *lock(&self.0.open) {
+            Ok(open) => open.calls.push(commands, end, caller),
+            Err(error) => drop(caller.send(Err(error.clone()))),
+        }
+        Pending(reply)
+    }
+
+    /// Writes what the socket takes at once, and leaves the rest to the task.
+    pub(super) fn flush(&self) {
+        // A task that has not run yet writes everything when it does.
+        if let Ok(open) = &mut *lock(&self.0.open)
+            && let Some(task) = open.task.take()
+        {
+            open.write(&mut Context::from_waker(&task));
+            let is_timed = open.calls.first_end().is_none_or(|end| end == open.timer.deadline());
+            if open.write_error.is_some() || !is_timed {
+                task.wake_by_ref();
+            }
+            open.task = Some(task);
+        }
+    }
+
+    /// Sends commands, with no others between them, and returns the reply to the last one. Fails at `end`.
     pub(super) async fn call(&self, commands: &[Command<'_>], end: Instant) -> Reply {
-        let reply = {
-            let mut open = lock(&self.0.open);
-            let open = open.as_mut().map_err(|error| error.clone())?;
-            open.task.iter().for_each(Waker::wake_by_ref);
-            open.calls.push(commands, end)?
-        };
-        reply.await.unwrap_or_else(|_| Err(Error::new_canceled()))
+        let reply = self.queue(commands, end);
+        self.flush();
+        reply.await
     }
 
     /// Closes the socket before it returns, and fails all calls.
@@ -122,6 +149,14 @@ impl Pipeline {
     }
 }
 
+impl Future for Pending {
+    type Output = Reply;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Reply> {
+        Pin::new(&mut self.0).poll(context).map(|reply| reply.unwrap_or_else(|_| Err(Error::new_canceled())))
+    }
+}
+
 impl Drop for Pipeline {
     fn drop(&mut self) {
         self.close();
@@ -132,17 +167,29 @@ impl Open {
     /// Does all that is possible without waiting. `Err` ends the connection.
     fn poll(&mut self, context: &mut Context<'_>) -> Result<(), Error> {
         self.task.get_or_insert_with(|| context.waker().clone());
-        let written = self.write(context);
+        self.write(context);
         // A peer that has hung up may have said why.
         self.read(context)?;
-        written?;
+        if let Some(error) = self.write_error.take() {
+            return Err(error.into());
+        }
         let has_timed_out = self.time_out(context);
+        if has_timed_out && self.calls.is_full() {
+            // Refusals would hide from the engine that the server is silent.
+            return Err(timed_out());
+        }
         // The process may exit after a timeout, and then nothing closes the connection but the kernel.
         self.set_reset(self.resets || has_timed_out);
         Ok(())
     }
 
-    fn write(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+    fn write(&mut self, context: &mut Context<'_>) {
+        if self.write_error.is_none() {
+            self.write_error = self.try_write(context).err();
+        }
+    }
+
+    fn try_write(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         // TLS has a buffer too, from which a call cannot be taken back. So it gets more only when it is empty.
         while Pin::new(&mut *self.socket).poll_flush(context)?.is_ready() && !self.calls.output().is_empty() {
             self.calls.drop_late(Instant::now());
@@ -169,15 +216,18 @@ impl Open {
                 }
                 Poll::Ready(_) => return Err(Error::new_canceled()),
             }
-            while let Some(reply) = self.reader.read(&mut self.input)? {
+            while !self.input.is_empty()
+                && let Some(reply) = self.reader.read(&mut self.input)?
+            {
                 self.calls.handle_reply(reply)?;
             }
         }
     }
 
-    /// Fails the calls that are late. Returns whether any of them was written.
+    /// Fails the calls that are late. Returns whether any of them had begun.
     ///
-    /// After a pause of this process, the timer fires before the runtime has looked at the socket. So it fires twice.
+    /// After a pause of this process, the timer fires before the runtime has looked at the socket. So calls fail only
+    /// [`READING_TIME`] later.
     fn time_out(&mut self, context: &mut Context<'_>) -> bool {
         let mut is_any = false;
         while let Some(end) = self.calls.first_end() {

@@ -2,8 +2,6 @@
 //!
 //! Replies become fred's values and errors, so that one classification serves both kinds of connection.
 
-use std::io::Write as _;
-
 use bytes::{Buf as _, BytesMut};
 use fred::prelude::{Error, ErrorKind, Value};
 use leasehold_proto::wire::Arguments;
@@ -33,29 +31,42 @@ impl<'a> Command<'a> {
     }
 
     pub(super) fn encode(&self, output: &mut Vec<u8>) {
-        encode_header(output, b'*', self.words.len() + self.arguments.map_or(0, |rest| rest.iter().len()));
-        let words = self.words.iter().map(|word| word.as_bytes());
-        words.chain(self.arguments.into_iter().flat_map(Arguments::iter)).for_each(|argument| {
-            encode_header(output, b'$', argument.len());
-            output.extend_from_slice(argument);
-            output.extend_from_slice(b"\r\n");
-        });
-    }
-}
-
-fn encode_header(output: &mut Vec<u8>, kind: u8, len: usize) {
-    // Nearly all lengths are short, and `write!` would cost more than the rest of the call.
-    match u8::try_from(len) {
-        Ok(len @ 0..10) => output.extend_from_slice(&[kind, b'0' + len, b'\r', b'\n']),
-        Ok(len @ 10..100) => {
-            output.extend_from_slice(&[kind, b'0' + len / 10, b'0' + len % 10, b'\r', b'\n'])
+        let len = self.words.len() + self.arguments.map_or(0, |rest| rest.iter().len());
+        output.push(b'*');
+        encode_number(output, len);
+        self.words.iter().for_each(|word| encode_text(output, word.as_bytes()));
+        if let Some(arguments) = self.arguments {
+            arguments.iter().for_each(|argument| encode_text(output, argument));
         }
-        // Writing to memory cannot fail.
-        _ => drop(write!(output, "{}{len}\r\n", char::from(kind))),
+        output.extend_from_slice(b"\r\n");
     }
 }
 
-/// The part of a reply that has arrived. It reads each element once, and does not recurse.
+/// Ends the previous line, and appends a text. Nearly all are short, and their headers then take a single write.
+#[inline]
+fn encode_text(output: &mut Vec<u8>, text: &[u8]) {
+    match u8::try_from(text.len()) {
+        Ok(len @ 0..10) => output.extend_from_slice(&[b'\r', b'\n', b'$', b'0' + len, b'\r', b'\n']),
+        Ok(len @ 10..100) => {
+            output.extend_from_slice(&[b'\r', b'\n', b'$', b'0' + len / 10, b'0' + len % 10, b'\r', b'\n']);
+        }
+        _ => {
+            output.extend_from_slice(b"\r\n$");
+            encode_number(output, text.len());
+            output.extend_from_slice(b"\r\n");
+        }
+    }
+    output.extend_from_slice(text);
+}
+
+fn encode_number(output: &mut Vec<u8>, number: usize) {
+    if number >= 10 {
+        encode_number(output, number / 10);
+    }
+    output.push(b"0123456789"[number % 10]);
+}
+
+/// The part of a reply that has arrived. Complete elements are not read again, and nothing recurses.
 #[derive(Default)]
 pub(in crate::redis) struct Reader {
     /// The arrays that still lack elements, outermost first, each with its full length.

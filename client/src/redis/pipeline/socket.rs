@@ -2,8 +2,8 @@
 //!
 //! After a close, the kernel keeps sending what was written, for minutes if the network is away. A release should still
 //! arrive, also after the process has exited. But a request for a lock would arrive after its release, which went over the
-//! next connection, and would block the name for a TTL. A release behind it would not help, because a closed socket stops
-//! sending when the first reply arrives. A reset discards the request.
+//! next connection, and would block the name for a TTL. A reset discards the request. A release on the same connection
+//! would not help, because a closed socket stops sending when the first reply arrives.
 //!
 //! It discards pending releases too, so the client repeats them on the next connection. If the client exits first,
 //! those locks remain until their TTL ends. A late request remains possible in these cases:

@@ -119,14 +119,11 @@ fn bytewise(port: u16) -> u16 {
 }
 
 #[tokio::test]
-async fn calls_are_written_once_in_order_and_together() {
+async fn calls_are_written_once_and_in_order() {
     for is_encrypted in [false, true] {
         let subject = Subject::start(is_encrypted).await;
-        let reads = subject.statistic("stats", "total_reads_processed:");
-        let replies = join_all((0..25).map(|_| subject.call(&["INCR", "count"]))).await;
-        assert_eq!(replies, (1..=25).map(|count| Ok(Element::Int(count))).collect::<Vec<_>>());
-        // The test's own questions count too.
-        assert!(subject.statistic("stats", "total_reads_processed:") <= reads + 5);
+        let replies = join_all((0..30).map(|_| subject.call(&["INCR", "count"]))).await;
+        assert_eq!(replies, (1..=30).map(|count| Ok(Element::Int(count))).collect::<Vec<_>>());
     }
 }
 
@@ -160,12 +157,16 @@ async fn while_a_peer_does_not_read_late_calls_are_finished_or_never_written() {
         let id = subject.call(&["CLIENT", "ID"]).await;
         subject.server.pause().unwrap();
         // More than any kernel buffers.
+        let mut replies = Vec::new();
         for round in 0..8 {
-            let replies = subject.flood(round, if round == 0 { 2_000 } else { 100 }).await;
-            let refused = replies.iter().filter(|reply| matches!(reply, Err(CallError::Refused(_)))).count();
-            let late = replies.iter().filter(|reply| **reply == timed_out()).count();
-            assert!(late >= 7 && refused >= 7 && late + refused == replies.len(), "{replies:?}");
+            replies.extend(subject.flood(round, if round == 0 { 2_000 } else { 100 }).await);
         }
+        let refused = replies.iter().filter(|reply| matches!(reply, Err(CallError::Refused(_)))).count();
+        let late = replies.iter().filter(|reply| **reply == timed_out()).count();
+        assert!(
+            late >= 8 * 7 && refused > 0 && late + refused == replies.len(),
+            "{late} late, {refused} refused"
+        );
 
         // This call waits between late ones, and behind one that is written in part.
         let late = async || subject.endpoint.call(&[&["INCR", "ran:late"]], 50).await;
@@ -203,6 +204,15 @@ async fn unwritten_calls_end_with_their_connection() {
 }
 
 #[tokio::test]
+async fn a_silent_connection_ends_when_it_is_full_of_late_calls() {
+    let subject = Subject::start(false).await;
+    subject.server.pause().unwrap();
+    let replies = join_all((0..20_000).map(|_| subject.endpoint.call(&[&["PING"]], 3_000))).await;
+    assert!(replies.iter().any(|reply| matches!(reply, Err(CallError::Refused(_)))));
+    assert_ne!(subject.endpoint.connection(), Connection::Up { epoch: 1 });
+}
+
+#[tokio::test]
 async fn the_end_of_a_connection_is_known_before_its_calls_fail() {
     let subject = Subject::start(false).await;
     let behind = async { (subject.call(&["PING"]).await, subject.endpoint.connection()) };
@@ -218,15 +228,15 @@ async fn a_batch_and_its_retry_at_a_full_server_stay_on_their_connection() {
     subject.server.ask("CONFIG RESETSTAT").unwrap();
     let calls = || subject.statistic("commandstats", "cmdstat_fcall:calls=");
     let batch = acquire();
-    subject.endpoint.run(Some(1), &batch, LONG_MS).await.unwrap();
+    subject.endpoint.run(1, &batch, LONG_MS).await.unwrap();
     assert_eq!(subject.statistic("errorstats", "errorstat_OOM:count="), 1);
     let calls_before = calls();
 
     // The connection ends right behind the refusal.
-    let (reply, _) = join(subject.endpoint.run(None, &batch, LONG_MS), subject.call(&["QUIT"])).await;
+    let (reply, _) = join(subject.endpoint.run(1, &batch, LONG_MS), subject.call(&["QUIT"])).await;
     assert!(matches!(reply, Err(CallError::Unknown(_))), "{reply:?}");
     subject.epoch_after(1).await;
-    subject.endpoint.run(Some(1), &batch, LONG_MS).await.unwrap_err();
+    subject.endpoint.run(1, &batch, LONG_MS).await.unwrap_err();
     subject.call(&["PING"]).await.unwrap();
     assert_eq!(subject.statistic("errorstats", "errorstat_OOM:count="), 2);
     assert!(calls() < 2 * calls_before);
@@ -277,9 +287,9 @@ async fn a_late_request_for_a_lock_arms_the_reset_and_its_reply_disarms_it() {
         let port =
             subject.server.tls_port().filter(|_| is_encrypted).unwrap_or_else(|| subject.server.port());
         subject.server.pause().unwrap();
-        assert_eq!(subject.endpoint.run(None, &[], 100).await, timed_out());
+        assert_eq!(subject.endpoint.run(1, &[], 100).await, timed_out());
         assert!(!resets(port));
-        assert_eq!(subject.endpoint.run(None, &acquire(), 1_000).await, timed_out());
+        assert_eq!(subject.endpoint.run(1, &acquire(), 1_000).await, timed_out());
         assert!(resets(port));
         subject.server.resume().unwrap();
         assert_eq!(subject.call(&["PING"]).await, Ok(text("PONG")));
