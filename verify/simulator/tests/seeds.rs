@@ -55,6 +55,15 @@ fn a_fixed_range_of_seeds_finds_nothing() {
     assert!(counts.stranded > 10 && counts.resets > 10 && counts.late_locks > 0, "{counts:?}");
 }
 
+/// An idle client learns of two failovers at once. One healthy member is admitted only by the others' replies.
+#[test]
+fn a_request_waits_for_the_replies_that_admit_its_endpoint() {
+    let plan = Plan::draw(20_261_231_000_017_659);
+    assert!(plan.failovers && plan.servers.len() == 5, "this seed draws another plan");
+    let violations = simulate(&plan, Options::default()).violations;
+    assert!(violations.is_empty(), "{violations:?}");
+}
+
 /// That gives two holders, as `docs/guarantees.md` says.
 #[test]
 fn no_plan_lets_the_only_member_of_a_set_have_two_primaries() {

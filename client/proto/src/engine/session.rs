@@ -27,6 +27,8 @@ pub(super) enum Readiness {
     Run(Arc<str>),
     /// Nothing yet: the client is connecting, a call is pending, or clocks are being compared.
     Wait,
+    /// Nothing until the client knows more, which asking this endpoint again would not tell.
+    Undecided,
     /// Nothing for a while. This is the reply to every queued request.
     Refuse(Reply),
 }
@@ -165,6 +167,7 @@ impl Session {
         }
         match &self.next_step {
             NextStep::Join(request) => Readiness::Join(request.clone()),
+            NextStep::Blocked(_, MembershipError::Unknown) => Readiness::Undecided,
             NextStep::Blocked(_, error) => Readiness::Refuse(Reply::NotSent(error.to_string().into())),
             NextStep::Votes(voter) => match membership.set().filter(|_| self.is_distrusted) {
                 Some(record) => Readiness::Join(JoinRequest::Distrust { set: record.set }),

@@ -8,6 +8,7 @@ use super::request_queue::{Displaced, Lane, QueuedRequest, ReplyTo};
 use super::session::{Readiness, Verdict};
 use super::{Engine, Subject};
 use crate::lease::HeldLease;
+use crate::membership::MembershipError;
 use crate::membership::join::JoinReply;
 use crate::quorum::{EndpointId, EndpointSet};
 use crate::time::Moment;
@@ -155,6 +156,17 @@ impl Engine {
         let endpoint = link.id;
         match link.session.next(now, &self.membership) {
             Readiness::Wait => None,
+            Readiness::Undecided => {
+                // Another endpoint's reply may admit this one at any moment.
+                if !self.links.iter().any(|other| other.join.is_some() && !other.is_silent()) {
+                    self.refuse_waiting(
+                        now,
+                        place,
+                        &Reply::NotSent(MembershipError::Unknown.to_string().into()),
+                    );
+                }
+                None
+            }
             Readiness::Refuse(reply) => {
                 self.refuse_waiting(now, place, &reply);
                 None
