@@ -26,8 +26,8 @@ use crate::wire::operation::Reply;
 /// The highest limit: somewhat more than the links can have in flight. Further attempts would only time out in their
 /// queues, and keep the client's thread from its renewals.
 const LIMIT_MAX: u32 = 4_096;
-/// The limit of an idle client. It never exceeds twice the attempts under way by more.
-const LIMIT_IDLE: u32 = 2 * BATCH_LEN_MAX as u32;
+/// The limit of an idle client: two batches. It never exceeds twice the attempts under way by more.
+const LIMIT_IDLE: u32 = 128;
 /// The lowest limit after a timeout, which may be a single lost packet.
 const TIMEOUT_LIMIT_MIN: u32 = 8;
 /// The lowest limit among many waiters. Even with one attempt per client, many clients keep the endpoints busy.

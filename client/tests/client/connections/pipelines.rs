@@ -313,7 +313,7 @@ async fn after_a_pause_a_reply_is_read_before_its_call_times_out() {
     )]
     let own_thread = unsafe {
         libc::signal(libc::SIGUSR2, pause as extern "C" fn(_) as libc::sighandler_t);
-        libc::pthread_self() as usize
+        libc::pthread_self()
     };
     let subject = Subject::start(false).await;
     let port = subject.server.port();
@@ -328,7 +328,7 @@ async fn after_a_pause_a_reply_is_read_before_its_call_times_out() {
         wait_until("the call has arrived", || ask("INFO clients").contains("blocked_clients:1")).unwrap();
         let is_late_at = Instant::now() + Duration::from_millis(2_100);
         #[expect(unsafe_code, reason = "the thread is still waiting for its call")]
-        let _ = unsafe { libc::pthread_kill(own_thread as libc::pthread_t, libc::SIGUSR2) };
+        let _ = unsafe { libc::pthread_kill(own_thread, libc::SIGUSR2) };
         wait_until("the thread is paused", || IS_PAUSED.load(Ordering::SeqCst)).unwrap();
         ask("RPUSH list item");
         thread::sleep(is_late_at.saturating_duration_since(Instant::now()));

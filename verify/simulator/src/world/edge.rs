@@ -129,7 +129,7 @@ impl World<'_> {
             match &mut operation.action {
                 Action::Acquire { proposal, .. } => shift(proposal),
                 Action::AcquireOrWait { proposal, ticket, .. } => {
-                    [proposal, ticket].into_iter().for_each(shift)
+                    [proposal, ticket].into_iter().for_each(shift);
                 }
                 _ => {}
             }
