@@ -3,7 +3,7 @@
 //!
 //! | the client sees | it |
 //! |---|---|
-//! | a full batch waiting for most links | begins no attempt until there is room |
+//! | a full batch waiting for most links, without renewals | begins no attempt until there is room |
 //! | a slow attempt that times out, or whose replies nearly do | cuts the number of concurrent attempts to a quarter, but not below 8 |
 //! | a slow attempt that joins a queue, while it waits for several names | does the same, down to 1, because slow replies keep locks held for longer, and each waiter adds requests |
 //! | any other attempt with replies from a majority | allows one more, or an eighth of one if the replies are slow and the limit was just cut |
@@ -103,7 +103,8 @@ impl Engine {
     pub(super) fn may_begin(&self) -> bool {
         let majority = self.quorum().majority() as usize;
         let responsive = self.links.iter().filter(|link| link.is_responsive());
-        let with_room = responsive.clone().filter(|link| link.queue.len() < BATCH_LEN_MAX);
+        // Renewals do not count. While they are behind, they refill a batch at once, and callers would never get their share.
+        let with_room = responsive.clone().filter(|link| link.queue.others_len() < BATCH_LEN_MAX);
         let has_room = with_room.count() >= majority || responsive.count() < majority;
         has_room && self.congestion.under_way < self.congestion.limit()
     }

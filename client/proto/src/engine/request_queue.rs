@@ -187,7 +187,12 @@ impl RequestQueue {
 
     /// The number of requests, without the releases that are kept for later.
     pub(super) fn len(&self) -> usize {
-        self.renewals.len() + self.holders.len() + self.acquisitions.len()
+        self.renewals.len() + self.others_len()
+    }
+
+    /// How many of those are no renewals.
+    pub(super) fn others_len(&self) -> usize {
+        self.holders.len() + self.acquisitions.len()
     }
 
     /// From when there is anything to send, including the releases that are kept for later.
