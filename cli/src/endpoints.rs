@@ -57,6 +57,9 @@ impl Endpoints {
         if !unverified.is_empty() {
             log!("warning: {}: {}", unverified.join(", "), settings::UNVERIFIED);
         }
+        for warning in settings::repeats(&builder) {
+            log!("warning: {warning}");
+        }
         Ok(builder.connect_timeout(Duration::from_secs(5)))
     }
 

@@ -153,6 +153,20 @@ impl Client {
         self.inner.needs_operator()
     }
 
+    /// Whether so many endpoints refuse this client's password, rights, certificate or database number that no majority is
+    /// left, by their latest answers. The client keeps trying, and its callers keep waiting, as a rotation of passwords needs.
+    #[must_use]
+    pub fn is_denied(&self) -> bool {
+        self.inner.is_denied()
+    }
+
+    /// For the command, which has no log: the warnings about servers that may evict keys.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn eviction_warnings(&self) -> Vec<String> {
+        self.inner.eviction_warnings()
+    }
+
     /// This client's metrics, as numbers and as text for Prometheus.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
@@ -189,6 +203,9 @@ impl Client {
     /// Holders may use and release their leases for the time `drain`. Then the client releases the rest, and
     /// drops work that [`run`](LeaseRequest::run) has started. Work that blocks its thread cannot be dropped,
     /// so its lock remains until the work ends or the TTL has passed.
+    ///
+    /// **The client cannot stop a thread or task that holds a [`Lease`](crate::Lease) itself.** If such work may outlast the
+    /// call, pass `Duration::MAX` and put a timeout around it. Held leases are then renewed until their holders end them.
     ///
     /// An [election](Self::elect) that was dropped is released at once, so the next leader need not wait. Other
     /// work that was dropped may have a call in flight, so its lock is released only when `drain` has passed.

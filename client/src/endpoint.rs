@@ -109,6 +109,11 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     /// What the server reports about itself. `None` for endpoints in memory.
     fn facts(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Option<ServerFacts>, CallError>>;
 
+    /// The reply to `INFO memory`. `None` if there is none, as for endpoints in memory.
+    fn memory_info(&self, _timeout_ms: u32) -> BoxFuture<'_, Option<String>> {
+        Box::pin(async { None })
+    }
+
     /// Makes the server write its data to disk, and waits until it has. Each call to the server ends within
     /// `timeout_ms`.
     fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<(), CallError>>;
@@ -155,4 +160,15 @@ pub(crate) struct ServerFacts {
     pub(crate) sentinels: Vec<Trouble>,
     /// Why this user's waiters would not be notified.
     pub(crate) notifications: Option<Trouble>,
+}
+
+/// A field of a reply to `INFO`.
+pub(crate) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+/// The `maxmemory-policy` in a reply to `INFO`, if the server may evict keys.
+pub(crate) fn eviction_policy(info: &str) -> Option<&str> {
+    let has_limit = field(info, "maxmemory")? != "0";
+    field(info, "maxmemory_policy").filter(|policy| has_limit && *policy != "noeviction")
 }

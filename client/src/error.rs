@@ -91,7 +91,7 @@ pub enum ConfigError {
         namespace: String,
     },
     /// A duration is out of range.
-    #[error("{setting} is {value:?}; it must be {min_ms} ms to {max_ms} ms")]
+    #[error("{setting} is {value:?}; it must be {min_ms} ms to {max_ms} ms{}", if_long_ttl(setting, *value, *max_ms))]
     Range {
         /// The name of the setting.
         setting: &'static str,
@@ -102,6 +102,15 @@ pub enum ConfigError {
         /// The largest valid value, in milliseconds.
         max_ms: u32,
     },
+}
+
+/// Other locks need a TTL that outlasts the work.
+fn if_long_ttl(setting: &str, value: Duration, max_ms: u32) -> &'static str {
+    if setting == "ttl" && value.as_millis() > max_ms.into() {
+        ". Leave it out: the lease is renewed for as long as the work takes, and its TTL only counts after a crash"
+    } else {
+        ""
+    }
 }
 
 /// How the URL of the endpoint with this label begins, with TLS or without.
@@ -200,8 +209,9 @@ pub enum AcquireError {
     },
     /// The endpoints do not grant a TTL this long. Waiting does not help.
     #[error(
-        "lease {name:?} was requested with a TTL of {ttl:?}, but its endpoints allow at most {max:?}; request less, or raise the \
-         limit with `leasehold members move --max-ttl SECONDS --to URL,...` and the present URLs, which ends all leases"
+        "lease {name:?} was requested with a TTL of {ttl:?}, but its endpoints allow at most {max:?}; request less, since renewals \
+         let the work take longer, or raise the limit with `leasehold members move --max-ttl SECONDS --to URL,...` \
+         and the present URLs, which ends all leases"
     )]
     TtlTooLong {
         /// The name.
@@ -225,7 +235,11 @@ pub enum AcquireError {
         endpoints: EndpointReasons,
     },
     /// Too few endpoints voted, so nobody knows whether the lock is free. See each endpoint's reason.
-    #[error("{}no majority of endpoints voted on lease {name:?}", Causes(endpoints))]
+    #[error(
+        "{}no majority of endpoints voted on lease {name:?}{}",
+        Causes(endpoints),
+        if_quarantined(endpoints)
+    )]
     NoQuorum {
         /// The name.
         name: String,
@@ -498,6 +512,22 @@ impl fmt::Display for Causes<'_> {
     }
 }
 
+/// The way out for test suites, which restart and empty their servers all the time.
+fn if_quarantined(endpoints: &EndpointReasons) -> &'static str {
+    let has_lost_data = |endpoint: &&EndpointReason| {
+        endpoint.reason.contains(IN_QUARANTINE) && !endpoint.reason.contains(EVICTED)
+    };
+    if endpoints.0.iter().filter(has_lost_data).count() > endpoints.0.len() / 2 {
+        ". Wait for longer than the quarantine; for tests only, declare a fresh namespace new (\"Test your service\" in \
+         docs/guide.md)"
+    } else {
+        ""
+    }
+}
+
+pub(crate) const IN_QUARANTINE: &str = "in quarantine";
+/// How every function library begins its reason for a quarantine after an eviction.
+pub(crate) const EVICTED: &str = "keys were evicted";
 /// The reasons of an endpoint that works.
 const GRANTED: &str = "granted";
 pub(crate) const NOT_AWAITED: &str = "not waited for: the others had decided";
@@ -533,7 +563,7 @@ pub(crate) fn describe(reply: &Reply) -> String {
         Reply::NotALock => "the key holds something that is not a lock".to_owned(),
         Reply::Superseded => "the lock expired and was acquired again".to_owned(),
         Reply::Quarantined { left_ms } => {
-            format!("in quarantine for {left_ms} ms, because it may have forgotten votes")
+            format!("{IN_QUARANTINE} for {left_ms} ms, because it may have forgotten votes")
         }
         Reply::TtlTooLong { max_ms } => format!("allows a TTL of {max_ms} ms at most"),
         Reply::Revoked(reason) => format!("an operator revoked the lease: {reason}"),

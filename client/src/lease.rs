@@ -429,10 +429,21 @@ impl LeaseHandle {
         Ok(())
     }
 
-    /// The name for an error about the lease's loss, whose text then says if the client's own queues were the cause.
+    /// Why the lease is over, in words for people. This says more than a [`LossReason`], such as that a heartbeat was
+    /// missed, or that keys were evicted. `None` while the lease is held.
+    #[must_use]
+    pub fn explain_loss(&self) -> Option<String> {
+        Some(loss_text::describe(self.loss()?, self.expiry_cause().as_deref()))
+    }
+
+    /// The cause for the name that expires first.
+    fn expiry_cause(&self) -> Option<Arc<str>> {
+        self.each().iter().min_by_key(|lease| lease.read(View::ends_at))?.read(View::expiry_cause)
+    }
+
+    /// The name for an error about the lease's loss, whose text then has the cause.
     fn name_for_loss(&self) -> String {
-        let is_backlogged = self.each().iter().any(|lease| lease.read(|view| view.status.is_backlogged));
-        loss_text::remember(self.name(), is_backlogged);
+        loss_text::remember(self.name(), self.expiry_cause());
         self.name().to_owned()
     }
 

@@ -114,6 +114,9 @@ impl LeaseRequest {
     ///
     /// Zero means a single attempt. However short the wait, endpoints get as long to reply as they usually take, and
     /// at least a fifth of the [request timeout](crate::ClientBuilder::request_timeout).
+    ///
+    /// Any caller also waits for the client's first dial, or the first after a working connection has closed, for up to the
+    /// [connect timeout](crate::ClientBuilder::connect_timeout). If its connection closes, it makes one more attempt.
     pub const fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait;
         self
@@ -218,7 +221,7 @@ impl LeaseRequest {
     /// Tries once to acquire the lease, like [`wait`](Self::wait) with zero.
     ///
     /// Endpoints get four of their usual round trips to reply, and at least 0.1 s. So this can fail just when the network
-    /// becomes much slower.
+    /// becomes much slower. Connecting does not count towards that time.
     ///
     /// You can drop the future at any point: the client cancels the request in the background.
     ///

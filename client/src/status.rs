@@ -6,7 +6,11 @@ use std::time::Duration;
 use leasehold_proto::Moment;
 use leasehold_proto::engine::SessionState;
 
-use crate::error::{READY, WAITING};
+use crate::error::{EVICTED, IN_QUARANTINE, READY, WAITING};
+
+/// The remedy for a server that evicts keys.
+pub(crate) const STOP_EVICTING: &str =
+    "give the locks a server of their own, or set its maxmemory-policy to noeviction";
 
 /// One endpoint as a client sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +59,7 @@ impl fmt::Display for EndpointState {
             Self::Connecting => f.write_str("no answer yet"),
             Self::Ready => f.write_str(READY),
             Self::Quarantined { left, reason } => {
-                write!(f, "in quarantine for {:.1} s: {reason}", left.as_secs_f64())
+                write!(f, "{IN_QUARANTINE} for {:.1} s: {reason}", left.as_secs_f64())
             }
             Self::Waiting { reason } => write!(f, "{WAITING}{reason}"),
             Self::Unreachable { reason } => write!(f, "unreachable: {reason}"),
@@ -89,7 +93,10 @@ impl EndpointState {
                 0 => Self::Ready,
                 left => Self::Quarantined {
                     left: Duration::from_nanos(left),
-                    reason: reason.as_deref().unwrap_or("it may have forgotten votes").to_owned(),
+                    reason: match reason.as_deref() {
+                        Some(reason) if reason.starts_with(EVICTED) => format!("{reason}; {STOP_EVICTING}"),
+                        reason => reason.unwrap_or("it may have forgotten votes").to_owned(),
+                    },
                 },
             },
             SessionState::Unreachable(reason) => Self::Unreachable { reason: reason.to_string() },

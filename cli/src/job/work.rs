@@ -2,6 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, ErrorKind, IsTerminal as _};
+use std::sync::Once;
 use std::time::Duration;
 
 use leasehold::{
@@ -100,6 +101,9 @@ pub(crate) async fn work(
         Ok(outcome) => outcome?,
         Err(signal) => return Ok(Work::not_started(status_of(signal))),
     };
+    // The servers have answered that question by now. `elect` comes here again for each term.
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| client.eviction_warnings().iter().for_each(|warning| log!("warning: {warning}")));
     let mut work = run_under(client, &lease, &words, plan.output, signals).await;
     if plan.is_scheduled {
         lease.record_exit(work.status).await;

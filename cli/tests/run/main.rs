@@ -16,3 +16,4 @@ mod statuses;
 mod support;
 #[cfg(target_os = "linux")]
 mod terminal;
+mod warnings;

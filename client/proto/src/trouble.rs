@@ -29,6 +29,8 @@ pub enum Kind {
     Permission,
     /// One side refuses the other's certificate.
     Certificate,
+    /// The server has no database with the URL's number.
+    Database,
     /// The server is a node of a cluster, and the URL is that of a single server.
     ClusterNode,
     /// The server is a node of a cluster, and its function library is too old for that.
@@ -43,10 +45,13 @@ impl Kind {
     /// Whether the problem lasts until somebody changes a setting.
     #[must_use]
     pub const fn is_misconfiguration(self) -> bool {
-        matches!(
-            self,
-            Self::UnknownHost | Self::Login | Self::Permission | Self::Certificate | Self::ClusterNode
-        )
+        self.is_denial() || matches!(self, Self::UnknownHost | Self::ClusterNode)
+    }
+
+    /// Whether the server answers, and a password, a right, a certificate or the database is refused.
+    #[must_use]
+    pub const fn is_denial(self) -> bool {
+        matches!(self, Self::Login | Self::Permission | Self::Certificate | Self::Database)
     }
 
     /// The kind of a text from the function library. Released libraries never change, and so neither do these words.

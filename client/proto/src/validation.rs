@@ -103,6 +103,11 @@ impl Validation {
         }
     }
 
+    /// Waits for replies until this moment at least.
+    pub fn extend(&mut self, until: Moment) {
+        self.until = self.until.max(until);
+    }
+
     /// Handles the timeout.
     pub fn handle_timeout(&mut self, now: Moment) {
         if self.outcome.is_none() && self.until <= now {

@@ -14,7 +14,7 @@ use leasehold_proto::{Action, ClientId, LeaseName, Moment, Operation, OwnerId, R
 use super::AdminError;
 use super::servers::Servers;
 use crate::config::{ClientBuilder, NAMESPACE, UNVERIFIED};
-use crate::endpoint::{CallError, Endpoint, ServerFacts};
+use crate::endpoint::{CallError, Endpoint, ServerFacts, eviction_policy, field};
 use crate::system::clock;
 
 /// The highest acceptable memory usage, in percent.
@@ -347,8 +347,7 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
     let number =
         |name: &str| field(info, name).and_then(|value| value.parse::<u64>().ok()).unwrap_or_default();
     let (used, most) = (number("used_memory"), number("maxmemory"));
-    let policy = field(info, "maxmemory_policy").filter(|policy| most > 0 && *policy != "noeviction");
-    if let Some(policy) = policy {
+    if let Some(policy) = eviction_policy(info) {
         findings.push(Finding::advice(
             checkup,
             format!(
@@ -412,10 +411,6 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
 }
 
 /// A field of the reply to `INFO`.
-fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
-}
-
 /// The server behind an endpoint.
 fn server(checkup: &Checkup) -> String {
     checkup.endpoint.server().unwrap_or_else(|| checkup.endpoint.label().to_owned())

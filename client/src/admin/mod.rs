@@ -121,6 +121,8 @@ pub struct EndpointReport {
     pub endpoint: String,
     /// Whether the endpoint answers. If not, nothing is known about its set.
     pub answers: bool,
+    /// Whether it refuses this client's password, rights, certificate or database number.
+    pub is_denied: bool,
     /// The members of the endpoint's set, by the addresses under which they joined. Empty if it belongs to no
     /// set.
     pub members: Vec<String>,
@@ -159,6 +161,7 @@ impl EndpointReport {
                 return Self {
                     endpoint,
                     answers: false,
+                    is_denied: error.trouble().kind.is_denial(),
                     members: Vec::new(),
                     failovers: false,
                     max_ttl: None,
@@ -179,7 +182,7 @@ impl EndpointReport {
         let votes = reply.voter.is_some() && reason.is_none();
         let members = addresses(reply.record.as_ref());
         let max_ttl = reply.record.as_ref().map(|record| Duration::from_millis(record.ttl_ms.into()));
-        Self { endpoint, answers: true, members, failovers, max_ttl, votes, reason }
+        Self { endpoint, answers: true, is_denied: false, members, failovers, max_ttl, votes, reason }
     }
 }
 
@@ -266,8 +269,9 @@ impl Servers {
     }
 
     /// Declares the servers new, and creates their set unless they have one.
-    async fn start_new(&self, builder: ClientBuilder) -> Result<(), AdminError> {
+    async fn start_new(&self, mut builder: ClientBuilder) -> Result<(), AdminError> {
         self.tell_all(&JoinRequest::DeclareNew).await?;
+        builder.is_quiet = true;
         let client = builder.connect().await?;
         // The set is made. Who votes late needs no person: the next client gives it its place.
         let within = Duration::from_millis(self.timeout_ms.into());

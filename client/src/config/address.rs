@@ -108,7 +108,7 @@ pub(super) fn tcp(text: &str, tls: bool, default_port: u16) -> Result<Address, S
     let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
     if has_options(user) {
         return Err(
-            "what follows the ? could be an option or part of a password: in a password ? is written %3F"
+            "what follows the ? could be an option or part of a password: in a password ? is written %3F, and @ is %40"
                 .to_owned(),
         );
     }
@@ -119,40 +119,53 @@ pub(super) fn tcp(text: &str, tls: bool, default_port: u16) -> Result<Address, S
         Some(host) if !host.to_string().is_empty() => host.to_string().to_ascii_lowercase(),
         _ => return Err("it names no host".to_owned()),
     };
-    let options = options(url.query().unwrap_or_default(), tls, text)?;
+    let (options, login) = options(user, url.query().unwrap_or_default(), tls, text)?;
     if url.fragment().is_some() {
         return Err("a # in a password is written %23".to_owned());
     }
-    let database = match url.path().trim_start_matches('/') {
+    let database = match url.path().trim_matches('/') {
         "" => 0,
         number => number.parse().map_err(|_| "after the host comes a database number, 0 to 255")?,
     };
-    let (username, password) = user.split_once(':').unwrap_or((user, ""));
     Ok(Address {
         location: Location::Tcp { host, port: url.port().unwrap_or(default_port), tls },
         database: options.database.unwrap_or(database),
-        login: login(decoded(username)?, decoded(password)?)?,
+        login,
         lookup: None,
         options,
     })
 }
 
-/// Reads the part of a single server's `url` that follows the `?`.
-fn options(query: &str, is_encrypted: bool, url: &str) -> Result<UrlOptions, String> {
+/// Reads the parts of a single server's `url` that precede the `@`, and follow the `?`. The first wins, as in redis-py.
+fn options(
+    user: &str,
+    query: &str,
+    is_encrypted: bool,
+    url: &str,
+) -> Result<(UrlOptions, Option<Credentials>), String> {
     let mut options = UrlOptions::default();
+    let (mut username, mut password) = (String::new(), String::new());
     for (name, value) in url::form_urlencoded::parse(query.as_bytes()) {
-        if !options.take(&name, &value, is_encrypted)? {
-            return Err(format!("{} is not known; a URL has {KNOWN}", named(&name, url)));
-        }
+        let part = match &*name {
+            "username" => &mut username,
+            "password" => &mut password,
+            _ if options.take(&name, &value, is_encrypted)? => continue,
+            _ => return Err(format!("{} is not known; a URL has {KNOWN}", named(&name, url))),
+        };
+        *part = value.into_owned();
+        options.note(&name);
     }
-    options.finish()
+    let first = user.split_once(':').unwrap_or((user, ""));
+    let choose = |first: &str, option| if first.is_empty() { Ok(option) } else { decoded(first) };
+    Ok((options.finish()?, login(choose(first.0, username)?, choose(first.1, password)?)?))
 }
 
 /// Whether the text before the last `@` looks like a host with options, so that the `@` belongs to an option.
 fn has_options(user: &str) -> bool {
     user.split_once('?').is_some_and(|(place, query)| {
         let port_and_path = place.split_once(':').map_or("", |(_, port)| port);
-        query.contains('=') && port_and_path.bytes().all(|byte| byte.is_ascii_digit() || byte == b'/')
+        query.contains(PASSWORD)
+            || query.contains('=') && port_and_path.bytes().all(|byte| byte.is_ascii_digit() || byte == b'/')
     })
 }
 
@@ -177,17 +190,12 @@ fn unix(rest: &str) -> Result<Address, String> {
     if path == "/" {
         return Err("it names no path".to_owned());
     }
-    // This is where redis-py documents a socket's password.
-    let (passwords, others): (Vec<_>, Vec<_>) =
-        query.split('&').partition(|option| option.starts_with(PASSWORD));
-    let options = options(&others.join("&"), false, rest)?;
-    let (username, password) = user.split_once(':').unwrap_or((user, ""));
-    let password =
-        passwords.last().filter(|_| password.is_empty()).map_or(password, |option| &option[PASSWORD.len()..]);
+    // Released versions read a + in a socket's password as itself, and not as a space.
+    let (options, login) = options(user, &query.replace('+', "%2B"), false, rest)?;
     Ok(Address {
         location: Location::Unix { path: path.into() },
         database: options.database.unwrap_or_default(),
-        login: login(decoded(username)?, decoded(password)?)?,
+        login,
         lookup: None,
         options,
     })

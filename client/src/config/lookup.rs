@@ -159,7 +159,7 @@ fn cluster(url: &str, tls: bool) -> Result<Vec<Address>, String> {
 ///
 /// The user and password are the primary's. Sentinels have `sentinelUsername` and `sentinelPassword`.
 fn sentinel(url: &str, tls: bool) -> Result<Address, String> {
-    let Parts { address, nodes, options } = parts(url, tls, SENTINEL_PORT)?;
+    let Parts { mut address, nodes, options } = parts(url, tls, SENTINEL_PORT)?;
     let [mut name, mut username, mut password] = [const { String::new() }; 3];
     for (option, value) in options {
         *match option {
@@ -169,6 +169,7 @@ fn sentinel(url: &str, tls: bool) -> Result<Address, String> {
             // Its name could be the end of a password with an `&`.
             _ => return Err("an option is not known; Sentinels have sentinelServiceName, node, sentinelUsername and sentinelPassword".to_owned()),
         } = value;
+        address.options.note(option);
     }
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if name.is_empty() || name.len() > 100 || !name.bytes().all(is_allowed) {

@@ -69,6 +69,8 @@ pub struct ClientBuilder {
     library: Library,
     smoothing: Smoothing,
     origin: Origin,
+    /// Whether the client only serves an operator's command, whose result says what is wrong. It logs no warnings.
+    pub(crate) is_quiet: bool,
 }
 
 /// The endpoints that vote.
@@ -94,12 +96,27 @@ pub(crate) struct Config {
     pub(crate) library: Library,
     pub(crate) smoothing: Smoothing,
     pub(crate) origin: Origin,
+    pub(crate) is_quiet: bool,
 }
 
 impl Config {
     /// Whether the endpoints are in this process, for tests.
     pub(crate) const fn is_in_memory(&self) -> bool {
         self.addresses.is_empty()
+    }
+
+    /// A warning for each option that a URL repeats.
+    pub(crate) fn repeats(&self) -> Vec<String> {
+        let options = self
+            .addresses
+            .iter()
+            .flat_map(|address| address.options.repeated.iter().map(move |name| (address.label(), name)));
+        let warning = |(label, name)| {
+            format!(
+                "{label}: its URL repeats the option {name}; leasehold takes the last value, and redis-py the first, so keep only one"
+            )
+        };
+        options.map(warning).collect()
     }
 
     /// The labels of the endpoints whose certificates are not verified.
@@ -144,6 +161,7 @@ impl Default for ClientBuilder {
             library: Library::CURRENT,
             smoothing: Smoothing::Full,
             origin: Origin::Code,
+            is_quiet: false,
         }
     }
 }
@@ -241,7 +259,7 @@ impl ClientBuilder {
     }
 
     /// How long [`connect`](Self::connect) waits for a majority, and how long setting up one connection may
-    /// take. Default: 2 s.
+    /// take. Even a caller that does not [wait](crate::LeaseRequest::wait) gives a first connection that long. Default: 2 s.
     #[must_use]
     pub const fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
@@ -408,7 +426,7 @@ impl ClientBuilder {
         let tls = self.tls.clone();
         let credentials = self.check_credentials()?;
         let identity = Identity::of_this_process(self.application.as_deref());
-        let Self { library, smoothing, failovers, origin, .. } = *self;
+        let Self { library, smoothing, failovers, origin, is_quiet, .. } = *self;
         Ok(Config {
             space,
             limits,
@@ -422,6 +440,7 @@ impl ClientBuilder {
             library,
             smoothing,
             origin,
+            is_quiet,
         })
     }
 

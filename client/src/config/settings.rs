@@ -63,6 +63,12 @@ pub fn unverified(builder: &ClientBuilder) -> Vec<String> {
     builder.check().map(|config| config.unverified()).unwrap_or_default()
 }
 
+/// A warning for each option that a URL of these settings repeats.
+#[must_use]
+pub fn repeats(builder: &ClientBuilder) -> Vec<String> {
+    builder.check().map(|config| config.repeats()).unwrap_or_default()
+}
+
 /// The space in which a client with these settings keeps its keys.
 ///
 /// # Errors

@@ -159,11 +159,11 @@ pub fn urls(list: &str) -> Vec<String> {
     let mut rest = list.trim_matches(is_between);
     while !rest.is_empty() {
         let (mut url, mut next) = rest.split_at(next_url(rest));
-        // No password can follow the host, so a separator ends the URL. A socket's path may contain any
-        // character.
+        // After the host, a separator ends the URL, unless it may be part of a socket's path or of a password.
         let is_socket = url.split_once("://").is_some_and(|(scheme, _)| scheme.ends_with("unix"));
+        let has_password = url.contains("?password=") || url.contains("&password=");
         let host = url.rfind('@').unwrap_or_default();
-        if let Some(end) = url[host..].find(is_between).filter(|_| !is_socket) {
+        if let Some(end) = url[host..].find(is_between).filter(|_| !is_socket && !has_password) {
             (url, next) = rest.split_at(host + end);
         }
         urls.push(url.trim_matches(is_between).to_owned());

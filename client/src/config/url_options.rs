@@ -1,5 +1,6 @@
 //! The options of redis-py and Celery in a URL, so that one setting can serve them and this client.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -23,7 +24,8 @@ const IGNORED: [&str; 11] = [
 ];
 
 /// For an error about an unknown option.
-pub(super) const KNOWN: &str = "db, ssl_ca_certs, ssl_certfile, ssl_keyfile and ssl_cert_reqs";
+pub(super) const KNOWN: &str =
+    "db, username, password, ssl_ca_certs, ssl_certfile, ssl_keyfile and ssl_cert_reqs";
 
 /// What is percent-encoded in a file's path.
 const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
@@ -36,25 +38,33 @@ pub(crate) struct UrlOptions {
     /// For this URL alone.
     pub(crate) tls: TlsParts,
     pub(crate) ignored: Vec<&'static str>,
+    /// The options so far, and those among them that came more than once.
+    seen: BTreeSet<String>,
+    pub(super) repeated: BTreeSet<String>,
 }
 
 impl UrlOptions {
     /// Takes an option with its decoded value. Returns whether it is known. An error shows no value, because that may
     /// be a part of a password.
     pub(super) fn take(&mut self, name: &str, value: &str, is_encrypted: bool) -> Result<bool, String> {
-        let file = || match value {
-            "" => Err(format!("{name} names no file")),
-            path => Ok(Some(path.into())),
-        };
         match name {
+            // redis-py skips these, so templates write them for settings that are not set.
+            "db" | "virtual_host" | "ssl_ca_certs" | "ssl_certfile" | "ssl_keyfile" if value.is_empty() => {
+                return Ok(true);
+            }
             "db" | "virtual_host" => {
                 let number = value.parse().map_err(|_| format!("{name} is a database number, 0 to 255"))?;
                 self.database = Some(number);
             }
-            "ssl_ca_certs" => self.tls.ca = file()?,
-            "ssl_certfile" => self.tls.cert = file()?,
-            "ssl_keyfile" => self.tls.key = file()?,
-            "ssl_cert_reqs" => self.tls.insecure = Some(is_none(value)?),
+            "ssl_ca_certs" => self.tls.ca = Some(value.into()),
+            "ssl_certfile" => self.tls.cert = Some(value.into()),
+            "ssl_keyfile" => self.tls.key = Some(value.into()),
+            "ssl_cert_reqs" => {
+                let is_none = is_none(value)?;
+                if self.tls.insecure.replace(is_none) == Some(!is_none) {
+                    return Err("ssl_cert_reqs is repeated, and turns verification both on and off; remove one of them".to_owned());
+                }
+            }
             _ => {
                 let ignored = IGNORED.into_iter().find(|known| *known == name);
                 self.ignored.extend(ignored.filter(|name| !self.ignored.contains(name)));
@@ -64,7 +74,15 @@ impl UrlOptions {
         if !is_encrypted && self.tls != TlsParts::default() {
             return Err(format!("it has {name}, but its scheme is not for TLS"));
         }
+        self.note(if name == "virtual_host" { "db" } else { name });
         Ok(true)
+    }
+
+    /// Notes an option that has only one value. The last one counts.
+    pub(super) fn note(&mut self, name: &str) {
+        if !self.seen.insert(name.to_owned()) {
+            self.repeated.insert(name.to_owned());
+        }
     }
 
     /// Checks the options against each other, after the last one.

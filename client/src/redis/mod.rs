@@ -126,12 +126,8 @@ impl<'a> Connector<'a> {
             let encryption = parts.over(config.tls.as_ref()).and_then(|tls| Encryption::new(&tls));
             encryptions.push((parts, encryption.map_err(|error| config.origin.reword_error(error))?));
         }
-        for endpoint in config.unverified() {
-            tracing::warn!(endpoint, "{UNVERIFIED}");
-        }
-        for address in config.addresses.iter().filter(|address| !address.options.ignored.is_empty()) {
-            let options = address.options.ignored.join(", ");
-            tracing::info!(endpoint = address.label(), options, "these options of the URL are ignored");
+        if !config.is_quiet {
+            log_options(config);
         }
         Ok(Self { config, encryptions, cluster: None })
     }
@@ -189,6 +185,20 @@ impl<'a> Connector<'a> {
             connect: AbortOnDropHandle::new(tokio::spawn(connect)),
             refresh,
         }
+    }
+}
+
+/// Logs what the URLs do that their author may not expect.
+fn log_options(config: &Config) {
+    for endpoint in config.unverified() {
+        tracing::warn!(endpoint, "{UNVERIFIED}");
+    }
+    for address in config.addresses.iter().filter(|address| !address.options.ignored.is_empty()) {
+        let options = address.options.ignored.join(", ");
+        tracing::info!(endpoint = address.label(), options, "these options of the URL are ignored");
+    }
+    for warning in config.repeats() {
+        tracing::warn!("{warning}");
     }
 }
 
@@ -389,6 +399,10 @@ impl Endpoint for RedisEndpoint {
             }))
         }
         .boxed()
+    }
+
+    fn memory_info(&self, timeout_ms: u32) -> BoxFuture<'_, Option<String>> {
+        async move { self.call(&["INFO", "memory"], timeout_ms).await.ok()?.into_string() }.boxed()
     }
 
     fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<(), CallError>> {

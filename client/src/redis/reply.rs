@@ -149,13 +149,17 @@ fn slot_trouble(text: &str) -> Option<Trouble> {
 const UNTRUSTED: &str = "TLS: its certificate is signed by no root that is trusted here";
 const NAME_ROOT: &str = "name its root with LEASEHOLD_TLS_CA. If its provider gives you none, LEASEHOLD_TLS_INSECURE=on \
                          encrypts without verifying";
-/// This crate's own name for an error of TLS.
+/// This crate's own names for errors of TLS.
+pub(super) const NO_NAMES: &str = "NoSubjectAltName";
 pub(super) const WRONG_KEY: &str = "WrongHandshakeKey";
 const TRUST_IT: &str = "name the server's own certificate with LEASEHOLD_TLS_CA. If its provider gives you none, \
                         LEASEHOLD_TLS_INSECURE=on encrypts without verifying";
+const TRUST_ITS_NAME: &str = "name the server's own certificate with LEASEHOLD_TLS_CA, and its common name (CN) with \
+                              LEASEHOLD_TLS_SERVER_NAME; or issue one with a subjectAltName. If its provider gives you \
+                              none, LEASEHOLD_TLS_INSECURE=on encrypts without verifying";
 
 /// rustls's names for errors, each with the problem and advice. [`Origin`](crate::config::Origin) rewords the variables.
-const TLS_ERRORS: [(&str, &str, &str); 12] = [
+const TLS_ERRORS: [(&str, &str, &str); 13] = [
     ("UnknownIssuer", UNTRUSTED, NAME_ROOT),
     (
         "CaUsedAsEndEntity",
@@ -165,7 +169,12 @@ const TLS_ERRORS: [(&str, &str, &str); 12] = [
     (
         "UnsupportedCertVersion",
         "TLS: its certificate has X.509 version 1, which no root can vouch for",
-        TRUST_IT,
+        TRUST_ITS_NAME,
+    ),
+    (
+        NO_NAMES,
+        "TLS: its certificate has no subjectAltName, so no root can vouch for its host",
+        TRUST_ITS_NAME,
     ),
     (
         WRONG_KEY,

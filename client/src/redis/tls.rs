@@ -13,6 +13,7 @@ use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ConfigBuilder, RootCertStore};
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
@@ -21,7 +22,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::pipeline::Socket;
-use super::verifier::{Trust, Verifier};
+use super::verifier::{Trust, Verifier, public_key};
 use crate::config::Tls;
 use crate::error::ConfigError;
 use crate::system::fork::between_forks;
@@ -238,9 +239,16 @@ fn identified(
                 .to_owned(),
         )
     })?;
-    builder
-        .with_client_auth_cert(chain, key)
-        .map_err(|error| wrong(format!("the identity's certificate and key do not go together: {error}")))
+    let key = builder.crypto_provider().key_provider.load_private_key(key);
+    let key = key
+        .map_err(|error| wrong(format!("the identity's certificate and key do not go together: {error}")))?;
+    // rustls's own comparison cannot read version 1, which Redis's `gen-test-certs.sh` makes.
+    let certified =
+        public_key(&chain[0]).map_err(|_| wrong("the identity's certificate is not valid X.509".into()))?;
+    if key.public_key().is_some_and(|public| public != certified) {
+        return Err(wrong("the identity's certificate and key do not go together".into()));
+    }
+    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)))))
 }
 
 /// All certificates in a PEM text. There must be at least one.

@@ -9,14 +9,14 @@ use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_na
 use rustls::crypto::{
     WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature_with_raw_key,
 };
-use rustls::pki_types::{CertificateDer, IpAddr, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, IpAddr, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use x509_cert::Certificate;
 use x509_cert::der::{Decode as _, Encode as _};
 use x509_cert::ext::pkix::SubjectAltName;
 
-use super::reply::WRONG_KEY;
+use super::reply::{NO_NAMES, WRONG_KEY};
 
 /// Checks a server's certificate, and that the server has its key.
 #[derive(Debug)]
@@ -54,7 +54,11 @@ impl ServerCertVerifier for Verifier {
                 now,
                 self.algorithms.all,
             )?;
-            verify_server_name(&parsed, host)
+            verify_server_name(&parsed, host).map_err(|error| match parse(certificate) {
+                // No server name would help.
+                Ok(parsed) if !has_alternative_names(&parsed) => Error::General(NO_NAMES.to_owned()),
+                _ => error,
+            })
         });
         match by_chain {
             Err(_) if own.contains(certificate) => check_own(certificate, host, now)?,
@@ -93,13 +97,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let key = match ParsedCertificate::try_from(certificate) {
-            Ok(parsed) => parsed.subject_public_key_info(),
-            Err(_) => {
-                let key = parse(certificate)?.tbs_certificate().subject_public_key_info().to_der();
-                key.map_err(|_| CertificateError::BadEncoding)?.into()
-            }
-        };
+        let key = public_key(certificate)?;
         verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms).map_err(wrong_key)
     }
 
@@ -118,7 +116,7 @@ fn check_own(certificate: &CertificateDer<'_>, host: &ServerName<'_>, now: UnixT
     if now.as_secs() > fields.validity().not_after.to_unix_duration().as_secs() {
         return Err(CertificateError::Expired.into());
     }
-    if fields.filter_extensions::<SubjectAltName>().next().is_some() {
+    if has_alternative_names(&parsed) {
         return verify_server_name(&ParsedCertificate::try_from(certificate)?, host);
     }
     match fields.subject().common_name() {
@@ -137,6 +135,21 @@ fn names_host(name: &str, host: &ServerName<'_>) -> bool {
         ServerName::IpAddress(address) => IpAddr::try_from(name).is_ok_and(|named| named == *address),
         _ => false,
     }
+}
+
+fn has_alternative_names(certificate: &Certificate) -> bool {
+    certificate.tbs_certificate().filter_extensions::<SubjectAltName>().next().is_some()
+}
+
+/// The key in a certificate of any version.
+pub(super) fn public_key(
+    certificate: &CertificateDer<'_>,
+) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {
+    if let Ok(parsed) = ParsedCertificate::try_from(certificate) {
+        return Ok(parsed.subject_public_key_info());
+    }
+    let key = parse(certificate)?.tbs_certificate().subject_public_key_info().to_der();
+    key.map(Into::into).map_err(|_| CertificateError::BadEncoding)
 }
 
 fn parse(certificate: &CertificateDer<'_>) -> Result<Certificate, CertificateError> {

@@ -25,6 +25,7 @@ use crate::runtime::inbox::{Inbox, Input, Validated};
 use crate::runtime::metrics::Outcome;
 use crate::runtime::registry::Registry;
 use crate::runtime::reports::Reports;
+use crate::runtime::shared_lease::SharedLease;
 use crate::runtime::watchdog::Watchdog;
 use crate::status::EndpointState;
 use crate::system::clock::Clock;
@@ -67,6 +68,7 @@ pub(crate) struct Driver {
     sessions: Vec<watch::Sender<SessionState>>,
     /// The last logged state of each endpoint.
     logged: Vec<&'static str>,
+    is_quiet: bool,
     reports: Reports,
     descriptions: Descriptions,
     timer: Pin<Box<Sleep>>,
@@ -110,6 +112,7 @@ impl Driver {
             releasing: Vec::new(),
             sessions,
             logged,
+            is_quiet: config.is_quiet,
             reports,
             descriptions,
             timer: Box::pin(sleep_until(Instant::now())),
@@ -329,7 +332,10 @@ impl Driver {
                     let _ = asker.send(outcome);
                 }
             }
-            Event::Attempted(summary) => self.reports.attempted(&summary),
+            Event::Attempted(summary) => {
+                self.reports.copy_denial(&self.engine);
+                self.reports.attempted(&summary);
+            }
             Event::Session { endpoint, state } => self.tell_session(endpoint, state),
             Event::Listen => self.listen(),
             Event::Silence(endpoint, silence) => self.endpoints[endpoint.index()].handle_silence(silence),
@@ -366,6 +372,7 @@ impl Driver {
             LeaseEvent::RenewalFailed { t0 } => self.tell_renewal(lease, t0, None),
             LeaseEvent::ExpiringSoon => {
                 if let Some(state) = self.leases.get(lease) {
+                    self.note_quarantines(&state);
                     state.warn();
                 }
             }
@@ -387,10 +394,29 @@ impl Driver {
     fn tell_renewal(&mut self, lease: LeaseId, t0: Moment, confirmed: Option<(Moment, bool)>) {
         let Some(state) = self.leases.get(lease) else { return };
         state.note_renewal(t0, confirmed.is_some());
+        if confirmed.is_none() {
+            self.note_quarantines(&state);
+        }
         let now = self.clock.now();
         self.reports.renewed(now, &state, t0, confirmed);
         if self.engine.due_renewal_count() == 0 {
             self.reports.caught_up(now, self.engine.renewal_delays());
+        }
+    }
+
+    /// Records why a lease is not renewed, if quarantines are among the causes. They may be over when its holder asks.
+    fn note_quarantines(&self, lease: &SharedLease) {
+        let now = self.clock.now();
+        let is_quarantined = |session: &watch::Sender<SessionState>| matches!(*session.borrow(), SessionState::Member { quarantined_until, .. } if quarantined_until > now);
+        if !self.sessions.iter().any(is_quarantined) {
+            return;
+        }
+        let states = self.sessions.iter().map(|session| EndpointState::new(&session.borrow(), now));
+        let absent = states.zip(&self.endpoints).filter(|(state, _)| *state != EndpointState::Ready);
+        let absent: Vec<_> =
+            absent.map(|(state, endpoint)| format!("{}: {state}", endpoint.label())).collect();
+        if absent.len() > self.engine.quorum().spare() as usize {
+            lease.note_outage(format!("{}; so {}", absent.join("; "), LossReason::Expired).into());
         }
     }
 
@@ -411,6 +437,7 @@ impl Driver {
     }
 
     fn tell_session(&mut self, endpoint: EndpointId, session: SessionState) {
+        self.reports.copy_denial(&self.engine);
         self.descriptions.forget(endpoint.index());
         let label = self.endpoints[endpoint.index()].label();
         let state = EndpointState::new(&session, self.clock.now());
@@ -420,6 +447,7 @@ impl Driver {
             // Do not log a later end of the same quarantine, or a new cause of the same outage.
             state if state.name() == before => {}
             EndpointState::Ready => tracing::info!(endpoint = label, "endpoint is ready"),
+            state if self.is_quiet => tracing::info!(endpoint = label, "endpoint is {state}"),
             state => tracing::warn!(endpoint = label, "endpoint is {state}"),
         }
     }

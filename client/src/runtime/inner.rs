@@ -1,8 +1,8 @@
 //! The state that all handles of a client share.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -11,6 +11,7 @@ use futures::{FutureExt as _, Stream};
 use leasehold_proto::engine::{
     Command, Engine, EngineParams, LeaseId, LeaseTerms, SessionState, ValidationId,
 };
+use leasehold_proto::membership::join::JoinRequest;
 use leasehold_proto::wire::operation::Reply;
 use leasehold_proto::{ClientId, FencingToken, LeaseName, LockRecord, Space};
 use tokio::runtime::Handle;
@@ -22,7 +23,6 @@ use crate::endpoint::Endpoint;
 use crate::error::{self, ConnectError, EndpointReason, EndpointReasons};
 use crate::observer::Observer;
 use crate::runtime::driver::Driver;
-use crate::runtime::exit;
 use crate::runtime::inbox::{Inbox, Input, Validated};
 use crate::runtime::metrics::{Figures, Metrics};
 use crate::runtime::observer_queue::ObserverQueue;
@@ -30,6 +30,7 @@ use crate::runtime::registry::Registry;
 use crate::runtime::reports::Reports;
 use crate::runtime::shared_lease::SharedLease;
 use crate::runtime::watchdog::Watchdog;
+use crate::runtime::{eviction, exit};
 use crate::status::{EndpointState, EndpointStatus};
 use crate::system::clock::{self, Clock};
 use crate::system::fork::Process;
@@ -63,6 +64,8 @@ pub(crate) struct ClientInner {
 struct EndpointHandle {
     server: Arc<dyn Endpoint>,
     session: watch::Receiver<SessionState>,
+    /// The warning, if the server may evict keys.
+    eviction: Arc<OnceLock<String>>,
 }
 
 /// Where a client's code runs.
@@ -100,6 +103,7 @@ impl ClientInner {
                 ttl_ms_max: limits.ttl_ms_max,
                 failovers: config.failovers,
                 request_timeout_ms: limits.request_timeout_ms,
+                connect_timeout_ms: limits.connect_timeout_ms,
                 // Tests of users look at endpoints in memory as soon as a lease is granted.
                 asks_all: config.is_in_memory(),
                 smoothing: config.smoothing,
@@ -134,8 +138,13 @@ impl ClientInner {
         let handle = |(server, session): (&Arc<dyn Endpoint>, _)| EndpointHandle {
             server: Arc::clone(server),
             session,
+            eviction: Arc::default(),
         };
-        let handles = endpoints.iter().zip(receivers).map(handle).collect();
+        let handles: Vec<_> = endpoints.iter().zip(receivers).map(handle).collect();
+        for EndpointHandle { server, session, eviction } in handles.iter().filter(|_| !config.is_quiet) {
+            let (server, timeout_ms) = (Arc::downgrade(server), limits.request_timeout_ms);
+            runtimes.tasks.spawn(eviction::check(server, session.clone(), timeout_ms, Arc::clone(eviction)));
+        }
         let figures = Arc::new(Figures::new(endpoints.len()));
         let observer = ObserverQueue::start(observer, clock, &runtimes.callbacks);
         let driver = {
@@ -237,7 +246,8 @@ impl ClientInner {
         name: &LeaseName,
     ) -> impl Stream<Item = (usize, Result<LockRecord, String>)> + use<> {
         let timeout_ms = self.limits.request_timeout_ms;
-        let connect_timeout = Duration::from_millis(self.limits.connect_timeout_ms.into());
+        let connect_timeout_ms = self.limits.connect_timeout_ms;
+        let connect_timeout = Duration::from_millis(connect_timeout_ms.into());
         let show = |(place, endpoint): (usize, &EndpointHandle)| {
             let (server, mut session) = (Arc::clone(&endpoint.server), endpoint.session.clone());
             let (clock, names) = (self.clock.clone(), [name.clone()]);
@@ -247,14 +257,28 @@ impl ClientInner {
                 let first_answer = session.wait_for(|state| !matches!(state, SessionState::Connecting));
                 drop(tokio::time::timeout(connect_timeout, first_answer).await);
                 let state = EndpointState::new(&session.borrow(), clock.now());
-                let votes = match state {
+                let mut votes = match state {
                     EndpointState::Ready => true,
                     EndpointState::Quarantined { .. } => false,
                     _ => return Err(state.to_string()),
                 };
-                let mut records = server.show(&names, timeout_ms).await.map_err(|error| error.to_string())?;
+                let connection = server.connection().borrow().clone();
+                let mut records = server.show(&names, timeout_ms).await;
+                if records.is_err() && *server.connection().borrow() != connection {
+                    // The connection has closed, perhaps because the server has restarted.
+                    let look = server
+                        .join(&JoinRequest::Look, connect_timeout_ms)
+                        .await
+                        .map_err(|error| error.to_string())?;
+                    votes &= look.voter.is_some() && look.quarantine.is_none();
+                    records = server.show(&names, timeout_ms).await;
+                }
+                let mut records = records.map_err(|error| error.to_string())?;
                 // An endpoint in quarantine may have forgotten the lock.
-                records.pop().filter(|record| votes || record.exists()).ok_or_else(|| state.to_string())
+                records
+                    .pop()
+                    .filter(|record| votes || record.exists())
+                    .ok_or_else(|| EndpointState::new(&session.borrow(), clock.now()).to_string())
             });
             reply.map(move |reply| (place, reply.unwrap_or_else(|error| Err(error.to_string()))))
         };
@@ -319,6 +343,14 @@ impl ClientInner {
     pub(crate) fn needs_operator(&self) -> bool {
         let others = self.endpoints.iter().filter(|endpoint| !endpoint.session.borrow().needs_operator());
         !self.is_forked() && others.count() < self.majority()
+    }
+
+    pub(crate) fn is_denied(&self) -> bool {
+        !self.is_forked() && self.figures.is_denied.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn eviction_warnings(&self) -> Vec<String> {
+        self.endpoints.iter().filter_map(|endpoint| endpoint.eviction.get().cloned()).collect()
     }
 
     /// The endpoints in certain states, with their states as reasons.

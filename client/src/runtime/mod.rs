@@ -6,7 +6,7 @@
 //! * `watchdog`: notifies holders if a driver is blocked. `exit`: completes releases when the process exits.
 //! * `reports`: passes events on to `metrics`, to the log and to the [`Observer`](crate::Observer)
 //!   (`observer_queue`). `acquisition`: reports a caller's whole wait. `descriptions`: tells the endpoints who
-//!   this client is.
+//!   this client is. `eviction`: warns of servers that are caches.
 //!
 //! The client's thread also acquires free locks, although the caller's task could. The caller's runtime may block
 //! before it writes a request. An undo would find no lock, and the late request would then hold the lock for a
@@ -15,6 +15,7 @@
 pub(crate) mod acquisition;
 mod descriptions;
 mod driver;
+mod eviction;
 mod exit;
 pub(crate) mod inbox;
 pub(crate) mod inner;

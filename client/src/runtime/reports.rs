@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use leasehold_proto::engine::{AttemptSummary, Engine, LeaseId, LeaseStatus};
@@ -188,9 +189,8 @@ impl Reports {
         let after_deadline = Duration::from_nanos(now.ns_since(deadline));
         let name = || lease.name.to_string();
         self.observer.send(|| Report::Loss(LossReport { name: name(), reason, after_deadline }));
-        if first_reason == LossReason::Expired && lease.read(|view| view.status.is_backlogged) {
-            log!(warn, self, lease, reason = loss_text::BACKLOG, "lease lost");
-        } else if first_reason == LossReason::Expired && after_deadline >= PAUSED {
+        let (cause, is_backlogged) = lease.read(|view| (view.expiry_cause(), view.status.is_backlogged));
+        if first_reason == LossReason::Expired && !is_backlogged && after_deadline >= PAUSED {
             log!(
                 warn,
                 self,
@@ -200,7 +200,7 @@ impl Reports {
                 "lease lost"
             );
         } else {
-            log!(warn, self, lease, reason = %first_reason, "lease lost");
+            log!(warn, self, lease, reason = %loss_text::describe(first_reason, cause.as_deref()), "lease lost");
         }
     }
 
@@ -228,6 +228,10 @@ impl Reports {
         self.short.remove(&lease.id);
         let end = lease.read(View::ends_at);
         self.figures.count_end(reason, end.ns_since(lease.since()));
+    }
+
+    pub(crate) fn copy_denial(&self, engine: &Engine) {
+        self.figures.is_denied.store(engine.is_denied(), Ordering::Relaxed);
     }
 
     /// Copies the engine's counts, and those of leases in danger, to the metrics.

@@ -9,6 +9,7 @@ use leasehold_proto::{EndpointSet, FencingToken, LeaseName, LossReason, Moment};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::loss_text;
 use crate::system::sync::lock;
 
 /// How long after the client's thread the watchdog notifies a holder. This is less than the head start of the
@@ -48,6 +49,8 @@ pub(crate) struct View {
     ended: Option<Moment>,
     /// The operator's reason, if the lease was revoked.
     pub(crate) revocation: Option<Arc<str>>,
+    /// Why the endpoints do not confirm the current renewal, if they have said so.
+    outage: Option<Arc<str>>,
     /// When the last confirmed renewal round began, and the last failed one.
     renewed: Option<Moment>,
     failed: Option<Moment>,
@@ -77,6 +80,11 @@ impl View {
         self.ended.unwrap_or(self.status.notice_at)
     }
 
+    /// Why the lease has expired, or is about to, if the client knows.
+    pub(crate) fn expiry_cause(&self) -> Option<Arc<str>> {
+        loss_text::own_cause(&self.status).map(Arc::from).or_else(|| self.outage.clone())
+    }
+
     fn end(&mut self, now: Moment, reason: LossReason) -> LossReason {
         if self.loss.is_none() {
             self.ended = Some(self.status.notice_at.min(now));
@@ -96,6 +104,7 @@ impl SharedLease {
             expiry: LossReason::Expired,
             degraded: false,
             is_backlogged: false,
+            awaits_holder: None,
             voters: EndpointSet::EMPTY,
             short_of: EndpointSet::EMPTY,
         };
@@ -106,6 +115,7 @@ impl SharedLease {
             loss: None,
             ended: None,
             revocation: None,
+            outage: None,
             renewed: None,
             failed: None,
             is_warned: false,
@@ -226,6 +236,7 @@ impl SharedLease {
             if is_confirmed {
                 view.renewed = Some(t0);
                 self.renewals.store(self.generation().saturating_add(1), Ordering::Relaxed);
+                view.outage = None;
                 view.is_warned = false;
                 view.has_reported = false;
             } else {
@@ -233,6 +244,11 @@ impl SharedLease {
             }
         }
         self.changed.notify_waiters();
+    }
+
+    /// Records why the endpoints do not confirm the current renewal.
+    pub(crate) fn note_outage(&self, cause: Arc<str>) {
+        lock(&self.view).outage = Some(cause);
     }
 
     /// Warns the holder that the deadline is near.

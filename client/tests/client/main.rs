@@ -52,6 +52,7 @@ mod connections {
     mod addresses;
     mod connecting;
     mod connects_given_up;
+    mod first_calls;
     mod idle_connections;
     #[cfg(target_os = "linux")]
     mod late_requests;
@@ -70,6 +71,7 @@ mod settings {
     mod deserialized;
     mod env_files;
     mod invalid;
+    mod redis_py_urls;
 }
 
 /// Servers and holders that fail.

@@ -30,6 +30,8 @@ pub(super) struct Acquisition {
     pub(super) attempt: Option<u64>,
     /// When and why the last attempt failed.
     pub(super) failed: Option<Box<(Moment, Refusal)>>,
+    /// Whether it has had its one further attempt after a closed connection.
+    pub(super) has_repeated: bool,
     pub(super) timer: Option<Moment>,
 }
 
@@ -55,6 +57,7 @@ impl Engine {
             waiting: None,
             attempt: None,
             failed: None,
+            has_repeated: false,
             timer: None,
         };
         self.acquisitions.insert(id, acquisition);
@@ -194,6 +197,7 @@ impl Engine {
                 let cut = attempt.machine.is_voting().then_some(give_up);
                 [attempt.machine.poll_timeout(), cut].into_iter().flatten().min()
             }
+            _ if self.dials.callers.contains(&id) => None,
             _ if self.held_back.contains(&id) => Some(give_up.max(acquisition.answers_until)),
             _ => {
                 let waiting = acquisition.waiting.as_ref().filter(|_| self.may_ask(id));
@@ -225,6 +229,7 @@ impl Engine {
     pub(super) fn end_acquisition(&mut self, now: Moment, id: LeaseId) -> Option<Acquisition> {
         let mut acquisition = self.acquisitions.remove(&id).expected()?;
         self.held_back.remove(&id);
+        self.dials.callers.remove(&id);
         self.timers.set(Timer::Acquisition(id), &mut acquisition.timer, None);
         let name = &acquisition.terms.name;
         if let Some(queue) = self.queues.get_mut(name)

@@ -37,6 +37,10 @@ pub(super) struct ActiveAttempt {
 
 impl Engine {
     pub(super) fn begin_attempt(&mut self, now: Moment, id: LeaseId, wall_us: u64) {
+        if self.needs_dials_until(now).is_some() {
+            self.dials.callers.insert(id);
+            return;
+        }
         let longest_ms = self.ttl_ms_longest();
         let number = self.next_random();
         let heard = self.heard;
@@ -111,7 +115,8 @@ impl Engine {
         let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         self.held_back.insert(id);
         // The endpoints are busy, not down, so give them the full timeout.
-        acquisition.answers_until = acquisition.began.plus_ms(self.params.request_timeout_ms.into());
+        let since = acquisition.began.max(self.dials.waited_until);
+        acquisition.answers_until = since.plus_ms(self.params.request_timeout_ms.into());
     }
 
     /// Starts attempts for waiting callers, up to the limit. Refuses callers that would give up before
@@ -283,7 +288,8 @@ impl Engine {
         let failure = attempt.machine.classify();
         let waits = self.acquisitions.get(&id).is_some_and(|acquisition| acquisition.give_up() > now);
         // In an overload, callers that are held back have the next turn.
-        let is_replaced = waits && self.may_begin() && self.held_back.is_empty();
+        let is_replaced =
+            waits && self.may_begin() && self.held_back.is_empty() && self.needs_dials_until(now).is_none();
         if is_replaced {
             self.report_attempt(now, number, Some(failure));
             if let Some(waiting) = self.waiting(id) {
@@ -309,6 +315,7 @@ impl Engine {
             let is_timed_out = attempt.machine.is_timed_out();
             replies = self.explained(ReplyTo::Attempt(number), replies, asked, is_timed_out);
         }
+        let has_met_dial = failure == AttemptFailure::NoQuorum && self.has_met_dial(now, asked, &replies);
         let refusal = if failure == AttemptFailure::NoQuorum && self.was_too_busy(&replies) {
             Refusal::Overloaded
         } else {
@@ -320,8 +327,10 @@ impl Engine {
         }
         let Some(acquisition) = self.acquisitions.get_mut(&id).expected() else { return };
         acquisition.attempt = None;
-        if failure == AttemptFailure::NoQuorum && asked < self.resumed_at {
-            // Replies may be late only because this process was paused.
+        // Replies may be late only because this process was paused.
+        let was_paused = failure == AttemptFailure::NoQuorum && asked < self.resumed_at;
+        if was_paused || has_met_dial && !std::mem::replace(&mut acquisition.has_repeated, true) {
+            // The failed attempt's release is queued already, and no acquisition overtakes it.
             let wall_us = self.next_wall_us(now);
             self.begin_attempt(now, id, wall_us);
             self.forget_attempt(number);

@@ -109,6 +109,7 @@ impl ActiveLease {
             expiry: self.machine.expiry(),
             degraded: self.machine.is_degraded(),
             is_backlogged: self.machine.is_backlogged(),
+            awaits_holder: self.machine.awaits_holder(),
             voters: self.machine.voters(),
             short_of: self.machine.short_of(),
         }
@@ -323,12 +324,21 @@ impl Engine {
     /// Asks every endpoint one question.
     fn validate(&mut self, now: Moment, lane: Lane, subject: &Subject, id: ValidationId, question: Question) {
         let timeout_ms = subject.timeout_ms.saturating_mul(2);
-        let mut machine = Validation::new(self.quorum(), now, timeout_ms, question);
+        let sent_by = self.needs_dials_until(now).unwrap_or(now);
+        let mut machine = Validation::new(self.quorum(), sent_by, timeout_ms, question);
         if let Some(request) = machine.poll_request() {
-            self.send(now, ReplyTo::Validation(id), lane, subject, request);
+            self.send(sent_by, ReplyTo::Validation(id), lane, subject, request);
         }
         self.validations.insert(id, PendingValidation { machine, timer: None });
         self.settle_validation(id);
+    }
+
+    pub(super) fn extend_validation(&mut self, id: ValidationId, until: Moment) {
+        // A majority may have decided it.
+        if let Some(pending) = self.validations.get_mut(&id) {
+            pending.machine.extend(until);
+            self.settle_validation(id);
+        }
     }
 
     pub(super) fn handle_validation_timeout(&mut self, now: Moment, id: ValidationId) {

@@ -103,6 +103,8 @@ pub(super) struct Link {
     pub(super) flights: VecDeque<Flight>,
     /// The pending request to join, and when it was sent.
     pub(super) join: Option<(CallId, Moment)>,
+    /// When an [awaited dial](super::dials) is given up, or when it succeeded. The origin of time if it failed.
+    pub(super) dial_ends: Moment,
     /// The last clock alarm that was handled.
     pub(super) alarm: u64,
     /// When the last batch was sent.
@@ -121,18 +123,21 @@ pub(super) struct Link {
     pub(super) silence: Silence,
     /// Whether the endpoint refused the last request for a lock, as it does while its memory or its disk is full.
     pub(super) is_refusing: bool,
+    /// Whether it did so because this user lacks a right that the admission does not need.
+    pub(super) lacks_right: bool,
     /// The session state that was last reported.
     pub(super) published: Option<SessionState>,
 }
 
 impl Link {
-    pub(super) fn new(id: EndpointId) -> Self {
+    pub(super) fn new(id: EndpointId, dial_ends: Moment) -> Self {
         Self {
             id,
             session: Session::new(id),
             queue: RequestQueue::default(),
             flights: VecDeque::new(),
             join: None,
+            dial_ends,
             alarm: 0,
             sent_at: Moment::default(),
             round_trip: RoundTrip::default(),
@@ -143,6 +148,7 @@ impl Link {
             doubted_at: Moment::default(),
             silence: Silence::Over,
             is_refusing: false,
+            lacks_right: false,
             published: None,
         }
     }

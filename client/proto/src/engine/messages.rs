@@ -29,6 +29,8 @@ pub struct EngineParams {
     pub failovers: bool,
     /// How long to wait for an endpoint's reply before its vote counts as unknown.
     pub request_timeout_ms: u32,
+    /// How long callers wait for a first dial, even if their own wait is shorter.
+    pub connect_timeout_ms: u32,
     /// Whether to ask all endpoints for a lease at once, rather than a majority first.
     pub asks_all: bool,
     /// How renewals that are due together are spread out.
@@ -204,6 +206,8 @@ pub struct LeaseStatus {
     pub degraded: bool,
     /// Whether the deadline is near, and the renewal has waited in this client's own queues while a majority answered.
     pub is_backlogged: bool,
+    /// The lease's setting, if no renewal will start unless the holder asks for one, or reports progress.
+    pub awaits_holder: Option<Renewal>,
     /// The endpoints that hold the lease, as far as the client knows.
     pub voters: EndpointSet,
     /// The endpoints that vote, but have refused the lock for more than one renewal.
@@ -345,6 +349,11 @@ impl SessionState {
             Self::Blocked(error) => !error.is_passing(),
             Self::Connecting | Self::Member { .. } | Self::Unreachable(_) => false,
         }
+    }
+
+    /// Whether the endpoint refuses this client's password, rights, certificate or database.
+    pub(super) const fn is_denied(&self) -> bool {
+        matches!(self, Self::Unreachable(trouble) | Self::Refused(trouble) if trouble.kind.is_denial())
     }
 
     /// Whether the endpoint cannot vote until somebody changes it, or this client's settings.

@@ -30,6 +30,7 @@
 //! | timeouts | Each request has its own timeout, after which its vote counts as unknown. | `traffic.rs` |
 //! | overload | At most 4,096 attempts run at once, and fewer if the links are full or attempts time out. The client queues the other callers, and serves the oldest and the newest by turns. This limit never holds a renewal or release back. | `congestion.rs` |
 //! | cancellation | The client undoes a dropped acquisition, and releases a granted lease that its caller never picks up. | `leases.rs` |
+//! | connecting | Callers wait for the first dial, and for the first after a working connection has closed, for the connect timeout at most. A caller whose connection closes makes one more attempt. | `dials.rs` |
 //! | silence | The client dials beside a silent connection once a call has timed out, or a renewal has waited for a third of its lease's remaining time. Whichever connection answers first stays. | `silence.rs` |
 //!
 //! # Layout
@@ -38,6 +39,7 @@
 //! * `acquisition`: callers that want a lease. `attempts`: the requests for them. `wait_queue`: callers that
 //!   wait for the same name.
 //! * `choice`: which endpoints an attempt asks first. `congestion`: the limit on concurrent attempts.
+//!   `dials`: callers that wait for a connection.
 //! * `leases`: held leases and validations. `renewals`: when their renewals start.
 //! * `link`: an endpoint's batches in flight. `request_queue`: the order of its requests. `round_trip`: how long its
 //!   replies take. `session`: whether the endpoint may be asked. `silence`: when it is dialled again.
@@ -50,6 +52,7 @@ mod acquisition;
 mod attempts;
 mod choice;
 mod congestion;
+mod dials;
 mod expected;
 mod leases;
 mod link;
@@ -70,6 +73,7 @@ use self::acquisition::Acquisition;
 use self::attempts::{ANSWER_NS_MIN, ActiveAttempt};
 pub use self::choice::Patience;
 use self::congestion::Congestion;
+use self::dials::Dials;
 use self::leases::{ActiveLease, PendingValidation};
 use self::link::{Delivery, Link};
 pub use self::messages::{
@@ -120,6 +124,7 @@ pub struct Engine {
     queues: BTreeMap<LeaseName, BTreeSet<(u64, LeaseId)>>,
     patience: Patience,
     congestion: Congestion,
+    dials: Dials,
     /// Callers waiting for an attempt, because the limit is reached.
     held_back: BTreeSet<LeaseId>,
     /// Whether the client listens for hand-overs. It starts when it first finds a lock held, so others pay
@@ -155,8 +160,9 @@ impl Engine {
     pub fn new(now: Moment, wall_us: u64, params: EngineParams) -> Self {
         let endpoints = params.endpoints.clone();
         let quorum = Quorum::of(endpoints.len(), endpoints.len());
+        let dial_ends = now.plus_ms(params.connect_timeout_ms.into());
         Self {
-            links: quorum.ids().map(Link::new).collect(),
+            links: quorum.ids().map(|id| Link::new(id, dial_ends)).collect(),
             membership: Membership::new(endpoints, params.ttl_ms_max).for_failovers(params.failovers),
             clock_alarm: ClockAlarm::default(),
             params,
@@ -173,6 +179,7 @@ impl Engine {
             queues: BTreeMap::new(),
             patience: Patience::default(),
             congestion: Congestion::new(),
+            dials: Dials::new(quorum.all()),
             held_back: BTreeSet::new(),
             is_listening: false,
             heard: EndpointSet::EMPTY,
@@ -259,6 +266,16 @@ impl Engine {
         }
         let quorum = self.quorum();
         if members >= quorum.majority() { Some(true) } else { (refused > quorum.spare()).then_some(false) }
+    }
+
+    /// Whether so many endpoints refuse this client's password, rights, certificate or database that no majority is left.
+    #[must_use]
+    pub fn is_denied(&self) -> bool {
+        let is_denied = |link: &&Link| {
+            link.lacks_right && link.session.is_up()
+                || link.published.as_ref().is_some_and(SessionState::is_denied)
+        };
+        self.links.iter().filter(is_denied).count() > self.quorum().spare() as usize
     }
 
     /// Whether there is no acquisition, no held lease, and no request that is queued or in flight. Releases kept for an
@@ -380,10 +397,17 @@ impl Engine {
     pub fn poll_timeout(&self) -> Option<Moment> {
         let links = self.links.iter().filter_map(Link::poll_timeout).min();
         let idle = self.links.iter().filter_map(|link| self.idle_check_at(link)).min();
-        [self.timers.next(), self.limiter.poll_timeout(), links, self.next_urgent_at(), idle]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.timers.next(),
+            self.limiter.poll_timeout(),
+            links,
+            self.next_urgent_at(),
+            idle,
+            self.dial_timeout(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Notes a pause of this process, which a late timer shows. Endpoints had no time to answer meanwhile. A timer that

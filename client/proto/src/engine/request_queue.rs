@@ -52,7 +52,7 @@ pub(super) struct QueuedRequest {
     pub(super) timeout_ms: u32,
     /// The request must be sent before this moment. Later its lock has expired anyway.
     pub(super) expires: Moment,
-    /// How many times it was sent, but did not run.
+    /// How many times it was sent in vain.
     pub(super) refusals: u8,
     /// How many requests were queued before it.
     pub(super) number: u64,

@@ -101,6 +101,13 @@ impl Session {
         matches!(self.connection, Connection::Down(_))
     }
 
+    /// Whether the last dial has failed, or the client knows why the endpoint is not admitted over its connection.
+    pub(super) fn has_failed(&self) -> bool {
+        let is_blocked =
+            matches!(&self.next_step, NextStep::Blocked(_, error) if *error != MembershipError::Unknown);
+        self.is_down() || self.is_up() && (self.failure.is_some() || is_blocked)
+    }
+
     /// Whether the endpoint cannot be reached, or did not answer the last batch.
     pub(super) const fn is_silent(&self) -> bool {
         self.is_down() || self.unanswered.is_some()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::link::{Delivery, Flight, Link};
-use super::messages::{Answer, Ask, Call, CallId, Event, SessionState};
+use super::messages::{Answer, Ask, Call, CallId, Event, SessionState, ValidationId};
 use super::request_queue::{Displaced, Lane, QueuedRequest, ReplyTo};
 use super::session::{Readiness, Verdict};
 use super::{Engine, Subject};
@@ -89,6 +89,7 @@ impl Engine {
                 self.resume_waiters(now);
             }
             self.start_renewals(now);
+            self.settle_dials(now);
             self.admit_attempts(now);
             if self.deliveries.is_empty() {
                 self.publish_silences(now, false);
@@ -269,10 +270,13 @@ impl Engine {
     /// Passes an endpoint's reply on. A release that it has refused is kept too.
     fn deliver(&mut self, now: Moment, endpoint: EndpointId, request: QueuedRequest, reply: Reply) {
         let (action, is_refused) = (request.operation.action, matches!(reply, Reply::Refused(_)));
+        let lacks_right =
+            matches!(&reply, Reply::Refused(text) if CallError::refusal(text).trouble().kind.is_denial());
         self.deliveries.push_back(request.answer(endpoint, reply));
         let link = &mut self.links[endpoint.index()];
         if action.may_take_lock() {
             link.is_refusing = is_refused;
+            link.lacks_right = lacks_right;
         } else if action == Action::Release && is_refused {
             link.keep_refused(now, request);
         }
@@ -284,6 +288,7 @@ impl Engine {
     }
 
     pub(super) fn connect(&mut self, now: Moment, endpoint: EndpointId, connection: Connection) {
+        self.note_closing(now, endpoint, &connection);
         let link = &mut self.links[endpoint.index()];
         if link.session.handle_connection(now, connection, &mut self.membership) {
             link.handle_new_connection();
@@ -393,15 +398,32 @@ impl Engine {
                 if is_current && is_unknown {
                     link.handle_silence(flight.sent);
                 }
+                let dial_ends = link.dial_ends;
                 for request in flight.requests {
-                    if is_unknown {
-                        self.give_up(now, endpoint, request, reply.clone());
-                    } else {
-                        self.deliver(now, endpoint, request, reply.clone());
+                    match request.reply_to {
+                        _ if !is_unknown => self.deliver(now, endpoint, request, reply.clone()),
+                        ReplyTo::Validation(id) if dial_ends > now && request.refusals == 0 => {
+                            self.ask_again(endpoint, id, request, dial_ends);
+                        }
+                        _ => self.give_up(now, endpoint, request, reply.clone()),
                     }
                 }
             }
         }
+    }
+
+    /// Repeats a question whose connection has closed, over the next one. It takes no lock, so it may run twice.
+    fn ask_again(
+        &mut self,
+        endpoint: EndpointId,
+        id: ValidationId,
+        request: QueuedRequest,
+        dial_ends: Moment,
+    ) {
+        self.extend_validation(id, dial_ends.plus_ms(request.timeout_ms.into()));
+        let request = QueuedRequest { refusals: 1, expires: dial_ends, ..request };
+        let displaced = self.links[endpoint.index()].queue.put_back(request);
+        self.answer_displaced(endpoint, displaced);
     }
 
     /// Handles a batch that did not run, because the endpoint's voter text had changed, or it had no function

@@ -80,9 +80,7 @@ pub enum LossReason {
 impl fmt::Display for LossReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Expired => {
-                "no majority confirmed a renewal before the deadline (this process or the endpoints were paused, slow or cut off)"
-            }
+            Self::Expired => "no majority confirmed a renewal before the deadline",
             Self::Taken => "too many endpoints hold another lock, or a key that is not a lock",
             Self::HeldTooLong => "it reached its maximum hold time",
             Self::ClockSuspect => "this machine's clock stopped or jumped",

@@ -180,6 +180,12 @@ impl HeldLease {
         self.is_backlogged
     }
 
+    /// The lease's setting, if no renewal is under way, and none will start unless the holder acts.
+    #[must_use]
+    pub fn awaits_holder(&self) -> Option<Renewal> {
+        self.renewal.awaits_holder().filter(|_| self.unconfirmed_since.is_none() && !self.degraded)
+    }
+
     /// What the lease will ask of the token bucket. `None` if it is over, or is only renewed by hand.
     #[must_use]
     pub fn demand(&self) -> Option<Demand> {

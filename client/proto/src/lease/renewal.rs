@@ -213,12 +213,17 @@ impl RenewalTimer {
 
     /// Whether the lease may be renewed in the background at `at`.
     fn allows_renewal(&self, at: Moment) -> bool {
+        !self.is_over(at) && self.awaits_holder().is_none()
+    }
+
+    /// The setting, if it leaves the next renewal to the holder.
+    pub(super) fn awaits_holder(&self) -> Option<Renewal> {
         let by_itself = match self.renewal {
             Renewal::Auto => true,
             Renewal::Manual => false,
             Renewal::OnHeartbeat => self.has_worked,
         };
         // A lease that was handed over is extended to its full TTL once, whatever the setting.
-        !self.is_over(at) && (by_itself || self.is_provisional)
+        (!by_itself && !self.is_provisional).then_some(self.renewal)
     }
 }

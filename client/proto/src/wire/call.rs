@@ -104,6 +104,18 @@ impl CallError {
             "ERR" if words.starts_with("Library ") && words.ends_with(" already exists") => {
                 return Some(Self::Refused(Trouble::from(text).of_kind(Kind::LibraryExists)));
             }
+            "ERR" if words.starts_with("AUTH <password> called without") => {
+                let advice = "leave this client's password out, or name its user too";
+                let trouble = Trouble::new("its default user has no password", advice);
+                return Some(Self::Refused(trouble.of_kind(Kind::Login)));
+            }
+            "ERR"
+                if words.starts_with("DB index is out of range")
+                    || words.starts_with("SELECT is not allowed") =>
+            {
+                let advice = "correct the database number in its URL; every server has number 0";
+                return Some(Self::Refused(Trouble::new(text, advice).of_kind(Kind::Database)));
+            }
             "ERR" if words.starts_with("max number of clients") => {
                 "find out who keeps connections to it open, or raise its maxclients"
             }

@@ -8,7 +8,7 @@ mod histogram;
 mod text;
 mod view;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use leasehold_proto::engine::Refusal;
 use leasehold_proto::{AttemptFailure, Engine, LossReason};
@@ -91,6 +91,8 @@ pub(crate) struct Figures {
     waiters: AtomicU64,
     renewals_due: AtomicU64,
     majority: AtomicU64,
+    /// Whether refused passwords, rights, certificates or databases leave no majority.
+    pub(super) is_denied: AtomicBool,
 }
 
 fn add(counter: &AtomicU64) {
@@ -119,6 +121,7 @@ impl Figures {
             renewal_ns: times(),
             renewal_slack: Histogram::new(&RATIO_BOUNDS, 1e3),
             request_ns: (0..endpoints).map(|_| times()).collect(),
+            is_denied: AtomicBool::default(),
             held: AtomicU64::default(),
             degraded: AtomicU64::default(),
             short: AtomicU64::default(),

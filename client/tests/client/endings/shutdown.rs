@@ -139,3 +139,14 @@ async fn a_client_that_is_kept_can_disconnect() {
     assert!(matches!(client.lease("other").acquire().await, Err(AcquireError::Shutdown)));
     assert_eq!(common::soon("the loss", lease.lost()).await, LossReason::Expired);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endless_drain_that_is_given_up_leaves_leases_to_their_holders() {
+    let (servers, client) = common::connected().await;
+    let lease = client.lease("job").ttl(SHORT).acquire().await.unwrap();
+    tokio::time::timeout(DRAIN, client.shutdown(Duration::MAX)).await.unwrap_err();
+    assert!(matches!(client.lease("other").acquire().await, Err(AcquireError::Shutdown)));
+    common::eventually("it has outlasted its TTL", || lease.generation() >= 3).await;
+    lease.release().await.unwrap();
+    common::eventually("it is free", || common::no_locks(servers.servers())).await;
+}

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
-use leasehold::{Client, ConnectError};
+use leasehold::{Client, ConnectError, LossReason, Renewal};
 use leasehold_test_servers::{Server, ServerOptions};
 
 use crate::common;
@@ -30,13 +30,36 @@ async fn the_endpoints_that_failed_come_first_and_share_their_reason() {
     }
 }
 
+fn evict(server: &MemoryServer) {
+    server.set("page", "text", None);
+    server.evict("page");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_lease_names_its_cause_even_when_that_has_passed() {
+    let cases: [(_, fn(&MemoryServer), _); 5] = [
+        (Renewal::OnHeartbeat, |_| {}, "did not call heartbeat()"),
+        (Renewal::Manual, |_| {}, "did not call renew()"),
+        (Renewal::Auto, evict, "keys were evicted"),
+        (Renewal::Auto, MemoryServer::flush, "its data was deleted"),
+        (Renewal::OnHeartbeat, MemoryServer::disconnect, "paused, slow or cut off"),
+    ];
+    for (renewal, fault, cause) in cases {
+        let (endpoints, client) = in_memory().await;
+        let lease = client.lease("expiring").renewal(renewal).acquire().await.unwrap();
+        lease.heartbeat();
+        endpoints.servers()[1..].iter().for_each(fault);
+        assert_eq!((lease.explain_loss(), lease.lost().await), (None, LossReason::Expired));
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        for text in [lease.explain_loss().unwrap(), lease.release().await.unwrap_err().to_string()] {
+            assert!(text.contains(cause) && text.contains("paused") == cause.contains("paused"), "{text}");
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn each_new_quarantine_is_named_by_the_first_error() {
     let (endpoints, client) = in_memory().await;
-    let evict = |server: &MemoryServer| {
-        server.set("page", "text", None);
-        server.evict("page");
-    };
     let faults: [(fn(&MemoryServer), _); 3] = [
         (evict, "keys were evicted"),
         (MemoryServer::flush, "its data was deleted"),
@@ -52,6 +75,11 @@ async fn each_new_quarantine_is_named_by_the_first_error() {
         }
         let error = client.lease("job").try_acquire().await.unwrap_err().to_string();
         assert!(error.split("; ").next().unwrap().contains(reason), "{error}");
+        let is_eviction = reason.contains("evicted");
+        assert_eq!(
+            (error.contains("noeviction"), error.contains("fresh namespace")),
+            (is_eviction, !is_eviction)
+        );
     }
 }
 
@@ -82,5 +110,6 @@ async fn a_refused_password_needs_an_operator_and_a_missing_server_does_not_what
             || client.endpoints().iter().all(|status| status.state.to_string().starts_with("unreach"));
         common::eventually("each endpoint has given its reason", has_tried).await;
         assert_eq!(client.needs_operator(), needs_operator, "{client:?}");
+        assert_eq!(client.is_denied(), needs_operator, "{client:?}");
     }
 }

@@ -28,6 +28,7 @@ pub(super) fn run(bytes: &[u8]) {
         ttl_ms_max,
         request_timeout_ms,
         failovers: false,
+        connect_timeout_ms: 2_000,
         asks_all: false,
         smoothing: Smoothing::Full,
         client,

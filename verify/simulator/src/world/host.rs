@@ -132,6 +132,7 @@ fn new_engine(
         ttl_ms_max: host.ttl_ms_max.unwrap_or(plan.terms.ttl_ms_max),
         request_timeout_ms: plan.terms.request_timeout_ms,
         failovers: plan.failovers,
+        connect_timeout_ms: 2_000,
         asks_all: false,
         smoothing: Smoothing::Full,
         client,

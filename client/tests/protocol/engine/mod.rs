@@ -1,5 +1,7 @@
 //! Tests how the engine deals with endpoints that are down or hang while others answer.
 
+mod dials;
+
 use std::sync::Arc;
 
 use leasehold_proto::engine::{
@@ -60,6 +62,7 @@ impl World {
             ttl_ms_max: 30_000,
             request_timeout_ms,
             failovers: false,
+            connect_timeout_ms: 2_000,
             asks_all: false,
             smoothing: Smoothing::Full,
             client: ClientId::new(7),
@@ -362,6 +365,31 @@ fn a_burst_begins_with_two_batches_of_attempts() {
     calls.into_iter().for_each(|call| world.answer(call));
     world.serve();
     assert_eq!(world.events.iter().filter(|event| matches!(event, Event::Granted { .. })).count(), 1_000);
+}
+
+#[test]
+fn a_caller_gets_its_share_while_renewals_are_behind() {
+    let mut world = World::connected();
+    for number in 2..2_002 {
+        let terms = LeaseTerms { renewal: Renewal::Auto, ..terms(&format!("job:{number}"), 0) };
+        world.command(Command::Acquire(LeaseId(number), Box::new(terms)));
+    }
+    world.pass_ms(2_000, |_| false);
+    // After this pause, all renewals are overdue at once.
+    world.now = world.now.plus_ms(4_500);
+    world.engine.handle_timeout(world.now);
+    world.events.clear();
+    world.engine.handle_command(world.now, acquire());
+    // All links work at the same pace, so that none has room before the others.
+    for _ in 0..100 {
+        let calls: Vec<_> = std::iter::from_fn(|| world.engine.poll_call(world.now)).collect();
+        calls.into_iter().for_each(|call| world.answer(call));
+    }
+    world.serve();
+    let is_renewal = |event: &&Event| matches!(event, Event::Lease(_, LeaseEvent::Renewed { .. }));
+    let before = world.events.iter().take_while(|event| !matches!(event, Event::Granted { .. }));
+    assert!(before.filter(is_renewal).count() < 200);
+    assert_eq!(world.events.iter().filter(is_renewal).count(), 2_000);
 }
 
 #[test]

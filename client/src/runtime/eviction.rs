@@ -1,0 +1,30 @@
+//! Warns of a server that may evict keys. It votes until its memory is full, so no test shows the problem.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use leasehold_proto::engine::SessionState;
+use tokio::sync::watch;
+
+use crate::endpoint::{Endpoint, eviction_policy};
+use crate::status::STOP_EVICTING;
+
+/// Asks an endpoint once, when it is first admitted. Logs the warning, and keeps it in `warning`.
+pub(super) async fn check(
+    server: Weak<dyn Endpoint>,
+    mut session: watch::Receiver<SessionState>,
+    timeout_ms: u32,
+    warning: Arc<OnceLock<String>>,
+) -> Option<()> {
+    session.wait_for(|state| matches!(state, SessionState::Member { .. })).await.ok()?;
+    let server = server.upgrade()?;
+    let info = server.memory_info(timeout_ms).await?;
+    let (label, policy) = (server.label(), eviction_policy(&info)?);
+    let warning = warning.get_or_init(|| {
+        format!(
+            "{label}: it evicts keys when its memory is full (maxmemory-policy {policy}), and then grants no leases; \
+             {STOP_EVICTING}"
+        )
+    });
+    tracing::warn!("{warning}");
+    Some(())
+}
