@@ -503,7 +503,8 @@ impl fmt::Display for Causes<'_> {
         }
         // Endpoints that work come last, and before them those that may only be waiting for the others.
         groups.sort_by_key(|(reason, _)| {
-            ([GRANTED, HELD, NOT_AWAITED, READY].contains(reason), reason.starts_with(WAITING))
+            let is_waiting = reason.starts_with(WAITING) || reason.ends_with("it does not vote yet");
+            ([GRANTED, HELD, NOT_AWAITED, READY].contains(reason), is_waiting)
         });
         for (reason, endpoints) in &groups {
             write!(f, "{}: {reason}; ", endpoints.join(", "))?;
