@@ -153,13 +153,15 @@ impl OwnerId {
     /// The 32 hexadecimal digits stored in the lock's value.
     #[must_use]
     pub fn hex(self) -> [u8; 32] {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
+        // Without a table, the compiler converts all digits at once.
+        let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
+        let bytes = (u128::from(self.client.0) << 64 | u128::from(self.attempt)).to_be_bytes();
         let mut hex = [0; 32];
-        let bytes = self.client.0.to_be_bytes().into_iter().chain(self.attempt.to_be_bytes());
-        for (pair, byte) in hex.chunks_exact_mut(2).zip(bytes) {
-            pair[0] = DIGITS[usize::from(byte >> 4)];
-            pair[1] = DIGITS[usize::from(byte & 0xf)];
+        for (place, byte) in bytes.iter().enumerate() {
+            hex[2 * place] = byte >> 4;
+            hex[2 * place + 1] = byte & 0xf;
         }
+        hex.iter_mut().for_each(|nibble| *nibble = digit(*nibble));
         hex
     }
 }

@@ -170,6 +170,11 @@ impl<W: Copy + Ord> Limiter<W> {
         self.waiting.len() + self.overdue.len()
     }
 
+    /// Whether [`poll_ready`](Self::poll_ready) has nothing to do.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.waiting() == 0 && self.wake_at.is_none() && self.shortage.is_none() && self.gathering.is_none()
+    }
+
     /// The delays so far.
     #[must_use]
     pub const fn delays(&self) -> Delays {

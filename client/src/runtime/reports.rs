@@ -1,7 +1,7 @@
 //! Reports events to the client's metrics, to the user's observer, and to the log. The log comes last, because a logger
 //! of the crate `log` runs on this thread, and may block or panic.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -41,9 +41,9 @@ macro_rules! log {
 pub(crate) struct Reports {
     pub(crate) figures: Arc<Figures>,
     /// Leases that depend on grace locks.
-    degraded: HashSet<LeaseId>,
+    degraded: BTreeSet<LeaseId>,
     /// Leases that a voting endpoint keeps refusing.
-    short: HashSet<LeaseId>,
+    short: BTreeSet<LeaseId>,
     observer: ObserverQueue,
     /// This process, as `HOST:PROCESS`.
     node: String,
@@ -56,8 +56,8 @@ impl Reports {
     pub(crate) fn new(figures: Arc<Figures>, observer: ObserverQueue) -> Self {
         Self {
             figures,
-            degraded: HashSet::new(),
-            short: HashSet::new(),
+            degraded: BTreeSet::new(),
+            short: BTreeSet::new(),
             observer,
             node: identity::node(),
             logged_delays: Delays::default(),

@@ -123,6 +123,7 @@ impl Engine {
     }
 
     /// Whether to measure an endpoint again that attempts leave out as far away. One stall may have made it seem so.
+    #[inline]
     pub(super) fn doubts_distance(&self, now: Moment, link: &Link) -> bool {
         let is_stale = link.flights.is_empty() && link.unasked_ns(now) >= RECENT_NS;
         is_stale

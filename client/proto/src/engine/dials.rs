@@ -17,7 +17,7 @@ use crate::wire::operation::Reply;
 /// The awaited dials, and the callers that wait for them.
 #[derive(Debug)]
 pub(super) struct Dials {
-    awaited: EndpointSet,
+    pub(super) awaited: EndpointSet,
     pub(super) callers: BTreeSet<LeaseId>,
     /// When callers last stopped waiting.
     pub(super) waited_until: Moment,

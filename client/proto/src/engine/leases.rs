@@ -187,12 +187,15 @@ impl Engine {
 
     /// Carries out what a lease's state machine asks for.
     fn settle_lease(&mut self, now: Moment, id: LeaseId) {
-        let round_trip_ns = self.round_trip_ns();
-        let Some(held) = self.leases.get_mut(&id).expected() else { return };
+        let Some(mut held) = self.leases.get_mut(&id).expected() else { return };
         let mut is_over = false;
         while let Some(event) = held.machine.poll_event() {
             match event {
                 LeaseEvent::RenewalDue => {
+                    // Most leases end before their first renewal, and need not pay for this.
+                    let round_trip_ns = self.round_trip_ns();
+                    let Some(same) = self.leases.get_mut(&id).expected() else { return };
+                    held = same;
                     let mut turn = held.machine.turn(held.subject.round_ns(&self.rounds, round_trip_ns));
                     if self.params.smoothing != Smoothing::Full {
                         turn.latest = now;

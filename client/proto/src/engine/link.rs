@@ -9,6 +9,7 @@ use super::messages::{CallId, SessionState, Silence};
 use super::request_queue::{QueuedRequest, ReplyTo, RequestQueue};
 use super::round_trip::RoundTrip;
 use super::session::Session;
+use super::timers::earlier;
 use crate::quorum::EndpointId;
 use crate::time::{Moment, NS_PER_MS};
 use crate::wire::BATCH_LEN_MAX;
@@ -281,11 +282,12 @@ impl Link {
     }
 
     /// When the link needs attention without any input.
+    #[inline]
     pub(super) fn poll_timeout(&self) -> Option<Moment> {
         let ready_at = if self.is_silent() { Some(Moment::default()) } else { self.queue.ready_at() };
         let send_at =
             ready_at.filter(|_| self.session.is_open()).and_then(|at| Some(self.send_at()?.max(at)));
         let timed_out = self.flights.iter().filter_map(|flight| flight.timeout_at).min();
-        [self.session.poll_timeout(), send_at, timed_out].into_iter().flatten().min()
+        earlier(earlier(self.session.poll_timeout(), send_at), timed_out)
     }
 }

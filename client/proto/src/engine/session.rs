@@ -23,8 +23,8 @@ const JOIN_RETRY_MS: u64 = 250;
 pub(super) enum Readiness {
     /// Only this call.
     Join(JoinRequest),
-    /// Batches with this voter text.
-    Run(Arc<str>),
+    /// Batches, with the session's voter text.
+    Run,
     /// Nothing yet: the client is connecting, a call is pending, or clocks are being compared.
     Wait,
     /// Nothing until the client knows more, which asking this endpoint again would not tell.
@@ -176,9 +176,9 @@ impl Session {
             NextStep::Join(request) => Readiness::Join(request.clone()),
             NextStep::Blocked(_, MembershipError::Unknown) => Readiness::Undecided,
             NextStep::Blocked(_, error) => Readiness::Refuse(Reply::NotSent(error.to_string().into())),
-            NextStep::Votes(voter) => match membership.set().filter(|_| self.is_distrusted) {
+            NextStep::Votes(_) => match membership.set().filter(|_| self.is_distrusted) {
                 Some(record) => Readiness::Join(JoinRequest::Distrust { set: record.set }),
-                None => Readiness::Run(Arc::clone(voter)),
+                None => Readiness::Run,
             },
         }
     }

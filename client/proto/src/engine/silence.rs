@@ -40,6 +40,7 @@ impl Engine {
 
     /// When a silence gets worse without any input.
     pub(super) fn next_urgent_at(&self) -> Option<Moment> {
+        self.unconfirmed.first()?;
         let calm = self.links.iter().filter(|link| link.silence != Silence::Urgent);
         calm.filter_map(|link| self.urgent_at(link)).min()
     }

@@ -45,3 +45,11 @@ impl Timers {
         self.due.pop_first().map(|(_, timer)| timer)
     }
 }
+
+/// The earlier of two timeouts, either of which may not be set.
+pub(super) fn earlier(one: Option<Moment>, other: Option<Moment>) -> Option<Moment> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.min(other)),
+        _ => one.or(other),
+    }
+}

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::link::{Delivery, Flight, Link};
-use super::messages::{Answer, Ask, Call, CallId, Event, SessionState, ValidationId};
+use super::messages::{Answer, Ask, Call, CallId, Event, SessionState, Silence, ValidationId};
 use super::request_queue::{Displaced, Lane, QueuedRequest, ReplyTo};
 use super::session::{Readiness, Verdict};
 use super::{Engine, Subject};
@@ -66,19 +66,11 @@ impl Engine {
     /// Passes replies to their state machines, and handles what changes as a result.
     pub(super) fn settle(&mut self, now: Moment) {
         loop {
-            while let Some(Delivery { endpoint, reply_to, round, reply, is_last }) =
-                self.deliveries.pop_front()
-            {
-                match reply_to {
-                    ReplyTo::Attempt(number) => {
-                        self.reply_to_attempt(now, number, endpoint, round, reply);
-                        if is_last {
-                            self.end_attempt_request(number);
-                        }
-                    }
-                    ReplyTo::Lease(id) => self.reply_to_lease(now, id, endpoint, round, &reply),
-                    ReplyTo::Validation(id) => self.reply_to_validation(id, endpoint, reply),
-                }
+            if !self.deliveries.is_empty() {
+                self.pass_replies(now);
+            }
+            if self.is_calm() {
+                return;
             }
             self.compare_clocks(now);
             let responsive = self.responsive();
@@ -94,6 +86,37 @@ impl Engine {
             if self.deliveries.is_empty() {
                 self.publish_silences(now, false);
                 return;
+            }
+        }
+    }
+
+    /// Whether all endpoints keep answering, and nothing waits in this client. Only replies need settling then.
+    fn is_calm(&self) -> bool {
+        let is_well = |link: &Link| {
+            link.is_responsive()
+                && self.were_responsive.contains(link.id)
+                && link.silence == Silence::Over
+                && link.doubted_at <= link.answered_at()
+        };
+        self.limiter.is_idle()
+            && self.held_back.is_empty()
+            && self.dials.awaited.is_empty()
+            && self.links.iter().all(is_well)
+    }
+
+    // Apart, so that the many calls of `settle` without a reply stay cheap.
+    #[inline(never)]
+    fn pass_replies(&mut self, now: Moment) {
+        while let Some(Delivery { endpoint, reply_to, round, reply, is_last }) = self.deliveries.pop_front() {
+            match reply_to {
+                ReplyTo::Attempt(number) => {
+                    self.reply_to_attempt(now, number, endpoint, round, reply);
+                    if is_last {
+                        self.end_attempt_request(number);
+                    }
+                }
+                ReplyTo::Lease(id) => self.reply_to_lease(now, id, endpoint, round, &reply),
+                ReplyTo::Validation(id) => self.reply_to_validation(id, endpoint, reply),
             }
         }
     }
@@ -155,6 +178,11 @@ impl Engine {
     fn next_call_to(&mut self, now: Moment, place: usize) -> Option<Call> {
         let link = &mut self.links[place];
         let endpoint = link.id;
+        if link.session.is_open() && !link.session.has_failed() {
+            let link = &self.links[place];
+            let is_needed = link.queue.ready_at().is_some() || self.wants_probe(now, link);
+            return if is_needed { self.next_batch(now, place) } else { None };
+        }
         match link.session.next(now, &self.membership) {
             Readiness::Wait => None,
             Readiness::Undecided => {
@@ -180,19 +208,15 @@ impl Engine {
                 let timeout_ms = self.params.request_timeout_ms;
                 Some(Call { id, endpoint, epoch: link.session.epoch(), timeout_ms, ask: Ask::Join(request) })
             }
-            Readiness::Run(voter) => self.next_batch(now, place, voter),
+            Readiness::Run => self.next_batch(now, place),
         }
     }
 
-    fn next_batch(&mut self, now: Moment, place: usize, voter: Arc<str>) -> Option<Call> {
+    fn next_batch(&mut self, now: Moment, place: usize) -> Option<Call> {
         let alarm = self.clock_alarm.number();
         let link = &self.links[place];
         let endpoint = link.id;
-        // Silent and far endpoints are asked from time to time, and so are endpoints whose clock must be checked.
-        let wants_probe = link.alarm != alarm
-            || link.is_silent()
-            || self.doubts_distance(now, link)
-            || self.idle_check_at(link).is_some_and(|at| at <= now);
+        let wants_probe = self.wants_probe(now, link);
         if link.queue.ready_at().is_none_or(|at| at > now) && !wants_probe {
             return None;
         }
@@ -203,6 +227,7 @@ impl Engine {
             }
             return None;
         }
+        let voter = Arc::clone(link.session.voter()?);
         let len_max = if link.is_silent() { PROBE_LEN_MAX } else { BATCH_LEN_MAX };
         let mut requests = Vec::with_capacity(link.queue.len().min(len_max));
         while requests.len() < len_max
@@ -225,6 +250,15 @@ impl Engine {
         link.handle_sent(now, Flight::new(id, now, epoch, requests));
         let timeout_ms = self.params.request_timeout_ms;
         Some(Call { id, endpoint, epoch, timeout_ms, ask: Ask::Run { voter, operations } })
+    }
+
+    /// Silent and far endpoints are asked from time to time, and so are endpoints whose clock must be checked.
+    #[inline]
+    fn wants_probe(&self, now: Moment, link: &Link) -> bool {
+        link.alarm != self.clock_alarm.number()
+            || link.is_silent()
+            || self.doubts_distance(now, link)
+            || self.idle_check_at(link).is_some_and(|at| at <= now)
     }
 
     /// When to ask a member that nothing else asks. A failover may leave the connection open, and the replica answers
