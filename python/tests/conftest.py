@@ -40,8 +40,17 @@ class Server:
         self.url = f"unix://{self._path}"
         program = os.environ.get("LEASEHOLD_SERVER", "redis-server")
         arguments = ["--port", "0", "--unixsocket", str(self._path), "--save", "", "--logfile", "log", *options]
-        self._process = subprocess.Popen([program, *arguments], cwd=folder)
+        self._command = [program, *arguments]
+        self._start()
+
+    def _start(self) -> None:
+        self._process = subprocess.Popen(self._command, cwd=self._path.parent)
         eventually(self._path.exists)
+
+    def restart(self) -> None:
+        self._process.terminate()
+        self._process.wait()
+        self._start()
 
     def ask(self, command: str) -> str:
         with socket.socket(socket.AF_UNIX) as connection:
@@ -51,6 +60,14 @@ class Server:
 
     def pause(self) -> None:
         self._process.send_signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        self._process.send_signal(signal.SIGCONT)
+
+    def evict(self) -> None:
+        """Fills the memory, as a cache does."""
+        while "evicted_keys:0\r" in self.ask("INFO stats"):
+            self.ask(f"SET page:{time.monotonic_ns()} {'x' * 20_000} EX 86400")
 
     def kill(self) -> None:
         self._process.kill()

@@ -1,12 +1,13 @@
 """Errors begin with their cause, and their remedies are Python's."""
 
+import asyncio
 import re
 from pathlib import Path
 
 import pytest
-from conftest import PATIENCE_S, Server, Start, assert_free, eventually, free_port
+from conftest import PATIENCE_S, Launch, Server, Start, assert_free, eventually, finish, free_port
 
-from leasehold import Client, ConfigError, Error, NoQuorum
+from leasehold import Client, ConfigError, Error, Lost, NoQuorum
 
 
 def refusal(locks: Client, wait: float = 0, kind: type[Error] = NoQuorum, ttl: float | None = None) -> str:
@@ -57,10 +58,60 @@ def test_clearing_a_cache_stops_grants_only_in_its_database(start: Start) -> Non
 def test_the_first_error_after_an_eviction_names_it(start: Start, policy: str) -> None:
     server = start("--maxmemory", "4mb", "--maxmemory-policy", policy)
     locks = declared(server, database=1)
-    number = 0
-    while "evicted_keys:0\r" in server.ask("INFO stats"):
-        server.ask(f"SET page:{(number := number + 1)} {'x' * 20_000} EX 600")
-    assert "keys were evicted" in refusal(locks)
+    server.evict()
+    assert re.search("keys were evicted.*noeviction", refusal(locks))
+
+
+@pytest.mark.parametrize(
+    ("memory", "policy", "count"), [("4mb", "allkeys-lru", 1), ("4mb", "noeviction", 0), ("0", "allkeys-lru", 0)]
+)
+def test_a_cache_gets_one_warning_while_it_has_room(
+    start: Start, launch: Launch, memory: str, policy: str, count: int
+) -> None:
+    program = f"""
+        import logging, redis
+        logging.basicConfig(stream=sys.stdout)
+        url = {start("--maxmemory", memory, "--maxmemory-policy", policy).url!r}
+        locks = leasehold.Client(url, connect_timeout={PATIENCE_S}, request_timeout=4)
+        locks.declare_new()
+        for _ in range(2):
+            redis.from_url(url).client_kill_filter(_type="normal")
+            with locks.lease("job"):
+                pass
+        locks.shutdown()
+    """
+    assert ["noeviction" in line for line in finish(launch(program)).splitlines()] == [True] * count
+
+
+@pytest.mark.parametrize("failovers", [False, True])
+def test_declaring_servers_new_warns_of_nothing(launch: Launch, failovers: bool) -> None:
+    client = f"leasehold.Client(namespace='shop', connect_timeout={PATIENCE_S})"
+    assert finish(launch(f"{client}.declare_new(failovers={failovers}); locks.shutdown()")) == ""
+
+
+@pytest.mark.parametrize("cause", ["heartbeat()", "keys were evicted", "its data was deleted"])
+def test_a_loss_names_its_cause(start: Start, cause: str) -> None:
+    async def hold() -> None:
+        async with locks.lease("async", ttl=3, heartbeat=heartbeat):
+            if "evicted" in cause:
+                server.evict()
+            elif "deleted" in cause:
+                server.ask("FLUSHALL")
+            await asyncio.sleep(PATIENCE_S)
+
+    server = start("--maxmemory", "4mb", "--maxmemory-policy", "volatile-ttl")
+    locks, heartbeat = declared(server), "heartbeat" in cause
+    with pytest.raises(Lost) as ended, locks.lease("plain", ttl=3, heartbeat=heartbeat) as lease:
+        with pytest.raises(Lost) as cancelled:
+            asyncio.run(hold())
+        lease.wait_lost(PATIENCE_S)
+    for told in str(ended.value), str(cancelled.value):
+        assert cause in told and "paused" not in told
+
+
+def test_a_long_ttl_is_told_that_it_is_needless(locks: Client) -> None:
+    assert "is renewed" in refusal(locks, kind=ConfigError, ttl=300)
+    assert "is renewed" in refusal(Client(ttl=300), kind=ConfigError)
 
 
 def test_a_replica_names_what_allows_it(start: Start) -> None:

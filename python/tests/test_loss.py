@@ -48,10 +48,3 @@ def test_heartbeats_keep_a_lease_until_they_stop(locks: Client) -> None:
             lease.heartbeat()
             assert not lease.wait_lost(0.1)
         assert lease.wait_lost(PATIENCE_S)
-
-
-def test_a_shutdown_ends_held_leases_and_refuses_new_ones(locks: Client) -> None:
-    with locks.lease("job") as lease:
-        assert locks.shutdown(0) == ["job"] and not lease.is_valid()
-    with pytest.raises(Exception, match="shut down"), locks.lease("job"):
-        pass

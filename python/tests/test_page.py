@@ -31,12 +31,16 @@ class Database:
 
 
 @pytest.fixture
-def page(start: Start) -> dict[str, Any]:
+def server(start: Start) -> Server:
+    return start("--appendonly", "yes")
+
+
+@pytest.fixture
+def page(server: Server) -> dict[str, Any]:
     """The names that the page's code defines, after it has run."""
-    url = start().url
     names: dict[str, Any] = {}
     for code in re.findall(r"python -c '(.*)'", PAGE) + BLOCKS:
-        exec(code.replace("redis://localhost:6379", url), names)
+        exec(code.replace("redis://localhost:6379", server.url), names)
     return names
 
 
@@ -76,6 +80,32 @@ def test_the_fixture_works_under_pytest(launch: Launch, tmp_path: Path) -> None:
     file = tmp_path / "test_mine.py"
     file.write_text(f"import leasehold\nlocks = leasehold.Client('unix://{tmp_path}/absent')\n{BLOCKS[-1]}")
     assert "1 passed" in finish(launch(f"import pytest; sys.exit(pytest.main([{str(file)!r}]))"))
+
+
+def test_the_fixture_for_a_real_redis_works_under_pytest(server: Server, launch: Launch, tmp_path: Path) -> None:
+    file = tmp_path / "test_mine.py"
+    file.write_text(f"""
+import leasehold, redis
+locks = leasehold.Client({server.url!r}, connect_timeout={PATIENCE_S})
+{BLOCKS[-2]}
+@pytest.mark.parametrize("_", range(20))
+def test_job(_):
+    redis.from_url({server.url!r}).flushall()
+    with locks.lease("job"):
+        pass
+""")
+    assert "20 passed" in finish(launch(f"import pytest; sys.exit(pytest.main([{str(file)!r}]))"))
+
+
+def test_a_lone_nightly_job_runs_after_a_restart(
+    page: dict[str, Any], server: Server, capsys: pytest.CaptureFixture[str]
+) -> None:
+    page["locks"].shutdown()
+    server.restart()
+    for _ in range(2):
+        page["locks"] = Client(server.url)
+        page["nightly_report"]()
+    assert capsys.readouterr().out.count("writing the report") == 1
 
 
 def test_the_lock_of_redis_py_is_another_lock(locks: Client, servers: list[Server]) -> None:

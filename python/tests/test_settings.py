@@ -51,6 +51,7 @@ def test_a_wrong_url_is_named_without_its_password() -> None:
         ("redis://localhost?ssl_cert_reqs=none", "not for TLS"),
         ("rediss://localhost?ssl_cert_reqs=false", "required, optional or none"),
         ("rediss://localhost?ssl_cert_reqs=none&ssl_ca_certs=a.pem", "remove one"),
+        ("rediss://localhost?ssl_cert_reqs=required&ssl_cert_reqs=none", "repeated"),
         ("rediss://localhost?ssl_keyfile=a.key", "needs ssl_certfile"),
         ("redis://localhost?bd=1", '"bd" is not known'),
     ],
@@ -88,6 +89,17 @@ def test_the_url_of_django_names_the_database(start: Start, caplog: pytest.LogCa
     assert re.findall(r"db\d+", server.ask("INFO keyspace")) == ["db3"]
     with locks.lease("job"):
         assert_held(Client(server.url.replace("unix", "redis+socket", 1) + "?virtual_host=3", wait=5), "job")
+
+
+def test_a_url_means_what_it_means_to_redis_py_or_warns(start: Start, caplog: pytest.LogCaptureFixture) -> None:
+    port = free_port()
+    start("--bind", "127.0.0.1", "--port", str(port), "--requirepass", "a b&c")
+    url = f"redis://127.0.0.1:{port}/2/?password=a+b%26c&ssl_ca_certs="
+    Client(url, connect_timeout=PATIENCE_S).declare_new()
+    with redis.Redis.from_url(url) as theirs:
+        assert theirs.exists("lh:member")
+    assert_free(Client(f"{url}&db=1&db=2"), "job")
+    assert caplog.text.count("repeats the option db") == 1
 
 
 def test_a_socket_has_its_password_where_redis_py_puts_it(start: Start) -> None:

@@ -1,5 +1,6 @@
 """Certificates as people make them, and the options for them in URLs."""
 
+import math
 import subprocess
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -7,7 +8,7 @@ from typing import Any, NamedTuple
 import pytest
 from conftest import PATIENCE_S, Launch, Start, assert_free, eventually, finish, free_port
 
-from leasehold import Client, ConfigError, NoQuorum
+from leasehold import AccessDenied, Client, ConfigError
 
 
 class Encrypted(NamedTuple):
@@ -34,7 +35,7 @@ def assert_works(url: str | list[str], **settings: Any) -> None:  # noqa: ANN401
 
 
 def refusal(url: str | list[str], **settings: Any) -> str:  # noqa: ANN401
-    with pytest.raises(NoQuorum) as refused:
+    with pytest.raises(AccessDenied) as refused:
         Client(url, connect_timeout=PATIENCE_S, **settings).declare_new()
     return str(refused.value)
 
@@ -67,6 +68,32 @@ def test_an_unknown_root_names_both_ways_out(start: Start, tmp_path: Path) -> No
     server = encrypted(start, tmp_path, "-subj /CN=a -config /dev/null -addext subjectAltName=DNS:localhost")
     told = refusal(server.url, tls_ca=encrypted(start, tmp_path).certificate)
     assert "tls_ca" in told and "tls_insecure=True" in told
+
+
+@pytest.mark.parametrize("server", ["Server-only", "Generic-cert"])
+def test_certificates_as_in_the_tests_of_redis(start: Start, tmp_path: Path, server: str) -> None:
+    def openssl(arguments: str) -> None:
+        subprocess.run(["openssl", *arguments.split()], cwd=tmp_path, check=True, capture_output=True)
+
+    # Neither has a subjectAltName. Without extensions, OpenSSL before 3.2 writes version 1.
+    (tmp_path / "usage").write_text("keyUsage=digitalSignature,keyEncipherment")
+    openssl("req -x509 -newkey rsa:2048 -nodes -subj /CN=root -keyout root.key -out root")
+    for name, extensions in ("Server-only", "-extfile usage"), ("Generic-cert", ""):
+        openssl(f"req -new -newkey rsa:2048 -nodes -subj /CN={name} -keyout {name}.key -out request")
+        openssl(f"x509 -req -in request -CA root -CAkey root.key -CAcreateserial -out {name} {extensions}")
+    port, own, root = free_port(), tmp_path / server, tmp_path / "root"
+    files = ["--tls-cert-file", str(own), "--tls-key-file", f"{own}.key", "--tls-ca-cert-file", str(root)]
+    start("--bind", "127.0.0.1", "--tls-port", str(port), *files)
+    url = f"rediss://localhost:{port}"
+    identity: dict[str, Any] = {"tls_cert": tmp_path / "Generic-cert", "tls_key": tmp_path / "Generic-cert.key"}
+    remedy = "own certificate with the setting tls_ca, and its common name .* tls_server_name"
+    with pytest.raises(AccessDenied, match=remedy), Client(url, tls_ca=root, **identity).lease("job", wait=math.inf):
+        pass
+    assert_works(url, tls_ca=own, tls_server_name=server, **identity)
+    with pytest.raises(AccessDenied), Client(url, tls_ca=own, tls_server_name=server).lease("job", wait=math.inf):
+        pass
+    with pytest.raises(ConfigError, match="do not go together"):
+        Client(url, tls_ca=own, tls_cert=identity["tls_cert"], tls_key=f"{root}.key").is_ready()
 
 
 def test_not_verifying_warns_and_conflicts_with_roots(

@@ -4,9 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use leasehold::{ClientBuilder, Renewal, Settings, admin};
+use leasehold::admin::{self, AdminError};
+use leasehold::{ClientBuilder, Renewal, Settings, settings};
 use pyo3::prelude::*;
 
+use crate::access::Access;
+use crate::blocks::{Blocks, Thread};
 use crate::errors::{self, wrong_setting};
 use crate::lease::Lease;
 use crate::log;
@@ -22,12 +25,16 @@ pub(crate) struct Client {
     settings: Settings,
     /// These servers replace those of the settings.
     memory: Option<Memory>,
+    /// What `fresh_namespace` appends to the namespace.
+    suffix: Option<String>,
+    access: Arc<Access>,
     connected: Mutex<Local<Arc<Connected>>>,
 }
 
 /// The client of one process.
 struct Connected {
     client: leasehold::Client,
+    blocks: Blocks,
     is_probed: AtomicBool,
     is_shut_down: AtomicBool,
 }
@@ -58,7 +65,10 @@ impl Client {
             [] => ClientBuilder::from_env().and_then(|builder| self.settings.apply_to(builder)),
             _ => self.settings.builder(),
         };
-        builder.map_err(errors::of_settings)
+        let builder = builder.map_err(errors::of_settings)?;
+        let Some(suffix) = &self.suffix else { return Ok(builder) };
+        let namespace = settings::space(&builder).map_err(errors::of_settings)?.namespace;
+        Ok(builder.namespace(namespace + suffix))
     }
 
     fn connect(&self) -> PyResult<leasehold::Client> {
@@ -67,13 +77,34 @@ impl Client {
         self.builder()?.connect_lazy().map_err(errors::of_connecting)
     }
 
+    /// Runs an operator's command, over connections of its own.
+    fn administer<F>(&self, command: impl FnOnce(ClientBuilder) -> F) -> PyResult<Pending>
+    where
+        F: Future<Output = Result<(), AdminError>> + Send + 'static,
+    {
+        let (builder, access) = (self.builder()?, Arc::clone(&self.access));
+        let command = command(builder.clone());
+        Ok(Pending::new(async move {
+            if let Err(error) = command.await {
+                return Err(errors::of_admin(error, &builder).await);
+            }
+            access.note_success();
+            Ok(())
+        }))
+    }
+
     fn get(&self) -> PyResult<Arc<Connected>> {
         lock(&self.connected).get_or_make(|| {
             let client = self.connect()?;
             if let Some(memory) = &self.memory {
                 memory.add_client(&client)?;
             }
-            Ok(Arc::new(Connected { client, is_probed: false.into(), is_shut_down: false.into() }))
+            Ok(Arc::new(Connected {
+                client,
+                blocks: Blocks::default(),
+                is_probed: false.into(),
+                is_shut_down: false.into(),
+            }))
         })
     }
 }
@@ -82,13 +113,14 @@ impl Client {
 impl Client {
     /// `settings` is JSON. Without endpoints, the environment has the rest. This reads no file or variable.
     #[new]
-    fn new(settings: &str, memory: Option<Memory>) -> PyResult<Self> {
+    #[pyo3(signature = (settings, memory = None, suffix = None))]
+    fn new(settings: &str, memory: Option<Memory>, suffix: Option<String>) -> PyResult<Self> {
         let settings: Settings = serde_json::from_str(settings).map_err(wrong_setting)?;
         leasehold::Client::builder()
             .endpoints(&settings.endpoints)
             .check_endpoints()
             .map_err(wrong_setting)?;
-        Ok(Self { settings, memory, connected: Mutex::new(Local::EMPTY) })
+        Ok(Self { settings, memory, suffix, access: Arc::default(), connected: Mutex::new(Local::EMPTY) })
     }
 
     /// The client's first use reports what goes wrong here.
@@ -96,9 +128,10 @@ impl Client {
         drop(self.builder().map(|builder| builder.prepare_fork()));
     }
 
-    fn acquire(&self, terms: Terms) -> PyResult<Pending> {
+    fn acquire(&self, terms: Terms, thread: Thread) -> PyResult<Pending> {
         let time = |ms: Option<u64>| ms.map(Duration::from_millis);
-        let request = self.get()?.client.lease(terms.name).holders(terms.holders);
+        let (connected, access) = (self.get()?, Arc::clone(&self.access));
+        let request = connected.client.lease(terms.name).holders(terms.holders);
         let mut request = terms.more_names.into_iter().fold(request, |request, name| request.and(name));
         if let Some(ttl) = time(terms.ttl_ms) {
             request = request.ttl(ttl);
@@ -116,23 +149,25 @@ impl Client {
             request = request.renewal(Renewal::OnHeartbeat);
         }
         let memory = self.memory.clone();
-        Ok(Pending::new(async {
-            let lease = request.acquire().await.map_err(errors::of_acquiring)?;
+        Ok(Pending::new(async move {
+            let lease = access.acquire(&connected.client, request).await?;
             if let Some(memory) = memory {
                 memory.add_lease(lease.handle())?;
             }
-            Ok(Lease::new(lease))
+            let stop = connected.blocks.add(thread, lease.handle());
+            Ok(Lease::new(lease, stop))
         }))
     }
 
     /// Gives `None`, or the holder's application, host, process id and token.
     fn holder(&self, name: String) -> PyResult<Pending> {
-        let connected = self.get()?;
+        let (connected, access) = (self.get()?, Arc::clone(&self.access));
         // After a shutdown, a connection lasts only for the question.
         let is_shut_down = connected.is_shut_down.load(Ordering::Relaxed);
         let client = if is_shut_down { self.connect()? } else { connected.client.clone() };
         Ok(Pending::new(async move {
-            let holder = client.holder(name).await.map_err(errors::of_asking)?;
+            let (holder, is_denied) = (client.holder(name).await, access.check(&client));
+            let holder = holder.map_err(|error| errors::of_asking(error, is_denied))?;
             Ok(holder.map(|holder| {
                 let who = holder.client.as_ref();
                 let (application, host) = who.map(|who| (who.application.clone(), who.host.clone())).unzip();
@@ -152,47 +187,53 @@ impl Client {
 
     fn is_ready(&self) -> PyResult<Pending> {
         let begun = Instant::now();
-        let connected = self.get()?;
+        let (connected, access) = (self.get()?, Arc::clone(&self.access));
         Ok(Pending::new(async move {
-            let Connected { client, is_probed, is_shut_down } = &*connected;
+            let Connected { client, is_probed, is_shut_down, .. } = &*connected;
             if !is_probed.swap(true, Ordering::Relaxed) {
                 // The metrics have the outcome.
                 drop(client.connected(FIRST_PROBE_MAX.saturating_sub(begun.elapsed())).await);
             }
+            access.check(client);
             let metrics = client.metrics();
             Ok(!is_shut_down.load(Ordering::Relaxed)
                 && metrics.endpoints_voting() >= metrics.endpoints_needed())
         }))
     }
 
-    fn shutdown(&self, drain_ms: u64) -> PyResult<Pending> {
+    fn shutdown(&self, drain_ms: u64, thread: Thread) -> PyResult<Pending> {
         let (connected, has_connections) = (self.get()?, self.memory.is_none());
         connected.is_shut_down.store(true, Ordering::Relaxed);
         Ok(Pending::new(async move {
-            let held = connected.client.shutdown(Duration::from_millis(drain_ms)).await;
-            if has_connections {
-                connected.client.disconnect();
-            }
-            Ok(held)
+            let disconnect = move |client: &leasehold::Client| {
+                if has_connections {
+                    client.disconnect();
+                }
+            };
+            let (client, drain) = (connected.client.clone(), Duration::from_millis(drain_ms));
+            Ok(connected.blocks.shut_down(client, thread, drain, disconnect).await)
         }))
     }
 
     fn declare_new(&self, failovers: bool) -> PyResult<Pending> {
-        let builder = self.builder()?;
-        Ok(Pending::new(async move {
-            let declared = if failovers {
+        self.administer(async move |builder| {
+            if failovers {
                 admin::declare_new_for_failovers(builder).await
             } else {
                 admin::declare_new(builder).await
-            };
-            declared.map_err(errors::of_admin)
-        }))
+            }
+        })
+    }
+
+    /// Declares a fresh namespace new, unless another client or a fork has done so.
+    fn declare_fresh(&self) -> PyResult<Pending> {
+        self.administer(async |builder| match admin::declare_new(builder).await {
+            Err(AdminError::NotNew { .. }) => Ok(()),
+            outcome => outcome,
+        })
     }
 
     fn allow_failovers(&self) -> PyResult<Pending> {
-        let builder = self.builder()?;
-        Ok(Pending::new(async move {
-            admin::set_failovers(&builder, true).await.map(drop).map_err(errors::of_admin)
-        }))
+        self.administer(async |builder| admin::set_failovers(&builder, true).await.map(drop))
     }
 }

@@ -1,12 +1,13 @@
 //! The crate's errors as the package's exceptions.
 
-use leasehold::admin::AdminError;
-use leasehold::{AcquireError, ConfigError as Wrong, ConnectError, HolderError};
+use leasehold::admin::{self, AdminError};
+use leasehold::{AcquireError, ClientBuilder, ConfigError as Wrong, ConnectError, HolderError};
 use pyo3::prelude::*;
 
 use crate::wording::for_python;
 
 pyo3::import_exception!(leasehold._errors, Error);
+pyo3::import_exception!(leasehold._errors, AccessDenied);
 pyo3::import_exception!(leasehold._errors, AlreadyStarted);
 pyo3::import_exception!(leasehold._errors, ConfigError);
 pyo3::import_exception!(leasehold._errors, Held);
@@ -23,6 +24,10 @@ pub(crate) fn other(error: impl ToString) -> PyErr {
 
 fn no_quorum(error: impl ToString) -> PyErr {
     NoQuorum::new_err(for_python(error))
+}
+
+pub(crate) fn denied(error: impl ToString) -> PyErr {
+    AccessDenied::new_err(for_python(error))
 }
 
 pub(crate) fn of_settings(error: Wrong) -> PyErr {
@@ -55,21 +60,25 @@ pub(crate) fn of_acquiring(error: AcquireError) -> PyErr {
     }
 }
 
-pub(crate) fn of_asking(error: HolderError) -> PyErr {
+pub(crate) fn of_asking(error: HolderError, is_denied: bool) -> PyErr {
     match error {
         HolderError::Name(error) => wrong_setting(error),
+        error if is_denied => denied(error),
         error => no_quorum(error),
     }
 }
 
-pub(crate) fn of_admin(error: AdminError) -> PyErr {
+pub(crate) async fn of_admin(error: AdminError, builder: &ClientBuilder) -> PyErr {
+    let is_denied =
+        async || admin::members(builder).await.is_ok_and(|all| all.iter().any(|one| one.is_denied));
     match error {
+        AdminError::Endpoint { .. } if is_denied().await => denied(error),
         AdminError::Config(error) => of_settings(error),
         AdminError::Endpoint { .. } => no_quorum(error),
         // The crate's advice is for the command.
         AdminError::NotNew { endpoint, .. } | AdminError::HasVoted { endpoint, .. } => other(format!(
             "endpoint {endpoint} is not new. Use it as it is: if a client has just made its set, that grants leases \
-             within 31 s"
+             within 31 s. For tests only, use leasehold.fresh_namespace()"
         )),
         error => other(error),
     }

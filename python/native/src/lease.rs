@@ -6,15 +6,19 @@ use std::time::{Duration, Instant};
 
 use leasehold::{LeaseHandle, ReleaseError};
 use pyo3::prelude::*;
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout};
 
+use crate::blocks::{Stop, Stopped};
 use crate::errors::Lost;
 use crate::pending::Pending;
 use crate::process::lock;
+use crate::wording::for_python;
 
 #[pyclass(frozen, module = "leasehold._native")]
 pub(crate) struct Lease {
     handle: LeaseHandle,
+    /// Once this is set, the block sees its lease as over, although the lock is still renewed.
+    stop: Stop,
     state: Mutex<State>,
 }
 
@@ -29,8 +33,26 @@ enum State {
 }
 
 impl Lease {
-    pub(crate) fn new(lease: leasehold::Lease) -> Self {
-        Self { handle: lease.handle(), state: Mutex::new(State::Granted(lease)) }
+    pub(crate) fn new(lease: leasehold::Lease, stop: Stop) -> Self {
+        Self { handle: lease.handle(), stop, state: Mutex::new(State::Granted(lease)) }
+    }
+
+    /// Ends with the reason when the lease is over, or at this `moment` of a shutdown.
+    fn until_over(&self, moment: fn(&Stopped) -> Instant) -> impl Future<Output = String> + use<> {
+        let (handle, stop) = (self.handle.clone(), self.stop.clone());
+        async move {
+            let stopped = async {
+                let at = moment(stop.wait().await);
+                if at > Instant::now() {
+                    sleep_until(at.into()).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                _ = handle.lost() => handle.explain_loss().unwrap_or_default(),
+                () = stopped => "the client was shut down".to_owned(),
+            }
+        }
     }
 
     fn take(&self) -> Option<leasehold::Lease> {
@@ -58,20 +80,20 @@ impl Lease {
             let Some(lease) = lease else { return Ok(()) };
             match lease.release().await {
                 Ok(()) | Err(ReleaseError::Forked { .. }) => Ok(()),
-                Err(error) => Err(Lost::new_err(error.to_string())),
+                Err(error) => Err(Lost::new_err(for_python(error))),
             }
         })
     }
 
-    /// Ends with the reason when the lease is over.
+    /// Ends with the reason when an `async with` must be cancelled.
     fn lost(&self) -> Pending {
-        let lost = self.handle.lost();
-        Pending::new(async { Ok(lost.await.to_string()) })
+        let lost = self.until_over(|stopped| stopped.drain_ends);
+        Pending::new(async { Ok(for_python(lost.await)) })
     }
 
     /// Ends with `true` when the lease is over, or with `false` after this time. A test may have frozen Python's clock.
     fn is_lost_within(&self, limit_ms: u64) -> Pending {
-        let lost = self.handle.lost();
+        let lost = self.until_over(|stopped| stopped.at);
         Pending::new(async move { Ok(timeout(Duration::from_millis(limit_ms), lost).await.is_ok()) })
     }
 
@@ -84,16 +106,17 @@ impl Lease {
     }
 
     fn is_valid(&self) -> bool {
-        self.handle.is_valid()
+        self.handle.is_valid() && !self.stop.initialized()
     }
 
     fn remaining_s(&self) -> f64 {
-        self.handle.remaining().as_secs_f64()
+        if self.stop.initialized() { 0.0 } else { self.handle.remaining().as_secs_f64() }
     }
 
     /// The seconds from now to `valid_until`. They are negative if that has passed.
     fn ends_in_s(&self) -> f64 {
         let (end, now) = (self.handle.valid_until(), Instant::now());
+        let end = self.stop.get().map_or(end, |stopped| stopped.at.min(end));
         end.duration_since(now).as_secs_f64() - now.duration_since(end).as_secs_f64()
     }
 

@@ -4,8 +4,11 @@
 //! fork, whose caller has the GIL, finds no call half done.
 //!
 //! * `client`, `lease`: what Python calls. `errors`, `wording`: its exceptions, and their texts. `memory`: servers for tests.
+//! * `access`: settings that the servers deny. `blocks`: a shutdown under running blocks.
 //! * `pending`: a future that Python polls. `log`: the lines that it fetches. `process`: what a fork must leave alone.
 
+mod access;
+mod blocks;
 mod client;
 mod errors;
 mod lease;

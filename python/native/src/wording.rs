@@ -3,11 +3,15 @@
 
 /// The crate's words, and the package's. The tests provoke each of them.
 ///
-/// No advice skips a quarantine. A server that has lost its data looks new, and a web service meets that far more often.
-const TERMS: [(&str, &str); 5] = [
+/// No advice skips a quarantine outside of tests. A server that has lost its data looks new, and a web service meets that far more often.
+const TERMS: [(&str, &str); 6] = [
     (" (if the servers really are new, run `leasehold members new --force`)", ""),
     (", or on new servers `leasehold members new --failovers`", ""),
     ("run `leasehold members failovers on`", "call allow_failovers() once"),
+    (
+        "declare a fresh namespace new (\"Test your service\" in docs/guide.md)",
+        "use leasehold.fresh_namespace() after each flush or restart",
+    ),
     ("LEASEHOLD_FAILOVERS=on", "failovers=True"),
     ("the setting tls_insecure", "tls_insecure=True"),
 ];

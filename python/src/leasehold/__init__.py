@@ -6,11 +6,12 @@ with locks.lease("account:7") as lease:
 """
 
 from ._client import Client, Holder
-from ._errors import AlreadyStarted, ConfigError, Error, Held, Lost, NoQuorum
+from ._errors import AccessDenied, AlreadyStarted, ConfigError, Error, Held, Lost, NoQuorum
 from ._lease import Lease, LeaseRequest
-from ._memory import MemoryServers, in_memory
+from ._testing import MemoryServers, fresh_namespace, in_memory
 
 __all__ = [
+    "AccessDenied",
     "AlreadyStarted",
     "Client",
     "ConfigError",
@@ -22,5 +23,6 @@ __all__ = [
     "Lost",
     "MemoryServers",
     "NoQuorum",
+    "fresh_namespace",
     "in_memory",
 ]

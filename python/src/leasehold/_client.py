@@ -3,15 +3,16 @@
 import json
 import os
 import sys
+import threading
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from weakref import WeakSet
 
-from ._errors import ConfigError
+from ._errors import ConfigError, NoQuorum
 from ._lease import LeaseRequest, Terms
 from ._log import flush_log
-from ._memory import stand_in
 from ._native import Client as _NativeClient
+from ._testing import stand_in
 from ._time import Seconds, to_optional_ms
 from ._waiting import wait, wait_async
 
@@ -94,7 +95,7 @@ class Client:
 
     def __setstate__(self, settings: str) -> None:
         self._settings = settings
-        self._real = _NativeClient(settings, None)
+        self._real = _NativeClient(settings)
         _clients.add(self)
 
     @property
@@ -115,7 +116,7 @@ class Client:
         """A lease on all these names or none, for `with` or `async with`. A name is any text of 1 to 1,024 bytes.
 
         ttl: how long the lock remains after a crash. Default: the client's, or 10 s.
-        wait: how long to wait for the lease. Zero is one attempt. Default: the client's, or 10 s.
+        wait: how long to wait for the lease. Zero only connects and asks. Default: the client's, or 10 s.
         holders: how many may hold it at a time. All callers must name the same number.
         once_per: for a job that a schedule starts on many machines. It can grant again after half of this period, or
             after a loss of data, so it is no limit of the kind "at most once a day".
@@ -155,7 +156,10 @@ class Client:
 
         It asks no server. Only the first call in a process may block, for up to 0.25 s while the client connects.
         """
-        return wait(self._native.is_ready())
+        try:
+            return wait(self._native.is_ready())
+        except NoQuorum:  # `fresh_namespace` could not reach the servers
+            return False
 
     def metrics(self) -> str:
         """This process's metrics, as text for Prometheus."""
@@ -163,11 +167,15 @@ class Client:
         return self._native.metrics()
 
     def shutdown(self, drain: Seconds = 5) -> list[str]:
-        """Refuses new leases in this process, waits up to `drain` for the held ones, ends those, and disconnects.
+        """Refuses new leases in this process, and waits up to `drain` for the blocks of other threads.
 
-        Returns their names. It blocks; in asyncio, call it with `asyncio.to_thread`.
+        Returns the names whose blocks still run. Their leases turn invalid, and an `async with` is cancelled once
+        `drain` is over. But each lock is renewed until its block ends, and the client disconnects after the last one.
+        Join your threads and tasks before the process exits.
+
+        It blocks; in asyncio, call it with `asyncio.to_thread`.
         """
-        return wait(self._native.shutdown(to_optional_ms("drain", drain) or 0))
+        return wait(self._native.shutdown(to_optional_ms("drain", drain) or 0, threading.get_ident()))
 
     def declare_new(self, *, failovers: bool = False) -> None:
         """Declares that the servers have never voted, so that the first lease need not wait for 31 s.

@@ -13,6 +13,13 @@ class NoQuorum(Error):
     """Too few servers voted in time, so nobody knows whether the lease is free. The block has not run."""
 
 
+class AccessDenied(NoQuorum):
+    """A password, a right, a certificate or the database number is refused. Correct it: trying again does not help.
+
+    Once a client has worked, its leases wait and raise plain `NoQuorum` instead, to outlast a rotation of passwords.
+    """
+
+
 class AlreadyStarted(Error):
     """The job has already started in this period of `once_per`. There is nothing to do."""
 

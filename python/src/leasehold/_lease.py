@@ -87,11 +87,11 @@ class LeaseRequest:
 
     def __enter__(self) -> Lease:
         with self._entering():
-            return self._begin(wait(self._client.acquire(self._terms)))
+            return self._begin(wait(self._client.acquire(self._terms, threading.get_ident())))
 
     async def __aenter__(self) -> Lease:
         with self._entering():
-            granted = await wait_async(self._client.acquire(self._terms))
+            granted = await wait_async(self._client.acquire(self._terms, threading.get_ident()))
             self._watch = _Watch(granted)
             return self._begin(granted)
 

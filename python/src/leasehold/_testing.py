@@ -1,8 +1,9 @@
-"""Servers in memory, for tests."""
+"""Redirects all clients for a test: to servers in memory, or to a fresh namespace on their own servers."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import os
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from weakref import WeakKeyDictionary
 
@@ -15,7 +16,6 @@ class MemoryServers:
 
     def __init__(self) -> None:
         self._native = _native.Memory()
-        self._clients: WeakKeyDictionary[object, _native.Client] = WeakKeyDictionary()
 
     def lose(self, name: str) -> None:
         """Ends the lease on this name under its holder, and frees the name. Raises `Error` if nobody holds it."""
@@ -30,8 +30,22 @@ class MemoryServers:
         wait(self._native.set_up(True))
 
 
+class _Redirection:
+    """Inside this block, each client has a stand-in, which `make` makes from its settings at its first use."""
+
+    def __init__(self, make: Callable[[str], _native.Client]) -> None:
+        self.make = make
+        self.clients: WeakKeyDictionary[object, _native.Client] = WeakKeyDictionary()
+
+    def __enter__(self) -> None:
+        _active.append(self)
+
+    def __exit__(self, *_: object) -> None:
+        _active.remove(self)
+
+
 # The innermost is last. It is no context variable, because a test's threads must find it too.
-_active: list[MemoryServers] = []
+_active: list[_Redirection] = []
 
 
 @contextmanager
@@ -41,18 +55,32 @@ def in_memory() -> Iterator[MemoryServers]:
     That includes a client which was made at import. Its other settings apply. Leases follow the real clock.
     """
     servers = MemoryServers()
-    _active.append(servers)
-    try:
+    with _Redirection(lambda settings: _native.Client(settings, memory=servers._native)):
         yield servers
-    finally:
-        _active.remove(servers)
+
+
+@contextmanager
+def fresh_namespace() -> Iterator[None]:
+    """Inside this block, every `Client` of this process and its forks uses a fresh namespace on its own servers.
+
+    The first use declares it new, so an earlier restart or `FLUSHALL` costs no quarantine. **It is for tests only:**
+    its leases exclude no other process, and it leaves a few keys behind.
+    """
+    # Test suites seed `random`.
+    suffix = f":test:{os.urandom(8).hex()}"
+
+    def declared(settings: str) -> _native.Client:
+        client = _native.Client(settings, suffix=suffix)
+        wait(client.declare_fresh())
+        return client
+
+    with _Redirection(declared):
+        yield
 
 
 def stand_in(client: object, settings: str) -> _native.Client | None:
-    """What serves a client inside `in_memory`."""
+    """What serves a client inside `in_memory` or `fresh_namespace`."""
     if not _active:
         return None
-    servers = _active[-1]
-    return servers._clients.get(client) or servers._clients.setdefault(
-        client, _native.Client(settings, servers._native)
-    )
+    inner = _active[-1]
+    return inner.clients.get(client) or inner.clients.setdefault(client, inner.make(settings))
