@@ -202,7 +202,9 @@ fn a_fork_that_drops_a_client_leaves_its_parents_connections_alone() {
     let connections = || {
         let of = |server: &Server| {
             let list = server.ask("CLIENT LIST").unwrap();
-            let own = list.lines().filter(|line| line.contains("cmd=fcall") || line.contains("cmd=set"));
+            let own = list
+                .lines()
+                .filter(|line| ["cmd=fcall", "cmd=set", "cmd=info"].iter().any(|last| line.contains(last)));
             own.map(|line| line.split(' ').next().unwrap().to_owned()).collect::<Vec<_>>()
         };
         servers.servers().each_ref().map(of)

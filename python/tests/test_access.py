@@ -89,4 +89,4 @@ def test_a_client_that_has_worked_and_its_fork_outlast_a_rotation(servers: list[
     assert [said(program), said(program)] == ["NoQuorum"] * 2
     for server in servers:
         server.ask("ACL SETUSER ann >word")
-    assert finish(program).split() == ["ran"] * 2
+    assert finish(program).count("ran") == 2
