@@ -74,6 +74,7 @@ async fn a_client_that_had_only_the_stale_sentinel_leaves_its_primary_when_the_o
     }
     let _client = common::connect(builder(url(&stale, &ways.each_ref().map(Proxy::port)))).await;
     let is_used = |server: &Server| command(server, "CLIENT LIST").contains("cmd=fcall");
+    common::eventually("it uses the old primary", || is_used(&old)).await;
     ways.iter().for_each(Proxy::end_all);
     common::eventually("it has moved", || is_used(&new) && !is_used(&old)).await;
 }
