@@ -10,6 +10,7 @@ use super::request_queue::{QueuedRequest, ReplyTo, RequestQueue};
 use super::round_trip::RoundTrip;
 use super::session::Session;
 use super::timers::earlier;
+use crate::fence::OwnerId;
 use crate::quorum::EndpointId;
 use crate::time::{Moment, NS_PER_MS};
 use crate::wire::BATCH_LEN_MAX;
@@ -30,6 +31,8 @@ const GAP_NS: u64 = 100 * NS_PER_MS;
 const FULL_GAP_NS: u64 = 10 * NS_PER_MS;
 /// How often to try an endpoint that does not reply, or that refuses releases.
 const PROBE_MS: u64 = 100;
+/// How many answered releases a link remembers.
+const RELEASED_LEN_MAX: usize = 1_024;
 
 /// A reply for the state machine that sent the request.
 #[derive(Debug)]
@@ -128,6 +131,8 @@ pub(super) struct Link {
     pub(super) lacks_right: bool,
     /// The session state that was last reported.
     pub(super) published: Option<SessionState>,
+    /// The latest attempts whose release the endpoint has answered. An owner that has released never holds again.
+    released: VecDeque<u64>,
 }
 
 impl Link {
@@ -151,7 +156,18 @@ impl Link {
             is_refusing: false,
             lacks_right: false,
             published: None,
+            released: VecDeque::new(),
         }
+    }
+
+    pub(super) fn note_release(&mut self, owner: OwnerId) {
+        self.released.truncate(RELEASED_LEN_MAX - 1);
+        self.released.push_front(owner.attempt());
+    }
+
+    /// Whether the endpoint has lately answered a release by this owner.
+    pub(super) fn has_released(&self, owner: OwnerId) -> bool {
+        self.released.contains(&owner.attempt())
     }
 
     /// Whether no request is queued or in flight. Ignores releases that are kept for later, and batches without

@@ -28,6 +28,8 @@ pub(super) enum ReplyTo {
     Attempt(u64),
     Lease(LeaseId),
     Validation(ValidationId),
+    /// The request repeats a release that has been answered.
+    Nobody,
 }
 
 /// Where a request waits.

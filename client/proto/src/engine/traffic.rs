@@ -117,6 +117,7 @@ impl Engine {
                 }
                 ReplyTo::Lease(id) => self.reply_to_lease(now, id, endpoint, round, &reply),
                 ReplyTo::Validation(id) => self.reply_to_validation(id, endpoint, reply),
+                ReplyTo::Nobody => {}
             }
         }
     }
@@ -167,6 +168,7 @@ impl Engine {
                 self.leases.get(&id).map_or(is_release, |held| held.machine.wants(round, action))
             }
             ReplyTo::Validation(id) => self.validations.contains_key(&id),
+            ReplyTo::Nobody => true,
         }
     }
 
@@ -313,6 +315,8 @@ impl Engine {
             link.lacks_right = lacks_right;
         } else if action == Action::Release && is_refused {
             link.keep_refused(now, request);
+        } else if action == Action::Release && self.is_listening {
+            link.note_release(request.operation.owner);
         }
     }
 

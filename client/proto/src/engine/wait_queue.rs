@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use super::Engine;
 use super::expected::Expected;
 use super::messages::{Event, LeaseId, Notification};
+use super::request_queue::{Lane, ReplyTo};
+use super::{Engine, Subject};
 use crate::attempt::waiting::Waiting;
-use crate::quorum::EndpointId;
+use crate::quorum::{EndpointId, EndpointSet};
 use crate::time::Moment;
-use crate::wire::operation::HandOver;
+use crate::wire::operation::{Action, HandOver, Request, Round};
 
 /// The longest queue in one client. When it is full, new callers poll the endpoints themselves.
 const QUEUE_LEN_MAX: usize = 16_384;
@@ -89,10 +90,18 @@ impl Engine {
     }
 
     /// Handles a hand-over. It counts as a vote if it comes from the admitted server. Either way, the first waiter for
-    /// the name is woken. Hand-overs for finished attempts are ignored: those hold no locks, or soon won't.
+    /// the name is woken.
     fn hand_over(&mut self, now: Moment, endpoint: EndpointId, hand_over: &HandOver) {
         let number = hand_over.owner.attempt();
-        if hand_over.owner.client() != self.params.client || !self.attempts.contains_key(&number) {
+        if hand_over.owner.client() != self.params.client {
+            return;
+        }
+        if self.links[endpoint.index()].has_released(hand_over.owner) {
+            self.release_again(now, endpoint, hand_over);
+            return;
+        }
+        // Its owner holds a lease, or its release is on the way.
+        if !self.attempts.contains_key(&number) {
             return;
         }
         if self.links[endpoint.index()].session.voter() == Some(&hand_over.member) {
@@ -110,6 +119,20 @@ impl Engine {
         if let Some(first) = first {
             self.wake(now, endpoint, first);
         }
+    }
+
+    /// A request that arrives after its owner's release, as through a proxy, joins the queue again. Its lock would block
+    /// the name for half a TTL.
+    fn release_again(&mut self, now: Moment, endpoint: EndpointId, hand_over: &HandOver) {
+        let subject = Subject {
+            name: hand_over.name.clone(),
+            owner: hand_over.owner,
+            ttl_ms: self.ttl_ms_longest(),
+            timeout_ms: self.params.request_timeout_ms,
+        };
+        let endpoints = EndpointSet::from(endpoint);
+        let release = Request { endpoints, round: Round::default(), action: Action::Release };
+        self.send(now, ReplyTo::Nobody, Lane::Holder, &subject, release);
     }
 
     fn wake(&mut self, now: Moment, endpoint: EndpointId, first: LeaseId) {

@@ -1,20 +1,21 @@
 //! Tests how the engine deals with endpoints that are down or hang while others answer.
 
 mod dials;
+mod hand_overs;
 
 use std::sync::Arc;
 
 use leasehold_proto::engine::{
-    Answer, Ask, Call, Command, Engine, EngineParams, Event, LeaseId, LeaseTerms, Notification, Patience,
-    Refusal, Smoothing,
+    Answer, Ask, Call, Command, Engine, EngineParams, Event, LeaseId, LeaseTerms, Patience, Refusal,
+    Smoothing,
 };
 use leasehold_proto::membership::join::{JoinReply, Member, MemberId, Quarantine, SetId, SetRecord};
 use leasehold_proto::round_times::Ttl;
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::call::Connection;
 use leasehold_proto::{
-    Action, AttemptFailure, ClientId, EndpointId, FencingToken, HandOver, LeaseEvent, LeaseName, Moment,
-    Operation, Renewal, Reply,
+    Action, AttemptFailure, ClientId, EndpointId, FencingToken, LeaseEvent, LeaseName, Moment, Operation,
+    Renewal, Reply,
 };
 
 use crate::support::{T0, id};
@@ -309,31 +310,6 @@ fn a_majority_is_asked_first() {
     world.command(acquire());
     assert!(matches!(world.events.last(), Some(Event::Granted { lease: LEASE, .. })), "{:?}", world.events);
     assert_eq!(world.voters().len(), 2);
-}
-
-#[test]
-fn a_short_lease_after_a_wait_costs_the_third_endpoint_nothing_unless_one_is_far_away() {
-    for (delay_ms, calls) in [(0, 4), (30, 6)] {
-        let mut world = World::new(3, REQUEST_TIMEOUT_MS);
-        for index in 0..3 {
-            world.delay_ms = if index == 2 { delay_ms } else { 0 };
-            world.connect(id(index), Connection::Up { epoch: 1 });
-            world.engine.handle_notification(world.now, id(index), Notification::Connected);
-        }
-        world.command(Command::Acquire(LEASE, Box::new(terms("queued", 5_000))));
-        world.pass_ms(100, |_| false);
-        for (endpoint, Operation { name, owner, action }) in world.run.clone() {
-            let Action::AcquireOrWait { proposal, .. } = action else { panic!("{action:?}") };
-            let fence = FencingToken::new(9);
-            let hand_over = HandOver { name, owner, proposal, fence, member: "voter".into() };
-            world.engine.handle_notification(world.now, endpoint, Notification::HandOver(hand_over));
-            world.serve();
-        }
-        assert!(matches!(world.events.last(), Some(Event::Granted { .. } | Event::Changed { .. })));
-        world.pass_ms(5, |_| false);
-        world.command(Command::Release(LEASE));
-        assert_eq!(world.run.len(), calls, "{:#?}", world.run);
-    }
 }
 
 #[test]
