@@ -45,15 +45,13 @@
 //! * `clock`: a separate wall clock for a server, which can be stepped and slowed down (Linux only, needs a C
 //!   compiler).
 //! * `fault`: faults of a server.
-//! * `proxy`: a TCP proxy in front of a server, for faults of the link. `alarm`: precise sleeps for its
-//!   delays.
+//! * `proxy`: a TCP proxy in front of a server, for faults of the link.
 //! * `network`: a proxy for each pair of processes, so that clusters and Sentinels can be split. `preload`: builds
 //!   the C libraries for it and for `clock`.
 //! * `postgres`: a PostgreSQL server. `pgbouncer`: a connection pooler in front of it. `standby`: its
 //!   replicas, dumps, and an address that can lead to another server.
 //! * `resp`: sends a command and reads the reply. `error`: errors.
 
-mod alarm;
 #[cfg(target_os = "linux")]
 mod clock;
 mod cluster;
@@ -78,10 +76,11 @@ mod spawner;
 mod standby;
 mod tool;
 
-pub use alarm::{Alarm, Sleep};
 pub use cluster::{ClusterShape, RedisCluster};
 pub use error::{CommandError, ServerError, StartError};
 pub use fault::Fault;
+#[doc(hidden)]
+pub use loadgen_timer::{Alarm, Sleep};
 pub use network::{Host, Network};
 pub use options::{Fsync, Persistence, ServerOptions, TlsFiles};
 pub use pgbouncer::{PgBouncer, PoolMode};

@@ -13,6 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use loadgen_timer::Alarm;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{
@@ -22,8 +23,6 @@ use tokio::{
     sync::watch,
     time::timeout,
 };
-
-use crate::Alarm;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed accept, for example when there are no file descriptors left.
