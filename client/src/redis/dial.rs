@@ -118,8 +118,9 @@ impl Dialer {
                 && matches!(self.address.location, Location::Tcp { .. })
                 && is_hang_up(error) =>
             {
-                closed()
-                    .with_advice(format!("if its port speaks TLS, write {other}; otherwise {IS_IT_RUNNING}"))
+                closed().with_advice(format!(
+                    "{IS_IT_RUNNING}. A stopped container looks like this. If it runs, and its port speaks TLS, write {other}"
+                ))
             }
             text if text.starts_with("ERR unknown command 'SELECT'") => Trouble::new(
                 "it has no databases, like a Sentinel",

@@ -344,7 +344,9 @@ impl Driver {
                 tracing::warn!(endpoint, "the endpoint's clock was stepped, or drifts too fast");
             }
             Event::OwnClockFault => {
-                tracing::error!("this machine's clock stopped or jumped: this client's leases end");
+                tracing::error!(
+                    "this machine's clock stopped or jumped, or the servers' clocks jumped together: this client's leases end"
+                );
             }
             Event::SetReplaced { old_ttl_ms, new_ttl_ms } => {
                 tracing::warn!(

@@ -66,8 +66,8 @@ pub enum LossReason {
     Taken,
     /// The lease reached its maximum hold time.
     HeldTooLong,
-    /// The holder's own clock stopped or jumped. So many endpoints' clocks seemed to be off that the holder's
-    /// must be.
+    /// Most endpoints' clocks seemed to be off. Either the holder's own clock stopped or jumped, or theirs jumped
+    /// together, as those of containers on one machine do.
     ClockSuspect,
     /// An operator revoked the lease. `LeaseHandle::revocation` returns the reason.
     Revoked,
@@ -83,7 +83,9 @@ impl fmt::Display for LossReason {
             Self::Expired => "no majority confirmed a renewal before the deadline",
             Self::Taken => "too many endpoints hold another lock, or a key that is not a lock",
             Self::HeldTooLong => "it reached its maximum hold time",
-            Self::ClockSuspect => "this machine's clock stopped or jumped",
+            Self::ClockSuspect => {
+                "this machine's clock stopped or jumped, or the servers' clocks jumped together"
+            }
             Self::Revoked => "an operator revoked it",
             Self::SetReplaced => "an operator moved the endpoints to another set, or all lost their data",
             Self::Released => "it was released",
