@@ -1,22 +1,30 @@
-# Three independent servers for a lease client: no replication, no cluster.
+# Three independent servers for a lease client: no replication, no cluster. The commands need Compose 2 or later.
 #
 #   docker compose up -d --wait
-#   docker compose run --rm new-set   # once: these servers have never voted
-#   docker compose down -v            # -v removes the data as well
+#   docker compose run --rm new-set             # once: these servers have never voted
+#   docker compose --profile observe down -v    # -v removes the data as well
 #
-# With Prometheus at http://localhost:9090 and Grafana at http://localhost:3000:  docker compose --profile observe up -d --wait
-# They show the service that has its metrics at port 9464 of this machine:  cargo run -p leasehold-once --example metrics -- 0.0.0.0:9464
+# loadgen without Rust. The first use builds its image, and reports go to results/:
+#   docker compose run --rm loadgen run --scenario gc-pause
 #
-# Valkey instead of Redis:  LEASEHOLD_IMAGE=valkey/valkey:9 docker compose up -d --wait
-# Begin with fresh data when you change the image: neither promises to read the other's files.
+# Prometheus at http://localhost:9090 and Grafana at http://localhost:3000, and a service for them to show:
+#   docker compose --profile observe up -d --wait
+#   LEASEHOLD_ENDPOINTS=redis://127.0.0.1:7001,redis://127.0.0.1:7002,redis://127.0.0.1:7003 cargo run -p leasehold-once --example metrics -- 0.0.0.0:9464
+#
+# Settings belong in the file .env, which git ignores. If you give one to a single command, the next `up` undoes it.
+#
+# Valkey instead of Redis. Remove the data first, as above: neither promises to read the other's files.
+#   echo LEASEHOLD_IMAGE=valkey/valkey:9 >>.env
 #
 # With passwords: create the users ("Passwords" in docs/operations.md; ACL SAVE fails here, which is fine). Then save them, also after each change:
 #   users=$(REDISCLI_AUTH=$(sed -n 's/^ACL SETUSER admin .*>//p' ~/leasehold-users) redis-cli -p 7001 --user admin -e ACL LIST) && echo "$users" >deploy/users.acl && chmod a+r deploy/users.acl
-# Export LEASEHOLD_USER and LEASEHOLD_PASSWORD of the operator for the health checks, and start again with
-# LEASEHOLD_USERS=/etc/leasehold/users.acl.
+# Name that file and the user of the health checks, and start again. This restarts all three, which pauses grants for 31 s:
+#   printf '%s\n' LEASEHOLD_USERS=/etc/leasehold/users.acl LEASEHOLD_USER=leasehold-operator >>.env && chmod 600 .env
+#   sed -n 's/^ACL SETUSER leasehold-operator .*>/LEASEHOLD_PASSWORD=/p' ~/leasehold-users >>.env
+#   docker compose up -d --wait
 #
 # One machine is for trying things out. In production each server has a machine of its own: three processes that
-# share a power supply fail together.
+# share a power supply fail together, and a step of their shared clock can give a lease to two holders.
 
 name: leasehold
 
@@ -59,11 +67,14 @@ x-server: &server
     test:
       - CMD-SHELL
       - |
-        state=$$(redis-cli --user "$$LEASEHOLD_USER" -e FCALL lh_ready 0 2>&1) && exit
+        state=$$(redis-cli --user "$$LEASEHOLD_USER" -e FCALL lh_ready 0 2>&1)
+        status=$$?
         echo "$$state"
         case "$$state" in
+          # redis-cli goes on after a failed login, so a server that has lost its passwords would pass.
+          *"AUTH failed"*) exit 1 ;;
           *"Function not found"* | *"belongs to no set"*) redis-cli --user "$$LEASEHOLD_USER" -e ping ;;
-          *) exit 1 ;;
+          *) exit "$$status" ;;
         esac
     interval: 1s
     timeout: 2s
@@ -102,6 +113,30 @@ services:
           $$ask FCALL lh_ready 0 2>&1 | grep -q "Function not found" && $$ask -x FUNCTION LOAD < /leasehold.lua
           $$ask FCALL lh_new 0
         done
+
+  # It reaches the three servers without Docker's proxy, and runs as the owner of results/.
+  loadgen:
+    build: .
+    profiles: ["loadgen"]
+    init: true
+    working_dir: /home/loadgen
+    volumes: ["./results:/home/loadgen/results"]
+    environment:
+      LEASEHOLD_USER: "${LEASEHOLD_USER:-}"
+      LEASEHOLD_PASSWORD: "${LEASEHOLD_PASSWORD:-}"
+      # These share loadgen's processors, so their time is no disturbance.
+      LOADGEN_NEIGHBOURS: redis-1 redis-2 redis-3
+    entrypoint:
+      - sh
+      - -euc
+      - |
+        case " $$* " in
+          *" --endpoints"* | *" --memory "* | *" --servers"*) ;;
+          " run "* | " suite "* | " capacity "* | " rates "* | " contention "*)
+            set -- "$$@" --endpoints redis://redis-1:6379,redis://redis-2:6379,redis://redis-3:6379 ;;
+        esac
+        exec setpriv --reuid "$$(stat -c %u results)" --regid "$$(stat -c %g results)" --clear-groups loadgen "$$@"
+      - loadgen
 
   # Alerts and their faults: docs/runbooks.md.
   prometheus:

@@ -7,7 +7,7 @@
 #
 # completions and parallelism must both equal the number of shards in --shard. A pod that is ready too late
 # reports this and fails, and so does the Job, because a shard that starts later than the others cannot be
-# part of their run. Provide your own image with loadgen.
+# part of their run. Build the image from the Dockerfile, and push it to your registry.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -82,6 +82,12 @@ fn the_health_check_knows_the_operators_password() {
 }
 
 #[test]
+fn a_server_that_has_lost_its_passwords_is_not_healthy() {
+    let (is_healthy, said) = check_as("leasehold-operator", "word", &common::lone_server());
+    assert!(!is_healthy && said.contains("AUTH failed"), "{said}");
+}
+
+#[test]
 fn the_steps_for_passwords_leave_a_file_that_a_server_loads() {
     let (server, home) = (common::lone_server(), tempfile::tempdir().unwrap());
     std::fs::create_dir(home.path().join("deploy")).unwrap();
