@@ -22,7 +22,7 @@ help: ## Show this list
 demo: ## SET NX PX and leasehold under pauses and on a hot name, in 80 s: what was booked twice, contention, p99
 	@test -x "$(TARGET)/demo/loadgen" || echo "==> building loadgen, once: about five minutes on two cores. The demo then takes 80 s."
 	@cargo build --profile demo --locked -p loadgen --no-default-features
-	@$(WITH) redis -- "$(TARGET)/demo/loadgen" demo
+	@$(WITH) --optional redis -- "$(TARGET)/demo/loadgen" demo
 
 check: ## Run what a change to the client needs: its tests, and the simulator
 	@cargo fmt --all --check

@@ -10,8 +10,8 @@ use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 
 use crate::locks::{self, Driver, Needs};
 use crate::run::{Plan, Watch, limits};
-use crate::scenario::{Arrivals, Load, Profile, Scenario, Skew, duration, find, rate, share};
-use crate::servers::{Servers, Source, Topology, variable};
+use crate::scenario::{Arrivals, FaultKind, Load, Profile, Scenario, Skew, duration, find, rate, share};
+use crate::servers::{Backend, Servers, Source, Topology, variable};
 use crate::system::Error;
 
 /// A macro, so that `concat!` can put it after examples.
@@ -213,8 +213,12 @@ impl LoadArgs {
 impl ServerArgs {
     /// Starts the servers for a plan, unless they run already.
     pub(crate) fn start(&self, plan: &Plan) -> Result<Servers, Error> {
+        let is_plain = self.servers.is_none()
+            && plan.lock.backend == Backend::Redis
+            && plan.faults.iter().all(|fault| fault.kind != FaultKind::CopyEndpoint);
         match self.source(plan)? {
             Source::Own(_) if plan.lock.needs == Needs::Nothing => Ok(Servers::None),
+            Source::Own(Topology::Single) if is_plain => Servers::open_plain(),
             source => Servers::open(plan.lock.backend, source),
         }
     }

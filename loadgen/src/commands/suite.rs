@@ -117,7 +117,7 @@ pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
     }
     let complete = outcome.is_ok() && runs.iter().all(|run| run.complete);
     let mut mutated = Vec::new();
-    if !args.no_mutations && !servers.memory && complete && can_start(servers) {
+    if !args.no_mutations && !servers.memory && complete && can_start() {
         outcome = runtime.block_on(run_mutations(*seed, &watch, &mut interrupts, &mut mutated));
     }
     let groups = Group::by_lock(&runs);
@@ -172,10 +172,10 @@ fn exit_of(run: &Run) -> Exit {
     }
 }
 
-/// Whether mutations can run. They never use servers given by the user, so this program must be able to start
-/// its own.
-fn can_start(servers: &ServerArgs) -> bool {
-    let can_start = servers.endpoints.is_empty() || ServerProgram::find().is_ok();
+/// Whether mutations can run. They never use servers given by the user, and containers restart too slowly
+/// for their scenarios.
+fn can_start() -> bool {
+    let can_start = ServerProgram::find().is_ok();
     if !can_start {
         eprintln!("skipping leasehold with broken rules: no redis-server is installed");
     }

@@ -3,6 +3,8 @@
 use fred::error::ErrorKind;
 use serde::{Deserialize, Serialize};
 
+use crate::servers::connection::in_words;
+
 /// Why an acquisition was not granted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NotGranted {
@@ -33,7 +35,7 @@ impl From<fred::error::Error> for NotGranted {
         let has_code = code.len() > 2 && code.bytes().all(|byte| byte.is_ascii_uppercase());
         let was_answered = has_code && *error.kind() != ErrorKind::IO;
         let failure = if was_answered { Failure::Refused } else { Failure::Unknown };
-        failure.because(0, error.details())
+        failure.because(0, in_words(&error))
     }
 }
 

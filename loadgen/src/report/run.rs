@@ -345,6 +345,9 @@ pub(crate) struct Environment {
 pub(crate) struct ServerInfo {
     /// The server and its version, such as `redis 7.0.15`.
     pub(crate) version: String,
+    /// The image, if this program started containers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) image: Option<String>,
     /// The settings that affect the results.
     pub(crate) settings: BTreeMap<String, String>,
 }
@@ -436,6 +439,9 @@ pub(crate) struct Usage {
     /// The most that one of them used. Missing in older runs, and if a server ended or began during the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) busiest_server_cpu_s: Option<f64>,
+    /// Processor time of Docker's engine and proxies, if the servers are behind them on this machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) docker_cpu_s: Option<f64>,
     /// Processor time of other processes during the run, if the system reports it.
     pub(crate) other_cpu_s: Option<f64>,
     /// The share of this program's processors that those took, if known. Missing in older runs.

@@ -394,9 +394,10 @@ pub(crate) fn facts(run: &Run) -> Vec<(&'static str, String)> {
     facts.push((
         "processor time",
         format!(
-            "{} s by the nodes, {} s by the servers, {} s by other processes; {} MiB of memory",
+            "{} s by the nodes, {} s by the servers, {}{} s by other processes; {} MiB of memory",
             decimal(usage.client_cpu_s),
             number(usage.server_cpu_s),
+            usage.docker_cpu_s.map(|cpu_s| format!("{} s by Docker, ", decimal(cpu_s))).unwrap_or_default(),
             number(usage.other_cpu_s),
             decimal(usage.client_rss_mib)
         ),
@@ -416,9 +417,10 @@ pub(crate) fn facts(run: &Run) -> Vec<(&'static str, String)> {
             counted((*cores).into(), "core")
         ),
     ));
-    if let Some(ServerInfo { version, settings }) = server {
+    if let Some(ServerInfo { version, image, settings }) = server {
+        let image = image.as_ref().map(|image| format!(" in containers of {image}")).unwrap_or_default();
         let settings = settings.iter().map(|(name, value)| format!(", {name}={value:?}"));
-        facts.push(("servers", version.clone() + &settings.collect::<String>()));
+        facts.push(("servers", version.clone() + &image + &settings.collect::<String>()));
     }
     if !run.prefix.is_empty() {
         let namespace = run.namespace.as_ref().map(|namespace| format!(", in the namespace {namespace}"));

@@ -89,8 +89,14 @@ impl FaultInjector<'_> {
         // Record the fault before it begins and after it ends, so that the record covers all of it.
         let number = self.recorder.borrow_mut().fault_began(&planned);
         let begun = self.begin(&planned).await;
+        let silenced = match begun {
+            Ok(Undo::Endpoint(endpoint) | Undo::Restart(endpoint, _)) => Some(endpoint),
+            _ => None,
+        };
+        let changed_ns = || self.servers.own().ok()?.changed_ns(silenced?);
         let ended = match begun {
             Ok(undo) => {
+                self.recorder.borrow_mut().fault_observed(number, changed_ns(), None);
                 sleep(time_until(self.start_ns.saturating_add(planned.end_ns))).await;
                 self.end(undo).await.map_err(FailedFault::Failed)
             }
@@ -99,7 +105,7 @@ impl FaultInjector<'_> {
         let mut recorder = self.recorder.borrow_mut();
         recorder.fault_ended(number);
         match ended {
-            Ok(()) => {}
+            Ok(()) => recorder.fault_observed(number, None, changed_ns()),
             Err(FailedFault::LeftOut(because)) => recorder.remark(number, format!("left out: {because}")),
             Err(FailedFault::Failed(error)) => {
                 let (fault, target) = (planned.kind.name(), planned.target());
@@ -141,13 +147,13 @@ impl FaultInjector<'_> {
             }
             FaultKind::PauseEndpoint => {
                 self.take_down(target)?;
-                self.servers.pause(target)?;
+                self.servers.slowly(move |cluster| cluster.pause(target)).await?;
                 Ok(Undo::Endpoint(target))
             }
             FaultKind::KillEndpoint(data) => {
                 self.take_down(target)?;
-                let used_s = self.servers.cpu_s_of(target);
-                self.servers.kill(target)?;
+                let used_s = self.servers.slowly(move |cluster| Ok(cluster.cpu_s(target))).await?;
+                self.servers.slowly(move |cluster| cluster.kill(target, data)).await?;
                 self.server_ended(used_s);
                 Ok(Undo::Restart(target, data))
             }
@@ -230,7 +236,7 @@ impl FaultInjector<'_> {
                 self.alone(node).map_or(Ok(()), Worker::resume)
             }
             Undo::Endpoint(endpoint) => {
-                let outcome = self.servers.resume(endpoint);
+                let outcome = self.servers.slowly(move |cluster| cluster.resume(endpoint)).await;
                 self.down.borrow_mut().remove(&endpoint);
                 outcome
             }

@@ -74,7 +74,7 @@ pub(crate) fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
         let has_proxies = !plan.latency.is_zero() || plan.faults.iter().any(|fault| fault.kind.is_of_links());
         let to_each = if has_proxies { 4 } else { 2 };
         // A stable address or a relay has two more, and clients ask a cluster or a Sentinel where to connect.
-        let to_each = if plan.topology == Topology::Single { to_each } else { 3 * to_each };
+        let to_each = if plan.topology.has_replicas() { 3 * to_each } else { to_each };
         let pipes = if plan.lock.program.is_some() { 3 } else { 0 };
         allow_open_files(u64::from(nodes) * (u64::from(endpoints) * to_each + pipes) + OTHER_FILES)?;
     }
@@ -155,7 +155,7 @@ fn check_faults(plan: &Plan, servers: &Source) -> Result<(), Error> {
             FaultKind::Link(..) => {}
             _ if matches!(servers, Source::Given(_)) => {
                 return Err(format!(
-                    "the fault {fault} needs servers that loadgen starts; omit --endpoints and --shard, or choose a scenario without it, such as calm"
+                    "the fault {fault} needs servers that loadgen starts; omit --endpoints and --shard (--servers compose starts containers), or choose a scenario without it, such as calm"
                 )
                 .into());
             }

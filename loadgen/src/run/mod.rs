@@ -96,7 +96,11 @@ pub(crate) async fn execute_shared(
             () = interrupts.next() => return Err(Interrupted.into()),
         }
     }
-    let server = servers.inspect().await.map(|(version, settings)| ServerInfo { version, settings });
+    let server = servers.inspect().await.map(|(version, settings)| ServerInfo {
+        version,
+        image: servers.image(),
+        settings,
+    });
     let clocks = shared.map(|_| ClockWatch::start(&plan.endpoints)).transpose()?;
     let share = match (&clocks, shared) {
         (Some(clocks), Some((start_at, results))) => {

@@ -107,7 +107,7 @@ impl Plan {
             endpoints: endpoints.to_vec(),
             memory: None,
             own_servers: self.prefix.is_empty(),
-            replicated: self.topology != Topology::Single,
+            replicated: self.topology.has_replicas(),
             namespace: self.namespace.clone(),
             ttl: self.load.ttl,
             poll: self.poll,

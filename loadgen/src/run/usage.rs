@@ -9,7 +9,7 @@ use crate::report::table::{Layout, MAY_BE_OFF, percent};
 use crate::report::{OTHERS_SHARE_MAX, Usage};
 use crate::run::links::Links;
 use crate::run::recorder::RunRecorder;
-use crate::servers::{ProcessorTimes, Servers};
+use crate::servers::{DockerTimes, ProcessorTimes, Servers};
 use crate::system::clock::cpu_ns;
 use crate::system::process::{Processors, rss_kib_max};
 
@@ -19,6 +19,7 @@ const LOOK: Duration = Duration::from_millis(200);
 /// What was used before the run.
 pub(crate) struct UsageMeter {
     servers: Option<ProcessorTimes>,
+    docker: Option<DockerTimes>,
     began: Instant,
     cpu_ns: u64,
     processors: Option<Processors>,
@@ -29,6 +30,7 @@ impl UsageMeter {
     pub(crate) async fn start(servers: &Servers, links: &Links) -> Self {
         Self {
             servers: servers.processor_times().await,
+            docker: servers.docker_times(),
             began: Instant::now(),
             cpu_ns: cpu_ns(),
             processors: Processors::look(),
@@ -38,7 +40,8 @@ impl UsageMeter {
 
     /// Looks at the machine before a run, and warns if other programs keep it busy.
     pub(crate) async fn look(servers: &Servers, links: &Links, cores: u32) {
-        if servers.are_given() {
+        // A health check of a container takes much of so short a time, and counts for Docker only once it has ended.
+        if servers.are_given() || servers.image().is_some() {
             return;
         }
         let meter = Self::start(servers, links).await;
@@ -89,7 +92,12 @@ impl UsageMeter {
         let used = servers.processor_times().await.zip(self.servers.as_ref());
         let busiest_server_cpu_s = used.as_ref().and_then(|(after, before)| after.busiest_since(before));
         let used = used.map(|(after, before)| after.since(before));
-        let known_s = client_cpu_s + used.map_or(0.0, |used| used.here_s) + ended_servers_cpu_s;
+        let docker_cpu_s =
+            self.docker.as_ref().and_then(|before| Some(servers.docker_times()?.since(before)));
+        let known_s = client_cpu_s
+            + docker_cpu_s.unwrap_or(0.0)
+            + used.map_or(0.0, |used| used.here_s)
+            + ended_servers_cpu_s;
         let other_cpu_s = processors.map(|(after, before)| (after.used_s - before.used_s - known_s).max(0.0));
         // Servers that do not tell their time would count as a disturbance.
         let is_known = servers.urls().is_empty() || used.is_some();
@@ -107,6 +115,7 @@ impl UsageMeter {
             client_cpu_s,
             server_cpu_s,
             busiest_server_cpu_s,
+            docker_cpu_s,
             other_cpu_s,
             others_share,
             steal_share,

@@ -20,13 +20,27 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(1);
 const RECONNECT_DELAY_MS: u32 = 50;
 /// More commands than a node ever has in flight.
 const COMMANDS_MAX: usize = 10_000;
+const CLOSED: &str = "the connection was closed, as by the proxy of a stopped container";
 
 pub(crate) async fn connect(url: &str) -> Result<Client, ConnectError> {
     // With a cluster or Sentinels, fred finds the primaries itself, as it does for its users.
     let config = if is_looked_up(url) { over_tcp(url)? } else { one_server(url).await? };
     let client = client(config).map_err(|error| ConnectError::to(url, error.details()))?;
-    client.init().await.map_err(|error| ConnectError::to(url, error.details()))?;
+    client.init().await.map_err(|error| {
+        // fred takes the end of the stream for an empty reply.
+        let is_closed = ["ConnectionReset", "BrokenPipe", "Expected string."]
+            .iter()
+            .any(|sign| error.details().contains(sign));
+        ConnectError::to(url, if is_closed { CLOSED } else { in_words(&error) })
+    })?;
     Ok(client)
+}
+
+/// The message of an error. For one of the operating system, fred keeps the debug text.
+pub(crate) fn in_words(error: &fred::error::Error) -> &str {
+    let text = error.details();
+    let message = || Some(text.strip_prefix("Os {")?.split_once("message: \"")?.1.split_once('"')?.0);
+    message().unwrap_or(text)
 }
 
 async fn one_server(url: &str) -> Result<Config, ConnectError> {

@@ -189,7 +189,7 @@ impl Cluster for EtcdServers {
         self.members[endpoint as usize].process().as_ref().ok_or_else(not_running)?.resume()
     }
 
-    fn kill(&self, endpoint: u32) -> io::Result<()> {
+    fn kill(&self, endpoint: u32, _: Data) -> io::Result<()> {
         self.members[endpoint as usize]
             .process()
             .take()
@@ -198,7 +198,7 @@ impl Cluster for EtcdServers {
 
     /// Restarts a member. A member without its data must be removed from the cluster and added as a new one.
     fn restart(&self, endpoint: u32, data: Data) -> io::Result<()> {
-        self.kill(endpoint)?;
+        self.kill(endpoint, data)?;
         let at = endpoint as usize;
         if data == Data::Discard {
             fs::remove_dir_all(self.data(at))?;

@@ -1,9 +1,10 @@
 //! The servers of a run: started for the run, already running, or in memory.
 //!
-//! - `redis`, `postgres`, `etcd`, `replicated`: servers that this program starts and breaks.
+//! - `redis`, `postgres`, `etcd`, `replicated`, `compose`: servers that this program starts and breaks.
 //! - `url`: reads and shows URLs. `connection`: a plain connection to a Redis server.
 //! - `processor_time`: what the servers have used.
 
+mod compose;
 pub(crate) mod connection;
 mod etcd;
 mod postgres;
@@ -13,15 +14,15 @@ mod replicated;
 mod url;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 use std::{fmt, io};
 
 use leasehold::memory::MemoryEndpoints;
-use leasehold_test_servers::{Data, Server};
+use leasehold_test_servers::{Data, Server, ServerProgram};
 use tokio::task::spawn_blocking;
 
-pub(crate) use self::processor_time::ProcessorTimes;
+pub(crate) use self::processor_time::{DockerTimes, ProcessorTimes};
 pub(crate) use self::url::{
     host_and_port, is_looked_up, passwords, redirected, variable, without_password, without_passwords,
 };
@@ -58,6 +59,10 @@ impl Backend {
     fn start(self, topology: Topology) -> Result<Arc<dyn Cluster>, Error> {
         Ok(match self {
             Self::Redis if topology == Topology::Single => Arc::new(redis::RedisCluster::start()?),
+            Self::Redis if topology == Topology::Compose => Arc::new(
+                compose::Containers::start()
+                    .map_err(|error| format!("--servers compose cannot use Docker: {error}"))?,
+            ),
             Self::Redis => Arc::new(replicated::Replicated::start(topology)?),
             Self::Postgres => Arc::new(postgres::PostgresCluster::start()?),
             Self::Etcd => Arc::new(etcd::EtcdServers::start()?),
@@ -87,15 +92,22 @@ pub(crate) enum Topology {
     Sentinel,
     /// a Redis Cluster of four primaries with replicas; one primary has no slots at first
     Cluster,
+    /// the three containers of docker-compose.yml, as a new project on free ports; LEASEHOLD_IMAGE names their image
+    Compose,
 }
 
 impl Topology {
+    pub(crate) const fn has_replicas(self) -> bool {
+        !matches!(self, Self::Single | Self::Compose)
+    }
+
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Single => "single",
             Self::Replicas => "replicas",
             Self::Sentinel => "sentinel",
             Self::Cluster => "cluster",
+            Self::Compose => "compose",
         }
     }
 }
@@ -125,11 +137,32 @@ pub(crate) trait Cluster: fmt::Debug + Send + Sync {
         (0..ENDPOINTS).filter_map(|endpoint| self.pid(endpoint)).collect()
     }
 
+    /// The processor time that a server has used since it was last started.
+    fn cpu_s(&self, endpoint: u32) -> Option<f64> {
+        process::cpu_s(self.pid(endpoint)?)
+    }
+
+    /// The same for all running servers, by process id.
+    fn all_cpu_s(&self) -> Vec<(u32, f64)> {
+        self.pids().into_iter().filter_map(|pid| Some((pid, process::cpu_s(pid)?))).collect()
+    }
+
+    /// The image, if the servers are containers.
+    fn image(&self) -> Option<String> {
+        None
+    }
+
+    /// When a server last stopped or began to answer, if the call that caused it takes much longer.
+    fn changed_ns(&self, _endpoint: u32) -> Option<u64> {
+        None
+    }
+
     fn pause(&self, endpoint: u32) -> io::Result<()>;
 
     fn resume(&self, endpoint: u32) -> io::Result<()>;
 
-    fn kill(&self, endpoint: u32) -> io::Result<()>;
+    /// Kills a server that will be restarted with this `data`.
+    fn kill(&self, endpoint: u32, data: Data) -> io::Result<()>;
 
     /// Restarts a server, and returns when it answers.
     fn restart(&self, endpoint: u32, data: Data) -> io::Result<()>;
@@ -196,6 +229,21 @@ impl Servers {
         })
     }
 
+    /// Starts three plain Redis servers: as processes, or as containers if no server is installed.
+    pub(crate) fn open_plain() -> Result<Self, Error> {
+        static TELL: Once = Once::new();
+        let missing = match Self::open(Backend::Redis, Source::Own(Topology::Single)) {
+            Err(error) if variable("LEASEHOLD_SERVER").is_none() && ServerProgram::find().is_err() => error,
+            outcome => return outcome,
+        };
+        let containers = compose::Containers::start()
+            .map_err(|error| format!("{missing}\n  Docker would do too, but {error}"))?;
+        TELL.call_once(|| {
+            eprintln!("no suitable redis-server is installed, so loadgen uses {}", containers.describe());
+        });
+        Ok(Self::Own(Backend::Redis, Arc::new(containers)))
+    }
+
     pub(crate) fn urls(&self) -> Vec<String> {
         match self {
             Self::None | Self::Memory(_) => Vec::new(),
@@ -220,19 +268,9 @@ impl Servers {
         None
     }
 
-    /// Pauses a server's process.
-    pub(crate) fn pause(&self, endpoint: u32) -> io::Result<()> {
-        self.own()?.pause(endpoint)
-    }
-
     /// Resumes a paused server.
     pub(crate) fn resume(&self, endpoint: u32) -> io::Result<()> {
         self.own()?.resume(endpoint)
-    }
-
-    /// Kills a server's process.
-    pub(crate) fn kill(&self, endpoint: u32) -> io::Result<()> {
-        self.own()?.kill(endpoint)
     }
 
     /// Restarts a server, and returns when it answers.
@@ -275,13 +313,23 @@ impl Servers {
         if let Self::Given(Backend::Redis, urls) = self {
             return redis::processor_times(urls).await;
         }
-        let pids = self.own().ok()?.pids().into_iter();
-        ProcessorTimes::of_own(pids.filter_map(|pid| Some((pid, process::cpu_s(pid)?))))
+        ProcessorTimes::of_own(self.own().ok()?.all_cpu_s().into_iter())
+    }
+
+    /// The processor time of Docker's own processes, if they serve these servers.
+    pub(crate) fn docker_times(&self) -> Option<DockerTimes> {
+        let ports: Vec<u16> = (0..).map_while(|endpoint| self.port(endpoint).ok()).collect();
+        DockerTimes::of(&ports, self.image().is_some())
+    }
+
+    /// The image, if this program has started containers.
+    pub(crate) fn image(&self) -> Option<String> {
+        self.own().ok()?.image()
     }
 
     /// The processor time that one of these servers has used since it was last started.
     pub(crate) fn cpu_s_of(&self, endpoint: u32) -> Option<f64> {
-        process::cpu_s(self.own().ok()?.pid(endpoint)?)
+        self.own().ok()?.cpu_s(endpoint)
     }
 
     /// Fails unless this program has started the servers.

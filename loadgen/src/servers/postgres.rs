@@ -40,7 +40,7 @@ impl Cluster for PostgresCluster {
         locked(&self.0).resume()
     }
 
-    fn kill(&self, _: u32) -> io::Result<()> {
+    fn kill(&self, _: u32, _: Data) -> io::Result<()> {
         locked(&self.0).kill()
     }
 

@@ -2,6 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::system::process::processes;
+
+/// The programs that run containers and their health checks, by the start of their names.
+const DOCKER_DAEMONS: [&str; 5] = ["dockerd", "containerd", "fuse-overlayfs", "rootlesskit", "slirp4netns"];
+
 /// The time that each server has used so far, under a name that lasts while it runs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProcessorTimes {
@@ -50,6 +55,31 @@ impl ProcessorTimes {
             all_s: sum.all_s + time.all_s,
             here_s: sum.here_s + time.here_s,
         })
+    }
+}
+
+/// The time that each of Docker's processes has used so far, by process id.
+#[derive(Clone, Debug)]
+pub(crate) struct DockerTimes(BTreeMap<u32, f64>);
+
+impl DockerTimes {
+    /// Those of the engine, and of the proxies for these ports. `None` if there is no such proxy, unless the servers are
+    /// known to be containers.
+    pub(super) fn of(ports: &[u16], are_containers: bool) -> Option<Self> {
+        let is_ours =
+            |arguments: &str| ports.iter().any(|port| arguments.contains(&format!("-host-port\0{port}\0")));
+        let is_docker =
+            |name: &str| name == "docker-proxy" || DOCKER_DAEMONS.iter().any(|start| name.starts_with(start));
+        let mut all = processes(is_docker);
+        all.retain(|process| process.name != "docker-proxy" || is_ours(&process.arguments));
+        let is_used = are_containers || all.iter().any(|process| is_ours(&process.arguments));
+        (is_used && !all.is_empty())
+            .then(|| Self(all.iter().map(|process| (process.id, process.cpu_s)).collect()))
+    }
+
+    /// What they have used meanwhile, in seconds.
+    pub(crate) fn since(&self, before: &Self) -> f64 {
+        self.0.iter().map(|(pid, used_s)| (used_s - before.0.get(pid).unwrap_or(&0.0)).max(0.0)).sum()
     }
 }
 

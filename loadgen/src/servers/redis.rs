@@ -13,7 +13,7 @@ use leasehold_test_servers::{Data, RedisServers, Server};
 use tokio::net::lookup_host;
 
 use super::processor_time::{ProcessorTime, ProcessorTimes};
-use super::{Cluster, Inspection, connection};
+use super::{Cluster, Inspection, connection, variable};
 use crate::system::{Error, locked};
 
 /// The settings that affect results.
@@ -57,7 +57,7 @@ impl Cluster for RedisCluster {
         self.with(endpoint, |server| server.resume()).map_err(io::Error::other)
     }
 
-    fn kill(&self, endpoint: u32) -> io::Result<()> {
+    fn kill(&self, endpoint: u32, _: Data) -> io::Result<()> {
         self.with(endpoint, Server::kill).map_err(io::Error::other)
     }
 
@@ -105,7 +105,10 @@ async fn processor_times_at(url: &str) -> Option<Vec<(String, ProcessorTime)>> {
     let Ok(client) = connection::connect(url).await else { return Some(Vec::new()) };
     let (client, is_socket) = (&client, endpoint(url).is_ok_and(|named| named.is_socket));
     let ask = |server: fred::types::config::Server| async move {
-        let is_here = is_socket || is_on_this_machine(&server.host).await;
+        // A container cannot see that its neighbours share its processors, so docker-compose.yml says so.
+        let is_neighbour = variable("LOADGEN_NEIGHBOURS")
+            .is_some_and(|hosts| hosts.split(' ').any(|host| *host == *server.host));
+        let is_here = is_socket || is_neighbour || is_on_this_machine(&server.host).await;
         let node = client.with_cluster_node(server);
         let info: String = node.custom(command("INFO"), vec!["server", "cpu"]).await.ok()?;
         let seconds = |name| field(&info, name)?.parse::<f64>().ok();

@@ -40,6 +40,28 @@ pub(crate) fn usage_of_group() -> (f64, u64) {
     (seconds(ticks.iter().sum()), kib.iter().sum())
 }
 
+/// A process of this machine.
+pub(crate) struct OtherProcess {
+    pub(crate) id: u32,
+    pub(crate) name: String,
+    /// Each ends with a zero byte.
+    pub(crate) arguments: String,
+    /// Its processor time, with that of its children that have ended.
+    pub(crate) cpu_s: f64,
+}
+
+/// The processes with one of these names, which the system cuts to 15 bytes.
+pub(crate) fn processes(is_wanted: impl Fn(&str) -> bool) -> Vec<OtherProcess> {
+    let read = |process: &Path| {
+        let file = |name| fs::read_to_string(process.join(name)).ok();
+        let id = process.file_name()?.to_str()?.parse().ok()?;
+        let name = Some(file("comm")?.trim_end().to_owned()).filter(|name| is_wanted(name))?;
+        let cpu_s = seconds(sum_of_fields(&file("stat")?, 14..=17)?);
+        Some(OtherProcess { id, name, arguments: file("cmdline")?, cpu_s })
+    };
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| read(&entry.path())).collect()
+}
+
 /// The processors that this process may run on.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Processors {
@@ -130,11 +152,12 @@ pub(crate) fn wait_for_turns(waits: bool) {
 
 #[cfg(target_os = "linux")]
 fn set_policy(policy: libc::c_int, sched_priority: libc::c_int) -> bool {
-    let parameter = libc::sched_param { sched_priority };
+    // The kernel's `sched_param` is this one number. musl's has further fields, and its wrapper always fails.
     #[expect(unsafe_code, reason = "rustix does not have this call")]
-    // SAFETY: the system reads one `sched_param` from a reference that outlives the call, and keeps none of
+    // SAFETY: the system reads one `int` from a reference that outlives the call, and keeps none of
     // it; zero is the calling thread. No memory of this program is written.
-    let refused = unsafe { libc::sched_setscheduler(0, policy, &raw const parameter) };
+    let refused =
+        unsafe { libc::syscall(libc::SYS_sched_setscheduler, 0, policy, &raw const sched_priority) };
     refused == 0
 }
 

@@ -3,6 +3,7 @@
 //! `make test` has one real run for each subcommand and lock. All other runs are marked for `make trials`.
 #![allow(clippy::unwrap_used, reason = "these are tests, helpers included")]
 
+mod containers;
 #[cfg(target_os = "linux")]
 mod ending;
 mod endpoints;

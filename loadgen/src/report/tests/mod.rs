@@ -131,6 +131,7 @@ fn run() -> Run {
             kernel: "Linux 6.18.0".to_owned(),
             real_time: Some(true),
             server: Some(ServerInfo {
+                image: None,
                 version: "redis 7.0.15".to_owned(),
                 settings: BTreeMap::from([("appendonly".to_owned(), "no".to_owned())]),
             }),
@@ -178,6 +179,7 @@ fn run() -> Run {
         unconfirmed_releases: 0,
         safety: safety(Some(100)),
         usage: Usage {
+            docker_cpu_s: None,
             client_cpu_s: 21.5,
             server_cpu_s: Some(9.25),
             busiest_server_cpu_s: None,

@@ -224,6 +224,14 @@ impl RunRecorder {
         self.note(Event::FaultEnded { fault: number as u64, at_ns });
     }
 
+    /// Corrects the start or the end of a fault to when its effect was seen.
+    pub(crate) fn fault_observed(&mut self, number: usize, began_ns: Option<u64>, ended_ns: Option<u64>) {
+        let Some(fault) = self.faults.get_mut(number) else { return };
+        let since_start = |at_ns: u64| at_ns.saturating_sub(self.start_ns);
+        fault.began_ns = began_ns.map_or(fault.began_ns, since_start);
+        fault.ended_ns = ended_ns.map(since_start).or(fault.ended_ns);
+    }
+
     pub(crate) fn all_faults_ended(&mut self) {
         (0..self.faults.len()).for_each(|number| self.fault_ended(number));
     }

@@ -137,7 +137,7 @@ impl Cluster for Replicated {
         self.pair(endpoint).primary().resume().map_err(io::Error::other)
     }
 
-    fn kill(&self, endpoint: u32) -> io::Result<()> {
+    fn kill(&self, endpoint: u32, _: Data) -> io::Result<()> {
         self.pair(endpoint).primary().kill().map_err(io::Error::other)
     }
 
