@@ -4,11 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use loadgen_engine::locks::{self, Driver};
+use loadgen_record::{Error, Exit};
 
 use super::options::LockParser;
-use crate::locks::{self, Driver};
-use crate::report::Exit;
-use crate::system::Error;
 
 /// The name and the text of each of these files in `adapters/`.
 macro_rules! shipped {

@@ -4,17 +4,16 @@ use std::io::{stderr, stdout};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-
-use super::report::FileArgs;
-use crate::report::comparison::{
+use loadgen_record::hdr::{HdrFile, read_percentiles};
+use loadgen_record::text::Layout;
+use loadgen_record::{Error, Exit, Run, is_run, read_run, search};
+use loadgen_report::comparison::{
     FileGroup, Group, Metric, Missed, Side, Threshold, Varied, answers, baseline, check_same_workload,
     compare, csv, file_notes, json, notes, percentile_table, sentences,
 };
-use crate::report::table::Layout;
-use crate::report::{
-    Exit, HdrFile, Run, is_run, read_percentiles, read_run, search, write_comparison, write_percentiles,
-};
-use crate::system::Error;
+use loadgen_report::{write_comparison, write_percentiles};
+
+use super::report::FileArgs;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -159,7 +158,7 @@ fn compare_files(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<
     }
     let remarks = [sentences(&groups), notes.clone()].concat();
     let layout = Layout::of(&stdout());
-    let text = format!("{}\n{}", layout.table(&table), layout.lines(remarks.clone()));
+    let text = format!("{}\n{}", table.laid_out(layout), layout.lines(remarks.clone()));
     let findings = args.print(&groups, &checks, &metrics, &notes, &text);
     if let Some(html) = &args.html {
         write_percentiles(&groups, &table, &remarks, html)?;

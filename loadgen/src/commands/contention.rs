@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
+use loadgen_engine::scenario::{Profile, duration, share};
+use loadgen_record::{Error, Exit, Skew};
+use loadgen_report::Axis;
 
 use super::options::{CommonArgs, LoadArgs, exit_status};
 use super::sweep::{self, SweepArgs};
-use crate::report::{Axis, Exit};
-use crate::scenario::{Profile, Skew, duration, share};
-use crate::system::Error;
 
 #[derive(Debug, Args)]
 #[command(after_help = concat!("\

@@ -5,19 +5,20 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
+use loadgen_engine::coordinator::Watch;
+use loadgen_engine::locks::{Driver, LEASEHOLD, SETNX};
+use loadgen_engine::plan::Plan;
+use loadgen_engine::scenario::duration;
+use loadgen_engine::system::process::Interrupts;
+use loadgen_engine::system::was_interrupted;
+use loadgen_record::text::{DOUBT, MAY_BE_OFF, NOTHING, decimal, length, ms, percent, whole, wrapped};
+use loadgen_record::{DEMO_PAGE, Error, Exit, Run, SECOND_ACT, Skew, compact_utc};
+use loadgen_report::comparison::Group;
+use loadgen_report::table::Table;
+use loadgen_report::{Act, percentile_cell, why_times_may_be_off, write_demo};
 
 use super::options::{LoadArgs, ServerArgs, WatchArgs};
-use crate::locks::{Driver, LEASEHOLD, SETNX};
-use crate::report::comparison::Group;
-use crate::report::table::{DOUBT, MAY_BE_OFF, NOTHING, Table, decimal, length, ms, percent, whole, wrapped};
-use crate::report::{
-    self, Act, DEMO_PAGE, Exit, Run, SECOND_ACT, compact_utc, percentile_cell, why_times_may_be_off,
-    write_demo,
-};
-use crate::run::{Plan, Watch, run_all, turn_of};
-use crate::scenario::{Skew, duration};
-use crate::system::process::Interrupts;
-use crate::system::{Error, was_interrupted};
+use crate::commands::series::{run_all, turn_of};
 
 const LOCKS: [Driver; 2] = [SETNX, LEASEHOLD];
 /// The amount that each holder books.
@@ -43,7 +44,7 @@ pub(crate) struct DemoArgs {
 }
 
 pub(crate) fn run(args: &DemoArgs) -> Result<Exit, Error> {
-    report::check_writable(&args.out)?;
+    loadgen_record::check_writable(&args.out)?;
     let watch = args.watch.start(&ServerArgs::default())?;
     let folder = args.out.join(format!("{}-demo-{}", compact_utc(SystemTime::now()), args.seed));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

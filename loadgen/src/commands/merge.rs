@@ -7,18 +7,17 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
+use loadgen_engine::checker::{Checker, Event, Findings, HistoryReader, Machines};
+use loadgen_engine::shards::{Clock, HISTORY_FILE, SHARD_FILE, ShardFile};
+use loadgen_engine::system::text_file::read_text;
+use loadgen_record::{
+    Count, Delays, Error, Exit, ExtraFiles, FailureCause, FaultLine, LatencyTable, Machine, Merged,
+    Objection, Phase, Record, RenewalRate, Renewals, Run, Server, Timeline, Usage, Violations,
+};
+use loadgen_report::comparison::workload_differences;
+use loadgen_report::{save_run, summary};
 
 use super::options::exit_status;
-use crate::checker::{Checker, Count, Event, Findings, HistoryReader, Machines, Violations};
-use crate::measure::{Delays, Phase, RenewalRate, Timeline};
-use crate::report::comparison::workload_differences;
-use crate::report::{
-    self, Exit, ExtraFiles, FailureCause, FaultLine, LatencyTable, Machine, Merged, Objection, Record,
-    Renewals, Run, Server, Usage, save_run, summary,
-};
-use crate::shards::{Clock, HISTORY_FILE, SHARD_FILE, ShardFile};
-use crate::system::Error;
-use crate::system::text_file::read_text;
 
 /// Further late events say nothing new.
 const TROUBLES_MAX: usize = 20;
@@ -69,7 +68,7 @@ impl Part {
 pub(super) fn run(args: &MergeArgs) -> Result<Exit, Error> {
     let mut parts = args.shards.iter().map(|folder| Part::read(folder)).collect::<Result<Vec<_>, _>>()?;
     check(&mut parts)?;
-    report::check_writable(&args.out)?;
+    loadgen_record::check_writable(&args.out)?;
     let common = CommonClock::of(&parts).ok_or(NO_CLOCK)?;
     let (findings, troubles) = check_histories(&parts, &common)?;
     let (mut timeline, mut perfect_queue) = (Timeline::default(), Timeline::default());
@@ -87,7 +86,7 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, Error> {
     let mut faults: Vec<FaultLine> =
         parts.iter().flat_map(|part| part.record.faults.iter().cloned()).collect();
     faults.sort_by(|a, b| a.actual_start_ms.total_cmp(&b.actual_start_ms));
-    let started = report::from_rfc3339(&run.started).unwrap_or_else(SystemTime::now);
+    let started = loadgen_record::from_rfc3339(&run.started).unwrap_or_else(SystemTime::now);
     let violations = Violations { started_ns, ..findings.violations };
     let extra = ExtraFiles::default();
     let mut record = Record { run, started, timeline, perfect_queue, faults, violations, extra };
@@ -228,7 +227,10 @@ fn check_histories(parts: &[Part], common: &CommonClock) -> io::Result<(Findings
         .filter(|reading| reading.horizon_ns.is_some())
         .min_by_key(|reading| reading.horizon_ns)
     {
-        match reading.reader.next()?.on_clock(reading.machine, |local_ns| common.ns(reading.clock, local_ns))
+        match reading
+            .reader
+            .next_event()?
+            .on_clock(reading.machine, |local_ns| common.ns(reading.clock, local_ns))
         {
             Event::End => reading.horizon_ns = None,
             Event::Horizon(horizon_ns) => reading.horizon_ns = reading.horizon_ns.max(Some(horizon_ns)),

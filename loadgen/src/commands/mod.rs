@@ -1,5 +1,5 @@
 //! The command line: one file for each subcommand, with its options. `options` has those that several share,
-//! and `sweep` has what `rates` and `contention` share.
+//! `series` makes several runs, and `sweep` has what `rates` and `contention` share.
 
 mod adapter;
 mod capacity;
@@ -12,6 +12,7 @@ mod rates;
 mod report;
 mod run;
 mod scenarios;
+mod series;
 mod servers;
 mod simulate;
 mod suite;
@@ -21,9 +22,8 @@ use std::ffi::OsString;
 use std::num::NonZero;
 
 use clap::{Parser, Subcommand};
+use loadgen_record::{Error, Exit};
 
-use crate::report::Exit;
-use crate::system::Error;
 use options::exit_status;
 
 /// Drive distributed locks under load and faults, and check that they are safe
@@ -98,7 +98,7 @@ impl Command {
             Self::Scenarios(args) => scenarios::run(args),
             Self::Report(args) => report::run(args),
             Self::Adapter(args) => adapter::run(args),
-            Self::Worker { threads } => Ok(crate::run::worker::main(*threads).map(|()| Exit::Fine)?),
+            Self::Worker { threads } => Ok(loadgen_engine::worker::main(*threads).map(|()| Exit::Fine)?),
         }
     }
 }

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
-
-use crate::locks::{self, Driver, Needs};
-use crate::run::{Plan, Watch, limits};
-use crate::scenario::{Arrivals, FaultKind, Load, Profile, Scenario, Skew, duration, find, rate, share};
-use crate::servers::{Backend, Servers, Source, Topology, variable};
-use crate::system::Error;
+use loadgen_engine::coordinator::Watch;
+use loadgen_engine::locks::{self, Driver, Needs};
+use loadgen_engine::plan::{Plan, limits};
+use loadgen_engine::scenario::{Arrivals, FaultKind, Load, Profile, Scenario, duration, find, rate, share};
+use loadgen_engine::servers::{Backend, Servers, Source, Topology, variable};
+use loadgen_record::{Error, Skew};
 
 /// A macro, so that `concat!` can put it after examples.
 macro_rules! exit_status {

@@ -1,12 +1,12 @@
 //! `loadgen rates`: measures several locks at several rates, and draws their latency.
 
 use clap::Args;
+use loadgen_engine::scenario::rate;
+use loadgen_record::{Error, Exit};
+use loadgen_report::Axis;
 
 use super::options::{CommonArgs, LoadArgs, exit_status};
 use super::sweep::{SweepArgs, duration, is_stated};
-use crate::report::{Axis, Exit};
-use crate::scenario::rate;
-use crate::system::Error;
 
 /// So many names that locks are seldom held.
 const KEYS: u32 = 5_000;

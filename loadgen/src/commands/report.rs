@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-
-use crate::report::comparison::{FileGroup, file_notes, percentile_table};
-use crate::report::{Exit, HdrFile, TimeUnit, is_run, read_files, search, write_percentiles, write_report};
-use crate::system::Error;
+use loadgen_record::hdr::{HdrFile, TimeUnit, read_files};
+use loadgen_record::{Error, Exit, is_run, search};
+use loadgen_report::comparison::{FileGroup, file_notes, percentile_table};
+use loadgen_report::{write_percentiles, write_report};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use clap::Args;
+use loadgen_engine::coordinator::execute_shared;
+use loadgen_engine::locks::Driver;
+use loadgen_engine::plan::limits;
+use loadgen_engine::scenario::duration;
+use loadgen_engine::shards::StartAt;
+use loadgen_engine::system::process::Interrupts;
+use loadgen_record::{Error, Exit, Shard};
+use loadgen_report::save_run;
 
 use super::options::{CommonArgs, LockParser, exit_status};
-use crate::locks::Driver;
-use crate::report::{self, Exit, save_run};
-use crate::run::{execute_shared, limits};
-use crate::scenario::duration;
-use crate::shards::{Shard, StartAt};
-use crate::system::Error;
-use crate::system::process::Interrupts;
 
 #[derive(Debug, Args)]
 #[command(after_help = concat!("\
@@ -63,7 +64,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Exit, Error> {
         _ => None,
     };
     let watch = watch.start(servers)?;
-    report::check_writable(out)?;
+    loadgen_record::check_writable(out)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut record = runtime.block_on(async {
         let mut interrupts = Interrupts::new()?;
@@ -76,7 +77,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Exit, Error> {
     if args.json {
         println!("{}", serde_json::to_string_pretty(&record.run)?);
     } else {
-        println!("{}", report::summary(&record.run));
+        println!("{}", loadgen_report::summary(&record.run));
     }
     let folder = save_run(&mut record, out)?;
     eprintln!("results: {0}\nreport:  {0}/report.html", folder.display());

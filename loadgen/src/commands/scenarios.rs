@@ -1,10 +1,8 @@
 //! `loadgen scenarios`: lists the built-in scenarios, or prints one.
 
 use clap::Args;
-
-use crate::report::Exit;
-use crate::scenario::{BUILTIN, ScenarioError};
-use crate::system::Error;
+use loadgen_engine::scenario::{BUILTIN, ScenarioError};
+use loadgen_record::{Error, Exit};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

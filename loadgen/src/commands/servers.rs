@@ -12,12 +12,10 @@ use std::time::{Duration, Instant};
 use clap::Subcommand;
 use leasehold::{Client, admin};
 use leasehold_test_servers::{RedisServers, Server, ServerOptions, StartError};
+use loadgen_record::{Error, Exit};
 use rustix::fs::{FlockOperation, OFlags, flock};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
-
-use crate::report::Exit;
-use crate::system::Error;
 
 const END_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -99,7 +97,7 @@ fn own(port: Option<u16>) -> Result<Exit, Error> {
     rustix::process::setsid().map_err(io::Error::from)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let _guard = runtime.enter();
-    let mut interrupts = crate::system::process::Interrupts::new()?;
+    let mut interrupts = loadgen_engine::system::process::Interrupts::new()?;
     let started = RedisServers::start_with(ServerOptions { port, ..ServerOptions::default() })
         .map_err(|error: StartError| error.to_string())
         .and_then(|servers| {

@@ -6,16 +6,19 @@ use std::time::SystemTime;
 
 use clap::Args;
 use leasehold_test_servers::ServerProgram;
+use loadgen_engine::coordinator::{Watch, execute};
+use loadgen_engine::locks::{Driver, Mutation};
+use loadgen_engine::plan::Plan;
+use loadgen_engine::scenario::Scenario;
+use loadgen_engine::system::process::Interrupts;
+use loadgen_engine::system::was_interrupted;
+use loadgen_record::text::Layout;
+use loadgen_record::{Error, Exit, Run, compact_utc, is_peer};
+use loadgen_report::comparison::{Group, compare};
+use loadgen_report::write_comparison;
 
 use super::options::{CommonArgs, LockParser, ServerArgs, exit_status};
-use crate::locks::{Driver, Mutation, is_peer};
-use crate::report::comparison::{Group, compare};
-use crate::report::table::Layout;
-use crate::report::{self, Exit, Run, compact_utc, write_comparison};
-use crate::run::{Plan, Watch, execute, in_turn, run_all};
-use crate::scenario::Scenario;
-use crate::system::process::Interrupts;
-use crate::system::{Error, was_interrupted};
+use crate::commands::series::{in_turn, run_all};
 
 /// Pauses that are longer than the TTL, which reveal most mutations.
 const PAUSES: &str = r#"
@@ -97,7 +100,7 @@ pub(crate) struct SuiteArgs {
 
 pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
     let CommonArgs { load, seed, servers, out, watch } = &args.common;
-    report::check_writable(out)?;
+    loadgen_record::check_writable(out)?;
     let (locks, scenario) = (distinct(&args.locks)?, load.scenario()?);
     let plans = locks.iter().map(|lock| load.plan_of(scenario.clone(), servers, *lock, *seed));
     let plans = plans.collect::<Result<Vec<Plan>, _>>()?;
@@ -121,7 +124,7 @@ pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
         outcome = runtime.block_on(run_mutations(*seed, &watch, &mut interrupts, &mut mutated));
     }
     let groups = Group::by_lock(&runs);
-    let workload = runs.first().map_or_else(String::new, report::workload);
+    let workload = runs.first().map_or_else(String::new, loadgen_report::workload);
     let text = |layout: Layout| {
         let first = layout.line(&format!("The first run: {workload}"));
         format!("{}\n{first}\n\n{}", compare(&groups, layout), layout.lines(mutation_summary(&mutated)))
@@ -133,7 +136,7 @@ pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
     eprintln!("results: {}\nreport:  {}", folder.display(), page.display());
     if runs.iter().any(|run| run.kept > 0 && run.renewals.attempted > 0) {
         let chart = folder.join("renewals.svg");
-        report::write_renewal_chart(&folders, &groups, &chart)?;
+        loadgen_report::write_renewal_chart(&folders, &groups, &chart)?;
         eprintln!("chart:   {}", chart.display());
     }
     let interrupted = was_interrupted(outcome)?.then_some(Exit::Undecided);

@@ -4,17 +4,19 @@ use std::fs;
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
+use loadgen_engine::locks::{Driver, Needs};
+use loadgen_engine::plan::Plan;
+use loadgen_engine::scenario::Scenario;
+use loadgen_engine::servers::Backend;
+use loadgen_engine::system::process::Interrupts;
+use loadgen_engine::system::was_interrupted;
+use loadgen_record::text::{DOUBT, MAY_BE_OFF};
+use loadgen_record::{Error, Exit, Run, check_writable, compact_utc, disturbances};
+use loadgen_report::{Axis, Sweep, left_out};
 
 use super::options::{CommonArgs, LoadArgs, LockParser};
 use super::suite::distinct;
-use crate::locks::{Driver, Needs};
-use crate::report::table::{DOUBT, MAY_BE_OFF};
-use crate::report::{Axis, Exit, Run, Sweep, check_writable, compact_utc, disturbances, left_out};
-use crate::run::{Plan, in_turn, long_enough, run_all};
-use crate::scenario::Scenario;
-use crate::servers::Backend;
-use crate::system::process::Interrupts;
-use crate::system::{Error, was_interrupted};
+use crate::commands::series::{in_turn, long_enough, run_all};
 
 /// The length of a run, unless the command line or the scenario sets another.
 const DURATION: Duration = Duration::from_secs(8);

@@ -1,18 +1,19 @@
-//! The modules import each other in one direction only.
+//! The engine's modules import each other in one direction only.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Each module may import those of the rows before its own.
-const LAYERS: [&[&str]; 8] = [
+const LAYERS: [&[&str]; 9] = [
     &["system"],
-    &["measure", "scenario"],
+    &["probe", "scenario"],
     &["checker", "servers"],
     &["locks", "shards"],
-    &["report"],
-    &["run"],
-    &["commands"],
-    &["lib", "main"],
+    &["plan"],
+    &["arrivals", "messages"],
+    &["worker"],
+    &["coordinator"],
+    &["lib"],
 ];
 
 fn files(path: &Path) -> Vec<PathBuf> {
@@ -24,7 +25,7 @@ fn files(path: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn modules_import_only_those_of_lower_layers() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("engine/src");
     let layer = |module: &str| LAYERS.iter().position(|layer| layer.contains(&module));
     let mut wrong = Vec::new();
     for file in

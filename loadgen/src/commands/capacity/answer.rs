@@ -1,11 +1,12 @@
 //! The result of a search: its rates, the capacity, and what was full beyond it.
 
+use loadgen_record::text::{DOUBT, Layout, MAY_BE_OFF, UNDECIDED, ms, percent, whole};
+use loadgen_record::{Exit, Run, Skew, disturbances, title};
+use loadgen_report::comparison::median;
+use loadgen_report::table::Table;
+use loadgen_report::{debug_build, percentile_cell};
+
 use super::search::{AGREEING, Outcome, PRECISION, Search, Trial};
-use crate::locks::title;
-use crate::report::comparison::median;
-use crate::report::table::{DOUBT, Layout, MAY_BE_OFF, Table, UNDECIDED, ms, percent, whole};
-use crate::report::{Exit, Run, debug_build, disturbances, percentile_cell};
-use crate::scenario::Skew;
 
 /// Processors or a name count as full from this share of the time on. Queues grow quickly there.
 const FULL_SHARE: f64 = 0.7;
@@ -35,7 +36,7 @@ pub(super) fn text(search: &Search<'_>, layout: Layout) -> String {
         .then(|| "Two of three runs decide about a rate.".to_owned());
     let remarks = rule.into_iter().chain(warning).chain(search.runs.first().and_then(debug_build));
     let remarks = Some(layout.lines(remarks) + "\n").filter(|remarks| remarks != "\n").unwrap_or_default();
-    format!("{}\n{remarks}{}", layout.table(&table), layout.lines(answer(search)))
+    format!("{}\n{remarks}{}", table.laid_out(layout), layout.lines(answer(search)))
 }
 
 /// What one run found.

@@ -27,16 +27,19 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
+use loadgen_engine::coordinator::{Watch, execute};
+use loadgen_engine::locks::Driver;
+use loadgen_engine::plan::Plan;
+use loadgen_engine::scenario::duration;
+use loadgen_engine::system::process::Interrupts;
+use loadgen_engine::system::was_interrupted;
+use loadgen_record::text::Layout;
+use loadgen_record::{Error, Exit, Run, compact_utc};
+use loadgen_report::{Axis, Sweep, save_run};
 
 use super::options::{CommonArgs, LockParser, exit_status};
 use super::sweep::is_stated;
-use crate::locks::Driver;
-use crate::report::table::Layout;
-use crate::report::{self, Axis, Exit, Run, Sweep, compact_utc, save_run};
-use crate::run::{Plan, Watch, execute, long_enough};
-use crate::scenario::duration;
-use crate::system::process::Interrupts;
-use crate::system::{Error, was_interrupted};
+use crate::commands::series::long_enough;
 use search::Search;
 
 const RATE_FIRST: f64 = 250.0;
@@ -66,7 +69,7 @@ pub(crate) struct CapacityArgs {
 
 pub(crate) fn run(args: &CapacityArgs) -> Result<Exit, Error> {
     let CommonArgs { load, seed, servers, out, watch } = &args.common;
-    report::check_writable(out)?;
+    loadgen_record::check_writable(out)?;
     let mut scenario = load.scenario()?;
     if !is_stated(load, &scenario, "rate") {
         scenario.load.rate_per_s = RATE_FIRST;

@@ -5,8 +5,8 @@
 
 use std::fmt;
 
-use crate::report::table::UNDECIDED;
-use crate::report::{Exit, Run};
+use loadgen_record::text::UNDECIDED;
+use loadgen_record::{Exit, Run};
 
 const RUNS_MAX: usize = 48;
 /// How many runs must agree about a rate.

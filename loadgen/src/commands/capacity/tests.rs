@@ -1,11 +1,11 @@
 use std::path::Path;
 
+use loadgen_engine::checker::{Checker, Machines};
+use loadgen_record::text::Layout;
+use loadgen_record::{Count, Latency, Run, read_run};
+
 use super::answer::{answer, text};
 use super::search::{Outcome, Search};
-use crate::checker::{Checker, Count, Machines};
-use crate::measure::Latency;
-use crate::report::table::Layout;
-use crate::report::{Run, read_run};
 
 /// A run on a quiet machine, with a bound of 12 ms on this p99.
 fn quiet(rate_per_s: f64, p99_ms: f64) -> Run {

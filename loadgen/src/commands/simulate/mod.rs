@@ -51,6 +51,6 @@ pub(crate) struct SimulateArgs {
 }
 
 #[cfg(not(feature = "simulate"))]
-pub(crate) fn run(_: &SimulateArgs) -> Result<crate::report::Exit, crate::system::Error> {
-    Err(crate::system::left_out("simulate"))
+pub(crate) fn run(_: &SimulateArgs) -> Result<loadgen_record::Exit, loadgen_record::Error> {
+    Err(loadgen_engine::system::left_out("simulate"))
 }

@@ -9,12 +9,12 @@ use leasehold_sim::plan::{
 };
 use leasehold_sim::time::At;
 use leasehold_test_servers::{Data, Delay, LinkDirection, LinkFault};
-
-use crate::locks::REQUEST_TIMEOUT;
-use crate::scenario::{
-    self, Arrivals, ClockChange, LogReader, PlannedFault, Profile, Scenario, Skew, planned,
+use loadgen_engine::locks::REQUEST_TIMEOUT;
+use loadgen_engine::scenario::{
+    self, Arrivals, ClockChange, LogReader, PlannedFault, Profile, Scenario, planned,
 };
-use crate::system::clock::duration_ns;
+use loadgen_engine::system::clock::duration_ns;
+use loadgen_record::Skew;
 
 /// The same as for real servers.
 const ENDPOINTS: u32 = 3;
@@ -259,9 +259,9 @@ fn bits(members: &[usize]) -> u64 {
 #[cfg(test)]
 mod tests {
     use leasehold_sim::swarm::Swarm;
+    use loadgen_engine::scenario::BUILTIN;
 
     use super::*;
-    use crate::scenario::BUILTIN;
 
     #[test]
     fn what_has_no_counterpart_is_refused_by_its_key() {

@@ -11,13 +11,11 @@ use leasehold_sim::plan::{Assumptions, KINDS, Plan};
 use leasehold_sim::shrink::shrink;
 use leasehold_sim::swarm::{Failure, Report, Swarm};
 use leasehold_sim::world::{Options, simulate};
+use loadgen_engine::scenario::find;
+use loadgen_record::{Count, Error, Exit};
 
 use super::SimulateArgs;
 use super::scenario::SimulatedScenario;
-use crate::checker::Count;
-use crate::report::Exit;
-use crate::scenario::find;
-use crate::system::Error;
 
 /// The most failed seeds to shrink and print.
 const SHOWN_MAX: usize = 3;

@@ -1,7 +1,7 @@
 //! What an adapter prints for loadgen.
 
 #[expect(dead_code, reason = "only the reader is fuzzed")]
-#[path = "../../../../loadgen/src/locks/exec/protocol.rs"]
+#[path = "../../../../loadgen/engine/src/locks/exec/protocol.rs"]
 mod protocol;
 
 use protocol::{Answer, LINE_BYTES_MAX, SHOWN_CHARS_MAX, shown, take_line};

@@ -1,7 +1,7 @@
 //! HdrHistogram's tables and logs, as other tools write them.
 
-#[expect(dead_code, reason = "only the reader is fuzzed")]
-#[path = "../../../../loadgen/src/report/hdr/read.rs"]
+#[expect(dead_code, unreachable_pub, reason = "only the reader is fuzzed")]
+#[path = "../../../../loadgen/record/src/hdr/read.rs"]
 mod read;
 
 use read::{SERIES_MAX, VALUES_MAX, parse};

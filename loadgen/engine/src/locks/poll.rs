@@ -1,0 +1,58 @@
+//! The loop of the locks that ask again and again while a name is held.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::{Failure, NotGranted, Setup};
+use crate::probe::Probe;
+use crate::system::clock::{now_ns, time_until};
+
+/// A request to a single server may take the rest of the wait, and at least this long.
+const REQUEST_MIN: Duration = Duration::from_secs(1);
+
+/// Repeats and measures attempts.
+pub(super) struct Poller {
+    /// The mean pause between two attempts.
+    mean: Duration,
+    probe: Probe,
+}
+
+impl Poller {
+    pub(super) fn new(setup: &Setup) -> Self {
+        Self { mean: setup.poll, probe: setup.probe.clone() }
+    }
+
+    /// Makes attempts until one succeeds or the wait is over. Pauses last from zero to twice the mean.
+    pub(super) async fn until<T, F: Future<Output = Result<T, NotGranted>>>(
+        &self,
+        wait_end_ns: u64,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, NotGranted> {
+        let mut unknown = None;
+        loop {
+            let sent_ns = now_ns();
+            let outcome = attempt().await;
+            self.probe.attempt(now_ns().saturating_sub(sent_ns));
+            let refusal = match outcome {
+                Ok(grant) => return Ok(grant),
+                Err(refusal) => refusal,
+            };
+            let left = time_until(wait_end_ns);
+            if left.is_zero() {
+                // After a lost reply, the holder may be this client.
+                return Err(unknown.unwrap_or(refusal));
+            }
+            if refusal.failure == Failure::Unknown {
+                unknown = Some(refusal);
+            }
+            sleep(self.mean.mul_f64(2.0 * rand::random::<f64>()).min(left)).await;
+        }
+    }
+}
+
+/// The timeout of an attempt at a single server. While one hangs, a client that sent the request again would
+/// later find its own lock in the way.
+pub(super) fn request_timeout(wait_end_ns: u64) -> Duration {
+    time_until(wait_end_ns).max(REQUEST_MIN)
+}

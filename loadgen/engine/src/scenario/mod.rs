@@ -1,0 +1,114 @@
+//! Scenario files: a load and its faults, for real servers and for the simulator.
+//!
+//! `loadgen/scenarios/README.md` lists every key.
+//!
+//! - `file`, `text`: parse TOML into a [`Scenario`]. Errors name the file, the line and the key.
+//! - `load`, `fault`: the parts of a scenario, and when each fault occurs.
+
+mod fault;
+mod file;
+mod load;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use rand::SeedableRng;
+use rand::rngs::ChaCha8Rng;
+
+pub use fault::{ClockChange, FaultKind, PlannedFault, planned};
+pub(crate) use fault::{Fault, cut_off, dropped, targets_left_out};
+pub use file::ScenarioError;
+pub(crate) use load::Stretch;
+pub use load::{Arrivals, Load, LogReader, Profile};
+pub use text::{duration, rate, share};
+
+/// A load, and the faults that occur under it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Scenario {
+    pub name: String,
+    /// Its purpose, in a sentence.
+    pub about: String,
+    pub load: Load,
+    /// The keys of `[load]` that the file sets.
+    stated: BTreeSet<String>,
+    pub faults: Vec<Fault>,
+}
+
+impl Scenario {
+    /// Whether the file sets this key of `[load]`. A command's own default applies only if it does not.
+    pub fn states(&self, key: &str) -> bool {
+        self.stated.contains(key)
+    }
+}
+
+/// The random generator of a seed for one purpose. With separate streams, an additional draw for one purpose
+/// does not change the others.
+pub fn generator(seed: u64, stream: u64) -> ChaCha8Rng {
+    let mut generator = ChaCha8Rng::seed_from_u64(seed);
+    generator.set_stream(stream);
+    generator
+}
+
+/// A scenario that ships with the program.
+#[derive(Clone, Copy, Debug)]
+pub struct Builtin {
+    pub name: &'static str,
+    /// The file, including its comments.
+    pub text: &'static str,
+}
+
+macro_rules! builtin {
+    ($($name:literal),*) => {
+        [$(Builtin { name: $name, text: include_str!(concat!("../../../scenarios/", $name, ".toml")) }),*]
+    };
+}
+
+pub const BUILTIN: [Builtin; 19] = builtin![
+    "calm",
+    "gc-pause",
+    "partition",
+    "az-failure",
+    "restart-amnesia",
+    "slow-endpoint",
+    "far-endpoint",
+    "slower-network",
+    "hung-endpoint",
+    "clock-drift",
+    "renewal-storm",
+    "deployment",
+    "hot-key",
+    "peak-load",
+    "failover",
+    "maintenance",
+    "chaos",
+    "chaos-replicas",
+    "chaos-cluster"
+];
+
+impl Builtin {
+    pub fn scenario(&self) -> Result<Scenario, ScenarioError> {
+        Scenario::parse(self.name, &format!("{}.toml", self.name), self.text)
+    }
+}
+
+/// Finds a scenario by name, or reads a file.
+pub fn find(name: &str) -> Result<Scenario, ScenarioError> {
+    if let Some(builtin) = BUILTIN.iter().find(|builtin| builtin.name == name) {
+        return builtin.scenario();
+    }
+    let path = Path::new(name);
+    if path.exists() || name.contains(['/', '.']) {
+        return Scenario::read(path);
+    }
+    Err(ScenarioError::unknown(name))
+}
+
+impl ScenarioError {
+    pub fn unknown(name: &str) -> Self {
+        let known = BUILTIN.map(|builtin| builtin.name).join(", ");
+        Self::Unknown { name: name.to_owned(), known }
+    }
+}

@@ -1,0 +1,48 @@
+//! Standard output and standard error, which may be closed or full.
+
+use std::fmt::Arguments;
+use std::io::{self, ErrorKind, Write as _};
+use std::sync::OnceLock;
+
+/// `println!` that does not panic. `main` reports a failure.
+#[macro_export]
+macro_rules! println {
+    ($($text:tt)*) => {
+        $crate::system::output::print(format_args!("{}\n", format_args!($($text)*)))
+    };
+}
+
+/// `eprintln!` that ignores a closed pipe.
+#[macro_export]
+macro_rules! eprintln {
+    () => {
+        eprintln!("")
+    };
+    ($($text:tt)*) => {
+        std::io::Write::write_fmt(&mut std::io::stderr().lock(), format_args!("{}\n", format_args!($($text)*)))
+            .unwrap_or_default()
+    };
+}
+
+/// Why standard output could not be written.
+static OUTPUT_ERROR: OnceLock<io::Error> = OnceLock::new();
+
+pub fn print(text: Arguments<'_>) {
+    let mut out = io::stdout().lock();
+    note_output(out.write_fmt(text).and_then(|()| out.flush()));
+}
+
+/// Keeps the error of a write to standard output, unless the reader has merely gone.
+pub fn note_output(written: io::Result<()>) {
+    if let Err(error) = written
+        && error.kind() != ErrorKind::BrokenPipe
+    {
+        // The first error counts.
+        OUTPUT_ERROR.set(error).unwrap_or_default();
+    }
+}
+
+/// The first error of a write to standard output.
+pub fn output_error() -> Option<&'static io::Error> {
+    OUTPUT_ERROR.get()
+}

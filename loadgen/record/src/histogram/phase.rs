@@ -1,0 +1,71 @@
+//! The phases of an acquisition and its lease.
+
+use serde::{Deserialize, Serialize};
+
+/// A phase with its own histogram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    DueToSent,
+    SendLag,
+    Acquire,
+    Attempt,
+    Hold,
+    Renew,
+    RenewalSlack,
+    Release,
+    LossNotice,
+    Pipe,
+}
+
+impl Phase {
+    pub const ALL: [Self; 10] = [
+        Self::DueToSent,
+        Self::SendLag,
+        Self::Acquire,
+        Self::Attempt,
+        Self::Hold,
+        Self::Renew,
+        Self::RenewalSlack,
+        Self::Release,
+        Self::LossNotice,
+        Self::Pipe,
+    ];
+
+    /// The name in files: the stem of a `.hgrm`, and the tag in a `.hlog`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::DueToSent => "due_to_sent",
+            Self::SendLag => "send_lag",
+            Self::Acquire => "acquire",
+            Self::Attempt => "attempt",
+            Self::Hold => "hold",
+            Self::Renew => "renew",
+            Self::RenewalSlack => "renewal_slack",
+            Self::Release => "release",
+            Self::LossNotice => "loss_notice",
+            Self::Pipe => "pipe",
+        }
+    }
+
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|phase| phase.name() == name)
+    }
+
+    pub const fn help(self) -> &'static str {
+        match self {
+            Self::DueToSent => "From the time an acquisition was due to the time it was sent.",
+            Self::SendLag => "The same, without nodes that faults pause.",
+            Self::Acquire => {
+                "From the time an acquisition was due to the grant, waiting and retries included."
+            }
+            Self::Attempt => "One attempt, granted or not.",
+            Self::Hold => "From the grant to the call of release.",
+            Self::Renew => "One renewal.",
+            Self::RenewalSlack => "Time left until the old deadline when a renewal was done.",
+            Self::Release => "From the call of release to its return.",
+            Self::LossNotice => "From the deadline to the notice of the loss.",
+            Self::Pipe => "From the time an acquisition was sent to a program to its call of the lock.",
+        }
+    }
+}

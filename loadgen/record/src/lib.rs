@@ -1,0 +1,40 @@
+//! The record of a run, which the engine writes and the reports read. No promise of stability.
+//!
+//! - `schema`: the contents of `run.json`. `histogram`: the times of each phase.
+//! - `verdict`: whether a run was served, fast and safe. `text`: how numbers and sentences are written.
+//! - `folder`: the files of a run. `hdr`: histogram files, also those of other tools. `search`: finds both.
+
+#![allow(missing_docs, reason = "only loadgen uses this crate")]
+
+mod folder;
+pub mod hdr;
+mod histogram;
+mod schema;
+mod search;
+pub mod text;
+mod verdict;
+
+pub use folder::{
+    ExtraFiles, FaultLine, REPORT_FILE, Record, check_writable, compact_utc, folder_name, from_rfc3339,
+    is_run, read_run, rfc3339, write_folder,
+};
+pub use histogram::phase::Phase;
+pub use histogram::{CodecError, Interval, LONGEST_US, Latency, Slack, Timeline, new_histogram};
+pub use schema::contention::{Contention, NameCounts};
+pub use schema::findings::{Count, Safety, Undecided, Violation, ViolationKind, Violations};
+pub use schema::grant::{GrantRecord, ReleaseOutcome};
+pub use schema::lock::{is_peer, title};
+pub use schema::renewals::{Delays, RenewalRate, RenewalTimes};
+pub use schema::shard::Shard;
+pub use schema::skew::Skew;
+pub use schema::{
+    Bounds, Environment, FailureCause, Failures, FaultParameters, LatencyTable, Machine, Merged, Outage,
+    OutageKind, PERCENTILES, Parameters, Renewals, Run, SCHEMA, Server, ServerInfo, Usage,
+};
+pub use search::{DEMO_PAGE, SECOND_ACT, search};
+pub use verdict::doubt::Doubt;
+pub use verdict::validity::{Conditions, OTHERS_SHARE_MAX, Objection, disturbances};
+pub use verdict::{Exit, overload, verdicts};
+
+/// An error that ends a command. Only its text matters, so it needs no type of its own.
+pub type Error = Box<dyn std::error::Error>;

@@ -1,0 +1,146 @@
+//! Numbers and sentences, as verdicts, progress lines and reports write them.
+
+use std::io::IsTerminal;
+
+use textwrap::WordSplitter;
+
+use crate::LONGEST_US;
+
+/// Displayed if there is no value.
+pub const NOTHING: &str = "-";
+
+/// Ends a cell whose time may be the machine's doing. Pages say so in words.
+pub const DOUBT: char = '*';
+/// Those words.
+pub const MAY_BE_OFF: &str = "may be off";
+
+/// Of a bound or a difference that the runs cannot judge. With those words and "not shown", which is for safety, these
+/// are all the doubts that a reader meets.
+pub const UNDECIDED: &str = "undecided";
+
+/// The columns of a terminal.
+pub const TERMINAL_WIDTH: u16 = 80;
+
+/// Where a text goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Layout {
+    /// Lines have at most 80 columns.
+    Terminal,
+    /// Each sentence and each row has one line, for programs that search them.
+    File,
+}
+
+impl Layout {
+    pub fn of(stream: &impl IsTerminal) -> Self {
+        if stream.is_terminal() { Self::Terminal } else { Self::File }
+    }
+
+    /// A text without its last line break.
+    pub fn line(self, text: &str) -> String {
+        match self {
+            Self::Terminal => {
+                text.lines().map(|line| wrapped(line, 2)).collect::<String>().trim_end().to_owned()
+            }
+            Self::File => text.to_owned(),
+        }
+    }
+
+    /// Sentences, each with its line break.
+    pub fn lines(self, sentences: impl IntoIterator<Item = String>) -> String {
+        sentences.into_iter().map(|sentence| self.line(&sentence) + "\n").collect()
+    }
+}
+
+/// A text in lines of at most 80 columns, each with its end. All but the first are indented.
+pub fn wrapped(text: &str, indent: usize) -> String {
+    let indent = " ".repeat(indent);
+    // Options have hyphens.
+    let options = textwrap::Options::new(TERMINAL_WIDTH.into()).word_splitter(WordSplitter::NoHyphenation);
+    textwrap::fill(text, options.subsequent_indent(&indent)) + "\n"
+}
+
+pub fn per_second(rate: f64) -> String {
+    format!("{rate:.1}/s")
+}
+
+/// Microseconds as milliseconds. An infinite time is that of an acquisition that was not granted.
+pub fn ms(us: Option<f64>) -> String {
+    match us {
+        None => NOTHING.to_owned(),
+        Some(f64::INFINITY) => "no bound".to_owned(),
+        Some(us) if us >= LONGEST_US => format!("at least {:.0}", LONGEST_US / 1e3),
+        Some(us) => decimal(us / 1e3),
+    }
+}
+
+/// Formats a number of milliseconds for a sentence.
+pub fn length(ms: u64) -> String {
+    if ms.is_multiple_of(1_000) { format!("{} s", ms / 1_000) } else { format!("{ms} ms") }
+}
+
+/// Formats a measured number of milliseconds as seconds, to a tenth.
+pub fn seconds(ms: u64) -> String {
+    format!("{:.1} s", ms.max(100) as f64 / 1e3)
+}
+
+/// Formats a number of nanoseconds with a suitable unit.
+pub fn time(ns: f64) -> String {
+    let (number, unit) = match ns {
+        ns if ns < 1e6 => (ns / 1e3, "us"),
+        ns if ns < 1e9 => (ns / 1e6, "ms"),
+        ns => (ns / 1e9, "s"),
+    };
+    let digits = if number < 9.995 { 2 } else { usize::from(number < 99.95) };
+    let text = format!("{number:.digits$}");
+    let text = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { &text };
+    format!("{text} {unit}")
+}
+
+/// Formats a share as a percentage, with more decimals for smaller values. Only 1 is displayed as 100 %.
+pub fn percent(share: Option<f64>) -> String {
+    let Some(share) = share else { return NOTHING.to_owned() };
+    match share * 100.0 {
+        0.0 => "0 %".to_owned(),
+        percent if percent < 0.01 => {
+            // Two significant digits, without an exponent.
+            let decimals = (4..15).find(|&decimals| percent * 10_f64.powi(decimals) >= 10.0).unwrap_or(15);
+            format!("{percent:.*} %", decimals.unsigned_abs() as usize)
+        }
+        percent if percent < 1.0 => format!("{percent:.3} %"),
+        percent if share < 1.0 => format!("{:.2} %", percent.min(99.99)),
+        _ => "100 %".to_owned(),
+    }
+}
+
+/// Formats a number with three decimals below 10, two below 100, and otherwise one.
+pub fn decimal(number: f64) -> String {
+    match number.abs() {
+        size if size < 10.0 => format!("{number:.3}"),
+        size if size < 100.0 => format!("{number:.2}"),
+        _ => format!("{number:.1}"),
+    }
+}
+
+/// `a`, `a and b`, `a, b and c`.
+pub fn listed(items: &[String]) -> String {
+    match items {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => items.concat(),
+    }
+}
+
+/// `no faults`, `1 fault`, `2 faults`.
+pub fn counted(count: u64, noun: &str) -> String {
+    match count {
+        0 => format!("no {noun}s"),
+        1 => format!("1 {noun}"),
+        _ => format!("{} {noun}s", whole(count)),
+    }
+}
+
+/// `1234567` as `1,234,567`.
+pub fn whole(number: u64) -> String {
+    let digits = number.to_string();
+    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
+    groups.join(",")
+}

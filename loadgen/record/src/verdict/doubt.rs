@@ -1,0 +1,83 @@
+//! Why a run that found no violation has not shown that its lock is safe.
+
+use crate::Run;
+use crate::text::{counted, decimal, whole};
+
+/// Any request for a lock is longer, since it names the lock. A client's pings stay below that for each grant.
+const REQUEST_BYTES_MIN: u64 = 16;
+
+/// A reason why a run could not have found what it looks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Doubt {
+    pub reason: String,
+    /// Whether the run fails for it, because it pretends to be a test that it is not. A load that is too light for
+    /// two holders is no pretence: it may be there to measure speed.
+    pub fails: bool,
+}
+
+impl Doubt {
+    /// The gravest doubt about a run.
+    pub fn of(run: &Run) -> Option<Self> {
+        let passing = |reason| Self { reason, fails: false };
+        let blind = |why| passing(format!("this run could not have found two holders, because {why}"));
+        // The verdict `served` fails such a run.
+        let idle = match (run.granted, run.safety.exposure.of) {
+            (0, _) if run.ended_in_warm_up() => Some("the run ended in its warm-up"),
+            (0, 0) => Some("no acquisition was granted"),
+            (0, _) => Some("no acquisition of the measured part was granted"),
+            _ => None,
+        };
+        let idle = idle.map(|reason| passing(reason.to_owned()));
+        let failing =
+            || unused_servers(run).or_else(|| coarse_clocks(run)).map(|reason| Self { reason, fails: true });
+        idle.or_else(failing)
+            .or_else(|| expired_leases(run).or_else(|| no_meeting(run)).map(blind))
+            .or_else(|| idle_faults(run).map(passing))
+    }
+}
+
+fn unused_servers(run: &Run) -> Option<String> {
+    let bytes = run.usage.request_bytes.as_ref()?.iter().copied().fold(0, u64::saturating_add);
+    let grants = run.safety.exposure.of;
+    (bytes < grants.saturating_mul(REQUEST_BYTES_MIN)).then(|| {
+        format!(
+            "the servers were never used, so their faults missed the lock: it sent them {} for {}. An adapter must \
+             connect to the `servers` of `hello`",
+            counted(bytes, "byte"),
+            counted(grants, "grant"),
+        )
+    })
+}
+
+fn coarse_clocks(run: &Run) -> Option<String> {
+    let (hold_us, margin_us) = (run.parameters.hold_us as f64, run.safety.undecided.as_ref()?.margin_us);
+    (hold_us <= margin_us).then(|| {
+        format!(
+            "leases were held for {} ms, so no overlap could exceed the error of the machines' clocks, {} ms. Raise \
+             --hold to several times that",
+            decimal(hold_us / 1e3),
+            decimal(margin_us / 1e3),
+        )
+    })
+}
+
+/// A pause can end a few leases before their holders learn of them. It does not end most.
+fn expired_leases(run: &Run) -> Option<String> {
+    let expired = run.safety.expired_at_grant.as_ref().filter(|expired| expired.count > expired.of / 2)?;
+    Some(format!(
+        "{} of {} deadlines were over at their grant. Check --ttl, and an adapter's `valid_until_ns`",
+        whole(expired.count),
+        whole(expired.of),
+    ))
+}
+
+fn no_meeting(run: &Run) -> Option<String> {
+    let never_met = run.contention.met_a_holder.as_ref()?.count == 0;
+    never_met.then(|| "no acquisition met a holder. Use fewer --keys, or a longer --hold".to_owned())
+}
+
+fn idle_faults(run: &Run) -> Option<String> {
+    let has_faults = !(run.parameters.faults.is_empty() && run.parameters.faults_cut_off.is_empty());
+    (has_faults && run.safety.exposure.count == 0)
+        .then(|| "no lease was held during a fault. Use a longer --duration or --hold".to_owned())
+}

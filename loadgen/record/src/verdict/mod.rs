@@ -1,0 +1,277 @@
+//! The verdicts on a run: served, fast, safe. They end every summary, begin every page, and determine the exit
+//! status.
+//!
+//! A run that could not have found a violation says `not shown`, and why:
+//!
+//! | why | exit status |
+//! |---|---|
+//! | Nothing was granted. | 2, for `served`; also for any lock of a suite |
+//! | The scenario breaks servers or links, and an adapter's lock never used them. | 2, on any machine |
+//! | On several machines, holds lasted at most as long as the error of the clocks. | 2, on any machine |
+//! | No acquisition met a holder, most leases had expired when they were granted, or no lease was held during any of the scenario's faults. | unchanged, because you may have chosen a light load to measure speed |
+//!
+//! Latency includes every delay, so a disturbance can put a miss in doubt, but not a bound that was met:
+//!
+//! | a complete run | with `--max-p99` | without it |
+//! |---|---|---|
+//! | passes | if it was served, and p99 is within the bound | if it was served, other programs used at most 25 % of the processor time, and the lag's p99 is at most 1 ms or a fifth of p99 |
+//! | misses | on a quiet machine, if it was not served, or p99 minus the lag's p99 is over the bound | on a quiet machine with such a lag, if it was not served |
+//!
+//! Any other run is undecided. So is one that was interrupted, or has the objection `not_sent` or `trouble`.
+
+pub(crate) mod doubt;
+pub(crate) mod validity;
+
+use std::process::ExitCode;
+
+use crate::text::{MAY_BE_OFF, UNDECIDED, counted, decimal, ms, per_second, percent, whole};
+use crate::{Doubt, LONGEST_US, Objection, PERCENTILES, Parameters, Run, Skew};
+
+/// A run without a bound on latency stands unless its send lag is over this, and over this share of its p99.
+const LAG_HARMLESS_US: f64 = 1_000.0;
+const LAG_HARMLESS_SHARE: f64 = 0.2;
+
+/// The answer to one question about a run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verdict {
+    pub question: &'static str,
+    /// `None` if there is no bound, or nothing to judge.
+    pub passed: Option<bool>,
+    pub reason: String,
+}
+
+impl Verdict {
+    pub const fn answer(&self) -> &'static str {
+        match self.passed {
+            Some(true) => "yes",
+            Some(false) => "NO",
+            None => "-",
+        }
+    }
+}
+
+pub fn verdicts(run: &Run) -> [Verdict; 3] {
+    [served(run), fast(run), safe(run)]
+}
+
+/// Whether enough acquisitions were granted, and at least one.
+fn served(run: &Run) -> Verdict {
+    if run.ended_in_warm_up() {
+        let reason = "the run ended in its warm-up, so nothing was measured".to_owned();
+        return Verdict { question: "served", passed: None, reason };
+    }
+    let granted = run.granted_count();
+    let share = granted.rate.unwrap_or(0.0);
+    let lost =
+        if run.lost() > 0 { format!("; {} lost", counted(run.lost(), "lease")) } else { String::new() };
+    let reason = format!(
+        "{} of {} acquisitions granted ({}; at least {}){lost}",
+        whole(granted.count),
+        whole(granted.of),
+        percent(granted.rate),
+        percent(Some(run.bounds.min_granted))
+    );
+    Verdict { question: "served", passed: Some(run.granted > 0 && share >= run.bounds.min_granted), reason }
+}
+
+/// Whether 99 % of acquisitions were granted in time. An acquisition that was not granted counts as too slow.
+fn fast(run: &Run) -> Verdict {
+    let p99_us = run.acquire_us(0.99);
+    // The longest time that is recorded may have been any longer one.
+    let within = |max_us: f64| p99_us.is_some_and(|us| us <= max_us && us < LONGEST_US);
+    let passed = run.bounds.max_p99_us.filter(|_| !run.is_close_to_bound()).map(within);
+    let doubt = if run.may_be_off_at(0.99) { format!(", which {MAY_BE_OFF}") } else { String::new() };
+    let reason = match (p99_us, run.bounds.max_p99_us) {
+        (None, _) => "too few acquisitions for a p99".to_owned(),
+        (Some(f64::INFINITY), _) => {
+            let failed = percent(run.granted_count().rate.map(|granted| 1.0 - granted));
+            format!("{failed} of the acquisitions were not granted, so their p99 has no bound")
+        }
+        (_, None) => format!("p99 {} ms{doubt}; --max-p99 sets a bound", ms(p99_us)),
+        (_, Some(max_us)) if run.is_close_to_bound() => format!(
+            "{UNDECIDED}: p99 {} ms is over {} ms by less than the send lag of {} ms",
+            ms(p99_us),
+            decimal(max_us / 1e3),
+            ms(run.lag_us(0.99))
+        ),
+        (_, Some(max_us)) => format!("p99 {} ms{doubt} (at most {} ms)", ms(p99_us), decimal(max_us / 1e3)),
+    };
+    Verdict { question: "fast", passed, reason }
+}
+
+/// Whether no two leases were valid at the same time, and the resource accepted no stale write and no work twice.
+fn safe(run: &Run) -> Verdict {
+    let safety = &run.safety;
+    let unsafe_because = safety.unsafe_because();
+    if let Some(Doubt { reason, .. }) = Doubt::of(run).filter(|_| unsafe_because.is_empty()) {
+        return Verdict { question: "safe", passed: None, reason: format!("not shown: {reason}") };
+    }
+    let reason = if unsafe_because.is_empty() {
+        let refused = match safety.stale_writes.count {
+            0 => String::new(),
+            stale => format!("; {} refused", counted(stale, "stale write")),
+        };
+        let exposure = match safety.exposure.count {
+            _ if run.parameters.faults.is_empty() => String::new(),
+            count => format!(", {} of them during a fault", whole(count)),
+        };
+        // These include warm-up and cool-down, which `served` leaves out.
+        let grants = counted(safety.exposure.of, "grant");
+        format!("no double acquisition in {grants}, warm-up included{exposure}{refused}")
+    } else {
+        unsafe_because.join("; ")
+    };
+    Verdict { question: "safe", passed: Some(unsafe_because.is_empty()), reason }
+}
+
+/// Explains why a run without faults fell behind: the leases were held for too much of the time, the servers did not
+/// answer, or the lock was too slow.
+pub fn overload(run: &Run) -> Option<String> {
+    if !run.parameters.faults.is_empty() || !run.complete {
+        return None;
+    }
+    let Parameters { keys, hold_us, wait_ms, skew, duration_ms, .. } = &run.parameters;
+    let (hold, wait) = (ms(Some(*hold_us as f64)), ms(Some(*wait_ms as f64 * 1e3)));
+    let remedy = "Shorten --hold, or use more --keys.";
+    let popular_per_s = run.offered_per_s * skew.parse::<Skew>().ok()?.largest_share(*keys);
+    let possible_per_s = 1e6 / (*hold_us).max(1) as f64;
+    // With a long wait, such a run grants everything in the end.
+    if popular_per_s >= possible_per_s && run.lock != "none" {
+        let (popular, possible) = (per_second(popular_per_s), per_second(possible_per_s));
+        return Some(format!(
+            "No lock can serve this load: the most popular name is requested {popular}, and a hold time of {hold} ms \
+             allows at most {possible}. {remedy}"
+        ));
+    }
+    let due = run.offered_per_s * *duration_ms as f64 / 1e3;
+    if run.granted as f64 >= due * run.bounds.min_granted && run.was_served() {
+        return None;
+    }
+    let failed = |reason: &str| run.failed.get(reason).copied().unwrap_or(0);
+    let are_most = |count: u64| count > 0 && count >= run.attempted.saturating_sub(run.granted).div_ceil(2);
+    if are_most(failed("held")) && *hold_us >= wait_ms.saturating_mul(1_000) {
+        return Some(format!(
+            "{} gave up while somebody held the lease: leases are held for {hold} ms, and acquisitions wait for {wait} ms. \
+             Raise --wait. {remedy}",
+            counted(failed("held"), "acquisition"),
+        ));
+    }
+    if are_most(failed("no_quorum") + failed("unknown")) {
+        return Some(
+            "Servers did not vote in time: they were down, hung or overloaded. The report shows when.".into(),
+        );
+    }
+    let (granted, offered) = (per_second(run.achieved_per_s), per_second(run.offered_per_s));
+    // A run that a busy machine has spoilt says nothing about the lock.
+    (!run.is_undecided()).then(|| {
+        format!(
+            "The run offered more than this lock sustains here: {granted} of {offered} were granted. \
+             `loadgen capacity` finds the highest rate."
+        )
+    })
+}
+
+impl Run {
+    /// The run, with its validity drawn from its objections, and its verdict on safety.
+    pub fn judged(mut self) -> Self {
+        self.valid = self.invalid_because.is_empty();
+        self.safe = safe(&self).passed;
+        let valid = PERCENTILES.into_iter().filter(|(_, quantile)| self.is_valid_at(*quantile));
+        self.valid_percentiles = valid.map(|(name, _)| name.to_owned()).collect();
+        self
+    }
+
+    /// Whether the run was interrupted before its measured part.
+    pub const fn ended_in_warm_up(&self) -> bool {
+        !self.complete && self.attempted == 0
+    }
+
+    /// Whether enough acquisitions were granted.
+    pub fn was_served(&self) -> bool {
+        served(self).passed == Some(true)
+    }
+
+    /// Whether the run cannot tell if the lock was served and fast. Safety is another question.
+    pub fn is_undecided(&self) -> bool {
+        Exit::about_speed(self) == Exit::Undecided
+    }
+
+    /// Whether p99 is over its bound by less than the send lag. Older runs keep the verdict that they had.
+    pub fn is_close_to_bound(&self) -> bool {
+        let times = self.acquire_us(0.99).zip(self.without_lag_us(0.99)).filter(|(us, _)| *us < LONGEST_US);
+        let is_between = |(max_us, (us, least_us)): (f64, (f64, f64))| (least_us..us).contains(&max_us);
+        self.invalid_codes.is_some() && self.bounds.max_p99_us.zip(times).is_some_and(is_between)
+    }
+
+    fn is_spoilt_by_lag(&self) -> bool {
+        let tolerated_us = LAG_HARMLESS_US.max(self.acquire_us(0.99).unwrap_or(0.0) * LAG_HARMLESS_SHARE);
+        self.has(Objection::SentLate) && self.lag_us(0.99).is_none_or(|lag_us| lag_us > tolerated_us)
+    }
+}
+
+/// The exit status of the program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Exit {
+    Fine,
+    /// Too few acquisitions were granted, or too slowly.
+    Missed,
+    /// The run was interrupted, or so disturbed that it cannot tell.
+    Undecided,
+    /// The run could not have found the violations that it looks for.
+    NotShown,
+    Unsafe,
+    /// Wrong usage, or an environment in which nothing can run.
+    Usage,
+}
+
+impl Exit {
+    /// Safety comes first: a violation is a fact even if the load was not kept, and so is a test that tested nothing.
+    pub fn of(run: &Run) -> Self {
+        if safe(run).passed == Some(false) {
+            Self::Unsafe
+        } else if run.complete && Doubt::of(run).is_some_and(|doubt| doubt.fails) {
+            Self::NotShown
+        } else {
+            Self::about_speed(run)
+        }
+    }
+
+    /// A disturbance makes a run slower, never faster. So it can put a miss in doubt, but not a bound that was met.
+    fn about_speed(run: &Run) -> Self {
+        let (is_bounded, fast) = (run.bounds.max_p99_us.is_some(), fast(run).passed);
+        if !run.has_whole_load() {
+            Self::Undecided
+        } else if !run.was_served() || fast == Some(false) {
+            // No machine is so busy that it grants nothing.
+            let is_excused = run.has(Objection::BusyMachine) || (run.was_busy() && run.granted > 0);
+            if is_excused || (!is_bounded && run.is_spoilt_by_lag()) { Self::Undecided } else { Self::Missed }
+        } else if is_bounded {
+            if fast == Some(true) { Self::Fine } else { Self::Undecided }
+        } else if run.has(Objection::BusyMachine) || run.is_spoilt_by_lag() {
+            Self::Undecided
+        } else {
+            Self::Fine
+        }
+    }
+
+    /// The worst that these runs say about safety, if it is a failure.
+    pub fn about_safety(runs: &[Run]) -> Option<Self> {
+        runs.iter().map(Self::of).filter(|exit| matches!(exit, Self::Unsafe | Self::NotShown)).max()
+    }
+
+    pub const fn code(self) -> u8 {
+        match self {
+            Self::Fine => 0,
+            Self::Usage => 1,
+            Self::Missed | Self::NotShown => 2,
+            Self::Unsafe => 3,
+            Self::Undecided => 4,
+        }
+    }
+}
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> Self {
+        Self::from(exit.code())
+    }
+}

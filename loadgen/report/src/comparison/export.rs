@@ -1,0 +1,86 @@
+//! Comparisons for programs: JSON for CI, and CSV for spreadsheets. Both have the same figures.
+//!
+//! The sides of one lock are called A and B. `value` is that of the valid runs, and `invalid_value` that of the
+//! others.
+
+use serde_json::{Value, json};
+
+use super::{Metric, Side, baseline, difference, ends, median};
+
+/// The fields of a figure, in the order of the CSV columns.
+const FIELDS: [&str; 19] = [
+    "group",
+    "lock",
+    "figure",
+    "unit",
+    "value",
+    "least",
+    "most",
+    "unbounded",
+    "count",
+    "of",
+    "runs",
+    "against",
+    "change",
+    "certainty",
+    "invalid_runs",
+    "invalid_value",
+    "invalid_least",
+    "invalid_most",
+    "unaffected",
+];
+
+/// Each figure of each side. `value` is the share of a count, or the median of the valid runs. It is null if it is
+/// unknown, or if it falls on acquisitions that were not granted: then `unbounded` is true.
+fn lines<S: Side>(sides: &[S], metrics: &[Metric]) -> Vec<Value> {
+    let line = |at: usize, metric: &Metric| {
+        let (side, first) = (&sides[at], baseline(sides, at));
+        let difference = first.and_then(|first| difference(metric, first, side));
+        let (count, value, sample) = (side.pooled(metric), side.value(metric), side.sample(metric));
+        let ((least, most), (invalid_least, invalid_most)) = (ends(&sample.valid), ends(&sample.invalid));
+        // JSON has no infinite numbers: they become null.
+        json!({
+            "group": side.name(),
+            "lock": side.subject(),
+            "figure": metric.name,
+            "unit": metric.unit.name(),
+            "value": value,
+            "least": least,
+            "most": most,
+            "unbounded": value == Some(f64::INFINITY),
+            "count": count.as_ref().map(|count| count.count),
+            "of": count.as_ref().map(|count| count.of),
+            "runs": sample.valid_runs,
+            "against": difference.and(first).map(Side::name),
+            "change": difference.map(|difference| difference.change),
+            "certainty": difference.filter(|_| metric.is_claimed()).map(|difference| difference.certainty.name()),
+            "invalid_runs": sample.invalid_runs,
+            "invalid_value": median(&sample.invalid),
+            "invalid_least": invalid_least,
+            "invalid_most": invalid_most,
+            "unaffected": sample.unaffected,
+        })
+    };
+    (0..sides.len()).flat_map(|at| metrics.iter().map(move |metric| line(at, metric))).collect()
+}
+
+/// The comparison, with its notes and the rules of `--fail-if` that were missed.
+pub fn json(sides: &[impl Side], metrics: &[Metric], notes: &[String], missed: &[String]) -> Value {
+    json!({ "schema": 1, "figures": lines(sides, metrics), "notes": notes, "missed": missed })
+}
+
+/// The figures as comma-separated values, with a line of names first.
+pub fn csv(sides: &[impl Side], metrics: &[Metric]) -> String {
+    let cell = |value: &Value| match value {
+        Value::Null => String::new(),
+        Value::String(text) => {
+            // A spreadsheet would run a tag such as `=A1` as a formula.
+            let quote = if text.starts_with(['=', '+', '-', '@']) { "'" } else { "" };
+            format!("\"{quote}{}\"", text.replace('"', "\"\""))
+        }
+        other => other.to_string(),
+    };
+    let lines = lines(sides, metrics);
+    let rows = lines.iter().map(|line| FIELDS.map(|field| cell(&line[field])).join(","));
+    std::iter::once(FIELDS.join(",")).chain(rows).collect::<Vec<_>>().join("\n")
+}

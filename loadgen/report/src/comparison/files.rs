@@ -1,0 +1,176 @@
+//! Groups of HDR files, and their table of percentiles.
+
+use loadgen_record::Count;
+use loadgen_record::hdr::{Distribution, HdrFile};
+use loadgen_record::text::{MAY_BE_OFF, NOTHING, counted, ms, whole};
+
+use super::{Figure, Metric, Sample, Side, baseline, difference_cell, median};
+use crate::table::Table;
+
+/// The columns of the table, with their quantiles.
+const COLUMNS: [(&str, f64); 6] =
+    [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999), ("p99.99", 0.9999), ("max", 1.0)];
+
+/// One tag of one or more files. Each file counts as a run.
+#[derive(Clone, Debug)]
+pub struct FileGroup<'a> {
+    name: String,
+    /// Empty for the lines without a tag.
+    tag: &'a str,
+    /// Whether it is of the first side.
+    pub is_baseline: bool,
+    parts: Vec<(&'a HdrFile, &'a Distribution)>,
+}
+
+impl<'a> FileGroup<'a> {
+    /// A group for each tag of each side, ordered by tag. A side is one or more files.
+    pub fn by_tag(sides: &[&'a [HdrFile]]) -> Vec<Self> {
+        let mut groups: Vec<Self> = Vec::new();
+        for (files, letter) in sides.iter().zip(('A'..='Z').cycle()) {
+            let side = match files {
+                [file] => file.name.clone(),
+                _ => format!("{letter}, {}", counted(files.len() as u64, "file")),
+            };
+            let first = groups.len();
+            for (file, (tag, samples)) in
+                files.iter().flat_map(|file| file.series.iter().map(move |one| (file, one)))
+            {
+                if let Some(group) = groups[first..].iter_mut().find(|group| group.tag == tag) {
+                    group.parts.push((file, samples));
+                    continue;
+                }
+                let what = if tag.is_empty() { file.phase.as_ref() } else { Some(tag) };
+                let name = what.map_or_else(|| side.clone(), |what| format!("{side}: {what}"));
+                groups.push(Self { name, tag, is_baseline: first == 0, parts: vec![(file, samples)] });
+            }
+        }
+        // If no tag is on two sides, the first side is the baseline of all, and must stay first.
+        if groups
+            .iter()
+            .enumerate()
+            .any(|(at, group)| groups[..at].iter().any(|other| other.tag == group.tag))
+        {
+            groups.sort_by_key(|group| group.tag);
+        }
+        groups
+    }
+
+    /// The distributions of the valid files, or of the invalid ones.
+    pub(crate) fn parts(&self, valid: bool) -> impl Iterator<Item = &'a Distribution> {
+        let parts = self.parts.iter().filter(move |(file, _)| file.invalid_because.is_none() == valid);
+        parts.map(|(_, samples)| *samples)
+    }
+
+    /// The name of a file that tells for none of its tags how many acquisitions were not granted.
+    pub fn file_without_refusals(&self) -> Option<&'a str> {
+        let mut files = self.parts.iter().map(|(file, _)| *file);
+        let silent = files.find(|file| file.series.iter().all(|(_, samples)| samples.not_granted.is_none()));
+        silent.map(|file| file.name.as_str())
+    }
+
+    /// The name of the valid files, or of the invalid ones.
+    pub(crate) fn label(&self, valid: bool) -> String {
+        if valid { self.name.clone() } else { format!("{}, {MAY_BE_OFF}", self.name) }
+    }
+}
+
+impl Side for FileGroup<'_> {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn subject(&self) -> &str {
+        self.tag
+    }
+
+    fn sample(&self, metric: &Metric) -> Sample {
+        let Figure::Percentile(quantile) = metric.figure else {
+            return Sample { valid_runs: self.parts.len(), ..Sample::default() };
+        };
+        Sample::of(self.parts.iter().map(|(file, samples)| {
+            let value = samples.at_us(quantile).filter(|_| samples.has_samples_for(quantile));
+            (file.invalid_because.is_none(), value)
+        }))
+    }
+
+    /// The samples that have a time are the granted ones, if the files say how many have none.
+    fn pooled(&self, metric: &Metric) -> Option<Count> {
+        let all = || Distribution::sum(self.parts.iter().map(|(_, samples)| *samples));
+        let is_known = self.parts.iter().all(|(_, samples)| samples.not_granted.is_some());
+        (is_known && metric.name == Metric::GRANTED.name)
+            .then(all)
+            .map(|all| Count::new(all.timed(), all.count()))
+    }
+
+    fn disturbances(&self) -> String {
+        let reasons = self.parts.iter().filter_map(|(file, _)| file.invalid_because.as_deref());
+        reasons.collect::<Vec<_>>().join("; ")
+    }
+}
+
+/// A row for each group. With `differences`, a row of them follows each group that has a baseline.
+pub fn percentile_table(groups: &[FileGroup<'_>], differences: bool) -> Table {
+    let mut table = Table::new(["latency in ms", "count"].into_iter().chain(COLUMNS.map(|(name, _)| name)));
+    for (at, group) in groups.iter().enumerate() {
+        for valid in [true, false].into_iter().filter(|valid| group.parts(*valid).next().is_some()) {
+            let count = group.parts(valid).map(Distribution::count).fold(0, u64::saturating_add);
+            let cells = COLUMNS.map(|(_, quantile)| cell(&group.parts(valid).collect::<Vec<_>>(), quantile));
+            table.row([group.label(valid), whole(count)].into_iter().chain(cells));
+        }
+        let Some(first) = baseline(groups, at).filter(|_| differences) else { continue };
+        let cells = COLUMNS.map(|(_, quantile)| {
+            let is_it = |metric: &&Metric| metric.quantile() == Some(quantile);
+            Metric::ALL
+                .iter()
+                .find(is_it)
+                .map_or_else(String::new, |metric| difference_cell(metric, first, group))
+        });
+        if cells.iter().any(|cell| !cell.is_empty()) {
+            table.row(["difference".to_owned(), String::new()].into_iter().chain(cells));
+        }
+    }
+    table
+}
+
+/// The median of the files' values at a quantile, or the largest of their maxima.
+fn cell(parts: &[&Distribution], quantile: f64) -> String {
+    let values: Vec<f64> = parts.iter().filter_map(|samples| samples.at_us(quantile)).collect();
+    let value = if quantile < 1.0 { median(&values) } else { values.into_iter().reduce(f64::max) };
+    let text = match value {
+        None => return NOTHING.to_owned(),
+        // Only loadgen's own histograms end at a minute.
+        Some(us) if us.is_finite() && us >= 1e6 => format!("{:.1}", us / 1e3),
+        Some(us) if us > 0.0 && us < 10.0 => format!("{:.6}", us / 1e3),
+        Some(us) => ms(Some(us)),
+    };
+    let is_chance = quantile < 1.0 && parts.iter().any(|samples| !samples.has_samples_for(quantile));
+    if is_chance { format!("({text})") } else { text }
+}
+
+/// What a reader must know about the files, and about their table.
+pub fn file_notes(files: &[HdrFile], table: &Table) -> Vec<String> {
+    let mut notes = Vec::new();
+    for file in files {
+        let path = &file.name;
+        notes.extend(
+            file.invalid_because
+                .as_ref()
+                .map(|because| format!("The times of {path} {MAY_BE_OFF}: {because}.")),
+        );
+        for (_, samples) in file.series.iter().filter(|(_, samples)| samples.not_granted > Some(0)) {
+            let (missing, all) = (whole(samples.count() - samples.timed()), whole(samples.count()));
+            notes.push(format!(
+                "{path}: {missing} of {all} acquisitions were not granted, and count as the slowest."
+            ));
+        }
+    }
+    if files.iter().any(|file| file.is_table) {
+        notes.push(
+            "A table lists only some percentiles. For any other, this shows the next higher one.".to_owned(),
+        );
+    }
+    if table.rows.iter().flat_map(|row| &row[1..]).any(|cell| cell.starts_with('(')) {
+        notes.push("A percentile in parentheses has fewer than ten samples beyond it.".to_owned());
+    }
+    notes
+}

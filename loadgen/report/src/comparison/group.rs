@@ -1,0 +1,180 @@
+//! Groups of runs.
+//!
+//! If both sides hold several locks, loadgen compares each lock's runs on one side with its runs on the other. The
+//! search goes six folders deep, and follows no symbolic links. Runs with a mark are left out if five others
+//! remain.
+
+use loadgen_record::{Count, Doubt, Run, disturbances, title};
+
+use super::workload::{NotComparable, are_repeats, distinctions};
+use super::{Figure, Metric, RUNS_MIN, Reading, Sample, Side, median};
+
+/// Runs of one lock.
+#[derive(Clone, Debug)]
+pub struct Group<'a> {
+    /// The lock's name, and what tells this group from others of the same lock.
+    pub(crate) name: String,
+    pub(crate) runs: Vec<&'a Run>,
+}
+
+impl<'a> Group<'a> {
+    /// One group per lock, in the order of the runs.
+    pub fn by_lock(runs: impl IntoIterator<Item = &'a Run>) -> Vec<Self> {
+        Self::by(runs, |a, b| a.lock == b.lock)
+    }
+
+    /// One group per lock and load, in the order of the runs.
+    pub fn by_lock_and_load(runs: impl IntoIterator<Item = &'a Run>) -> Vec<Self> {
+        let mut groups = Self::by(runs, are_repeats);
+        distinguish(&mut groups);
+        groups
+    }
+
+    /// Groups the runs that belong together, and names each group after its lock.
+    pub fn by(runs: impl IntoIterator<Item = &'a Run>, belong: fn(&Run, &Run) -> bool) -> Vec<Self> {
+        let mut groups: Vec<Self> = Vec::new();
+        for run in runs {
+            match groups.iter_mut().find(|group| belong(group.runs[0], run)) {
+                Some(group) => group.runs.push(run),
+                None => groups.push(Self { name: title(&run.lock).to_owned(), runs: vec![run] }),
+            }
+        }
+        groups
+    }
+
+    /// Two sides, with a group for each lock of each side. Without `names`, the sides of one lock are A and B.
+    pub fn sides(
+        a: impl IntoIterator<Item = &'a Run>,
+        b: impl IntoIterator<Item = &'a Run>,
+        names: Option<&[String; 2]>,
+    ) -> Result<Vec<Self>, NotComparable> {
+        let (of_a, mut of_b) = (Self::by_lock(a), Self::by_lock(b));
+        let is_mixed = |group: &&Self| group.runs.iter().any(|run| !are_repeats(group.runs[0], run));
+        if let Some(mixed) = of_a.iter().chain(&of_b).find(is_mixed) {
+            return Err(NotComparable::Loads(mixed.name.clone()));
+        }
+        let one_each = of_a.len() == 1 && of_b.len() == 1;
+        let mut groups = Vec::new();
+        for a in of_a {
+            let twin = of_b.iter().position(|b| b.subject() == a.subject());
+            let other = twin.or_else(|| one_each.then_some(0));
+            let b = of_b.remove(other.ok_or_else(|| NotComparable::Locks(a.name.clone()))?);
+            let mut pair = [a, b];
+            distinguish(&mut pair);
+            let is_all_alike = one_each && pair[0].name == pair[1].name;
+            for (at, group) in pair.iter_mut().enumerate() {
+                let (side, lock) = (names.map(|names| &names[at]), group.subject());
+                group.name = match side {
+                    Some(side) if is_all_alike => side.clone(),
+                    Some(side) if twin.is_none() && (side.contains(lock) || side.contains(title(lock))) => {
+                        continue;
+                    }
+                    Some(side) => format!("{side} ({})", group.name),
+                    None if twin.is_some() => format!("{} ({})", ["A", "B"][at], group.name),
+                    None => continue,
+                };
+            }
+            groups.extend(pair);
+        }
+        of_b.first().map_or(Ok(groups), |b| Err(NotComparable::Locks(b.name.clone())))
+    }
+
+    /// Whether any run found a violation.
+    pub(crate) fn is_unsafe(&self) -> bool {
+        self.runs.iter().any(|run| !run.safety.unsafe_because().is_empty())
+    }
+
+    /// The runs that stand for a measured figure, and whether it may be off. Runs that were interrupted are left out
+    /// if any other remains, and those with a mark if enough others do.
+    pub(crate) fn shown_runs(&self, metric: &Metric) -> (Vec<&'a Run>, bool) {
+        let has_mark = |run: &&Run| match metric.figure {
+            Figure::Percentile(quantile) => !run.complete || run.may_be_off_at(quantile),
+            Figure::Measured(_) => run.unusable_because().is_some() || run.was_busy(),
+            Figure::Computed(_) | Figure::Counted(_) => false,
+        };
+        let mut runs = self.runs.clone();
+        if runs.iter().any(|run| run.complete) {
+            runs.retain(|run| run.complete);
+        }
+        if runs.iter().filter(|run| !has_mark(run)).count() >= RUNS_MIN {
+            runs.retain(|run| !has_mark(run));
+        }
+        let may_be_off = runs.iter().any(has_mark);
+        (runs, may_be_off)
+    }
+}
+
+/// Adds the settings in which the groups differ to their names.
+fn distinguish(groups: &mut [Group<'_>]) {
+    let firsts: Vec<&Run> = groups.iter().map(|group| group.runs[0]).collect();
+    for (group, run) in groups.iter_mut().zip(&firsts) {
+        group.name = [vec![group.name.clone()], distinctions(run, &firsts)].concat().join(", ");
+    }
+}
+
+impl Side for Group<'_> {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn subject(&self) -> &str {
+        self.runs.first().map_or("", |run| &run.lock)
+    }
+
+    fn sample(&self, metric: &Metric) -> Sample {
+        let (runs, is_valid) = (self.runs.iter(), |run: &Run| run.unusable_because().is_none());
+        match metric.figure {
+            Figure::Counted(_) => Sample { valid_runs: self.runs.len(), ..Sample::default() },
+            Figure::Computed(figure) => {
+                Sample::of(runs.filter_map(|run| figure(run)).map(|value| (true, Some(value))))
+            }
+            Figure::Measured(figure) => Sample::of(runs.map(|run| (is_valid(run), figure(run)))),
+            Figure::Percentile(quantile) => {
+                let sample = Sample::of(runs.map(|run| (is_valid(run), run.acquire_us(quantile))));
+                let is_usable = |run: &&Run| is_valid(run) || run.is_valid_at(quantile);
+                let unaffected = sample.invalid_runs > 0 && self.runs.iter().all(is_usable);
+                Sample { unaffected, ..sample }
+            }
+        }
+    }
+
+    fn reading(&self, metric: &Metric) -> Reading {
+        let (runs, may_be_off) = self.shown_runs(metric);
+        let values = match metric.figure {
+            Figure::Percentile(quantile) => runs.iter().map(|run| run.acquire_us(quantile)).collect(),
+            Figure::Measured(figure) => runs.iter().map(|run| figure(run)).collect(),
+            Figure::Computed(_) | Figure::Counted(_) => Some(self.sample(metric).valid),
+        };
+        Reading { values: values.unwrap_or_default(), may_be_off }
+    }
+
+    fn limits(&self, metric: &Metric) -> [Option<f64>; 2] {
+        let Some(quantile) = metric.quantile() else { return [self.value(metric); 2] };
+        let whole = || self.runs.iter().filter(|run| run.has_whole_load());
+        let least = whole().filter(|run| !run.was_busy()).map(|run| run.without_lag_us(quantile));
+        // Disturbed runs of a lock that is not safe must not open a gate that was closed to them.
+        let most = whole().filter(|run| !self.is_unsafe() || run.is_valid_at(quantile));
+        let most = most.map(|run| run.acquire_us(quantile));
+        let [least, most] =
+            [least.collect::<Option<Vec<_>>>(), most.collect()].map(|values| median(&values?));
+        [least, most.into_iter().chain(self.value(metric)).reduce(f64::min)]
+    }
+
+    fn disturbances(&self) -> String {
+        disturbances(self.runs.iter().copied()).unwrap_or_default()
+    }
+
+    fn pooled(&self, metric: &Metric) -> Option<Count> {
+        let Figure::Counted(figure) = metric.figure else { return None };
+        let counts: Vec<Count> = self.runs.iter().filter_map(|run| figure(run)).collect();
+        (!counts.is_empty()).then(|| Count::sum(&counts))
+    }
+
+    fn untested_because(&self) -> Option<String> {
+        self.runs.iter().filter_map(|run| Doubt::of(run)).find(|doubt| doubt.fails).map(|doubt| doubt.reason)
+    }
+
+    fn counts_late_grants(&self) -> bool {
+        self.runs.iter().any(|run| run.granted_in_time.is_none())
+    }
+}

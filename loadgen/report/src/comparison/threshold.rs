@@ -1,0 +1,265 @@
+//! The rules of `--fail-if`.
+//!
+//! Rules about a measured figure use only valid runs, except for an upper bound on a percentile.
+//!
+//! A rule about a change tests only its own figure, in its own direction. It uses a rank test with Savage's scores,
+//! so one disturbed run in the baseline hides no regression.
+//!
+//! | valid runs on each side | equal setups fail the rule |
+//! |---|---|
+//! | four or more | in about 1 of 25 comparisons at most |
+//! | three | in about 1 of 20 at most |
+//! | two | in about 1 of 6 at most |
+//! | one | whenever they differ by more than the rule allows |
+//!
+//! If a change exceeds the bound but passes as noise, `compare` says so on standard error. A rule also fails if its
+//! figure has too few samples, or is unbounded on both sides. A rule about violations fails for a run that is "not
+//! shown" with status 2.
+
+use std::fmt;
+use std::str::FromStr;
+
+use loadgen_record::LONGEST_US;
+use loadgen_record::text::{UNDECIDED, whole};
+
+use super::metric::{Unit, UnknownMetric};
+use super::statistics::{Rise, rise, share_rose};
+use super::{Metric, Side, changed, difference, median};
+
+/// A `--fail-if` condition.
+#[derive(Clone, Copy, Debug)]
+pub struct Threshold {
+    metric: Metric,
+    above: bool,
+    bound: Bound,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Bound {
+    /// A change relative to the first group.
+    Change(f64),
+    /// The group's own value, in the metric's unit.
+    Value(f64),
+    /// The number of violations or losses in all runs of the group.
+    Count(f64),
+}
+
+/// Why a threshold is not met. What is certain comes first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum Missed {
+    #[error("MISSED: {0}")]
+    Failed(String),
+    /// The runs were too disturbed to tell.
+    #[error("{UNDECIDED}: {0}")]
+    Unknown(String),
+}
+
+/// The text is not a valid threshold.
+#[derive(Debug, thiserror::Error)]
+pub enum ThresholdError {
+    #[error(transparent)]
+    Metric(#[from] UnknownMetric),
+    #[error("expected FIGURE > +10% for a change from the first group, or FIGURE > 12ms for a value")]
+    Form,
+    #[error(
+        "this figure does not have the unit {0}; times need us, ms or s, shares need %, rates and numbers have no unit, and a change has a sign, as in +10%"
+    )]
+    Unit(String),
+    #[error("a share is at most 1, or 100%; write {0}% if you mean a percentage")]
+    Share(String),
+    #[error("no share is above 100%, so this rule could never fail; write +{0}% for a change")]
+    Never(String),
+    #[error("{0} is out of range")]
+    Size(String),
+}
+
+/// The largest bound, in the metric's unit. In microseconds, this is thirty years.
+const BOUND_MAX: f64 = 1e15;
+
+impl FromStr for Threshold {
+    type Err = ThresholdError;
+
+    fn from_str(text: &str) -> Result<Self, ThresholdError> {
+        let at = text.find(['<', '>']).ok_or(ThresholdError::Form)?;
+        let (name, rest) = text.split_at(at);
+        let metric: Metric = name.trim().parse()?;
+        let above = rest.starts_with('>');
+        let bound = rest.get(1..).unwrap_or_default().trim();
+        let digits_end =
+            bound.find(|c: char| !matches!(c, '0'..='9' | '.' | '+' | '-')).unwrap_or(bound.len());
+        let (digits, unit) = bound.split_at(digits_end);
+        let number: f64 = digits.parse().map_err(|_| ThresholdError::Form)?;
+        let unit = unit.trim();
+        let signed = digits.starts_with(['+', '-']);
+        let bound = if signed {
+            if unit != "%" {
+                return Err(ThresholdError::Form);
+            }
+            Bound::Change(number / 100.0)
+        } else if metric.is_number() && unit.is_empty() && number.fract() == 0.0 {
+            Bound::Count(number)
+        } else {
+            let factor = match (metric.unit, unit) {
+                (Unit::Time, "us")
+                | (Unit::PerSecond, "" | "/s")
+                | (Unit::Count | Unit::Plain | Unit::Share, "") => 1.0,
+                (Unit::Processor, "" | "s") => 1.0,
+                (Unit::Time, "ms") => 1e3,
+                (Unit::Time, "s") => 1e6,
+                (Unit::Share, "%") => 0.01,
+                _ => return Err(ThresholdError::Unit(format!("{unit:?}"))),
+            };
+            if metric.unit == Unit::Share && number * factor > 1.0 && (unit.is_empty() || above) {
+                let error = if unit.is_empty() { ThresholdError::Share } else { ThresholdError::Never };
+                return Err(error(digits.to_owned()));
+            }
+            Bound::Value(number * factor)
+        };
+        let (Bound::Change(size) | Bound::Value(size) | Bound::Count(size)) = bound;
+        if size.abs() > BOUND_MAX {
+            return Err(ThresholdError::Size(digits.to_owned()));
+        }
+        Ok(Self { metric, above, bound })
+    }
+}
+
+impl Threshold {
+    /// The figure that the rule is about.
+    pub const fn metric(&self) -> &Metric {
+        &self.metric
+    }
+
+    /// Whether the rule is about a change from a baseline, and not about a fixed bound.
+    pub const fn needs_baseline(&self) -> bool {
+        matches!(self.bound, Bound::Change(_))
+    }
+
+    /// Checks the rule. A change within the noise never misses it. A value without enough samples always does.
+    pub fn check<S: Side>(&self, first: &S, side: &S) -> Result<(), Missed> {
+        let found = match self.bound {
+            Bound::Count(bound) => {
+                let count = side.pooled(&self.metric).filter(|count| count.of > 0);
+                let count = count.ok_or_else(|| self.no_value(side))?.count;
+                self.is_beyond(count as f64, bound).then(|| format!("has {}", whole(count)))
+            }
+            Bound::Value(bound) => {
+                self.beyond(side, bound)?.map(|value| format!("has {}", self.metric.show(value)))
+            }
+            Bound::Change(bound) => {
+                let change = self.change(first, side)?;
+                let fails = self.is_beyond(change, bound) && self.is_more_than_noise(first, side, bound);
+                let [from, to] = [self.value(first)?, self.value(side)?].map(|value| self.metric.show(value));
+                fails.then(|| format!("changed by {}, from {from} to {to}", changed(change)))
+            }
+        };
+        let untested = side.untested_because().filter(|_| self.metric.is_violation());
+        let found = found.or_else(|| Some(format!("was not shown to be safe: {}", untested?)));
+        found.map_or(Ok(()), |text| Err(Missed::Failed(format!("{self}: {} {text}", side.name()))))
+    }
+
+    /// Says that a change is beyond the bound, although it passed as noise.
+    pub fn doubt<S: Side>(&self, first: &S, side: &S) -> Option<String> {
+        let Bound::Change(bound) = self.bound else { return None };
+        let change = self.change(first, side).ok().filter(|change| self.is_beyond(*change, bound))?;
+        (!self.is_more_than_noise(first, side, bound)).then(|| {
+            let (name, change) = (side.name(), changed(change));
+            format!("passed as noise: {self}: {name} changed by {change}, but runs vary as much; more runs can tell")
+        })
+    }
+
+    fn is_beyond(&self, value: f64, bound: f64) -> bool {
+        if self.above { value > bound } else { value < bound }
+    }
+
+    /// The side's value, if it is beyond a fixed bound.
+    fn beyond(&self, side: &impl Side, bound: f64) -> Result<Option<f64>, Missed> {
+        // The longest time that is recorded may have been any longer one.
+        let is_longest = |value: f64| self.metric.unit == Unit::Time && value >= LONGEST_US;
+        let is_beyond =
+            |value: f64| self.is_beyond(if is_longest(value) { f64::INFINITY } else { value }, bound);
+        let sample = side.sample(&self.metric);
+        if let (true, [least, Some(most)]) =
+            (self.above && self.metric.quantile().is_some(), side.limits(&self.metric))
+        {
+            if !is_beyond(most) {
+                return Ok(None);
+            }
+            if least.is_some_and(|least| is_longest(most) || is_beyond(least)) {
+                return Ok(Some(median(&side.reading(&self.metric).values).unwrap_or(most)));
+            }
+            let (name, value) = (side.name(), self.metric.show(most));
+            let because = Some(side.disturbances()).filter(|because| !because.is_empty());
+            let because = because.unwrap_or_else(|| "the send lag may be the cause".to_owned());
+            return Err(Missed::Unknown(format!("{self}: {name} has {value}, but {because}")));
+        }
+        // A delay that is small against a percentile does not change which side of a value it is on.
+        let unaffected = median(&sample.invalid).filter(|_| sample.unaffected && sample.valid_runs == 0);
+        Ok(Some(unaffected.map_or_else(|| self.value(side), Ok)?).filter(|value| is_beyond(*value)))
+    }
+
+    /// The side's value in its valid runs.
+    fn value(&self, side: &impl Side) -> Result<f64, Missed> {
+        let sample = side.sample(&self.metric);
+        if sample.valid_runs == 0 && sample.invalid_runs > 0 {
+            let (name, because) = (side.name(), side.disturbances());
+            return Err(Missed::Unknown(format!("{self}: all runs of {name} were disturbed: {because}")));
+        }
+        side.value(&self.metric).ok_or_else(|| self.no_value(side))
+    }
+
+    fn no_value(&self, side: &impl Side) -> Missed {
+        let name = side.name();
+        Missed::Failed(format!(
+            "{self}: {name} has no value for this figure: too few acquisitions, or an older version"
+        ))
+    }
+
+    /// The relative change from `first` to `side`.
+    fn change<S: Side>(&self, first: &S, side: &S) -> Result<f64, Missed> {
+        let (before, after) = match (self.value(first), self.value(side)) {
+            (Ok(before), Ok(after)) => (before, after),
+            (_, Err(unknown @ Missed::Unknown(_))) | (Err(unknown), _) | (_, Err(unknown)) => {
+                return Err(unknown);
+            }
+        };
+        if before.is_infinite() && after.is_infinite() {
+            let name = side.name();
+            return Err(Missed::Failed(format!(
+                "{self}: {name} and its baseline both refused too much to have this figure"
+            )));
+        }
+        Ok(match difference(&self.metric, first, side) {
+            Some(difference) => difference.change,
+            None if before == after => 0.0,
+            None if before > 0.0 => after / before - 1.0,
+            None => f64::INFINITY,
+        })
+    }
+
+    /// Tests this figure alone, and only in the direction of the rule.
+    fn is_more_than_noise<S: Side>(&self, first: &S, side: &S, bound: f64) -> bool {
+        // `p99 > -10%` asks for an improvement, so equal sides must fail it.
+        let expected = 1.0 + if self.is_beyond(0.0, bound) { bound } else { 0.0 };
+        if let (Some(a), Some(b)) = (first.pooled(&self.metric), side.pooled(&self.metric)) {
+            let (lower, higher) = if self.above { (&a, &b) } else { (&b, &a) };
+            return self.metric.must_be_zero() || expected != 1.0 || share_rose(lower, higher);
+        }
+        let sign = if self.above { 1.0 } else { -1.0 };
+        let logs = |side: &S, factor: f64| -> Vec<f64> {
+            let values = side.sample(&self.metric).valid.into_iter();
+            values.map(|value| sign * (value * factor).clamp(f64::MIN_POSITIVE, f64::MAX).ln()).collect()
+        };
+        rise(&logs(first, expected), &logs(side, 1.0)) != Rise::Noise
+    }
+}
+
+impl fmt::Display for Threshold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sign = if self.above { '>' } else { '<' };
+        match self.bound {
+            Bound::Change(bound) => write!(f, "{} {sign} {:+}%", self.metric.name, bound * 100.0),
+            Bound::Count(bound) => write!(f, "{} {sign} {bound}", self.metric.name),
+            Bound::Value(bound) => write!(f, "{} {sign} {}", self.metric.name, self.metric.show(bound)),
+        }
+    }
+}

@@ -1,0 +1,383 @@
+//! The data of the charts, as JSON. `charts.js` draws a chart for each key.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use hdrhistogram::Histogram;
+use loadgen_record::hdr::Distribution;
+use loadgen_record::text::{MAY_BE_OFF, percent};
+use loadgen_record::{LONGEST_US, Phase, Record, Run, Timeline, ViolationKind, new_histogram};
+use serde_json::{Value, json};
+
+use crate::comparison::{FileGroup, Group, Metric, check_same_workload, median};
+
+/// Points on a percentile curve for each step, from 90 % to 99 %, 99 % to 99.9 %, and so on.
+const POINTS_PER_STEP: u32 = 20;
+const STEPS_MAX: u32 = 6;
+/// The most columns that a reader can distinguish.
+const COLUMNS_MAX: u32 = 300;
+
+const PERFECT_QUEUE: &str = "perfect queue";
+const PHASES: [(Phase, &str); 4] = [
+    (Phase::Attempt, "one attempt"),
+    (Phase::Renew, "renew"),
+    (Phase::Release, "release"),
+    (Phase::DueToSent, "sent late"),
+];
+
+/// How a line is drawn.
+#[derive(Clone, Copy)]
+enum Style {
+    /// In the colour with this number.
+    Solid(usize),
+    /// Dashed, for times that may be off.
+    Marked(usize),
+    /// Dotted, in the colour of the line that it belongs to.
+    Refused(usize),
+    /// Grey.
+    Limit,
+}
+
+impl Style {
+    const fn of(colour: usize, valid: bool) -> Self {
+        if valid { Self::Solid(colour) } else { Self::Marked(colour) }
+    }
+}
+
+/// A line in a chart of percentiles: the median of its parts, as in the tables.
+struct Curve {
+    name: String,
+    style: Style,
+    parts: Vec<Distribution>,
+}
+
+impl Curve {
+    fn new(name: &str, style: Style, parts: impl IntoIterator<Item = Distribution>) -> Self {
+        let parts: Vec<Distribution> = parts.into_iter().collect();
+        let all = Distribution::sum(&parts);
+        let name = match all.not_granted.unwrap_or(0) {
+            0 => name.to_owned(),
+            missing => format!("{name} ({} not granted)", percent(Some(missing as f64 / all.count() as f64))),
+        };
+        Self { name, style, parts }
+    }
+
+    /// The acquisitions of these runs.
+    fn of_runs(name: &str, style: Style, records: &[&Record]) -> Self {
+        let of_run =
+            |record: &&Record| Distribution::of(&record.timeline.total(Phase::Acquire), record.run.attempted);
+        Self::new(name, style, records.iter().map(of_run))
+    }
+
+    fn of_perfect_queue(records: &[&Record]) -> Self {
+        let of_run = |record: &&Record| Distribution::of(&record.perfect_queue.total(Phase::Acquire), 0);
+        Self::new(PERFECT_QUEUE, Style::Limit, records.iter().map(of_run))
+    }
+
+    /// `None` if a part has too few samples.
+    fn at_us(&self, quantile: f64) -> Option<f64> {
+        let at_us = |part: &Distribution| part.at_us(quantile).filter(|_| part.has_samples_for(quantile));
+        median(&self.parts.iter().map(at_us).collect::<Option<Vec<f64>>>()?)
+    }
+}
+
+pub(super) fn run_charts(record: &Record) -> Value {
+    let acquire = Curve::of_runs("acquire", Style::Solid(0), &[record]);
+    let others = PHASES.into_iter().zip(1..).map(|((phase, name), colour)| {
+        Curve::new(name, Style::Solid(colour), [Distribution::of(&record.timeline.total(phase), 0)])
+    });
+    let curves = [acquire, Curve::of_perfect_queue(&[record])].into_iter().chain(others);
+    let axis = TimeAxis::of(&[record]);
+    let columns = axis.columns(&[record], |record| &record.timeline);
+    let mut rates = vec![
+        series("sent", Style::Solid(0), columns.rates(|column| column.sent as f64)),
+        series("granted", Style::Solid(1), columns.rates(|column| column.acquire.len() as f64)),
+    ];
+    for (reason, colour) in record.run.failures.over_time.keys().zip(2..) {
+        let refused = axis.seconds().map(|second| refused_per_s(&record.run, second, |name| name == reason));
+        rates.push(series(&reason.replace('_', " "), Style::Solid(colour), refused));
+    }
+    let slowest = columns.columns.iter().map(|column| &column.acquire);
+    let slowest = slowest.map(|acquire| (!acquire.is_empty()).then(|| ms(acquire.max())));
+    let times = [
+        series("p50", Style::Solid(0), columns.times(0.5)),
+        series("p99", Style::Solid(1), columns.times(0.99)),
+        series("slowest grant", Style::Solid(2), slowest),
+        perfect_p99(&axis, &[record]),
+    ];
+    let lanes = [fault_lanes(record, ""), outage_lanes(record, "")].concat();
+    json!({
+        "percentiles": percentiles(&curves.collect::<Vec<_>>()),
+        "time": chart(axis.seconds(), times),
+        "rate": chart(axis.seconds(), rates),
+        "renewals": chart(axis.seconds(), columns.renewal_lines("", [Style::Solid(0), Style::Solid(1)])),
+        "lanes": lanes,
+    })
+}
+
+/// A line for each group. `records` has those of each.
+pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Value {
+    let axis = TimeAxis::of(&records.concat());
+    let (mut curves, mut times, mut rates, mut renewals) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for (colour, (group, records)) in groups.iter().zip(records).enumerate() {
+        let (runs, may_be_off) = group.shown_runs(&Metric::P99);
+        // Each run of a group has the record at its position.
+        let shown = group.runs.iter().zip(records).filter(|(run, _)| runs.contains(run));
+        let shown: Vec<&Record> = shown.map(|(_, record)| *record).collect();
+        let name = if may_be_off { format!("{}, {MAY_BE_OFF}", group.name) } else { group.name.clone() };
+        let style = Style::of(colour, !may_be_off);
+        curves.push(Curve::of_runs(&name, style, &shown));
+        let columns = axis.columns(&shown, |record| &record.timeline);
+        times.push(series(&format!("p99, {name}"), style, columns.times(0.99)));
+        // Counts hold for all runs.
+        let columns = axis.columns(records, |record| &record.timeline);
+        let granted = columns.rates(|column| column.acquire.len() as f64);
+        rates.push(series(&format!("granted, {}", group.name), Style::Solid(colour), granted));
+        let refused = columns.rates(|column| column.refused);
+        rates.push(series(&format!("refused, {}", group.name), Style::Refused(colour), refused));
+        renewals.extend(
+            columns
+                .renewal_lines(&format!(", {}", group.name), [Style::Solid(colour), Style::Refused(colour)]),
+        );
+    }
+    // With other loads, each group would have a perfect queue of its own.
+    let same_load =
+        check_same_workload(&groups.iter().flat_map(|group| group.runs.clone()).collect::<Vec<_>>(), &[]);
+    let has_queue =
+        |records: &&Vec<&Record>| records.iter().all(|record| record.run.latency_us.perfect_queue.is_some());
+    if let Some(records) = records.iter().find(has_queue).filter(|_| same_load.is_ok()) {
+        curves.push(Curve::of_perfect_queue(records));
+        times.push(perfect_p99(&axis, records));
+    }
+    json!({
+        "percentiles": percentiles(&curves),
+        "time": chart(axis.seconds(), times),
+        "rate": chart(axis.seconds(), rates),
+        "renewals": chart(axis.seconds(), renewals),
+        "lanes": comparison_lanes(groups, records),
+    })
+}
+
+/// The percentiles of HDR files: a line for the valid files of each group, and one for its invalid files.
+pub(super) fn file_chart(groups: &[FileGroup<'_>]) -> Value {
+    let curves = groups.iter().enumerate().flat_map(|(colour, group)| {
+        [true, false].map(|valid| {
+            Curve::new(&group.label(valid), Style::of(colour, valid), group.parts(valid).cloned())
+        })
+    });
+    percentiles(&curves.collect::<Vec<_>>())
+}
+
+/// The mean rate of renewals in these runs, for each part of the time.
+pub(super) fn renewals_per_second(records: &[&Record]) -> Vec<(Range<u32>, f64)> {
+    let axis = TimeAxis::of(records);
+    let columns = axis.columns(records, |record| &record.timeline);
+    let seconds = axis.seconds().map(|second| second..second + axis.width_s);
+    seconds.zip(columns.rates(|column| column.renewals as f64)).collect()
+}
+
+fn perfect_p99(axis: &TimeAxis, records: &[&Record]) -> Value {
+    // Its seconds are those in which acquisitions were due, and the other lines of older runs have another clock.
+    let has_one_clock = records.iter().all(|record| record.run.intervals_by_due_time);
+    let columns = axis.columns(if has_one_clock { records } else { &[] }, |record| &record.perfect_queue);
+    series(&format!("p99, {PERFECT_QUEUE}"), Style::Limit, columns.times(0.99))
+}
+
+/// The faults of the first run, and for each group the outages that no fault explains, and its violations.
+fn comparison_lanes(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Vec<Value> {
+    let all = records.concat();
+    // Some locks cannot have some faults, and each seed has its own times.
+    let fullest =
+        all.iter().rev().max_by_key(|record| (record.run.seed == all[0].run.seed, record.faults.len()));
+    let has_seeds = all.iter().any(|record| record.run.seed != all[0].run.seed);
+    let seed =
+        |record: &Record| if has_seeds { format!(", seed {}", record.run.seed) } else { String::new() };
+    let mut lanes: Vec<Value> = fullest.map_or_else(Vec::new, |record| fault_lanes(record, &seed(record)));
+    for (group, records) in groups.iter().zip(records) {
+        let unplanned = records.iter().filter(|record| record.faults.is_empty());
+        lanes.extend(unplanned.flat_map(|record| outage_lanes(record, &format!(", {}", group.name))).take(3));
+        for kind in [ViolationKind::ExclusionViolation, ViolationKind::StaleWriteAccepted] {
+            let spans: Vec<[f64; 2]> = records.iter().flat_map(|record| violations(record, kind)).collect();
+            if !spans.is_empty() {
+                lanes.push(json!({ "name": format!("{}, {}", kind.name(), group.name), "spans": spans, "bad": true }));
+            }
+        }
+    }
+    lanes
+}
+
+/// A lane for each kind of fault. `suffix` ends its name.
+fn fault_lanes(record: &Record, suffix: &str) -> Vec<Value> {
+    let spans = record.faults.iter().map(|fault| (format!("{}{suffix}", fault.fault), fault.span_ms()));
+    lanes(spans)
+}
+
+/// A lane for each server that did not answer, or did not vote.
+fn outage_lanes(record: &Record, suffix: &str) -> Vec<Value> {
+    let spans = record.run.servers_with_outages().flat_map(|(endpoint, server)| {
+        server.outages.iter().map(move |outage| {
+            let name = format!("endpoint {endpoint} {}{suffix}", outage.kind.words());
+            (name, (outage.start_ms as f64, outage.end_ms as f64))
+        })
+    });
+    lanes(spans)
+}
+
+/// Collects spans in milliseconds by their names.
+fn lanes(spans_ms: impl Iterator<Item = (String, (f64, f64))>) -> Vec<Value> {
+    let mut lanes: BTreeMap<String, Vec<[f64; 2]>> = BTreeMap::new();
+    for (name, (start_ms, end_ms)) in spans_ms {
+        lanes.entry(name).or_default().push([start_ms / 1e3, end_ms / 1e3]);
+    }
+    lanes.into_iter().map(|(name, spans)| json!({ "name": name, "spans": spans })).collect()
+}
+
+/// When violations of this kind happened, in seconds of the measured part.
+fn violations(record: &Record, kind: ViolationKind) -> impl Iterator<Item = [f64; 2]> {
+    let started_ns = record.violations.started_ns;
+    let found = record.violations.violations.iter().filter(move |found| found.kind == kind);
+    found.filter_map(move |found| Some([(found.at_ns as f64 - started_ns? as f64) / 1e9; 2]))
+}
+
+fn series(name: &str, style: Style, values: impl IntoIterator<Item = impl Into<Value>>) -> Value {
+    let (colour, dash) = match style {
+        Style::Solid(colour) => (Some(colour), [0, 0]),
+        Style::Marked(colour) => (Some(colour), [8, 6]),
+        Style::Refused(colour) => (Some(colour), [2, 4]),
+        Style::Limit => (None, [2, 4]),
+    };
+    let values: Vec<Value> = values.into_iter().map(Into::into).collect();
+    json!({ "name": name, "colour": colour, "dash": (dash != [0, 0]).then_some(dash), "values": values })
+}
+
+/// A chart of those lines that have a point.
+fn chart(xs: impl Iterator<Item = impl Into<Value>>, lines: impl IntoIterator<Item = Value>) -> Value {
+    let xs: Vec<Value> = xs.map(Into::into).collect();
+    let has_point =
+        |line: &Value| line["values"].as_array().is_some_and(|values| values.iter().any(Value::is_number));
+    let lines: Vec<Value> = lines.into_iter().filter(has_point).collect();
+    json!({ "x": xs, "series": lines })
+}
+
+/// Latency by the number of nines. At x, the quantile is `1 - 10^-x`.
+fn percentiles(curves: &[Curve]) -> Value {
+    let quantile = |x: f64| 1.0 - 10_f64.powf(-x);
+    let xs = (0..=POINTS_PER_STEP * STEPS_MAX).map(|step| f64::from(step) / f64::from(POINTS_PER_STEP));
+    let xs = xs.take_while(|x| curves.iter().any(|curve| curve.at_us(quantile(*x)).is_some()));
+    let lines = curves.iter().map(|curve| {
+        // A logarithmic axis has no zero. JSON has no infinite number, so that is a gap too.
+        let at_ms = |x: f64| curve.at_us(quantile(x)).filter(|us| *us > 0.0).map(|us| us / 1e3);
+        series(&curve.name, curve.style, xs.clone().map(at_ms))
+    });
+    chart(xs.clone(), lines)
+}
+
+/// Acquisitions due in this second that were not granted, for some reasons.
+fn refused_per_s(run: &Run, second: u32, is_reason: impl Fn(&str) -> bool) -> f64 {
+    let column_s = run.failures.column_s.max(1);
+    let reasons = run.failures.over_time.iter().filter(|(reason, _)| is_reason(reason));
+    let counts = reasons.filter_map(|(_, counts)| counts.get((second / column_s) as usize));
+    counts.sum::<u64>() as f64 / f64::from(column_s)
+}
+
+struct Column {
+    acquire: Histogram<u64>,
+    sent: u64,
+    renewals: u64,
+    /// Losses that the lock reported.
+    lost: u64,
+    refused: f64,
+    /// The column's length, times the number of runs.
+    run_s: f64,
+}
+
+/// The measured part of the longest run, in columns.
+struct TimeAxis {
+    length_s: u32,
+    width_s: u32,
+}
+
+impl TimeAxis {
+    fn of(records: &[&Record]) -> Self {
+        let length_s = records.iter().map(|record| length_s(&record.run)).max().unwrap_or(1);
+        Self { length_s, width_s: length_s.div_ceil(COLUMNS_MAX) }
+    }
+
+    /// When each column begins.
+    fn seconds(&self) -> impl Iterator<Item = u32> + use<> {
+        (0..self.length_s).step_by(self.width_s as usize)
+    }
+
+    fn columns(&self, records: &[&Record], timeline: fn(&Record) -> &Timeline) -> Columns {
+        // Omit what ends after the measured part. It would look like a drop in the rate.
+        let own_s = Self::of(records).length_s;
+        let column = |second: u32| {
+            let refused = records.iter().map(|record| refused_per_s(&record.run, second, |_| true));
+            let length_s = f64::from(self.width_s.min(own_s - second));
+            let run_s = length_s * records.len() as f64;
+            Column {
+                acquire: new_histogram(),
+                sent: 0,
+                renewals: 0,
+                lost: 0,
+                refused: refused.sum::<f64>() * length_s,
+                run_s,
+            }
+        };
+        let mut columns: Vec<Column> = self.seconds().filter(|second| *second < own_s).map(column).collect();
+        let seconds = records.iter().flat_map(|record| timeline(record).seconds());
+        for (second, phase, histogram) in seconds.filter(|(second, ..)| *second < own_s) {
+            let column = columns.get_mut((second / self.width_s) as usize);
+            let (Some(column), Ok(histogram)) = (column, histogram) else { continue };
+            match phase {
+                Phase::Acquire => column.acquire.add(histogram).unwrap_or_default(),
+                Phase::DueToSent => column.sent += histogram.len(),
+                Phase::Renew => column.renewals += histogram.len(),
+                Phase::LossNotice => column.lost += histogram.len(),
+                _ => {}
+            }
+        }
+        Columns { columns }
+    }
+}
+
+/// The whole seconds of the measured part, and at least one.
+fn length_s(run: &Run) -> u32 {
+    u32::try_from(run.parameters.duration_ms / 1_000).unwrap_or(u32::MAX).max(1)
+}
+
+/// Acquisitions over the measured part, summed over several runs.
+struct Columns {
+    columns: Vec<Column>,
+}
+
+impl Columns {
+    /// A quantile of each column. `None` if it is zero, or falls on acquisitions that were not granted.
+    fn times(&self, quantile: f64) -> impl Iterator<Item = Option<f64>> {
+        self.columns.iter().map(move |Column { acquire, refused, .. }| {
+            let granted = acquire.len() as f64;
+            let among_granted = quantile * (granted + refused) / granted;
+            let ns = (among_granted <= 1.0).then(|| acquire.value_at_quantile(among_granted));
+            ns.filter(|ns| *ns >= acquire.low()).map(ms)
+        })
+    }
+
+    /// The lines of renewals and of lost leases, unless there are none. `suffix` ends their names.
+    fn renewal_lines(&self, suffix: &str, [renewals, lost]: [Style; 2]) -> Vec<Value> {
+        let line = |name: &str, style, count: fn(&Column) -> f64| {
+            let is_any = self.rates(count).any(|rate| rate > 0.0);
+            is_any.then(|| series(&format!("{name}{suffix}"), style, self.rates(count)))
+        };
+        let renewals = line("renewals", renewals, |column| column.renewals as f64);
+        renewals.into_iter().chain(line("leases lost", lost, |column| column.lost as f64)).collect()
+    }
+
+    /// A count of each column, per second and run.
+    fn rates(&self, count: fn(&Column) -> f64) -> impl Iterator<Item = f64> {
+        self.columns.iter().map(move |column| count(column) / column.run_s)
+    }
+}
+
+fn ms(ns: u64) -> f64 {
+    (ns as f64 / 1e3).round().min(LONGEST_US) / 1e3
+}

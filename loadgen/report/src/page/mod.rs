@@ -1,0 +1,323 @@
+//! HTML pages for runs, comparisons and HDR files. Each is a single file that needs no network.
+//!
+//! - `charts`: the data that `charts.js` draws with uPlot (MIT license, <https://github.com/leeoniya/uPlot>).
+//! - `lifelines`: who held a lease when, for the most serious violations. `demo`: the page of `loadgen demo`.
+
+mod charts;
+mod demo;
+mod lifelines;
+mod renewal_chart;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use loadgen_record::text::MAY_BE_OFF;
+use loadgen_record::{Error, REPORT_FILE, Record, Run, is_peer, title, verdicts};
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+use serde_json::Value;
+
+use crate::comparison::{FileGroup, Group, Metric, Side, answers, figures, notes, sentences, verdict_lines};
+use crate::summary::{
+    INTERRUPTED, facts, failures, latencies, names, remarks, safety, why_times_may_be_off, workload,
+};
+use crate::table::Table;
+use charts::{comparison_charts, file_chart, run_charts};
+pub use demo::{Act, write_demo};
+use lifelines::lifelines;
+use renewal_chart::renewal_chart;
+
+const STYLE: &str = concat!(include_str!("uplot.min.css"), include_str!("style.css"));
+const SCRIPTS: &str = concat!(include_str!("uplot.min.js"), "\n", include_str!("charts.js"));
+
+/// Explains the charts over time.
+const GAP: &str = "Each acquisition counts in the second in which it was due, however late it was granted. \
+    A line for p99 has a gap where nothing was granted, or more than 1 % were refused.";
+/// The same for the runs of older versions.
+const GAP_BY_END: &str = "An older version counted each acquisition in the second in which it ended, so a queue \
+    looks like an outage. A line for p99 has a gap where nothing was granted, or more than 1 % were refused.";
+const DASHED: &str = "Their lines are dashed";
+const PERFECT_QUEUE: &str = "A perfect queue serves the same arrivals first come, first served, and hands over in no \
+    time, or in one round trip if the run adds latency. Its line shows what the load causes, and begins where \
+    acquisitions wait.";
+
+/// Writes a run with its page to a new folder, and returns the folder.
+pub fn save_run(record: &mut Record, results: &Path) -> Result<PathBuf, Error> {
+    let page = run_page(record);
+    record.save(results, page)
+}
+
+/// The page of one run.
+pub(super) fn run_page(record: &Record) -> String {
+    let run = &record.run;
+    let (failures, names) = (failures(run), names(run));
+    let lock = title(&run.lock);
+    let title = format!("{lock} under {}", run.scenario);
+    let body = html! {
+        header {
+            p.over { "loadgen run" }
+            h1 { (title) }
+            @if !run.safety.unsafe_because().is_empty() { (not_safe(lock)) }
+            (verdict_list(run))
+            @if !run.complete { p.remark { (INTERRUPTED) } }
+            @for remark in remarks(run) { p.remark { (remark) } }
+            p.workload { (workload(run)) }
+        }
+        h2 { "Over time" }
+        div.chart data-chart="time" {}
+        div.chart data-chart="rate" {}
+        p.note { (gap(&[record])) }
+        @if run.renewals.attempted > 0 { div.chart data-chart="renewals" {} }
+        @if !failures.rows.is_empty() { h2 { "Not granted" } (failures.html()) }
+        @if !names.rows.is_empty() { h2 { "Names in demand" } (names.html()) }
+        h2 { "Latency" }
+        div.chart data-chart="percentiles" {}
+        (latencies(run).html())
+        @if let Some(why) = why_times_may_be_off(run) { (times_may_be_off(&why)) }
+        p.note { "Latency counts from the time an acquisition was due. The part before its node sent it is \"sent late\": a paused node sends late. A percentile needs ten samples beyond it." }
+        @if run.latency_us.perfect_queue.is_some() { p.note { (PERFECT_QUEUE) } }
+        h2 { "Safety" }
+        (safety(run).html())
+        (lifelines(record))
+        h2 { "Faults" }
+        @if record.faults.is_empty() { p { "None." } } @else { (fault_list(record)) }
+        h2 { "More" }
+        dl { @for (name, value) in facts(run) { dt { (name) } dd { (value) } } }
+        h2 { "Repeat it" }
+        pre { code { (run.command) } }
+        p.note { "Begun " (run.started) "." }
+    };
+    page(&title, &body, &run_charts(record))
+}
+
+fn gap(records: &[&Record]) -> &'static str {
+    if records.iter().all(|record| record.run.intervals_by_due_time) { GAP } else { GAP_BY_END }
+}
+
+/// The only banner of any page.
+fn not_safe(lock: &str) -> Markup {
+    html! { p.banner { (lock) " was not safe." } }
+}
+
+/// A banner for each lock under test that was not safe. The peers are expected to fail.
+fn banners(groups: &[Group<'_>]) -> Markup {
+    let failed = groups.iter().filter(|group| group.is_unsafe() && !is_peer(group.subject()));
+    html! { @for group in failed { (not_safe(&group.name)) } }
+}
+
+fn times_may_be_off(why: &str) -> Markup {
+    html! { p.note { "Counts hold on any machine. Some times " (MAY_BE_OFF) ", because " (why) "." } }
+}
+
+fn verdict_list(run: &Run) -> Markup {
+    let [served, fast, safe] = verdicts(run);
+    html! {
+        ul.verdicts {
+            @for verdict in [safe, served, fast] {
+                li class=(match verdict.passed { Some(true) => "good", Some(false) => "bad", None => "plain" }) {
+                    b { (verdict.question) ": " (verdict.answer()) } " " span { (verdict.reason) }
+                }
+            }
+        }
+    }
+}
+
+fn fault_list(record: &Record) -> Markup {
+    let seconds = |ms: f64| format!("{:.1}", ms / 1e3);
+    let shown = 200;
+    html! {
+        details {
+            summary { (record.faults.len()) " faults, with their times in seconds" }
+            div.scroll { table {
+                thead { tr { th { "fault" } th { "target" } th { "from" } th { "to" } } }
+                tbody { @for fault in record.faults.iter().take(shown) {
+                    @let (start_ms, end_ms) = fault.span_ms();
+                    tr {
+                        th scope="row" { (fault.fault) @if !fault.detail.is_empty() { small { (fault.detail) } } }
+                        td { (fault.target) } td { (seconds(start_ms)) } td { (seconds(end_ms)) }
+                    }
+                } }
+            } }
+            @if record.faults.len() > shown { p.note { "All of them are in " code { "faults.jsonl" } "." } }
+        }
+    }
+}
+
+/// Writes the page of the run in this folder, and returns its path.
+pub fn write_report(run: &Path) -> Result<PathBuf, Error> {
+    let record = Record::read(run)?;
+    let folder = if run.is_dir() { run } else { run.parent().unwrap_or(run) };
+    let file = folder.join(REPORT_FILE);
+    write(&file, &run_page(&record))?;
+    Ok(file)
+}
+
+/// Runs as they were saved.
+struct Saved<'a>(Vec<(&'a Path, Record)>);
+
+impl<'a> Saved<'a> {
+    fn read(folders: &'a [PathBuf]) -> Result<Self, Error> {
+        let records = folders.iter().map(|folder| Ok((folder.as_path(), Record::read(folder)?)));
+        records.collect::<Result<_, _>>().map(Self)
+    }
+
+    /// The folder and the record of each run of a group.
+    fn of(&self, group: &Group<'_>) -> impl Iterator<Item = &(&'a Path, Record)> {
+        group.runs.iter().filter_map(|run| {
+            let mut as_saved = Run::clone(run);
+            as_saved.latency_us.further.clear();
+            self.0.iter().find(|(_, record)| record.run == as_saved)
+        })
+    }
+
+    fn charts(&self, groups: &[Group<'_>]) -> Value {
+        let records = groups.iter().map(|group| self.of(group).map(|(_, record)| record).collect());
+        comparison_charts(groups, &records.collect::<Vec<_>>())
+    }
+}
+
+/// Writes a page that compares these groups. `folders` are the folders of their runs, in any order.
+pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) -> Result<(), Error> {
+    let saved = Saved::read(folders)?;
+    let records: Vec<&Record> = saved.0.iter().map(|(_, record)| record).collect();
+    let names = groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>().join(", ");
+    let title = format!("{names} under {}", records.first().map_or("", |record| &record.run.scenario));
+    let is_marked = groups.iter().any(|group| group.reading(&Metric::P99).may_be_off);
+    let has_queue = records.iter().any(|record| record.run.latency_us.perfect_queue.is_some());
+    let body = html! {
+        header {
+            p.over { "loadgen compare" }
+            h1 { (title) }
+            (banners(groups))
+            @for answer in answers(groups) { p { b { (answer) "." } } }
+            ul.verdicts { @for (line, group) in verdict_lines(groups).iter().zip(groups) {
+                li.bad[group.is_unsafe()] { (line) "." }
+            } }
+            @if let Some(record) = records.first() { p.workload { "The first run: " (workload(&record.run)) } }
+        }
+        h2 { "Latency of acquisitions" }
+        div.chart data-chart="percentiles" {}
+        div.chart data-chart="time" {}
+        p.note { "Percentiles are medians of the runs. Over time, the runs are added up. " (gap(&records)) @if has_queue { " " (PERFECT_QUEUE) } }
+        @if is_marked { (times_may_be_off(&format!("runs were disturbed. {DASHED}"))) }
+        h2 { "Granted and refused" }
+        div.chart data-chart="rate" {}
+        @if records.iter().any(|record| record.run.renewals.attempted > 0) {
+            h2 { "Renewals" }
+            div.chart data-chart="renewals" {}
+        }
+        h2 { "Figures" }
+        (figures(groups).html())
+        ul { @for sentence in sentences(groups).into_iter().chain(notes(groups)) { li { (sentence) } } }
+        h2 { "Runs" }
+        div.scroll { table {
+            thead { tr { th { "run" } th { "served" } th { "safe" } th { "seed" } } }
+            tbody { @for group in groups { @for (folder, record) in saved.of(group) {
+                @let [served, _, safe] = verdicts(&record.run);
+                tr {
+                    th scope="row" { a href=(link(file, folder)) { (group.name) } @if record.run.may_be_off_at(0.99) { " (" (MAY_BE_OFF) ")" } }
+                    td { (served.answer()) } td { (safe.answer()) } td { (record.run.seed) }
+                }
+            } } }
+        } }
+    };
+    write(file, &page(&title, &body, &saved.charts(groups)))
+}
+
+/// Writes a chart of these groups' renewals over time, if they have any. `folders` are the folders of their runs.
+pub fn write_renewal_chart(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) -> Result<(), Error> {
+    let saved = Saved::read(folders)?;
+    let locks =
+        groups.iter().map(|group| (group.name.as_str(), saved.of(group).map(|(_, record)| record).collect()));
+    renewal_chart(&locks.collect::<Vec<_>>()).map_or(Ok(()), |svg| write(file, &svg))
+}
+
+/// Writes a page with the percentiles of HDR files: their table, its notes, and a chart for each tag that is compared.
+pub fn write_percentiles(
+    groups: &[FileGroup<'_>],
+    table: &Table,
+    notes: &[String],
+    file: &Path,
+) -> Result<(), Error> {
+    let by_tag: Vec<&[FileGroup<'_>]> = groups.chunk_by(|a, b| a.subject() == b.subject()).collect();
+    // Tags that are not compared one by one share a chart.
+    let by_tag = if by_tag.len() == groups.len() { vec![groups] } else { by_tag };
+    let charts = by_tag.iter().enumerate().map(|(at, groups)| (at.to_string(), file_chart(groups)));
+    let title = "Latency by percentile";
+    let body = html! {
+        header {
+            p.over { "HdrHistogram files" }
+            h1 { (title) }
+        }
+        @for (at, groups) in by_tag.iter().enumerate() {
+            @let tag = groups.first().filter(|_| by_tag.len() > 1).map_or("", Side::subject);
+            div.chart data-chart=(at) data-kind="percentiles" data-title=(tag) {}
+        }
+        (table.html())
+        @if groups.iter().any(|group| group.parts(false).next().is_some()) {
+            (times_may_be_off(&format!("files are of disturbed runs. {DASHED}")))
+        }
+        ul { @for note in notes { li { (note) } } }
+    };
+    write(file, &page(title, &body, &Value::Object(charts.collect())))
+}
+
+/// A link from the page at `file` to the report of the run in `folder`.
+fn link(file: &Path, folder: &Path) -> String {
+    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    // `page.html` alone has a parent only once it is absolute.
+    let folder = if folder.is_file() { folder.parent().unwrap_or(folder) } else { folder };
+    let (file, to) = (absolute(file), absolute(folder));
+    let from = file.parent().unwrap_or(&file);
+    let shared = from.components().zip(to.components()).take_while(|(a, b)| a == b).count();
+    let up = from.components().skip(shared).map(|_| "..".to_owned());
+    let down = to.components().skip(shared).map(|part| part.as_os_str().to_string_lossy().into_owned());
+    // These characters would end the path of a URL, or begin its scheme.
+    let down =
+        down.map(|part| part.replace('%', "%25").replace('#', "%23").replace('?', "%3F").replace(':', "%3A"));
+    let parts: Vec<String> = up.chain(down).chain([REPORT_FILE.to_owned()]).collect();
+    parts.join("/")
+}
+
+fn write(file: &Path, page: &str) -> Result<(), Error> {
+    fs::write(file, page).map_err(|error| format!("cannot write {}: {error}", file.display()).into())
+}
+
+fn page(title: &str, body: &Markup, charts: &Value) -> String {
+    // Escape the data, so that it cannot end the script.
+    let charts = charts.to_string().replace('<', "\\u003c");
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta name="color-scheme" content="light dark";
+                // Otherwise, browsers request an icon.
+                link rel="icon" href="data:,";
+                title { (title) " | loadgen" }
+                style { (PreEscaped(STYLE)) }
+            }
+            body {
+                main { (body) }
+                script id="charts" type="application/json" { (PreEscaped(charts)) }
+                script { (PreEscaped(SCRIPTS)) }
+            }
+        }
+    };
+    page.into_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_to_runs_are_relative_wherever_the_page_is() {
+        let link = |file: &str, folder: &str| link(Path::new(file), Path::new(folder));
+        assert_eq!(link("both.html", "results/a"), "results/a/report.html");
+        assert_eq!(link("./both.html", "results/a"), "results/a/report.html");
+        assert_eq!(link("/tmp/both.html", "/tmp/results/a"), "results/a/report.html");
+        assert_eq!(link("/tmp/pages/both.html", "/tmp/a"), "../a/report.html");
+        assert_eq!(link("both.html", "build:#7/a"), "build%3A%237/a/report.html");
+    }
+}

@@ -1,0 +1,96 @@
+//! Tables for the terminal and for pages.
+
+use std::fmt;
+
+use comfy_table::{CellAlignment, ColumnConstraint, ContentArrangement, presets};
+use loadgen_record::text::{DOUBT, Layout, MAY_BE_OFF, TERMINAL_WIDTH};
+use maud::{Markup, html};
+
+/// Begins a cell with a violation. Pages show it in red.
+pub(crate) const MARK: char = '\u{2717}';
+
+/// A longer head of a column may get several lines.
+const HEAD_CHARS_MAX: usize = 16;
+/// How many characters of a table fit across a phone, with two between columns.
+const PHONE_CHARS: usize = 50;
+
+/// A table. Its first column contains the names of the rows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Table {
+    pub head: Vec<String>,
+    pub rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    pub fn new<H: Into<String>>(head: impl IntoIterator<Item = H>) -> Self {
+        Self { head: head.into_iter().map(Into::into).collect(), rows: Vec::new() }
+    }
+
+    pub fn row<C: Into<String>>(&mut self, cells: impl IntoIterator<Item = C>) {
+        self.rows.push(cells.into_iter().map(Into::into).collect());
+    }
+
+    pub fn laid_out(&self, layout: Layout) -> String {
+        let wide = self.to_string();
+        if layout == Layout::File || wide.lines().all(|line| line.chars().count() <= TERMINAL_WIDTH.into()) {
+            return wide;
+        }
+        // A remark in parentheses gets a line of its own, so that the figures stay whole.
+        let broken = |cells: &Vec<String>| cells.iter().map(|cell| cell.replace(" (", "\n(")).collect();
+        Self { head: broken(&self.head), rows: self.rows.iter().map(broken).collect() }.narrow()
+    }
+
+    /// The table for a page. If it is too wide for a phone, each row becomes a block of labelled cells there.
+    pub fn html(&self) -> Markup {
+        // A number keeps its unit.
+        let joined = |cell: &str| cell.replace(" %", "\u{a0}%").replace(" ms", "\u{a0}ms");
+        let longest_word = |column: usize| {
+            let cells = self.rows.iter().chain([&self.head]).filter_map(|row| row.get(column));
+            cells.filter_map(|cell| joined(cell).split(' ').map(|word| word.chars().count()).max()).max()
+        };
+        let chars: usize = (0..self.head.len()).filter_map(longest_word).map(|chars| chars + 2).sum();
+        html! {
+            div.scroll.wide[chars > PHONE_CHARS] { table {
+                thead { tr { @for cell in &self.head { th { (cell) } } } }
+                tbody { @for row in &self.rows {
+                    tr { @for (at, (cell, head)) in row.iter().zip(&self.head).enumerate() {
+                        @let cell = joined(cell);
+                        @if at == 0 { th scope="row" { (cell) } }
+                        @else if let Some(time) = cell.strip_suffix(DOUBT) { td data-of=(head) { (time) small { (MAY_BE_OFF) } } }
+                        @else { td.bad[cell.starts_with(MARK)] data-of=(head) { (cell) } }
+                    } }
+                } }
+            } }
+        }
+    }
+
+    /// The table for a terminal of 80 columns. Cells with several words get several lines if they must.
+    pub(crate) fn narrow(&self) -> String {
+        let mut table = self.markdown();
+        table.set_content_arrangement(ContentArrangement::Dynamic).set_width(TERMINAL_WIDTH);
+        for (at, column) in table.column_iter_mut().enumerate().skip(1) {
+            let is_short = self.head.get(at).is_some_and(|head| head.len() <= HEAD_CHARS_MAX);
+            if is_short && !self.rows.iter().any(|row| row.get(at).is_some_and(|cell| cell.contains(' '))) {
+                column.set_constraint(ColumnConstraint::ContentWidth);
+            }
+        }
+        format!("{table}\n")
+    }
+
+    /// All columns except the first are right-aligned.
+    fn markdown(&self) -> comfy_table::Table {
+        let mut table = comfy_table::Table::new();
+        table.load_style(presets::ASCII_MARKDOWN).set_header(&self.head).add_rows(&self.rows);
+        for column in table.column_iter_mut().skip(1) {
+            column.set_cell_alignment(CellAlignment::Right);
+        }
+        table
+    }
+}
+
+impl fmt::Display for Table {
+    /// Formats the table as Markdown.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.markdown())
+    }
+}

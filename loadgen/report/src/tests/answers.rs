@@ -1,0 +1,120 @@
+//! The first line of a comparison, and its form in a terminal.
+
+use loadgen_record::text::Layout;
+use loadgen_record::{Count, Run};
+
+use super::{runs, safety, sent_late};
+use crate::comparison::{Group, answers, compare};
+
+const BEFORE_US: [f64; 5] = [900.0, 950.0, 1_000.0, 1_100.0, 1_200.0];
+
+fn sides<'a>(before: &'a [Run], after: &'a [Run]) -> Vec<Group<'a>> {
+    Group::sides(before, after, Some(&["before", "after"].map(str::to_owned))).unwrap()
+}
+
+fn answer(before: &[Run], after: &[Run]) -> String {
+    answers(&sides(before, after)).concat()
+}
+
+#[test]
+fn the_first_line_has_the_factor_the_ranges_and_what_differs() {
+    let (mut before, mut after) = (runs(&BEFORE_US), runs(&BEFORE_US.map(|us| us * 5.1)));
+    for (runs, value) in [(&mut before, "everysec"), (&mut after, "always")] {
+        for server in runs.iter_mut().filter_map(|run| run.environment.server.as_mut()) {
+            server.settings.insert("appendfsync".to_owned(), value.to_owned());
+        }
+    }
+    let expected = "after: p99 is 5.1 times that of before; the ranges do not overlap; appendfsync differs";
+    assert_eq!(answer(&before, &after), expected);
+    assert_eq!(answer(&before, &before), "after: p99 is 1.00 times that of before; the ranges overlap");
+    assert!(!answer(&before, &after[1..]).contains("ranges"));
+    after[0].usage.others_share = Some(0.6);
+    let doubt = "a busy machine may be the cause, so add runs of both sides by turns";
+    assert_eq!(answer(&before, &after), format!("{expected}; {doubt}"));
+    after[1].safety = safety(None);
+    assert!(answer(&before, &after).starts_with("after: NOT safe; p99 is"));
+}
+
+#[test]
+fn ranges_may_overlap_although_the_difference_is_more_than_noise() {
+    // With five runs a side, chance puts at most two of the 25 pairs out of order in 3.2 % of the comparisons.
+    for (least_us, is_more) in [(1_150.0, true), (1_050.0, true), (1_000.0, false), (990.0, false)] {
+        let sides = [runs(&BEFORE_US), runs(&[least_us, 2_000.0, 2_100.0, 2_200.0, 2_300.0])];
+        for told in [answer(&sides[0], &sides[1]), answer(&sides[1], &sides[0])] {
+            assert!(
+                told.contains("the ranges overlap") && told.contains("more than noise") == is_more,
+                "{told}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_busy_machine_is_no_cause_if_both_sides_met_it_alike() {
+    let busy = |factor: f64, share: f64| {
+        let mut runs = runs(&BEFORE_US.map(|us| us * factor));
+        runs.iter_mut().for_each(|run| run.usage.others_share = Some(share));
+        runs
+    };
+    let ends_with = |before: &[Run], after: &[Run], end: &str| {
+        assert!(answer(before, after).ends_with(end), "{}", answer(before, after));
+    };
+    ends_with(
+        &busy(1.0, 0.5),
+        &busy(2.0, 0.52),
+        "do not overlap; the machine was equally busy for both, so it is not the cause",
+    );
+    for share in [0.01, 0.42, 0.6] {
+        ends_with(&busy(1.0, share), &busy(2.0, 0.5), "may be the cause, so add runs of both sides by turns");
+    }
+    ends_with(&busy(1.0, 0.5)[1..], &busy(2.0, 0.5), "by turns");
+    ends_with(
+        &[busy(1.0, 0.5), busy(50.0, 0.75)[1..].to_vec()].concat(),
+        &busy(2.0, 0.5),
+        "the ranges overlap; the machine was busy: in the 5 and 5 runs in which it was equally so, p99 is 2.0 times that \
+         of before, and the ranges do not overlap",
+    );
+}
+
+#[test]
+fn a_send_lag_explains_only_a_difference_of_its_own_size() {
+    let after = |p99_us| {
+        let mut run = sent_late();
+        run.latency_us.acquire.p99 = Some(p99_us);
+        answer(&runs(&[1_000.0]), &[run])
+    };
+    assert!(after(3_900.0).contains("busy machine") && !after(4_100.0).contains("busy machine"));
+}
+
+#[test]
+fn any_number_of_groups_fits_a_terminal_with_one_warning_each_and_three_doubts() {
+    let mut one = sent_late();
+    one.usage.others_share = Some(0.6);
+    one.safety.exclusion_violations = Count::new(0, 7_200_000);
+    let locks = ["quorum", "leasehold-no-smoothing", "setnx", "redlock", &"x".repeat(90)];
+    let all: Vec<Run> =
+        locks.iter().flat_map(|lock| vec![Run { lock: (*lock).to_owned(), ..one.clone() }; 5]).collect();
+    for groups in [sides(&all[..5], &all[..5]), Group::by_lock(&all)] {
+        let text = compare(&groups, Layout::Terminal);
+        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+        assert_eq!(text.matches("Some times of").count(), groups.len(), "{text}");
+        assert!(
+            ["invalid", "unaffected", "claim"].iter().all(|word| !text.to_lowercase().contains(word)),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn without_a_p99_the_line_has_a_remedy_and_does_not_judge_the_machine() {
+    let (mut before, mut after) = (runs(&BEFORE_US), runs(&BEFORE_US));
+    for run in &mut after {
+        (run.latency_us.acquire.p99, run.latency_us.acquire_of_sent) = (None, None);
+    }
+    for run in before.iter_mut().chain(&mut after) {
+        run.usage.others_share = Some(0.6);
+    }
+    let expected =
+        "after: too few acquisitions to compare p99 with that of before, so give a longer --duration";
+    assert_eq!(answer(&before, &after), expected);
+}

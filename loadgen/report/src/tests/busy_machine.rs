@@ -1,0 +1,97 @@
+//! What a late or disturbed run still decides.
+
+use loadgen_record::{Exit, Latency, Objection, Run, verdicts};
+
+use super::{run, safety};
+use crate::comparison::{Group, Missed, Threshold};
+use crate::summary;
+
+/// A run with this p99, this send lag, and these objections, whose sentences tell nothing.
+fn disturbed(p99_ms: f64, lag_ms: f64, objections: &[Objection]) -> Run {
+    let mut run = run();
+    run.latency_us.acquire.p99 = Some(p99_ms * 1e3);
+    run.latency_us.send_lag = Some(Latency { p99: Some(lag_ms * 1e3), ..Latency::default() });
+    run.invalid_because = vec!["a sentence".to_owned(); objections.len()];
+    run.invalid_codes = Some(objections.to_vec());
+    run.judged()
+}
+
+fn late(p99_ms: f64, lag_ms: f64) -> Run {
+    disturbed(p99_ms, lag_ms, &[Objection::SentLate])
+}
+
+fn busy(p99_ms: f64) -> Run {
+    disturbed(p99_ms, 0.1, &[Objection::BusyMachine])
+}
+
+/// With the user's servers, other programs are no objection.
+fn crowded(p99_ms: f64) -> Run {
+    let mut run = disturbed(p99_ms, 0.1, &[]);
+    run.usage.others_share = Some(0.6);
+    run
+}
+
+fn within_12_ms(mut run: Run) -> Run {
+    run.bounds.max_p99_us = Some(12e3);
+    run
+}
+
+#[test]
+fn a_run_and_a_rule_judge_a_bound_alike() {
+    for (run, exit) in [
+        (late(2.4, 0.6), Exit::Fine),
+        (late(11.0, 9.0), Exit::Fine),
+        (busy(11.0), Exit::Fine),
+        (crowded(11.0), Exit::Fine),
+        (late(20.0, 7.0), Exit::Missed),
+        (late(20.0, 8.0), Exit::Undecided),
+        (disturbed(12.2, 0.3, &[]), Exit::Undecided),
+        (busy(500.0), Exit::Undecided),
+        (crowded(500.0), Exit::Undecided),
+        (disturbed(1.0, 0.1, &[Objection::NotSent]), Exit::Undecided),
+        (disturbed(1.0, 0.1, &[Objection::BusyMachine, Objection::Trouble]), Exit::Undecided),
+        (Run { complete: false, ..late(2.4, 0.6) }, Exit::Undecided),
+    ] {
+        let group = &Group::by_lock([&run])[0];
+        let of_rule = match "p99 > 12ms".parse::<Threshold>().unwrap().check(group, group) {
+            Ok(()) => Exit::Fine,
+            Err(Missed::Failed(_)) => Exit::Missed,
+            Err(Missed::Unknown(_)) => Exit::Undecided,
+        };
+        assert_eq!([Exit::of(&within_12_ms(run.clone())), of_rule], [exit; 2], "{}", summary(&run));
+    }
+}
+
+#[test]
+fn without_a_bound_lag_must_be_over_a_millisecond_and_a_fifth_of_p99() {
+    let runs = [late(2.4, 1.0), late(10.0, 2.0), late(10.0, 2.1), busy(1.0), crowded(1.0)];
+    assert_eq!(runs.each_ref().map(|run| Exit::of(run).code()), [0, 0, 4, 4, 0]);
+    assert!(!runs[0].valid && runs[0].may_be_off_at(0.99), "it keeps its validity and its marks");
+}
+
+#[test]
+fn a_disturbance_lets_no_unsafe_lock_pass() {
+    for run in [late(2.4, 0.6), busy(1.0)] {
+        let run = within_12_ms(Run { safety: safety(None), ..run });
+        let group = &Group::by_lock([&run])[0];
+        assert_eq!(Exit::of(&run), Exit::Unsafe);
+        assert!("p99 > 12ms".parse::<Threshold>().unwrap().check(group, group).is_err());
+    }
+}
+
+#[test]
+fn an_older_run_is_judged_by_its_sentences_and_keeps_its_verdicts() {
+    let mut run = within_12_ms(late(12.5, 1.0));
+    assert_eq!(verdicts(&run)[1].passed, None);
+    run.invalid_codes = None;
+    run.invalid_because = vec!["acquisitions were sent late: p99 is 1.000 ms".to_owned()];
+    assert_eq!((verdicts(&run)[1].passed, run.is_valid_at(0.99)), (Some(false), true));
+    assert_eq!(serde_json::from_str::<Objection>(r#""of_a_later_version""#).unwrap(), Objection::Trouble);
+}
+
+#[test]
+fn a_run_that_ended_in_its_warm_up_does_not_say_that_nothing_was_granted() {
+    let text = summary(&Run { complete: false, attempted: 0, granted: 0, ..run() });
+    assert!(text.contains("served -    the run ended in its warm-up"), "{text}");
+    assert!(!text.contains("no acquisition was granted") && !text.contains("0 of 0 acq"), "{text}");
+}
