@@ -31,10 +31,10 @@ pub use schema::{
     Bounds, Environment, FailureCause, Failures, FaultParameters, LatencyTable, Machine, Merged, Outage,
     OutageKind, PERCENTILES, Parameters, Renewals, Run, SCHEMA, Server, ServerInfo, Usage,
 };
-pub use search::{DEMO_PAGE, SECOND_ACT, search};
+pub use search::{DEMO_PAGE, SECOND_ACT, search, search_shards};
 pub use verdict::doubt::Doubt;
 pub use verdict::validity::{Conditions, OTHERS_SHARE_MAX, Objection, disturbances};
-pub use verdict::{Exit, overload, verdicts};
+pub use verdict::{Exit, conclusion, overload, verdicts};
 
 /// An error that ends a command. Only its text matters, so it needs no type of its own.
 pub type Error = Box<dyn std::error::Error>;

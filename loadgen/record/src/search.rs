@@ -21,6 +21,22 @@ pub const SECOND_ACT: &str = "hot-name";
 /// A folder stands for the runs in and below it, sorted by name. If it has none, it stands for its HDR
 /// files. Summaries are skipped, so that `suite/*` means the runs of a suite.
 pub fn search(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Error> {
+    search_among(paths, without_merged_shards)
+}
+
+/// The same, but a folder stands only for the shards in and below it, if it has any.
+pub fn search_shards(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Error> {
+    search_among(paths, |runs| {
+        let is_whole = |run: &PathBuf| read_run(run).is_ok_and(|run| run.shard.is_none());
+        let (whole, shards): (Vec<_>, Vec<_>) = runs.into_iter().partition(is_whole);
+        Ok(if shards.is_empty() { whole } else { shards })
+    })
+}
+
+fn search_among(
+    paths: &[PathBuf],
+    choose: impl Fn(Vec<PathBuf>) -> Result<Vec<PathBuf>, Error>,
+) -> Result<Vec<PathBuf>, Error> {
     let mut all = Vec::new();
     for path in paths.iter().filter(|path| paths.len() == 1 || !(is_summary(path) || is_second_act(path))) {
         if is_run(path) || !path.is_dir() {
@@ -29,7 +45,7 @@ pub fn search(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Error> {
         }
         let mut found = Found::default();
         found.look_into(path, DEPTH_MAX)?;
-        let found = if found.runs.is_empty() { found.files } else { without_merged_shards(found.runs)? };
+        let found = if found.runs.is_empty() { found.files } else { choose(found.runs)? };
         if found.is_empty() {
             let path = path.display();
             return Err(format!("{path} holds no run.json, .hlog or .hgrm; name the folder of a run").into());

@@ -67,7 +67,7 @@ pub fn per_second(rate: f64) -> String {
 pub fn ms(us: Option<f64>) -> String {
     match us {
         None => NOTHING.to_owned(),
-        Some(f64::INFINITY) => "no bound".to_owned(),
+        Some(f64::INFINITY) => "not granted".to_owned(),
         Some(us) if us >= LONGEST_US => format!("at least {:.0}", LONGEST_US / 1e3),
         Some(us) => decimal(us / 1e3),
     }

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use loadgen_record::text::{
-    DOUBT, MAY_BE_OFF, NOTHING, UNDECIDED, counted, decimal, length, ms, per_second, percent, seconds, whole,
-    wrapped,
+    DOUBT, MAY_BE_OFF, NOTHING, counted, decimal, length, ms, per_second, percent, seconds, whole, wrapped,
 };
 use loadgen_record::{
-    Count, Environment, Exit, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, overload,
-    title, verdicts,
+    Count, Environment, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, conclusion,
+    overload, title, verdicts,
 };
 
 use crate::table::Table;
@@ -35,25 +34,18 @@ pub fn summary(run: &Run) -> String {
 
 pub(super) const INTERRUPTED: &str = "The run ended early. The figures cover what was done.";
 
-/// Why the times may not be used, for a terminal.
+/// Why the times may not be used, and the conclusion.
 fn warnings(run: &Run) -> Vec<String> {
     let reasons = run.invalid_because.iter().cloned().chain(run.crowding());
     let is_marked = PERCENTILES.into_iter().any(|(_, quantile)| run.may_be_off_at(quantile));
     let legend =
         is_marked.then(|| format!("A time with {DOUBT} {MAY_BE_OFF} for that. Counts hold on any machine."));
     let interrupted = (!run.complete).then(|| INTERRUPTED.to_owned());
-    let is_excused = run.complete && Exit::of(run) == Exit::Undecided && !run.is_close_to_bound();
-    let status = is_excused.then(|| match run.bounds.max_p99_us {
-        None if run.has_whole_load() && run.was_served() => {
-            format!("So the run is {UNDECIDED} (status 4). With --max-p99, one within that bound passes.")
-        }
-        _ => format!("So the run is {UNDECIDED} (status 4)."),
-    });
     reasons
         .map(|reason| format!("Warning: {reason}"))
         .chain(legend)
-        .chain(status)
         .chain(interrupted)
+        .chain([conclusion(run)])
         .collect()
 }
 

@@ -108,7 +108,15 @@ fn compare_runs(
         (a, b) => Group::sides(a, b, names)?,
     };
     let is_only_group = groups.len() < 2;
-    if is_only_group && (args.fail_if.is_empty() || args.fail_if.iter().any(Threshold::needs_baseline)) {
+    let unmerged = runs.iter().any(|run| run.shard.is_some()).then(|| {
+        Missed::Unknown(
+            "a shard sees only its own holders; run `loadgen merge`, and compare its result".to_owned(),
+        )
+    });
+    if is_only_group
+        && unmerged.is_none()
+        && (args.fail_if.is_empty() || args.fail_if.iter().any(Threshold::needs_baseline))
+    {
         return Err("there is only one group of runs; name the runs to compare it with after --".into());
     }
     // The first group of a lock that has several is their baseline.
@@ -119,7 +127,7 @@ fn compare_runs(
     // In a terminal, the first line has scrolled away at the end.
     let again = if layout == Layout::Terminal { format!("\n{}", answers.trim_end()) } else { String::new() };
     let text = answers + &compare(&groups, layout) + &again;
-    let findings = args.print(&groups, &checks, &metrics, &notes(&groups), &text);
+    let findings = args.print(&groups, &checks, &metrics, &notes(&groups), &text, unmerged);
     if let Some(html) = &args.html {
         write_comparison(paths, &groups, html)?;
     }
@@ -159,7 +167,7 @@ fn compare_files(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<
     let remarks = [sentences(&groups), notes.clone()].concat();
     let layout = Layout::of(&stdout());
     let text = format!("{}\n{}", table.laid_out(layout), layout.lines(remarks.clone()));
-    let findings = args.print(&groups, &checks, &metrics, &notes, &text);
+    let findings = args.print(&groups, &checks, &metrics, &notes, &text, None);
     if let Some(html) = &args.html {
         write_percentiles(&groups, &table, &remarks, html)?;
     }
@@ -240,10 +248,12 @@ impl CompareArgs {
         metrics: &[Metric],
         notes: &[String],
         text: &str,
+        unmerged: Option<Missed>,
     ) -> Findings {
         let missed = checks.iter().filter_map(|check| check.rule.check(check.baseline, check.side).err());
         let doubts = checks.iter().filter_map(|check| check.rule.doubt(check.baseline, check.side));
-        let (missed, doubts): (Vec<Missed>, Vec<String>) = (missed.collect(), doubts.collect());
+        let (missed, doubts): (Vec<Missed>, Vec<String>) =
+            (missed.chain(unmerged).collect(), doubts.collect());
         if self.json {
             let missed: Vec<String> = missed.iter().map(Missed::to_string).collect();
             println!("{:#}", json(sides, metrics, &[notes, &doubts].concat(), &missed));

@@ -30,11 +30,11 @@ const NO_CLOCK: &str = "no endpoint's clock was read by all shards, so their tim
 Example, on two machines and then on either:
   loadgen run --shard 1/2 --start-at 2026-11-25T12:00:00Z --endpoints URL,URL,URL --out a
   loadgen run --shard 2/2 --start-at 2026-11-25T12:00:00Z --endpoints URL,URL,URL --out b
-  loadgen merge a/* b/*
+  loadgen merge a b
 
 ", exit_status!()))]
 pub(crate) struct MergeArgs {
-    /// Folders of all shards
+    /// All shards, or folders to search for them
     #[arg(required = true, value_name = "SHARD")]
     shards: Vec<PathBuf>,
     /// Folder for results
@@ -51,6 +51,7 @@ struct Part {
 
 impl Part {
     fn read(folder: &Path) -> Result<Self, Error> {
+        let folder = folder.parent().filter(|_| folder.is_file()).unwrap_or(folder);
         let path = folder.join(SHARD_FILE);
         let text = read_text(&path).map_err(|reason| {
             format!(
@@ -66,7 +67,10 @@ impl Part {
 
 /// Combines shards, saves the whole run, and prints its summary.
 pub(super) fn run(args: &MergeArgs) -> Result<Exit, Error> {
-    let mut parts = args.shards.iter().map(|folder| Part::read(folder)).collect::<Result<Vec<_>, _>>()?;
+    let mut parts = loadgen_record::search_shards(&args.shards)?
+        .iter()
+        .map(|folder| Part::read(folder))
+        .collect::<Result<Vec<_>, _>>()?;
     check(&mut parts)?;
     loadgen_record::check_writable(&args.out)?;
     let common = CommonClock::of(&parts).ok_or(NO_CLOCK)?;

@@ -68,7 +68,16 @@ fn two_shards_on_one_set_are_one_run() {
         .collect();
     let (a, b) = (run_json(&folders[0]), run_json(&folders[1]));
 
-    let merged = merge(&[&folders[1], &folders[0]], &within("merged"));
+    assert!(a["safe"].is_null());
+    for (rule, status) in [("exclusion_violations > 0", 4), ("granted > 0%", 2)] {
+        let gate = command("compare --fail-if").arg(rule).args(&folders).output().unwrap();
+        assert!(
+            gate.status.code() == Some(status) && text(&gate.stderr).contains("loadgen merge"),
+            "{gate:?}"
+        );
+    }
+
+    let merged = merge(&[folders[1].parent().unwrap(), &folders[0].join("run.json")], &within("merged"));
     assert!(matches!(merged.status.code(), Some(0 | 2 | 3 | 4)), "{}", text(&merged.stderr));
     let folder = only_folder(&within("merged"));
     let whole = run_json(&folder);

@@ -97,6 +97,9 @@ pub struct Run {
     /// The verdict `safe`: `null` if it was not shown. This is for other programs, and missing in older runs.
     #[serde(default)]
     pub safe: Option<bool>,
+    /// The exit status in a word: see [`Exit::name`](crate::Exit::name). This is for other programs, and missing in older runs.
+    #[serde(default)]
+    pub verdict: String,
     /// `false` if the run was interrupted.
     pub complete: bool,
     /// Whether the interval log has each acquisition in the second in which it was due. Older runs have each phase in

@@ -31,6 +31,10 @@ impl Doubt {
         let failing =
             || unused_servers(run).or_else(|| coarse_clocks(run)).map(|reason| Self { reason, fails: true });
         idle.or_else(failing)
+            .or_else(|| {
+                run.shard
+                    .map(|_| passing("a shard sees only its own holders; use `loadgen merge`".to_owned()))
+            })
             .or_else(|| expired_leases(run).or_else(|| no_meeting(run)).map(blind))
             .or_else(|| idle_faults(run).map(passing))
     }

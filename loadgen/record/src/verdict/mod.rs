@@ -8,6 +8,7 @@
 //! | Nothing was granted. | 2, for `served`; also for any lock of a suite |
 //! | The scenario breaks servers or links, and an adapter's lock never used them. | 2, on any machine |
 //! | On several machines, holds lasted at most as long as the error of the clocks. | 2, on any machine |
+//! | The run is one shard of several. | unchanged; `loadgen merge` judges the whole |
 //! | No acquisition met a holder, most leases had expired when they were granted, or no lease was held during any of the scenario's faults. | unchanged, because you may have chosen a light load to measure speed |
 //!
 //! Latency includes every delay, so a disturbance can put a miss in doubt, but not a bound that was met:
@@ -25,7 +26,7 @@ pub(crate) mod validity;
 use std::process::ExitCode;
 
 use crate::text::{MAY_BE_OFF, UNDECIDED, counted, decimal, ms, per_second, percent, whole};
-use crate::{Doubt, LONGEST_US, Objection, PERCENTILES, Parameters, Run, Skew};
+use crate::{Doubt, LONGEST_US, Objection, PERCENTILES, Parameters, Run, Skew, title};
 
 /// A run without a bound on latency stands unless its send lag is over this, and over this share of its p99.
 const LAG_HARMLESS_US: f64 = 1_000.0;
@@ -50,8 +51,34 @@ impl Verdict {
     }
 }
 
+/// The three answers. An undecided run has missed nothing for certain.
 pub fn verdicts(run: &Run) -> [Verdict; 3] {
-    [served(run), fast(run), safe(run)]
+    let excused = |verdict: Verdict| match verdict.passed {
+        Some(false) if run.is_undecided() => {
+            Verdict { passed: None, reason: format!("{UNDECIDED}: {}", verdict.reason), ..verdict }
+        }
+        _ => verdict,
+    };
+    [excused(served(run)), excused(fast(run)), safe(run)]
+}
+
+/// The verdict on the whole run, in a sentence.
+pub fn conclusion(run: &Run) -> String {
+    let lock = title(&run.lock);
+    let undecided = |why: &str| format!("The run is {UNDECIDED} (status 4): {why}.");
+    match Exit::of(run) {
+        Exit::Unsafe => format!("{lock} was not safe."),
+        Exit::NotShown | Exit::Usage => format!("The run could not show whether {lock} is safe."),
+        Exit::Undecided if !run.has_whole_load() => undecided("it did not measure its whole load"),
+        Exit::Undecided if run.was_served() && run.bounds.max_p99_us.is_none() => undecided(
+            "the machine was too busy to judge speed. With --max-p99, a run within that bound passes",
+        ),
+        Exit::Undecided => undecided(&format!("{lock} missed a bound, but the machine may be the cause")),
+        Exit::Missed if run.was_served() => format!("{lock} missed the bound on p99."),
+        Exit::Missed => format!("{lock} granted too little of this load."),
+        Exit::Fine if safe(run).passed.is_some() => format!("{lock} passed, and was safe."),
+        Exit::Fine => format!("{lock} passed, but this run does not show that it is safe."),
+    }
 }
 
 /// Whether enough acquisitions were granted, and at least one.
@@ -85,7 +112,7 @@ fn fast(run: &Run) -> Verdict {
         (None, _) => "too few acquisitions for a p99".to_owned(),
         (Some(f64::INFINITY), _) => {
             let failed = percent(run.granted_count().rate.map(|granted| 1.0 - granted));
-            format!("{failed} of the acquisitions were not granted, so their p99 has no bound")
+            format!("{failed} of the acquisitions were not granted, so there is no p99")
         }
         (_, None) => format!("p99 {} ms{doubt}; --max-p99 sets a bound", ms(p99_us)),
         (_, Some(max_us)) if run.is_close_to_bound() => format!(
@@ -178,6 +205,7 @@ impl Run {
         self.safe = safe(&self).passed;
         let valid = PERCENTILES.into_iter().filter(|(_, quantile)| self.is_valid_at(*quantile));
         self.valid_percentiles = valid.map(|(name, _)| name.to_owned()).collect();
+        self.verdict = Exit::of(&self).name().to_owned();
         self
     }
 
@@ -257,6 +285,17 @@ impl Exit {
     /// The worst that these runs say about safety, if it is a failure.
     pub fn about_safety(runs: &[Run]) -> Option<Self> {
         runs.iter().map(Self::of).filter(|exit| matches!(exit, Self::Unsafe | Self::NotShown)).max()
+    }
+
+    /// The value of `verdict` in `run.json`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Fine => "passed",
+            Self::Missed => "missed",
+            Self::Undecided | Self::Usage => UNDECIDED,
+            Self::NotShown => "not_shown",
+            Self::Unsafe => "unsafe",
+        }
     }
 
     pub const fn code(self) -> u8 {

@@ -1,23 +1,14 @@
 //! The first line of a comparison: what became of p99, and what else has changed.
-//!
-//! It speaks of ranges from five runs a side on. If they overlap, it says whether p99 still differs by more than
-//! noise, by a Mann-Whitney test of that figure alone at 5 %. It also says if a busy machine may be the cause. Runs
-//! count as *equally busy* if other programs' share of the processor time was within 10 points of the least that
-//! both sides met. The sides' medians must be within 5 points. With five such runs a side, the line also answers
-//! for those alone.
 
 use std::collections::BTreeSet;
 
-use loadgen_record::Run;
-use loadgen_record::text::listed;
+use loadgen_record::text::{listed, percent};
 
-use super::statistics::differ;
 use super::workload::changes;
-use super::{Group, Metric, RUNS_MIN, Side, ends, median, pairs};
+use super::{Group, Metric, RUNS_MIN, Side, certainty, ends, median, pairs, ratio};
 
-/// How far other programs' share of the processor time may differ between runs that count as equally disturbed. The
-/// medians of two sides may differ by half of that.
-const SHARE_GAP_MAX: f64 = 0.1;
+/// How far other programs' median share of the processor time may differ between sides that count as equally busy.
+const SHARE_GAP_MAX: f64 = 0.05;
 
 /// A line for each group that has a baseline.
 pub fn answers(groups: &[Group<'_>]) -> Vec<String> {
@@ -27,9 +18,11 @@ pub fn answers(groups: &[Group<'_>]) -> Vec<String> {
 fn answer(before: &Group<'_>, after: &Group<'_>) -> String {
     // Speed is worth nothing then.
     let safety = after.is_unsafe().then(|| "NOT safe".to_owned());
-    let parts = [safety, Some(speed(before, after)), ranges(before, after), changed(before, after)];
-    let is_compared = p99_us(before).is_some() && p99_us(after).is_some();
-    let busy = (is_compared && may_be_the_machine(before, after)).then(|| machine(before, after));
+    let speed = refusals(before, after).unwrap_or_else(|| speed(before, after));
+    let parts = [safety, Some(speed), changed(before, after)];
+    let is_compared = ratio(&Metric::P99, before, after).is_some() && !after.has_failed();
+    let busy =
+        (is_compared && may_be_the_machine(before, after)).then(|| machine([before, after]).to_owned());
     format!("{}: {}", after.name, parts.into_iter().flatten().chain(busy).collect::<Vec<_>>().join("; "))
 }
 
@@ -37,41 +30,43 @@ fn p99_us(group: &Group<'_>) -> Option<f64> {
     median(&group.reading(&Metric::P99).values)
 }
 
+/// What failed, if a side refused too much for its p99 to be compared.
+fn refusals(before: &Group<'_>, after: &Group<'_>) -> Option<String> {
+    let is_refusing = |side: &Group<'_>| side.has_failed() || p99_us(side) == Some(f64::INFINITY);
+    let [from, to] =
+        [before, after].map(|side| percent(side.value(&Metric::GRANTED).map(|granted| 1.0 - granted)));
+    // A lower rate does not help against a fault.
+    let is_calm = after.runs.iter().all(|run| run.parameters.faults.is_empty());
+    let remedy = if is_calm { "; to compare p99, repeat both with a lower --rate" } else { "" };
+    (is_refusing(before) || is_refusing(after))
+        .then(|| format!("{to} of the acquisitions failed, against {from} for {}{remedy}", before.name))
+}
+
 fn speed(before: &Group<'_>, after: &Group<'_>) -> String {
     let name = &before.name;
-    let Some((from_us, to_us)) = p99_us(before).zip(p99_us(after)) else {
+    let Some(factor) = ratio(&Metric::P99, before, after) else {
         return format!(
             "too few acquisitions to compare p99 with that of {name}, so give a longer --duration"
         );
     };
-    let factor = to_us / from_us;
     let digits = match factor {
-        _ if !factor.is_normal() => {
-            let [from, to] = [from_us, to_us].map(|us| Metric::P99.show(us));
-            return format!("p99 has {to}, and that of {name} has {from}");
-        }
         10.0.. => 0,
         2.0.. => 1,
         0.1.. => 2,
         0.01.. => 3,
         _ => 5,
     };
-    format!("p99 is {factor:.digits$} times that of {name}")
-}
-
-/// With fewer runs, ranges are often apart by chance.
-fn ranges(before: &Group<'_>, after: &Group<'_>) -> Option<String> {
     let [a, b] = [before, after].map(|group| group.reading(&Metric::P99).values);
-    let ((a_least, a_most), (b_least, b_most)) = (ends(&a), ends(&b));
-    let text = match a.len().min(b.len()) {
-        0 => return None,
-        1..RUNS_MIN => "five runs a side would tell more",
-        _ if a_most < b_least || b_most < a_least => "the ranges do not overlap",
-        // More runs only widen the ranges.
-        _ if differ(&a, &b) => "the ranges overlap, but the difference is more than noise",
+    let ranges = match (ends(&a), ends(&b)) {
+        // With fewer runs, ranges are often apart by chance.
+        _ if a.len().min(b.len()) < RUNS_MIN => "five runs a side would tell more",
+        ((a_least, a_most), (b_least, b_most)) if a_most < b_least || b_most < a_least => {
+            "the ranges do not overlap"
+        }
         _ => "the ranges overlap",
     };
-    Some(text.to_owned())
+    let certainty = certainty(&Metric::P99, before, after).name();
+    format!("p99 is {factor:.digits$} times that of {name} ({certainty}); {ranges}")
 }
 
 fn changed(before: &Group<'_>, after: &Group<'_>) -> Option<String> {
@@ -83,39 +78,17 @@ fn changed(before: &Group<'_>, after: &Group<'_>) -> Option<String> {
     (!names.is_empty()).then(|| format!("{} {verb}", listed(&names)))
 }
 
-/// What a busy machine leaves of the answer. Other programs cannot explain a difference if both sides met them alike.
-fn machine(before: &Group<'_>, after: &Group<'_>) -> String {
-    let Some([alike_before, alike_after]) = equally_busy([before, after]) else {
-        return "a busy machine may be the cause, so add runs of both sides by turns".to_owned();
-    };
-    let (before_len, after_len) = (alike_before.runs.len(), alike_after.runs.len());
-    if (before_len, after_len) == (before.runs.len(), after.runs.len()) {
-        return "the machine was equally busy for both, so it is not the cause".to_owned();
-    }
-    format!(
-        "the machine was busy: in the {after_len} and {before_len} runs in which it was equally so, {}, and {}",
-        speed(&alike_before, &alike_after),
-        ranges(&alike_before, &alike_after).unwrap_or_default()
-    )
-}
-
-/// The runs at the least disturbance that both sides have met, if each has enough. Their latency plays no part in the
-/// choice.
-fn equally_busy<'a>(sides: [&Group<'a>; 2]) -> Option<[Group<'a>; 2]> {
-    let shares =
-        |group: &Group<'_>| group.runs.iter().filter_map(|run| run.usage.others_share).collect::<Vec<_>>();
-    let least = sides.map(|side| ends(&shares(side)).0).into_iter().reduce(f64::max)?;
-    let is_alike = |run: &&Run| {
-        let is_near = run.usage.others_share.is_some_and(|share| (share - least).abs() <= SHARE_GAP_MAX);
-        run.complete && run.was_busy() && is_near
-    };
-    let alike = sides.map(|side| Group {
-        name: side.name.clone(),
-        runs: side.runs.iter().copied().filter(is_alike).collect(),
+/// Other programs cannot explain a difference if both sides met them alike.
+fn machine(sides: [&Group<'_>; 2]) -> &'static str {
+    let shares = sides.map(|side| {
+        let busy =
+            side.runs.iter().map(|run| run.usage.others_share.filter(|_| run.complete && run.was_busy()));
+        median(&busy.collect::<Option<Vec<f64>>>().filter(|shares| shares.len() >= RUNS_MIN)?)
     });
-    let gap = median(&shares(&alike[0]))? - median(&shares(&alike[1]))?;
-    (alike.iter().all(|side| side.runs.len() >= RUNS_MIN) && gap.abs() <= SHARE_GAP_MAX / 2.0)
-        .then_some(alike)
+    match shares {
+        [Some(a), Some(b)] if (a - b).abs() <= SHARE_GAP_MAX => "the machine was equally busy for both",
+        _ => "a busy machine may be the cause, so add runs of both sides by turns",
+    }
 }
 
 /// Whether a p99 has a mark that could explain the difference. A send lag explains no more than its own length.

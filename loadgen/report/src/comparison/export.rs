@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Metric, Side, baseline, difference, ends, median};
+use super::{Certainty, Metric, Side, baseline, certainty, change, ends, median};
 
 /// The fields of a figure, in the order of the CSV columns.
 const FIELDS: [&str; 19] = [
@@ -35,7 +35,12 @@ const FIELDS: [&str; 19] = [
 fn lines<S: Side>(sides: &[S], metrics: &[Metric]) -> Vec<Value> {
     let line = |at: usize, metric: &Metric| {
         let (side, first) = (&sides[at], baseline(sides, at));
-        let difference = first.and_then(|first| difference(metric, first, side));
+        let change = first.and_then(|first| change(metric, first, side));
+        let certainty = change.and(first).map(|first| match certainty(metric, first, side) {
+            // Programs know three words.
+            Certainty::Likely | Certainty::Untested => Certainty::Undecided,
+            certainty => certainty,
+        });
         let (count, value, sample) = (side.pooled(metric), side.value(metric), side.sample(metric));
         let ((least, most), (invalid_least, invalid_most)) = (ends(&sample.valid), ends(&sample.invalid));
         // JSON has no infinite numbers: they become null.
@@ -51,9 +56,9 @@ fn lines<S: Side>(sides: &[S], metrics: &[Metric]) -> Vec<Value> {
             "count": count.as_ref().map(|count| count.count),
             "of": count.as_ref().map(|count| count.of),
             "runs": sample.valid_runs,
-            "against": difference.and(first).map(Side::name),
-            "change": difference.map(|difference| difference.change),
-            "certainty": difference.filter(|_| metric.is_claimed()).map(|difference| difference.certainty.name()),
+            "against": change.and(first).map(Side::name),
+            "change": change,
+            "certainty": certainty.filter(|_| metric.is_claimed()).map(Certainty::name),
             "invalid_runs": sample.invalid_runs,
             "invalid_value": median(&sample.invalid),
             "invalid_least": invalid_least,

@@ -4,7 +4,7 @@
 //! search goes six folders deep, and follows no symbolic links. Runs with a mark are left out if five others
 //! remain.
 
-use loadgen_record::{Count, Doubt, Run, disturbances, title};
+use loadgen_record::{Count, Doubt, Exit, Run, disturbances, title};
 
 use super::workload::{NotComparable, are_repeats, distinctions};
 use super::{Figure, Metric, RUNS_MIN, Reading, Sample, Side, median};
@@ -172,6 +172,14 @@ impl Side for Group<'_> {
 
     fn untested_because(&self) -> Option<String> {
         self.runs.iter().filter_map(|run| Doubt::of(run)).find(|doubt| doubt.fails).map(|doubt| doubt.reason)
+    }
+
+    fn is_undecided(&self) -> bool {
+        self.runs.iter().all(|run| Exit::of(run) == Exit::Undecided)
+    }
+
+    fn has_failed(&self) -> bool {
+        self.runs.iter().filter(|run| !run.was_served()).count() > self.runs.len() / 2
     }
 
     fn counts_late_grants(&self) -> bool {

@@ -33,7 +33,8 @@ pub use workload::{Varied, check_same_workload, workload_differences};
 
 use loadgen_record::Count;
 
-use statistics::{Rise, rise, shift};
+pub(crate) use statistics::Certainty;
+use statistics::{rise, shift};
 
 /// The fewest runs of each side that can show a difference.
 const RUNS_MIN: usize = 5;
@@ -69,6 +70,16 @@ pub trait Side {
     /// Why a count of no violations means nothing, if a run fails for that.
     fn untested_because(&self) -> Option<String> {
         None
+    }
+
+    /// Whether that is the verdict of every run.
+    fn is_undecided(&self) -> bool {
+        false
+    }
+
+    /// Whether most runs were not served.
+    fn has_failed(&self) -> bool {
+        false
     }
 
     /// Whether some runs are of an older version, which counted late grants in their rate.
@@ -121,36 +132,6 @@ impl Sample {
     }
 }
 
-/// The significance of a difference in speed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Certainty {
-    /// The interval does not contain zero.
-    Shown,
-    /// The difference is smaller than the variation between runs.
-    Noise,
-    /// More runs are needed to decide.
-    Undecided,
-}
-
-impl Certainty {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Shown => "shown",
-            Self::Noise => "noise",
-            Self::Undecided => "undecided",
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Difference {
-    /// Relative to the first group's value.
-    pub(crate) change: f64,
-    /// Contains the true change. All intervals of a comparison are right together with a probability of 95 %.
-    pub(crate) interval: Option<(f64, f64)>,
-    pub(crate) certainty: Certainty,
-}
-
 /// The smallest and the largest value.
 pub(crate) fn ends(values: &[f64]) -> (f64, f64) {
     values
@@ -170,65 +151,70 @@ pub(crate) fn pairs<S: Side>(sides: &[S]) -> Vec<(&S, &S)> {
     sides.iter().enumerate().filter_map(|(at, side)| Some((baseline(sides, at)?, side))).collect()
 }
 
-/// The difference of `b` from `a` in their valid runs. `None` if either has no value above zero, if neither has a
-/// bound, or if they count differently.
-pub(crate) fn difference<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<Difference> {
-    between(&a.sample(metric).valid, &b.sample(metric).valid).filter(|_| count_alike(metric, a, b))
+/// The relative change from `a` to `b` in their valid runs. `None` if either has no value above zero, if both refused
+/// too much to have one, or if they count differently.
+fn change<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
+    let both = [a, b].map(|side| side.sample(metric).valid);
+    let are_refused = both.iter().all(|values| median(values) == Some(f64::INFINITY));
+    let has_ratio =
+        !are_refused && both.concat().iter().all(|value| *value > 0.0) && count_alike(metric, a, b);
+    shift(&logs(&both[0], 1.0, true), &logs(&both[1], 1.0, true)).filter(|_| has_ratio).map(f64::exp_m1)
 }
 
-/// The difference of the medians that people are shown. It is undecided if one of them may be off.
-fn shown_difference<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<Difference> {
-    let (of_a, of_b) = (a.reading(metric), b.reading(metric));
-    let found = between(&of_a.values, &of_b.values).filter(|_| count_alike(metric, a, b))?;
-    let certainty = if of_a.may_be_off || of_b.may_be_off { Certainty::Undecided } else { found.certainty };
-    Some(Difference { change: median(&of_b.values)? / median(&of_a.values)? - 1.0, certainty, ..found })
+/// Decides whether `b` is above, or else below, `factor` times `a`. Only valid runs count.
+fn decide<S: Side>(metric: &Metric, a: &S, b: &S, factor: f64, above: bool) -> Certainty {
+    let [of_a, of_b] = [a, b].map(|side| side.sample(metric).valid);
+    match rise(&logs(&of_a, factor, above), &logs(&of_b, 1.0, above)) {
+        _ if of_a.is_empty() || of_b.is_empty() || are_undecided(metric, a, b) => Certainty::Undecided,
+        Certainty::Shown if a.reading(metric).may_be_off || b.reading(metric).may_be_off => Certainty::Likely,
+        certainty => certainty,
+    }
+}
+
+/// That decision, in the direction of the change.
+pub(crate) fn certainty<S: Side>(metric: &Metric, a: &S, b: &S) -> Certainty {
+    decide(metric, a, b, 1.0, change(metric, a, b).is_none_or(|change| change >= 0.0))
+}
+
+/// Counts hold on any machine.
+fn are_undecided<S: Side>(metric: &Metric, a: &S, b: &S) -> bool {
+    matches!(metric.figure, Figure::Percentile(_) | Figure::Measured(_))
+        && a.is_undecided()
+        && b.is_undecided()
+}
+
+/// Logarithms, because the ratio of values matters. An acquisition that was not granted is slower than any other.
+fn logs(values: &[f64], factor: f64, above: bool) -> Vec<f64> {
+    let sign = if above { 1.0 } else { -1.0 };
+    values.iter().map(|value| sign * (value * factor).clamp(f64::MIN_POSITIVE, f64::MAX).ln()).collect()
 }
 
 fn count_alike<S: Side>(metric: &Metric, a: &S, b: &S) -> bool {
     metric.name != "rate" || a.counts_late_grants() == b.counts_late_grants()
 }
 
-fn between(a: &[f64], b: &[f64]) -> Option<Difference> {
-    if [a, b].iter().all(|values| median(values) == Some(f64::INFINITY)) {
-        return None;
-    }
-    // Use logarithms, because the ratio of values matters. A time without a bound is longer than any other.
-    let logs = |values: &[f64]| -> Option<Vec<f64>> {
-        values.iter().map(|value| (*value > 0.0).then(|| value.min(f64::MAX).ln())).collect()
-    };
-    let (of_a, of_b) = (logs(a)?, logs(b)?);
-    let shift = shift(&of_a, &of_b)?;
-    let certainty = match shift.interval {
-        Some((low, high)) if low > 0.0 || high < 0.0 => Certainty::Shown,
-        // What would fail a rule about this figure alone is not called noise.
-        _ if rise(&of_a, &of_b) == Rise::Noise && rise(&of_b, &of_a) == Rise::Noise => Certainty::Noise,
-        _ => Certainty::Undecided,
-    };
-    Some(Difference {
-        change: shift.estimate.exp_m1(),
-        interval: shift.interval.map(|(low, high)| (low.exp_m1(), high.exp_m1())),
-        certainty,
-    })
+/// The ratio of the medians that people are shown. A baseline that failed gives none.
+fn ratio<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
+    let ratio = median(&b.reading(metric).values)? / median(&a.reading(metric).values)?;
+    (ratio.is_normal() && count_alike(metric, a, b) && !a.has_failed()).then_some(ratio)
 }
 
 /// The cell for the difference of `b` from `a` in a measured figure. Empty if there is none.
 fn difference_cell<S: Side>(metric: &Metric, a: &S, b: &S) -> String {
-    match shown_difference(metric, a, b) {
-        Some(Difference { change, certainty, .. })
-            if metric.is_claimed() || a.reading(metric).may_be_off || b.reading(metric).may_be_off =>
-        {
-            format!("{}, {}", changed(change), certainty.name())
+    match (ratio(metric, a, b), certainty(metric, a, b)) {
+        (None, _) => String::new(),
+        (Some(ratio), certainty) if metric.is_claimed() || certainty == Certainty::Undecided => {
+            format!("{}, {}", changed(ratio - 1.0), certainty.name())
         }
-        Some(Difference { change, .. }) => changed(change),
-        None => String::new(),
+        (Some(ratio), _) => changed(ratio - 1.0),
     }
 }
 
 /// A change as text: `+12.0 %`, or `25 times` for a factor of at least ten.
 fn changed(change: f64) -> String {
     match change + 1.0 {
-        factor if factor < 10.0 => format!("{:+.1} %", change * 100.0),
+        factor if factor < 10.0 => format!("{:+.1} %", (change * 100.0).max(-99.9)),
         factor if factor < 1e9 => format!("{factor:.0} times"),
-        _ => "without a bound".to_owned(),
+        _ => "more than any factor".to_owned(),
     }
 }

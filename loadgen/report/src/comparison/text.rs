@@ -7,15 +7,15 @@ use loadgen_record::{Count, Doubt, Run, disturbances};
 
 use super::workload::other_conditions;
 use super::{
-    Certainty, Difference, Group, Metric, Reading, Side, baseline, changed, difference_cell, ends, median,
-    pairs, shown_difference,
+    Certainty, Group, Metric, Reading, Side, baseline, certainty, changed, difference_cell, ends, median,
+    pairs, ratio,
 };
 use crate::summary::{debug_build, left_out, not_kept};
 use crate::table::{MARK, Table};
 
 /// Explains the column of differences.
-const LEGEND: &str = "A difference is \"shown\" if it is more than noise. That takes five runs a side, and no mark. An \
-    \"undecided\" one may be real. One without a word was not tested.";
+const LEGEND: &str = "A difference is \"likely\" if it is more than noise, and \"shown\" if that is beyond doubt, \
+    which takes five runs a side and no mark. It is \"untested\" with one valid run, and \"undecided\" if the runs were disturbed.";
 
 /// The comparison as text.
 pub fn compare(groups: &[Group<'_>], layout: Layout) -> String {
@@ -45,8 +45,10 @@ pub(crate) fn verdict_lines(groups: &[Group<'_>]) -> Vec<String> {
     let described = groups.iter().map(|group| {
         let Reading { values, may_be_off } = group.reading(&Metric::P99);
         let doubt = if may_be_off { format!(" ({MAY_BE_OFF})") } else { String::new() };
-        let p99 =
-            median(&values).map(|us| format!(", p99 {}{doubt}", Metric::P99.show(us))).unwrap_or_default();
+        let p99 = median(&values)
+            .filter(|us| us.is_finite())
+            .map(|us| format!(", p99 {}{doubt}", Metric::P99.show(us)))
+            .unwrap_or_default();
         let peak = group.value(&Metric::RENEWAL_PEAK).filter(|_| group.runs.iter().any(|run| run.kept > 0));
         let peak = peak
             .map(|peak| format!(", renewals peaked at {}", Metric::RENEWAL_PEAK.show(peak)))
@@ -55,8 +57,9 @@ pub(crate) fn verdict_lines(groups: &[Group<'_>]) -> Vec<String> {
             0 => String::new(),
             lost => format!(", lost {}", counted(lost, "lease")),
         };
+        let open = if group.is_undecided() { ", speed undecided" } else { "" };
         format!(
-            "{} {}, granted {}{lost}{peak}{p99}",
+            "{} {}, granted {}{lost}{peak}{p99}{open}",
             group.name,
             safety(group),
             percent(group.value(&Metric::GRANTED))
@@ -156,14 +159,11 @@ pub fn sentences(sides: &[impl Side]) -> Vec<String> {
     let mut sentences = Vec::new();
     for (first, side) in &pairs {
         for metric in Metric::ALL.iter().filter(|metric| metric.is_claimed()) {
-            if let Some(Difference { change, interval: Some((low, high)), certainty: Certainty::Shown }) =
-                shown_difference(metric, *first, side)
+            if let (Some(ratio), Certainty::Shown) =
+                (ratio(metric, *first, side), certainty(metric, *first, side))
             {
-                let [change, low, high] = [change, low, high].map(changed);
                 let (label, side, first) = (metric.label, side.name(), first.name());
-                sentences.push(format!(
-                    "{label}: {change} for {side} against {first} (between {low} and {high})."
-                ));
+                sentences.push(format!("{label}: {} for {side} against {first}.", changed(ratio - 1.0)));
             }
         }
     }

@@ -2,8 +2,7 @@
 //!
 //! Rules about a measured figure use only valid runs, except for an upper bound on a percentile.
 //!
-//! A rule about a change tests only its own figure, in its own direction. It uses a rank test with Savage's scores,
-//! so one disturbed run in the baseline hides no regression.
+//! A change beyond its rule's bound fails, unless the comparison calls it noise or undecided.
 //!
 //! | valid runs on each side | equal setups fail the rule |
 //! |---|---|
@@ -23,8 +22,8 @@ use loadgen_record::LONGEST_US;
 use loadgen_record::text::{UNDECIDED, whole};
 
 use super::metric::{Unit, UnknownMetric};
-use super::statistics::{Rise, rise, share_rose};
-use super::{Metric, Side, changed, difference, median};
+use super::statistics::share_rose;
+use super::{Certainty, Metric, Side, are_undecided, change, changed, decide, median};
 
 /// A `--fail-if` condition.
 #[derive(Clone, Copy, Debug)]
@@ -222,14 +221,20 @@ impl Threshold {
                 return Err(unknown);
             }
         };
-        if before.is_infinite() && after.is_infinite() {
-            let name = side.name();
-            return Err(Missed::Failed(format!(
-                "{self}: {name} and its baseline both refused too much to have this figure"
+        let name = side.name();
+        if are_undecided(&self.metric, first, side) {
+            let because = "a quiet machine or a lower --rate would tell more";
+            return Err(Missed::Unknown(format!(
+                "{self}: so are all runs of {name} and its baseline; {because}"
             )));
         }
-        Ok(match difference(&self.metric, first, side) {
-            Some(difference) => difference.change,
+        if before.is_infinite() && after.is_infinite() {
+            return Err(Missed::Failed(format!(
+                "{self}: {name} and its baseline both refused too much to have this figure; lower --rate"
+            )));
+        }
+        Ok(match change(&self.metric, first, side) {
+            Some(change) => change,
             None if before == after => 0.0,
             None if before > 0.0 => after / before - 1.0,
             None => f64::INFINITY,
@@ -244,12 +249,7 @@ impl Threshold {
             let (lower, higher) = if self.above { (&a, &b) } else { (&b, &a) };
             return self.metric.must_be_zero() || expected != 1.0 || share_rose(lower, higher);
         }
-        let sign = if self.above { 1.0 } else { -1.0 };
-        let logs = |side: &S, factor: f64| -> Vec<f64> {
-            let values = side.sample(&self.metric).valid.into_iter();
-            values.map(|value| sign * (value * factor).clamp(f64::MIN_POSITIVE, f64::MAX).ln()).collect()
-        };
-        rise(&logs(first, expected), &logs(side, 1.0)) != Rise::Noise
+        decide(&self.metric, first, side, expected, self.above) != Certainty::Noise
     }
 }
 

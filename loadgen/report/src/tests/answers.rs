@@ -1,10 +1,10 @@
 //! The first line of a comparison, and its form in a terminal.
 
 use loadgen_record::text::Layout;
-use loadgen_record::{Count, Run};
+use loadgen_record::{Count, Run, Usage};
 
 use super::{runs, safety, sent_late};
-use crate::comparison::{Group, answers, compare};
+use crate::comparison::{Group, Threshold, answers, compare, figures};
 
 const BEFORE_US: [f64; 5] = [900.0, 950.0, 1_000.0, 1_100.0, 1_200.0];
 
@@ -24,29 +24,52 @@ fn the_first_line_has_the_factor_the_ranges_and_what_differs() {
             server.settings.insert("appendfsync".to_owned(), value.to_owned());
         }
     }
-    let expected = "after: p99 is 5.1 times that of before; the ranges do not overlap; appendfsync differs";
+    let expected =
+        "after: p99 is 5.1 times that of before (shown); the ranges do not overlap; appendfsync differs";
     assert_eq!(answer(&before, &after), expected);
-    assert_eq!(answer(&before, &before), "after: p99 is 1.00 times that of before; the ranges overlap");
+    assert_eq!(
+        answer(&before, &before),
+        "after: p99 is 1.00 times that of before (noise); the ranges overlap"
+    );
     assert!(!answer(&before, &after[1..]).contains("ranges"));
     after[0].usage.others_share = Some(0.6);
     let doubt = "a busy machine may be the cause, so add runs of both sides by turns";
-    assert_eq!(answer(&before, &after), format!("{expected}; {doubt}"));
+    assert_eq!(answer(&before, &after), format!("{expected}; {doubt}").replace("shown", "likely"));
     after[1].safety = safety(None);
     assert!(answer(&before, &after).starts_with("after: NOT safe; p99 is"));
 }
 
 #[test]
-fn ranges_may_overlap_although_the_difference_is_more_than_noise() {
-    // With five runs a side, chance puts at most two of the 25 pairs out of order in 3.2 % of the comparisons.
-    for (least_us, is_more) in [(1_150.0, true), (1_050.0, true), (1_000.0, false), (990.0, false)] {
-        let sides = [runs(&BEFORE_US), runs(&[least_us, 2_000.0, 2_100.0, 2_200.0, 2_300.0])];
-        for told in [answer(&sides[0], &sides[1]), answer(&sides[1], &sides[0])] {
-            assert!(
-                told.contains("the ranges overlap") && told.contains("more than noise") == is_more,
-                "{told}"
-            );
-        }
+fn the_line_the_table_and_the_rule_make_one_decision() {
+    let busy = |run: Run| Run { usage: Usage { others_share: Some(0.6), ..run.usage.clone() }, ..run };
+    let from = |least_us| runs(&[least_us, 2_000.0, 2_100.0, 2_200.0, 2_300.0]);
+    for (after, word, ruling) in [
+        (from(1_300.0), "shown", "MISSED"),
+        (from(1_300.0).into_iter().map(busy).collect(), "likely", "MISSED"),
+        (from(1_050.0), "likely", "MISSED"),
+        (from(800.0), "noise", "passed"),
+        (runs(&[2_000.0]), "untested", "MISSED"),
+        (vec![sent_late(); 5], "undecided", "undecided"),
+    ] {
+        let before = runs(&BEFORE_US);
+        let groups = sides(&before, &after);
+        let row = figures(&groups).rows.into_iter().find(|row| row[0] == "acquire p99").unwrap();
+        let rule = "p99 > +10%".parse::<Threshold>().unwrap().check(&groups[0], &groups[1]);
+        let rule = rule.map_or_else(|missed| missed.to_string(), |()| "passed".to_owned());
+        assert!(answer(&before, &after).contains(&format!("({word})")), "{word}");
+        assert!(row[3].ends_with(word) && rule.starts_with(ruling), "{word}: {row:?}, {rule}");
     }
+}
+
+#[test]
+fn a_side_that_was_not_served_gets_its_share_and_no_ratio() {
+    let (mut before, mut after) = (runs(&[1_000.0]), runs(&[2_000.0]));
+    before[0].granted = 45_000;
+    after[0].parameters.faults.clear();
+    let end = "failed, against 25.00 % for before; to compare p99, repeat both with a lower --rate";
+    assert!(answer(&before, &after).ends_with(end));
+    let rows = figures(&sides(&before, &after)).rows;
+    assert!(rows.iter().all(|row| row[3].is_empty() || row[3].ends_with("points")), "{rows:?}");
 }
 
 #[test]
@@ -59,21 +82,11 @@ fn a_busy_machine_is_no_cause_if_both_sides_met_it_alike() {
     let ends_with = |before: &[Run], after: &[Run], end: &str| {
         assert!(answer(before, after).ends_with(end), "{}", answer(before, after));
     };
-    ends_with(
-        &busy(1.0, 0.5),
-        &busy(2.0, 0.52),
-        "do not overlap; the machine was equally busy for both, so it is not the cause",
-    );
+    ends_with(&busy(1.0, 0.5), &busy(2.0, 0.52), "do not overlap; the machine was equally busy for both");
     for share in [0.01, 0.42, 0.6] {
         ends_with(&busy(1.0, share), &busy(2.0, 0.5), "may be the cause, so add runs of both sides by turns");
     }
     ends_with(&busy(1.0, 0.5)[1..], &busy(2.0, 0.5), "by turns");
-    ends_with(
-        &[busy(1.0, 0.5), busy(50.0, 0.75)[1..].to_vec()].concat(),
-        &busy(2.0, 0.5),
-        "the ranges overlap; the machine was busy: in the 5 and 5 runs in which it was equally so, p99 is 2.0 times that \
-         of before, and the ranges do not overlap",
-    );
 }
 
 #[test]

@@ -63,6 +63,17 @@ fn a_run_and_a_rule_judge_a_bound_alike() {
 }
 
 #[test]
+fn an_undecided_run_is_undecided_everywhere() {
+    let run = Run { granted: 30_000, ..crowded(1.0) }.judged();
+    assert_eq!((run.valid, run.verdict.as_str()), (true, "undecided"));
+    assert!(summary(&run).contains("served -    undecided: 30,000 of"));
+    let group = &Group::by_lock([&run])[0];
+    let check = |rule: &str| rule.parse::<Threshold>().unwrap().check(group, group);
+    assert!(matches!(check("p99 > +10%"), Err(Missed::Unknown(_))));
+    assert!(matches!(check("granted < 99%"), Err(Missed::Failed(_))), "counts hold");
+}
+
+#[test]
 fn without_a_bound_lag_must_be_over_a_millisecond_and_a_fifth_of_p99() {
     let runs = [late(2.4, 1.0), late(10.0, 2.0), late(10.0, 2.1), busy(1.0), crowded(1.0)];
     assert_eq!(runs.each_ref().map(|run| Exit::of(run).code()), [0, 0, 4, 4, 0]);

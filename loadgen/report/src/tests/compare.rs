@@ -4,8 +4,8 @@ use rand::RngExt;
 
 use super::{compare, pause, run, runs, safety, sent_late};
 use crate::comparison::{
-    Certainty, Group, Metric, NotComparable, Side, check_same_workload, csv, difference, figures, json,
-    notes, pairs, sentences,
+    Certainty, Group, Metric, NotComparable, Side, check_same_workload, csv, figures, json, notes, pairs,
+    sentences,
 };
 use crate::summary;
 
@@ -21,17 +21,17 @@ fn row(a: &[Run], b: &[Run], name: &str) -> Option<Vec<String>> {
 fn certainty(a: &[f64], b: &[f64]) -> Certainty {
     let (a, b) = (runs(a), runs(b));
     let groups = groups(&a, &b);
-    difference(&Metric::P99, &groups[0], &groups[1]).unwrap().certainty
+    crate::comparison::certainty(&Metric::P99, &groups[0], &groups[1])
 }
 
 #[test]
-fn a_difference_is_shown_noise_or_undecided() {
+fn a_difference_is_shown_likely_noise_or_untested() {
     let five = [1.0, 1.1, 1.2, 1.3, 1.4];
     assert_eq!(certainty(&five, &five.map(|us| us * 2.0)), Certainty::Shown);
     assert_eq!(certainty(&five, &[1.05, 1.15, 1.2, 1.35, 1.25]), Certainty::Noise);
-    assert_eq!(certainty(&[1.0], &[2.0]), Certainty::Undecided);
+    assert_eq!(certainty(&[1.0], &[2.0]), Certainty::Untested);
     assert_eq!(certainty(&[1.0, 3.0], &[2.0, 4.0]), Certainty::Noise, "two runs that overlap");
-    assert_eq!(certainty(&[1.0, 1.1, 1.2, 1.3, 30.0], &five.map(|us| us * 7.0)), Certainty::Undecided);
+    assert_eq!(certainty(&[1.0, 1.1, 1.2, 1.3, 30.0], &five.map(|us| us * 7.0)), Certainty::Likely);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn the_headline_says_who_was_safe_and_served() {
         "{text}"
     );
     let expected =
-        "SET NX PX was NOT safe (no double acquisitions, 1 stale write accepted), granted 50.00 %, p99 ";
+        "SET NX PX was NOT safe (no double acquisitions, 1 stale write accepted), granted 50.00 %.";
     assert!(of_other.starts_with(expected), "{text}");
 }
 
@@ -63,7 +63,7 @@ fn a_side_has_one_figure_which_keeps_the_marks_of_its_runs() {
     assert_eq!(group.value(&Metric::P99), Some(1_500.0));
     assert_eq!(group.pooled(&Metric::GRANTED).map(|count| count.of), Some(240_000));
     let (a, b) = all.split_at(1);
-    let cells = ["1.000 ms", "451.0 ms (2.000 to 900.0)*", "451 times, undecided"];
+    let cells = ["1.000 ms", "451.0 ms (2.000 to 900.0)*", "451 times, untested"];
     assert_eq!(row(a, b, "acquire p99").unwrap(), cells, "without the interrupted run");
     let text = compare(&groups(a, b));
     let warning = "Some times of B (leasehold) may be off: in 2 of 3 runs, a run was interrupted; acquisitions were sent late.";
@@ -144,8 +144,8 @@ fn a_lock_that_refuses_one_in_fifty_has_no_p99() {
     let (fast, mut refusing) = (runs(&[5_000.0]), runs(&[1_000.0]));
     refusing[0].granted = refusing[0].attempted * 98 / 100;
     let text = compare(&groups(&fast, &refusing));
-    assert!(text.lines().next().unwrap().ends_with("p99 no bound."), "{text}");
-    assert!(text.contains(" without a bound, undecided |"), "{text}");
+    assert!(text.lines().next().unwrap().ends_with("granted 98.00 %."), "{text}");
+    assert_eq!(row(&fast, &refusing, "acquire p99").unwrap(), ["5.000 ms", "not granted", ""]);
 }
 
 #[test]
@@ -239,8 +239,8 @@ fn programs_read_the_same_figures() {
 #[test]
 fn a_large_change_is_told_as_a_factor() {
     let change = |b: f64| row(&runs(&[1_000.0]), &runs(&[b]), "acquire p99").unwrap().remove(2);
-    assert_eq!(change(1_120.0), "+12.0 %, undecided");
-    assert_eq!(change(310_070.0), "310 times, undecided");
+    assert_eq!(change(1_120.0), "+12.0 %, untested");
+    assert_eq!(change(310_070.0), "310 times, untested");
 }
 
 #[test]

@@ -142,6 +142,7 @@ fn run() -> Run {
         invalid_codes: Some(Vec::new()),
         valid_percentiles: Vec::new(),
         safe: None,
+        verdict: String::new(),
         complete: true,
         intervals_by_due_time: true,
         offered_per_s: 2_000.0,

@@ -125,7 +125,7 @@ fn acquisitions_that_are_not_granted_are_too_slow() {
     run.granted = 40_000;
     let [served, fast, safe] = verdicts(&run);
     assert_eq!([served.passed, fast.passed, safe.passed], [Some(true), Some(false), Some(true)]);
-    assert_eq!(fast.reason, "33.33 % of the acquisitions were not granted, so their p99 has no bound");
+    assert_eq!(fast.reason, "33.33 % of the acquisitions were not granted, so there is no p99");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn what_makes_a_run_unusable_comes_before_the_verdicts() {
     run.valid = false;
     run.invalid_because = vec!["the machine was busy".to_owned()];
     let legend = "A time with * may be off for that. Counts hold on any machine.";
-    let status = "So the run is undecided (status 4).";
+    let status = "The run is undecided (status 4): it did not measure its whole load.";
     assert!(
         summary(&run).contains(&format!("\nWarning: the machine was busy\n{legend}\n{status}\n\nserved yes"))
     );

@@ -23,7 +23,7 @@ pub(super) fn text(search: &Search<'_>, layout: Layout) -> String {
             _ => Outcome::of(run).to_string(),
         };
         let [offered, granted] = [run.parameters.rate_per_s, run.achieved_per_s].map(rate);
-        table.row([offered, granted, percent(run.granted_count().rate), p99_cell(run), result]);
+        table.row([offered, granted, percent(run.granted_count().rate), percentile_cell(run, 0.99), result]);
     }
     let is_marked = table.rows.iter().flatten().any(|cell| cell.ends_with(DOUBT));
     let legend = if is_marked { format!(" A time with {DOUBT} {MAY_BE_OFF}.") } else { String::new() };
@@ -45,17 +45,8 @@ pub(super) fn of_run(run: &Run) -> String {
         "{}, granted {}, p99 in ms: {}",
         Outcome::of(run),
         percent(run.granted_count().rate),
-        p99_cell(run)
-    )
-}
-
-/// "No bound" would read as if it were about `--max-p99`.
-fn p99_cell(run: &Run) -> String {
-    if run.acquire_us(0.99) == Some(f64::INFINITY) {
-        "not served".to_owned()
-    } else {
         percentile_cell(run, 0.99)
-    }
+    )
 }
 
 /// The answer in one sentence.

@@ -1,7 +1,7 @@
 //! Doubles the rate until the lock cannot keep up, and then halves the interval between the highest rate that passed
 //! and the next one. Single runs vary, so two of three decide about a rate.
 //!
-//! A miss on a busy machine proves nothing about its rate, so the search goes on past it.
+//! A miss on a busy machine proves nothing about its rate, so the search goes on past it, once some rate has passed.
 
 use std::fmt;
 
@@ -74,19 +74,25 @@ impl Trial<'_> {
         let ending = [Outcome::Interrupted, Outcome::TooFew].into_iter().find(|outcome| count(*outcome) > 0);
         let judged = [Outcome::Passed, Outcome::Failed, Outcome::Undecided];
         let agreed = judged.into_iter().find(|outcome| count(*outcome) >= AGREEING);
-        ending.or(agreed).or_else(|| (self.runs.len() > AGREEING).then_some(Outcome::Undecided))
+        ending
+            .or(agreed)
+            .or_else(|| (self.runs.len() > AGREEING || self.is_futile()).then_some(Outcome::Undecided))
     }
 
     /// Whether the lock granted the whole load, safely, however slowly.
     pub(super) fn kept_up(&self) -> bool {
-        let kept_up = |run: &&&Run| {
-            let is_whole = run.has_whole_load() && run.was_served();
-            is_whole
-                && run.achieved_per_s >= run.offered_per_s * KEPT_UP_SHARE
-                && Exit::of(run) != Exit::Unsafe
-        };
-        self.runs.iter().filter(kept_up).count() >= AGREEING
+        self.runs.iter().filter(|run| kept_up(run)).count() >= AGREEING
     }
+
+    /// Whether its first run overloaded the lock, and decided nothing. Another would do the same.
+    fn is_futile(&self) -> bool {
+        matches!(self.runs[..], [run] if Outcome::of(run) == Outcome::Undecided && !kept_up(run))
+    }
+}
+
+fn kept_up(run: &Run) -> bool {
+    let is_whole = run.has_whole_load() && run.was_served();
+    is_whole && run.achieved_per_s >= run.offered_per_s * KEPT_UP_SHARE && Exit::of(run) != Exit::Unsafe
 }
 
 /// A search, as far as these runs have taken it.
@@ -136,20 +142,22 @@ impl<'a> Search<'a> {
         }
         let (lowest, highest) = (self.trials.first()?, self.trials.last()?);
         let is_hidden = |trial: &Trial<'_>| trial.outcome() == Some(Outcome::Undecided) && trial.kept_up();
-        if highest.outcome() == Some(Outcome::Passed) || is_hidden(highest) {
+        if highest.outcome() == Some(Outcome::Passed) || (is_hidden(highest) && self.passed().is_some()) {
             return Some(highest.rate_per_s * 2.0);
         }
         let Some(passed) = self.passed() else {
             let is_lowest = lowest.rate_per_s <= first.parameters.rate_per_s * LOWEST_SHARE
                 || (is_hidden(lowest) && lowest.rate_per_s <= HIDDEN_PER_S);
-            return (!is_lowest).then_some(lowest.rate_per_s / 2.0);
+            let step = if lowest.outcome() == Some(Outcome::Undecided) { 4.0 } else { 2.0 };
+            return (!is_lowest).then_some(lowest.rate_per_s / step);
         };
         let next = self.above(Some(passed))?;
-        let precision = if next.runs.iter().any(|run| run.was_busy()) && is_hidden(next) {
-            BUSY_PRECISION
-        } else {
-            PRECISION
-        };
+        let precision =
+            if next.runs.iter().any(|run| run.was_busy()) && next.outcome() == Some(Outcome::Undecided) {
+                BUSY_PRECISION
+            } else {
+                PRECISION
+            };
         let (low, high) = (passed.rate_per_s, next.rate_per_s);
         ((high - low) / high > precision).then(|| rounded(f64::midpoint(low, high)))
     }

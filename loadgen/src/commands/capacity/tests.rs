@@ -92,14 +92,12 @@ fn a_busy_machine_passes_rates_and_limits_none() {
 }
 
 #[test]
-fn a_machine_that_hides_the_bound_at_every_rate_still_gets_a_rate() {
-    let runs = searched(|rate| busy(rate, 50.0));
-    assert_eq!(rates(&runs), [250.0, 500.0, 1_000.0, 2_000.0, 4_000.0].map(|rate| [rate; 2]).concat());
-    assert!(
-        said(&runs).contains("grants at least 2,000 per second, with a p99 of 50.00 ms"),
-        "{}",
-        said(&runs)
-    );
+fn a_machine_that_hides_the_bound_at_every_rate_is_overloaded_only_once() {
+    assert_eq!(rates(&searched(|rate| busy(rate, 50.0))), [250.0; 2]);
+    let mut first = Some(12_000.0);
+    let runs = searched(|rate| busy(first.take().unwrap_or(rate), 50.0));
+    assert_eq!(rates(&runs), [12_000.0, 3_000.0, 3_000.0, 750.0, 750.0, 187.5, 187.5]);
+    assert!(said(&runs).contains("at least 3,000 per second, with a p99 of 50.00 ms"), "{}", said(&runs));
     assert!(!Search::of(&runs).has_answer());
     let shown = text(&Search::of(&runs), Layout::Terminal);
     assert!(shown.lines().all(|line| line.chars().count() <= 80), "{shown}");

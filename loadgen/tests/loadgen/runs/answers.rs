@@ -46,7 +46,7 @@ fn capacity_lowers_a_rate_that_is_refused_and_draws_its_chart() {
     let rest = "--warm-up 0s --cool-down 0s --arrivals constant";
     let (status, text) = loadgen_in(here.path(), &format!("capacity -q --memory --scenario one.toml {rest}"));
     assert!(
-        status == 4 && text.contains("not served") && text.contains("give a longer --duration"),
+        status == 4 && text.contains("not granted") && text.contains("give a longer --duration"),
         "{text}"
     );
     let read = |file| fs::read_to_string(only_folder(&here.path().join("results")).join(file)).unwrap();

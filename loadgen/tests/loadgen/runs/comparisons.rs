@@ -68,7 +68,8 @@ fn folders_of_suites_are_searched_and_a_regression_in_them_fails() {
     let loadgen = |args: &str| loadgen_in(here.path(), args);
     let (status, text) = loadgen("compare before after --fail-if p99>+10%");
     assert!(
-        status == 2 && text.starts_with("after: p99 is 6.9 times that of before; the ranges overlap\n"),
+        status == 2
+            && text.starts_with("after: p99 is 6.9 times that of before (likely); the ranges overlap\n"),
         "{text}"
     );
     assert!(loadgen("compare before/suite-0 after/suite-0").1.starts_with("after/suite-0: "));
@@ -118,7 +119,7 @@ fn the_files_of_a_run_tell_their_unit_validity_and_refusals() {
         assert_eq!((found, text.contains("cannot be judged")), (status, status == 1), "{rest}: {text}");
     }
     let (_, text) = loadgen_in(&run.folder(), "report acquire.hgrm");
-    assert!(text.contains("no bound") && text.contains("were not granted"), "{text}");
+    assert!(text.contains(" not granted |") && text.contains("were not granted"), "{text}");
     assert!(run.folder().join("acquire.hgrm.html").exists());
     let (_, text) = loadgen_in(&run.folder(), "compare . intervals.hlog --tag release");
     assert!(text.contains(": release") && !text.contains(": hold"), "{text}");

@@ -88,6 +88,7 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
         invalid_codes: Some(invalid_codes),
         valid_percentiles: Vec::new(),
         safe: None,
+        verdict: String::new(),
         complete: !recorder.interrupted,
         intervals_by_due_time: true,
         offered_per_s: per_second(due, length),
