@@ -1,7 +1,9 @@
-//! Draws the arrivals of a run from its seed. They are the same for every lock, in every process, on every
+//! Draws the arrivals of a run from its seed, or replays a trace. They are the same for every lock, in every process, on every
 //! machine.
 //!
 //! This uses `libm`, because the last bit of a logarithm may differ between systems.
+
+use std::time::Duration;
 
 use loadgen_record::Skew;
 use rand::RngExt;
@@ -10,7 +12,8 @@ use rand::distr::{Distribution, Uniform};
 use rand::rngs::ChaCha8Rng;
 
 use crate::plan::Plan;
-use crate::scenario::{self, Arrivals, Stretch};
+use crate::scenario::{self, Arrivals, Hold, Rows, Stretch};
+use crate::system::clock::duration_ns;
 
 /// The streams of the random generator. With separate streams, an additional draw in one does not change the
 /// others.
@@ -20,6 +23,8 @@ pub(crate) enum Stream {
     Gaps = 1,
     Nodes = 2,
     Keys = 3,
+    // Faults count their streams upwards.
+    Holds = u64::MAX,
 }
 
 /// The random generator for one purpose.
@@ -28,16 +33,16 @@ pub(crate) fn generator(seed: u64, stream: Stream) -> ChaCha8Rng {
 }
 
 /// A future acquisition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Arrival {
     /// When it is due, from the start of the run.
     pub(crate) due_ns: u64,
     pub(crate) node: u32,
     pub(crate) key: u32,
+    pub(crate) hold: Duration,
 }
 
 /// All arrivals of a run, ordered by due time.
-#[derive(Debug)]
 pub(crate) struct Schedule {
     arrivals: Arrivals,
     length_ns: u64,
@@ -48,6 +53,9 @@ pub(crate) struct Schedule {
     gaps: ChaCha8Rng,
     nodes: (ChaCha8Rng, Uniform<u32>),
     keys: (ChaCha8Rng, Keys),
+    holds: (ChaCha8Rng, Hold),
+    /// The rows of a trace, and when the first is due. Only their nodes are drawn.
+    trace: Option<(Rows, Duration)>,
 }
 
 /// The distribution of the keys.
@@ -92,7 +100,9 @@ impl Schedule {
     pub(crate) fn new(plan: &Plan) -> Result<Self, ScheduleError> {
         let nodes =
             Uniform::new(0, plan.load.nodes).map_err(|error| ScheduleError(format!("nodes: {error}")))?;
-        let keys = Keys::new(plan.load.keys, plan.load.skew)
+        let rows = plan.trace.as_ref().map(|trace| trace.rows()).transpose();
+        let rows = rows.map_err(|error| ScheduleError(format!("the trace's temporary file: {error}")))?;
+        let keys = Keys::new(plan.load.keys, if rows.is_some() { Skew::Uniform } else { plan.load.skew })
             .map_err(|error| ScheduleError(format!("keys: {error}")))?;
         if !plan.load.rate_per_s.is_finite() || plan.load.rate_per_s <= 0.0 {
             return Err(ScheduleError(format!("a rate of {} a second", plan.load.rate_per_s)));
@@ -106,6 +116,8 @@ impl Schedule {
             gaps: generator(plan.seed, Stream::Gaps),
             nodes: (generator(plan.seed, Stream::Nodes), nodes),
             keys: (generator(plan.seed, Stream::Keys), keys),
+            holds: (generator(plan.seed, Stream::Holds), plan.load.hold),
+            trace: rows.map(|rows| (rows, plan.load.warm_up)),
         })
     }
 
@@ -149,7 +161,7 @@ impl Rates {
     /// the last section.
     fn seconds_until(&mut self, arrivals: f64) -> f64 {
         while let Some(stretch) = self.current {
-            let here = (stretch.from_per_s + stretch.to_per_s) / 2.0 * stretch.length_s;
+            let here = stretch.arrivals();
             if arrivals < self.before + here {
                 return self.before_s + within(stretch, arrivals - self.before);
             }
@@ -166,20 +178,25 @@ impl Rates {
 fn within(stretch: Stretch, arrivals: f64) -> f64 {
     let slope = (stretch.to_per_s - stretch.from_per_s) / stretch.length_s;
     let root = libm::sqrt((stretch.from_per_s * stretch.from_per_s + 2.0 * slope * arrivals).max(0.0));
-    2.0 * arrivals / (stretch.from_per_s + root)
+    2.0 * arrivals / (stretch.from_per_s + root).max(f64::MIN_POSITIVE)
 }
 
 impl Iterator for Schedule {
     type Item = Arrival;
 
     fn next(&mut self) -> Option<Arrival> {
-        let due_ns = self.next_due_ns();
-        if due_ns >= self.length_ns {
-            return None;
-        }
+        let (due_ns, key, hold) = match &mut self.trace {
+            Some((rows, start)) => {
+                rows.next().map(|(due, key, hold)| (duration_ns(*start + due), key, hold))?
+            }
+            None => (
+                self.next_due_ns(),
+                self.keys.1.sample(&mut self.keys.0),
+                self.holds.1.at(self.holds.0.random()),
+            ),
+        };
         let node = self.nodes.1.sample(&mut self.nodes.0);
-        let key = self.keys.1.sample(&mut self.keys.0);
-        Some(Arrival { due_ns, node, key })
+        (due_ns < self.length_ns).then_some(Arrival { due_ns, node, key, hold })
     }
 }
 
@@ -198,8 +215,6 @@ fn weights(keys: u32, skew: Skew) -> Vec<f64> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::locks::NONE;
     use crate::scenario::{Load, find};
@@ -286,6 +301,27 @@ mod tests {
         near("ramp:1000", [2_000, 7_000, 5_000, 1_000]);
         near("step:4000,2", [2_000, 8_000, 16_000, 4_000]);
         near("spike:10000,4s,2s", [2_000, 8_000, 24_000, 2_000]);
+        near("stages:2s@500,2s@0,2s@0-3000,1s@3000-1000", [500, 1_000, 6_000, 1_000]);
+        near("stages:16s@100-1700", [100, 1_200, 2_800, 900]);
+    }
+
+    #[test]
+    fn holds_have_the_mean_and_the_limits_of_their_law_and_move_no_arrival() {
+        for (law, least_ms, most_ms) in [("exp:20ms", 0, 200), ("uniform:10ms-30ms", 10, 30)] {
+            let mut plan = plan(Arrivals::Poisson, Skew::Uniform, 7);
+            plan.load.hold = law.parse().unwrap();
+            let mut holds: Vec<Duration> =
+                Schedule::new(&plan).unwrap().map(|arrival| arrival.hold).collect();
+            holds.sort();
+            let mean_s = holds.iter().sum::<Duration>().as_secs_f64() / holds.len() as f64;
+            assert!((mean_s / 0.02 - 1.0).abs() < 0.03, "{law}: {mean_s}");
+            assert_eq!((holds[0].as_millis(), plan.longest_hold().as_millis()), (least_ms, most_ms));
+            assert!(holds.last() <= Some(&plan.longest_hold()));
+            let fixed = Schedule::new(&plan)
+                .unwrap()
+                .map(|arrival| Arrival { hold: Duration::from_millis(2), ..arrival });
+            assert!(fixed.eq(drawn(Arrivals::Poisson, Skew::Uniform, 7)));
+        }
     }
 
     #[test]

@@ -27,6 +27,7 @@ pub use schema::lock::{is_peer, title};
 pub use schema::renewals::{Delays, RenewalRate, RenewalTimes};
 pub use schema::shard::Shard;
 pub use schema::skew::Skew;
+pub use schema::stage::Stage;
 pub use schema::{
     Bounds, Environment, FailureCause, Failures, FaultParameters, LatencyTable, Machine, Merged, Outage,
     OutageKind, PERCENTILES, Parameters, Renewals, Run, SCHEMA, Server, ServerInfo, Usage,

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use loadgen_record::text::{
-    DOUBT, MAY_BE_OFF, NOTHING, counted, decimal, length, ms, per_second, percent, seconds, whole, wrapped,
+    DOUBT, MAY_BE_OFF, NOTHING, counted, decimal, length, ms, per_second, percent, printable, seconds, whole,
+    wrapped,
 };
 use loadgen_record::{
-    Count, Environment, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, conclusion,
-    overload, title, verdicts,
+    Count, Environment, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, Stage,
+    conclusion, overload, title, verdicts,
 };
 
 use crate::table::Table;
@@ -17,7 +18,7 @@ const CAUSES_SHOWN: usize = 10;
 
 /// The summary of a run on a terminal. It ends with the verdicts, which stay in view.
 pub fn summary(run: &Run) -> String {
-    let tables = [failures(run), names(run), latencies(run), safety(run)];
+    let tables = [stages(run), failures(run), names(run), latencies(run), safety(run)];
     let tables = tables.iter().filter(|table| !table.rows.is_empty()).map(Table::narrow);
     let facts = facts(run).into_iter().map(|(name, value)| wrapped(&format!("{name}: {value}"), 2));
     let remarks = remarks(run).into_iter().map(|remark| wrapped(&remark, 0));
@@ -72,7 +73,7 @@ pub(crate) fn remarks(run: &Run) -> Vec<String> {
     for name in run.contention.names.iter().filter(|name| all_held && name.is_forgotten()) {
         remarks.push(format!(
             "Nobody got {}: another program holds its lock, or has left it behind.",
-            name.name
+            run.name_of(name)
         ));
     }
     let pauses = run.parameters.faults.iter().filter(|fault| fault.fault == "pause-node");
@@ -157,6 +158,7 @@ pub fn left_out(run: &Run) -> Vec<String> {
     let sentences = [
         listed(&format!("The lock {lock} ran without faults that it cannot have"), faults_left_out, ", "),
         pairs_left_out.then(|| format!("The lock {lock} ran without pairs: it takes one name at a time.")),
+        listed("The run ended before its load", run.parameters.load_cut_off.as_slice(), ""),
         listed("The end of the run cut off faults", faults_cut_off, "; "),
         listed("Targets that the run does not have were left out", targets_left_out, "; "),
     ];
@@ -172,6 +174,8 @@ pub fn workload(run: &Run) -> String {
         skew,
         arrivals,
         hold_us,
+        hold_law,
+        trace,
         ttl_ms,
         faults,
         profile,
@@ -181,6 +185,12 @@ pub fn workload(run: &Run) -> String {
         kept,
         ..
     } = &run.parameters;
+    let varies = match hold_law.as_str() {
+        "" if trace.is_empty() => String::new(),
+        "" => " on average".to_owned(),
+        law => format!(" on average ({law})"),
+    };
+    let profile = printable(if trace.is_empty() { profile } else { trace });
     let profile = if profile == "constant" { String::new() } else { format!(" ({profile})") };
     let poll = poll_us.map(|us| format!(", polling every {} ms on average", us as f64 / 1e3));
     let servers =
@@ -193,7 +203,7 @@ pub fn workload(run: &Run) -> String {
         _ => fault_kinds(faults),
     };
     format!(
-        "{} lock{}, scenario {}: {} nodes{}{}{}, {} ({skew}){}, {} {arrivals}{profile} for {}, held for {} ms, TTL {}, \
+        "{} lock{}, scenario {}: {} nodes{}{}{}, {} ({skew}){}, {} {arrivals}{profile} for {}, held for {} ms{varies}, TTL {}, \
          {faults}, seed {}",
         title(&run.lock),
         poll.unwrap_or_default(),
@@ -261,6 +271,24 @@ fn sharing(run: &Run) -> Vec<String> {
     sentences
 }
 
+/// The rate, the share granted and the latency of each stage.
+pub(crate) fn stages(run: &Run) -> Table {
+    let mut table = Table::new(["stage", "rate", "granted", "p50 in ms", "p99 in ms", "max in ms"]);
+    for Stage { start_s, end_s, attempted, granted, acquire_us } in &run.stages {
+        let length_s = f64::from(*end_s).min(run.parameters.duration_ms as f64 / 1e3) - f64::from(*start_s);
+        let share = Count::new(*granted.min(attempted), *attempted).rate;
+        let times =
+            [(0.5, acquire_us.p50), (0.99, acquire_us.p99), (1.0, acquire_us.max)].map(|(quantile, us)| {
+                let is_refused = share.is_some_and(|share| share < quantile);
+                if is_refused { ms(Some(f64::INFINITY)) } else { marked(ms(us), run.may_be_off_at(quantile)) }
+            });
+        let counts =
+            [format!("{start_s} to {end_s} s"), per_second(*attempted as f64 / length_s), percent(share)];
+        table.row(counts.into_iter().chain(times));
+    }
+    table
+}
+
 /// Acquisitions that were not granted, by reason and endpoint.
 pub(crate) fn failures(run: &Run) -> Table {
     let mut table = Table::new(["not granted", "endpoint", "cause", "count"]);
@@ -279,7 +307,7 @@ pub(crate) fn names(run: &Run) -> Table {
     let mut table = Table::new(["name, warm-up included", "acquisitions", "not granted", "met a holder"]);
     for name in &run.contention.names {
         let counts = [name.acquisitions, name.not_granted, name.met_a_holder].map(whole);
-        table.row([name.name.clone()].into_iter().chain(counts));
+        table.row([run.name_of(name)].into_iter().chain(counts));
     }
     table
 }

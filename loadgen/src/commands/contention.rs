@@ -38,8 +38,8 @@ pub(super) fn run(args: &ContentionArgs) -> Result<Exit, Error> {
         return Err("this command sets the skew itself; choose its levels with --busy 20%,50%,80%".into());
     }
     let (locks, scenario) = (args.sweep.locks()?, load.scenario()?);
-    if load.profile.unwrap_or(scenario.load.profile) != Profile::Constant {
-        return Err("each level needs a constant rate; add --profile constant".into());
+    if scenario.load.profile != Profile::Constant {
+        return Err("each level needs a constant rate; add --profile constant, and use no trace".into());
     }
     let rate_per_s = load.rate.unwrap_or(scenario.load.rate_per_s);
     let (hold, keys) = (load.hold.unwrap_or(scenario.load.hold), load.keys.unwrap_or(scenario.load.keys));
@@ -47,7 +47,7 @@ pub(super) fn run(args: &ContentionArgs) -> Result<Exit, Error> {
     let duration = Some(sweep::duration(load, &scenario, rate_per_s));
     let mut levels = Vec::new();
     for &busy in &args.busy {
-        let skew = Some(skew_for(busy, rate_per_s, hold, keys)?);
+        let skew = Some(skew_for(busy, rate_per_s, hold.mean(), keys)?);
         let mut plans = Vec::new();
         for &lock in &locks {
             for &poll in polls.iter().take(if lock.polls { polls.len() } else { 1 }) {

@@ -8,7 +8,7 @@ use clap::Args;
 use loadgen_engine::coordinator::Watch;
 use loadgen_engine::locks::{Driver, LEASEHOLD, SETNX};
 use loadgen_engine::plan::Plan;
-use loadgen_engine::scenario::duration;
+use loadgen_engine::scenario::{Hold, duration};
 use loadgen_engine::system::process::Interrupts;
 use loadgen_engine::system::was_interrupted;
 use loadgen_record::text::{DOUBT, MAY_BE_OFF, NOTHING, decimal, length, ms, percent, whole, wrapped};
@@ -119,7 +119,7 @@ const HOT_NAME: Script = Script {
         scenario: Some("hot-key".to_owned()),
         rate: Some(150.0),
         skew: Some(Skew::Hot(HOT_SHARE)),
-        hold: Some(Duration::from_millis(8)),
+        hold: Some(Hold::Constant(Duration::from_millis(8))),
         ..LoadArgs::default()
     },
     story: story_of_hot_name,
@@ -234,7 +234,7 @@ fn story_of_hot_name(plan: &Plan) -> Vec<String> {
         plan.load.nodes,
         plan.load.rate_per_s,
         HOT_SHARE * 100.0,
-        shown(plan.load.hold),
+        shown(plan.load.hold.mean()),
         shown(plan.poll),
     )]
 }

@@ -12,7 +12,7 @@ use loadgen_engine::shards::{Clock, HISTORY_FILE, SHARD_FILE, ShardFile};
 use loadgen_engine::system::text_file::read_text;
 use loadgen_record::{
     Count, Delays, Error, Exit, ExtraFiles, FailureCause, FaultLine, LatencyTable, Machine, Merged,
-    Objection, Phase, Record, RenewalRate, Renewals, Run, Server, Timeline, Usage, Violations,
+    Objection, Phase, Record, RenewalRate, Renewals, Run, Server, Stage, Timeline, Usage, Violations,
 };
 use loadgen_report::comparison::workload_differences;
 use loadgen_report::{save_run, summary};
@@ -315,6 +315,8 @@ fn sum(
         failed,
         failures,
         latency_us: LatencyTable::of(timeline, attempted, perfect_queue),
+        stages: first.stages.iter().map(|stage| Stage::of(timeline, stage.start_s..stage.end_s)).collect(),
+        trace_names: runs().flat_map(|run| run.trace_names.clone()).collect(),
         round_trip_us: runs().filter_map(|run| run.round_trip_us).reduce(f64::max),
         contention: findings.contention.clone().with_retries(attempts, attempted, granted),
         renewals: Renewals {

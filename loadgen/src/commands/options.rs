@@ -10,7 +10,9 @@ use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 use loadgen_engine::coordinator::Watch;
 use loadgen_engine::locks::{self, Driver, Needs};
 use loadgen_engine::plan::{Plan, limits};
-use loadgen_engine::scenario::{Arrivals, FaultKind, Load, Profile, Scenario, duration, find, rate, share};
+use loadgen_engine::scenario::{
+    Arrivals, FaultKind, Hold, Load, Profile, Scenario, duration, find, rate, share,
+};
 use loadgen_engine::servers::{Backend, Servers, Source, Topology, variable};
 use loadgen_record::{Error, Skew};
 
@@ -27,6 +29,9 @@ Exit status:
     };
 }
 pub(crate) use exit_status;
+
+pub(super) const OWN_RATES: &str =
+    "stages and traces have their own rates; use `run` or `suite` without --rate, and --speed for a trace";
 
 /// Reads the name of a lock, and lists the locks in `--help`.
 #[derive(Clone, Copy, Debug)]
@@ -80,7 +85,8 @@ pub(crate) struct LoadArgs {
     /// Acquisitions per second over all nodes; for `capacity`, the first rate to try
     #[arg(long, value_name = "PER_S", value_parser = rate)]
     pub(crate) rate: Option<f64>,
-    /// Change of the rate: constant, ramp:RATE, step:RATE,STEPS, spike:RATE,AT,LENGTH
+    /// Change of the rate: constant, ramp:RATE, step:RATE,STEPS, spike:RATE,AT,LENGTH, or stages with
+    /// their own lengths and rates, such as stages:10s@100,20s@100-800,10s@50
     #[arg(long, value_name = "SHAPE")]
     pub(crate) profile: Option<Profile>,
     /// Length of the measured part
@@ -101,9 +107,16 @@ pub(crate) struct LoadArgs {
     /// How many leases each node takes when the run starts, and keeps until its end, beside its other acquisitions
     #[arg(long, value_name = "N")]
     pub(crate) kept: Option<u32>,
-    /// How long each lease is held
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    pub(crate) hold: Option<Duration>,
+    /// How long each lease is held: a time, uniform:1ms-9ms, or exp:5ms (exponential with that mean, at most ten times
+    /// as long)
+    #[arg(long, value_name = "TIME")]
+    pub(crate) hold: Option<Hold>,
+    /// Replay a CSV file with the columns time, name and hold, such as "time_s,name,hold_ms"
+    #[arg(long, value_name = "FILE")]
+    pub(crate) trace: Option<PathBuf>,
+    /// Replay the trace so many times faster. This shortens its holds too [default: 1]
+    #[arg(long, value_name = "FACTOR")]
+    pub(crate) speed: Option<f64>,
     /// TTL of the leases
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) ttl: Option<Duration>,
@@ -162,9 +175,24 @@ impl LoadArgs {
         self.plan_of(self.scenario()?, servers, lock, seed)
     }
 
-    /// The scenario that the command line names.
+    /// The scenario that the command line names, with its profile or its trace.
     pub(crate) fn scenario(&self) -> Result<Scenario, Error> {
-        Ok(find(self.scenario.as_deref().unwrap_or("calm"))?)
+        let mut scenario = find(self.scenario.as_deref().unwrap_or("calm"))?;
+        let load = &mut scenario.load;
+        load.profile = self.profile.as_ref().unwrap_or(&load.profile).clone();
+        load.trace = self.trace.clone().or_else(|| load.trace.take());
+        load.speed = self.speed.unwrap_or(load.speed);
+        let is_drawn = self.keys.is_some() || self.skew.is_some() || self.hold.is_some();
+        if load.trace.is_some() && (is_drawn || self.profile.is_some() || self.arrivals.is_some()) {
+            return Err("a trace has its own times, names and holds; omit --keys, --skew, --hold, --profile and --arrivals".into());
+        }
+        scenario.read_trace()?;
+        // A file's length was chosen for that file's own stages.
+        let has_length = scenario.states("duration") && self.profile.is_none() && self.trace.is_none();
+        if matches!(scenario.load.profile, Profile::Stages(_)) && !has_length {
+            scenario.load.duration = scenario.load.profile.end().unwrap_or_default();
+        }
+        Ok(scenario)
     }
 
     /// Like [`Self::plan`], for a scenario that has been read already.
@@ -177,6 +205,12 @@ impl LoadArgs {
     ) -> Result<Plan, Error> {
         let mut plan = Plan::of(scenario, lock, seed);
         plan.load = self.over(plan.load);
+        if matches!(plan.load.profile, Profile::Stages(_)) {
+            if self.rate.is_some() {
+                return Err(OWN_RATES.into());
+            }
+            plan.load.rate_per_s = plan.load.mean_per_s();
+        }
         plan.poll = self.poll.unwrap_or(plan.poll);
         plan.latency = self.latency.unwrap_or(plan.latency);
         plan.topology = servers.servers.unwrap_or(plan.topology);
@@ -192,7 +226,6 @@ impl LoadArgs {
         Load {
             nodes: self.nodes.unwrap_or(scenario.nodes),
             rate_per_s: self.rate.unwrap_or(scenario.rate_per_s),
-            profile: self.profile.unwrap_or(scenario.profile),
             arrivals: self.arrivals.unwrap_or(scenario.arrivals),
             keys: self.keys.unwrap_or(scenario.keys),
             skew: self.skew.unwrap_or(scenario.skew),

@@ -247,7 +247,7 @@ impl Coordinator {
         match self.plan.lock.program {
             // The worker notices first that a program hangs, and knows its last words.
             Some(_) => self.plan.patience() + GRACE,
-            None => self.plan.load.wait + self.plan.load.hold + GRACE,
+            None => self.plan.load.wait + self.plan.longest_hold() + GRACE,
         }
     }
 

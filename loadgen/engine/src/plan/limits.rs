@@ -6,7 +6,7 @@ use loadgen_record::{Error, Shard};
 
 use crate::locks::Needs;
 use crate::plan::Plan;
-use crate::scenario::{Fault, FaultKind, Load, dropped};
+use crate::scenario::{Fault, FaultKind, Load, Stretch, dropped};
 use crate::servers::{Backend, ENDPOINTS, Source, Topology, is_looked_up};
 use crate::system::process::allow_open_files;
 
@@ -48,6 +48,9 @@ pub fn share(plan: &mut Plan, shard: Shard, endpoints: &[String]) -> Result<(), 
 /// Checks that the plan can run on these servers.
 pub fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
     check_load(&plan.load)?;
+    if plan.trace.is_none() {
+        within("hold", plan.load.hold.mean(), Duration::ZERO, HOLD_MAX)?;
+    }
     within("poll", plan.poll, POLL_MIN, HOLD_MAX)?;
     within("latency", plan.latency, Duration::ZERO, LATENCY_MAX)?;
     let (pauses, nodes) = (plan.paused_nodes().len(), plan.load.nodes);
@@ -78,6 +81,7 @@ pub fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
         let pipes = if plan.lock.program.is_some() { 3 } else { 0 };
         allow_open_files(u64::from(nodes) * (u64::from(endpoints) * to_each + pipes) + OTHER_FILES)?;
     }
+    plan.load_cut_off().inspect(|what| eprintln!("warning: {what}"));
     let dropped = dropped(&plan.load, endpoints, &plan.faults, plan.seed);
     if dropped > 0 {
         eprintln!(
@@ -90,12 +94,14 @@ pub fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
 fn check_load(load: &Load) -> Result<(), Error> {
     let hour = Duration::from_secs(60 * 60);
     within("ttl", load.ttl, TTL_MIN, TTL_MAX)?;
-    within("hold", load.hold, Duration::ZERO, HOLD_MAX)?;
     within("wait", load.wait, Duration::ZERO, HOLD_MAX)?;
     within("think", load.think, Duration::ZERO, HOLD_MAX)?;
     within("duration", load.duration, Duration::from_secs(1), DURATION_MAX)?;
     within("warm-up", load.warm_up, Duration::ZERO, hour)?;
     within("cool-down", load.cool_down, Duration::ZERO, hour)?;
+    if load.rate_per_s <= 0.0 {
+        return Err("every stage of the run has the rate 0".into());
+    }
     check_kept(load)?;
     check_think(load)
 }
@@ -119,16 +125,15 @@ fn check_kept(load: &Load) -> Result<(), Error> {
 /// A node that pauses after each release makes one acquisition at a time, so it cannot keep up with any rate.
 fn check_think(load: &Load) -> Result<(), Error> {
     let stretches = load.stretches();
-    let arrivals: f64 =
-        stretches.iter().map(|part| part.length_s * f64::midpoint(part.from_per_s, part.to_per_s)).sum();
+    let arrivals: f64 = stretches.iter().map(Stretch::arrivals).sum();
     let length_s: f64 = stretches.iter().map(|part| part.length_s).sum();
-    let (rate_per_s, pause) = (arrivals / length_s, load.think + load.hold);
+    let (rate_per_s, pause) = (arrivals / length_s, load.think + load.hold.mean());
     let most_per_s = f64::from(load.nodes) / pause.as_secs_f64();
     // What comes due during a pause may be sent later.
     if load.think.is_zero() || arrivals <= most_per_s * (length_s + load.wait.as_secs_f64()) {
         return Ok(());
     }
-    let (think, hold, nodes) = (load.think, load.hold, load.nodes);
+    let (think, hold, nodes) = (load.think, load.hold.mean(), load.nodes);
     Err(format!(
         "with --think {think:?} and --hold {hold:?}, {nodes} nodes can make {most_per_s:.1} acquisitions a second, and \
          {rate_per_s:.1} are asked for; lower --rate, shorten --think, or use more --nodes"

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::locks::{Driver, POLL, Setup};
 use crate::probe::Probe;
-use crate::scenario::{Fault, FaultKind, Load, PlannedFault, Scenario, planned};
+use crate::scenario::{Fault, FaultKind, Load, PlannedFault, Profile, Scenario, Trace, planned};
 use crate::servers::{ENDPOINTS, Topology};
 
 /// How long a program may be silent beyond a wait, a hold and a fault.
@@ -30,6 +30,8 @@ pub struct Plan {
     /// The nodes that reach the endpoints through a fault proxy.
     pub routes: Vec<Route>,
     pub load: Load,
+    /// The acquisitions to replay, instead of drawing some.
+    pub trace: Option<Trace>,
     /// The mean pause between two attempts, if the lock polls.
     pub poll: Duration,
     /// Added to each round trip between a node and a server, from the first connection on.
@@ -58,7 +60,7 @@ pub struct Route {
 impl Plan {
     /// The plan for a scenario and a lock. The endpoints are not known yet.
     pub fn of(scenario: Scenario, lock: Driver, seed: u64) -> Self {
-        let Scenario { name, load, faults, .. } = scenario;
+        let Scenario { name, load, faults, trace, .. } = scenario;
         Self {
             scenario: name,
             lock,
@@ -66,6 +68,7 @@ impl Plan {
             topology: topology_for(&faults),
             routes: Vec::new(),
             load,
+            trace,
             poll: POLL,
             latency: Duration::ZERO,
             namespace: None,
@@ -87,7 +90,27 @@ impl Plan {
     /// How long a program may be silent while it owes an answer. A library without timeouts sits out each fault.
     pub(crate) fn patience(&self) -> Duration {
         let kept_ns = if self.load.kept > 0 { self.load.length_ns() } else { 0 };
-        self.load.wait + self.load.hold.max(Duration::from_nanos(kept_ns)) + self.longest_fault + SILENCE_MAX
+        self.load.wait
+            + self.longest_hold().max(Duration::from_nanos(kept_ns))
+            + self.longest_fault
+            + SILENCE_MAX
+    }
+
+    pub(crate) fn longest_hold(&self) -> Duration {
+        self.trace.as_ref().map_or_else(|| self.load.hold.longest(), |trace| trace.longest_hold)
+    }
+
+    /// Says if the run ends before its profile or its trace does.
+    pub(crate) fn load_cut_off(&self) -> Option<String> {
+        let Load { profile, duration, .. } = &self.load;
+        let end = profile.end().filter(|end| end > duration)?;
+        let what = match profile {
+            Profile::Spike { at, .. } if at >= duration => "the spike never happens",
+            Profile::Spike { .. } => "the spike is cut short",
+            _ if self.trace.is_some() => "the trace is cut short",
+            _ => "the stages are cut short",
+        };
+        Some(format!("{what}; that needs a --duration of {end:?}"))
     }
 
     /// Keeps the run's leases apart from those of the servers' other users.

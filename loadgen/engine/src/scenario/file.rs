@@ -9,7 +9,7 @@ use toml::Spanned;
 
 use super::fault::{ClockChange, Fault, FaultKind, Pick, Set, When};
 use super::load::Load;
-use super::{Scenario, text};
+use super::{Hold, Scenario, text};
 use crate::system::text_file::read_text;
 
 /// An error in a scenario.
@@ -91,26 +91,11 @@ fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, 
 }
 
 fn delay<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Delay>, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    parse_delay(&text).map(Some).ok_or_else(|| {
-        serde::de::Error::custom(
-            "expected a time such as \"20ms\", \"uniform:1ms-9ms\", or \"exp:5ms\" (exponential with that mean)",
-        )
-    })
-}
-
-fn parse_delay(text: &str) -> Option<Delay> {
-    let time = |text: &str| text::duration(text).ok();
-    match text.split_once(':') {
-        None => Some(Delay::Constant(time(text)?)),
-        Some(("exp", mean)) => Some(Delay::Exponential(time(mean)?)),
-        Some(("uniform", range)) => {
-            let (least, most) = range.split_once('-')?;
-            let (least, most) = (time(least)?, time(most)?);
-            (least <= most).then_some(Delay::Uniform(least, most))
-        }
-        Some(_) => None,
-    }
+    Ok(Some(match text::parsed::deserialize(deserializer)? {
+        Hold::Constant(delay) => Delay::Constant(delay),
+        Hold::Uniform(least, most) => Delay::Uniform(least, most),
+        Hold::Exponential(mean) => Delay::Exponential(mean),
+    }))
 }
 
 /// Parses a set, which is a string or a list of numbers.
@@ -135,7 +120,9 @@ impl Scenario {
         let text =
             read_text(path).map_err(|reason| ScenarioError::Unreadable { file: file.clone(), reason })?;
         let name = path.file_stem().map_or_else(|| file.clone(), |stem| stem.to_string_lossy().into_owned());
-        Self::parse(&name, &file, &text)
+        let mut scenario = Self::parse(&name, &file, &text)?;
+        scenario.load.trace = scenario.load.trace.map(|trace| path.parent().unwrap_or(path).join(trace));
+        Ok(scenario)
     }
 
     /// Parses a scenario. Error messages refer to it as `file`.
@@ -167,6 +154,7 @@ impl Scenario {
             load,
             stated: stated.cloned().collect(),
             faults,
+            trace: None,
         })
     }
 }

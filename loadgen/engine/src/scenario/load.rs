@@ -1,13 +1,14 @@
 //! The load of a run, and its random distributions.
 
 use std::fmt;
-use std::str::FromStr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use loadgen_record::Skew;
 use serde::{Deserialize, Serialize};
 
-use super::text;
+use super::profile::fitted;
+use super::{Hold, Profile, Stretch, text};
 use crate::system::clock::duration_ns;
 
 /// The table `[load]` in a scenario file.
@@ -15,7 +16,7 @@ use crate::system::clock::duration_ns;
 #[serde(default, deny_unknown_fields)]
 pub struct Load {
     pub nodes: u32,
-    /// Acquisitions per second over all nodes, at the start of the profile.
+    /// Acquisitions per second over all nodes, at the start of the profile. With stages, their mean.
     #[serde(rename = "rate")]
     pub rate_per_s: f64,
     #[serde(with = "text::parsed")]
@@ -29,8 +30,8 @@ pub struct Load {
     pub pairs: f64,
     /// How many leases each node takes when the run starts, and keeps until its end. Each has a name of its own.
     pub kept: u32,
-    #[serde(with = "text::time")]
-    pub hold: Duration,
+    #[serde(with = "text::parsed")]
+    pub hold: Hold,
     #[serde(with = "text::time")]
     pub ttl: Duration,
     /// How long an acquisition waits for a held lease.
@@ -51,6 +52,10 @@ pub struct Load {
     #[serde(with = "text::percent")]
     pub min_granted: f64,
     pub log: LogReader,
+    /// A CSV file of acquisitions to replay, until it has been read.
+    pub trace: Option<PathBuf>,
+    /// Divides its times and holds.
+    pub speed: f64,
 }
 
 /// How the log of the nodes' processes fails.
@@ -77,7 +82,7 @@ impl Default for Load {
             skew: Skew::Uniform,
             pairs: 0.0,
             kept: 0,
-            hold: Duration::from_millis(2),
+            hold: Hold::Constant(Duration::from_millis(2)),
             ttl: Duration::from_secs(5),
             wait: Duration::from_secs(2),
             think: Duration::ZERO,
@@ -86,6 +91,8 @@ impl Default for Load {
             cool_down: Duration::from_secs(1),
             min_granted: 0.99,
             log: LogReader::None,
+            trace: None,
+            speed: 1.0,
         }
     }
 }
@@ -107,78 +114,6 @@ impl fmt::Display for Arrivals {
             Self::Constant => "constant",
         })
     }
-}
-
-/// How the rate changes during the measured part. Before and after it, the rate is that of its start or end.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Profile {
-    Constant,
-    /// The rate changes linearly to this value.
-    Ramp {
-        to_per_s: f64,
-    },
-    /// The rate changes to this value in equally long steps.
-    Step {
-        to_per_s: f64,
-        steps: u32,
-    },
-    /// The rate jumps to this value after `at`, and returns after `length`.
-    Spike {
-        to_per_s: f64,
-        at: Duration,
-        length: Duration,
-    },
-}
-
-/// The text is not a valid profile.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "expected constant, ramp:RATE, step:RATE,STEPS with 2 to 1000 steps, or spike:RATE,AT,LENGTH such as spike:4000,10s,2s"
-)]
-pub struct ProfileError;
-
-impl FromStr for Profile {
-    type Err = ProfileError;
-
-    fn from_str(text: &str) -> Result<Self, ProfileError> {
-        let (name, arguments) = text.split_once(':').unwrap_or((text, ""));
-        let arguments: Vec<&str> = arguments.split(',').collect();
-        let rate = |text: &str| text::rate(text).map_err(|_| ProfileError);
-        let time = |text: &str| text::duration(text).map_err(|_| ProfileError);
-        match (name, arguments.as_slice()) {
-            ("constant", [""]) => Ok(Self::Constant),
-            ("ramp", [to]) => Ok(Self::Ramp { to_per_s: rate(to)? }),
-            ("step", [to, steps]) => {
-                let steps = steps.parse().ok().filter(|steps| (2..=1_000).contains(steps));
-                Ok(Self::Step { to_per_s: rate(to)?, steps: steps.ok_or(ProfileError)? })
-            }
-            ("spike", [to, at, length]) => {
-                Ok(Self::Spike { to_per_s: rate(to)?, at: time(at)?, length: time(length)? })
-            }
-            _ => Err(ProfileError),
-        }
-    }
-}
-
-impl fmt::Display for Profile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Constant => f.write_str("constant"),
-            Self::Ramp { to_per_s } => write!(f, "ramp:{to_per_s}"),
-            Self::Step { to_per_s, steps } => write!(f, "step:{to_per_s},{steps}"),
-            Self::Spike { to_per_s, at, length } => {
-                write!(f, "spike:{to_per_s},{},{}", text::show(*at), text::show(*length))
-            }
-        }
-    }
-}
-
-/// A section of the profile, in which the rate changes linearly.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Stretch {
-    pub(crate) length_s: f64,
-    pub(crate) from_per_s: f64,
-    pub(crate) to_per_s: f64,
 }
 
 impl Load {
@@ -213,10 +148,15 @@ impl Load {
 
     /// The rate over the whole run, as sections.
     pub(crate) fn stretches(&self) -> Vec<Stretch> {
-        let flat = |length_s: f64, rate: f64| Stretch { length_s, from_per_s: rate, to_per_s: rate };
+        let flat = Stretch::flat;
         let (rate, length_s) = (self.rate_per_s, self.duration.as_secs_f64());
         let mut stretches = vec![flat(self.warm_up.as_secs_f64(), rate)];
         match self.profile {
+            Profile::Stages(ref stages) => {
+                stretches[0] =
+                    flat(self.warm_up.as_secs_f64(), stages.first().map_or(rate, |first| first.from_per_s));
+                stretches.extend(fitted(stages, length_s));
+            }
             Profile::Constant => stretches.push(flat(length_s, rate)),
             Profile::Ramp { to_per_s } => {
                 stretches.push(Stretch { length_s, from_per_s: rate, to_per_s });
@@ -239,6 +179,17 @@ impl Load {
         let last_per_s = stretches.last().map_or(rate, |stretch| stretch.to_per_s);
         stretches.push(flat(self.cool_down.as_secs_f64(), last_per_s));
         stretches
+    }
+
+    /// The sections without warm-up and cool-down.
+    pub(crate) fn measured_stretches(&self) -> Vec<Stretch> {
+        let all = self.stretches();
+        all[1..all.len() - 1].to_vec()
+    }
+
+    /// The mean rate of the measured part.
+    pub fn mean_per_s(&self) -> f64 {
+        self.measured_stretches().iter().map(Stretch::arrivals).sum::<f64>() / self.duration.as_secs_f64()
     }
 
     /// The rate at a time, given in seconds from the start.

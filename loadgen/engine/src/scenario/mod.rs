@@ -4,13 +4,17 @@
 //!
 //! - `file`, `text`: parse TOML into a [`Scenario`]. Errors name the file, the line and the key.
 //! - `load`, `fault`: the parts of a scenario, and when each fault occurs.
+//! - `profile`, `hold`: how rate and holds vary. `trace`: recorded acquisitions instead.
 
 mod fault;
 mod file;
+mod hold;
 mod load;
+mod profile;
 #[cfg(test)]
 mod tests;
 mod text;
+mod trace;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -21,9 +25,12 @@ use rand::rngs::ChaCha8Rng;
 pub use fault::{ClockChange, FaultKind, PlannedFault, planned};
 pub(crate) use fault::{Fault, cut_off, dropped, targets_left_out};
 pub use file::ScenarioError;
-pub(crate) use load::Stretch;
-pub use load::{Arrivals, Load, LogReader, Profile};
+pub use hold::Hold;
+pub use load::{Arrivals, Load, LogReader};
+pub use profile::{Profile, Stretch};
 pub use text::{duration, rate, share};
+pub(crate) use trace::Rows;
+pub use trace::Trace;
 
 /// A load, and the faults that occur under it.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,6 +42,8 @@ pub struct Scenario {
     /// The keys of `[load]` that the file sets.
     stated: BTreeSet<String>,
     pub faults: Vec<Fault>,
+    /// The acquisitions to replay, after [`Self::read_trace`].
+    pub trace: Option<Trace>,
 }
 
 impl Scenario {

@@ -1,7 +1,7 @@
 //! Tests parsing scenario files, error messages, and planning faults from the seed.
 
 use super::fault::Set;
-use super::load::Stretch;
+use super::profile::Stretch;
 use super::*;
 
 fn refused(text: &str) -> String {

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     fn turn(number: usize) -> Turn {
-        let arrival = Arrival { due_ns: number as u64, node: 0, key: 0 };
+        let arrival = Arrival { due_ns: number as u64, ..Arrival::default() };
         Turn { arrival, number: u32::try_from(number).unwrap() }
     }
 

@@ -91,7 +91,7 @@ impl Node {
         let due_ns = self.start_ns.saturating_add(arrival.due_ns);
         let call = self.outbox.call();
         self.probe.sent(due_ns, call.ns(), ready_ns);
-        let Load { keys, pairs, wait, hold, .. } = self.plan.load;
+        let Load { keys, pairs, wait, .. } = self.plan.load;
         let second = Some((arrival.key + 1) % keys);
         // Spreads the pairs evenly over a node's arrivals.
         let is_pair =
@@ -102,7 +102,7 @@ impl Node {
             name: name(arrival.key),
             second_name: second.map(name),
             wait,
-            hold,
+            hold: arrival.hold,
             may_be_paused: self.paused,
             stop: None,
         };

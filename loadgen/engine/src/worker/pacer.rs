@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     fn arrivals(count: u64, gap_ns: u64) -> impl Iterator<Item = Arrival> {
-        (0..count).map(move |index| Arrival { due_ns: index * gap_ns, node: 0, key: 0 })
+        (0..count).map(move |index| Arrival { due_ns: index * gap_ns, ..Arrival::default() })
     }
 
     #[tokio::test]

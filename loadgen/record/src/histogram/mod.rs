@@ -6,6 +6,7 @@ mod spool;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::{Deserializer, Serializer, V2Serializer};
@@ -119,6 +120,13 @@ impl Timeline {
         let seconds = self.seconds.iter().filter(|((_, of), _)| *of == phase);
         // `add` has decoded each of them before.
         seconds.flat_map(|(_, places)| self.sum(places)).map(|sum| sum.len()).max()
+    }
+
+    /// The histogram of a phase in these seconds.
+    pub(crate) fn within(&self, seconds: Range<u32>, phase: Phase) -> Histogram<u64> {
+        let places = seconds.filter_map(|second| self.seconds.get(&(second, phase))).flatten();
+        // `add` has decoded each of them before.
+        self.sum(&places.copied().collect::<Vec<_>>()).unwrap_or_else(|_| new_histogram())
     }
 
     /// Every second of every phase, in chronological order.

@@ -34,6 +34,11 @@ pub struct NameCounts {
 }
 
 impl NameCounts {
+    /// The number in a name such as `txn:7`.
+    pub fn key(&self) -> Option<u32> {
+        self.name.strip_prefix("txn:")?.parse().ok()
+    }
+
     pub fn add(&mut self, granted: bool, met_a_holder: bool) {
         self.acquisitions += 1;
         self.not_granted += u64::from(!granted);

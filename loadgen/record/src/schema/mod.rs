@@ -39,12 +39,17 @@ pub(crate) mod lock;
 pub(crate) mod renewals;
 pub(crate) mod shard;
 pub(crate) mod skew;
+pub(crate) mod stage;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Contention, Count, Latency, Objection, Phase, RenewalRate, Safety, Shard, Slack, Timeline};
+use crate::text::printable;
+use crate::{
+    Contention, Count, Latency, NameCounts, Objection, Phase, RenewalRate, Safety, Shard, Slack, Stage,
+    Timeline,
+};
 
 /// The version of `run.json` that this program writes and reads.
 pub const SCHEMA: u32 = 2;
@@ -125,6 +130,12 @@ pub struct Run {
     /// What the run must achieve.
     pub bounds: Bounds,
     pub latency_us: LatencyTable,
+    /// Empty unless the load has several. Missing in older runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stages: Vec<Stage>,
+    /// What a trace calls the keys in `contention.names` and in the violations.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub trace_names: BTreeMap<u32, String>,
     /// The median round trip through a link that `--latency` delays, without any work of a server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub round_trip_us: Option<f64>,
@@ -266,17 +277,26 @@ pub struct Parameters {
     pub keys: u32,
     /// How names are chosen, as on the command line: `zipf:1.0`, `uniform`, `hot:0.9`.
     pub skew: String,
-    /// The distribution of arrivals: `poisson` or `constant`.
+    /// The distribution of arrivals: `poisson`, `constant` or `replayed`.
     pub arrivals: String,
     /// How many leases each node keeps through the whole run. Older runs kept none.
     #[serde(default)]
     pub kept: u32,
-    /// How long a lease is held, in microseconds.
+    /// How long a lease is held on average, in microseconds.
     pub hold_us: u64,
+    /// The distribution of the holds, such as `exp:20ms`. Empty if they are not drawn.
+    #[serde(default)]
+    pub hold_law: String,
+    /// The file that was replayed, with its rows and the speed. Empty without one.
+    #[serde(default)]
+    pub trace: String,
+    /// What the end of the run did to the profile or the trace, in words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_cut_off: Option<String>,
     /// How long an acquisition waits for a held lease.
     pub wait_ms: u64,
     pub ttl_ms: u64,
-    /// How the rate changes: `constant`, or a ramp, step or spike.
+    /// How the rate changes: `constant`, `trace`, or a ramp, step, spike or stages.
     pub profile: String,
     /// How long a holder pauses after each release.
     pub think_us: u64,
@@ -467,6 +487,11 @@ pub struct Usage {
 }
 
 impl Run {
+    /// What people call one of `contention.names`.
+    pub fn name_of(&self, counts: &NameCounts) -> String {
+        printable(counts.key().and_then(|key| self.trace_names.get(&key)).unwrap_or(&counts.name))
+    }
+
     /// Granted acquisitions, out of all that were sent.
     pub fn granted_count(&self) -> Count {
         Count::new(self.granted.min(self.attempted), self.attempted)

@@ -157,6 +157,10 @@ pub fn overload(run: &Run) -> Option<String> {
     if !run.parameters.faults.is_empty() || !run.complete {
         return None;
     }
+    if !run.parameters.trace.is_empty() {
+        let advice = "A faster replay also asks more of the lock. Lower --speed, or raise --wait.";
+        return (!run.was_served()).then(|| advice.to_owned());
+    }
     let Parameters { keys, hold_us, wait_ms, skew, duration_ms, .. } = &run.parameters;
     let (hold, wait) = (ms(Some(*hold_us as f64)), ms(Some(*wait_ms as f64 * 1e3)));
     let remedy = "Shorten --hold, or use more --keys.";

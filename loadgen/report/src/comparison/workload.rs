@@ -3,11 +3,11 @@
 use std::str::FromStr;
 
 use loadgen_record::Run;
-use loadgen_record::text::{counted, percent};
+use loadgen_record::text::{counted, percent, printable};
 use serde_json::{Map, Value, json};
 
 /// The parameters in which runs may differ on request, by the names of their options.
-const VARIABLE: [&str; 17] = [
+const VARIABLE: [&str; 18] = [
     "nodes",
     "rate",
     "profile",
@@ -25,10 +25,18 @@ const VARIABLE: [&str; 17] = [
     "cool-down",
     "scenario",
     "faults",
+    "trace",
 ];
 /// The fields of `parameters` that depend on the lock, or follow from others. A comparison points them out.
-const NOT_WORK: [&str; 6] =
-    ["pairs", "pairs_left_out", "poll_us", "faults_left_out", "faults_cut_off", "targets_left_out"];
+const NOT_WORK: [&str; 7] = [
+    "pairs",
+    "pairs_left_out",
+    "poll_us",
+    "faults_left_out",
+    "faults_cut_off",
+    "load_cut_off",
+    "targets_left_out",
+];
 
 /// A parameter in which the runs of a comparison may differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +53,7 @@ impl FromStr for Varied {
 
 /// The option for a field of `run.json`: `warm-up` for `warm_up_ms`.
 fn option_name(field: &str) -> String {
-    let units = ["_per_s", "_ms", "_us", "_simulated"];
+    let units = ["_per_s", "_ms", "_us", "_simulated", "_law"];
     units.iter().find_map(|unit| field.strip_suffix(unit)).unwrap_or(field).replace('_', "-")
 }
 
@@ -193,7 +201,8 @@ fn differing_fields(a: &Value, b: &Value) -> Vec<(String, String)> {
 fn shown(value: &Value) -> String {
     match value {
         Value::Array(items) => counted(items.len() as u64, "item"),
-        Value::String(text) => text.clone(),
+        Value::String(text) if text.is_empty() => "none".to_owned(),
+        Value::String(text) => printable(text),
         other => other.to_string(),
     }
 }

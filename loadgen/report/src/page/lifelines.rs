@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use loadgen_record::text::{time, whole};
+use loadgen_record::text::{printable, time, whole};
 use loadgen_record::{FaultLine, GrantRecord, Record, Violation, ViolationKind};
 use maud::{Markup, html};
 
@@ -109,7 +109,7 @@ fn picture(record: &Record, incident: &Incident<'_>) -> Markup {
     html! {
         figure {
             figcaption {
-                b { "Name " (violation.key) ": " (violation.kind.name()) }
+                b { "Name " (record.run.trace_names.get(&violation.key).map_or_else(|| violation.key.to_string(), |name| printable(name))) ": " (violation.kind.name()) }
                 @if let Some(length_ns) = violation.length_ns { ", for " (time(length_ns as f64)) }
                 @if !also.is_empty() { "; also: " (also) }
             }

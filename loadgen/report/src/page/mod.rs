@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use crate::comparison::{FileGroup, Group, Metric, Side, answers, figures, notes, sentences, verdict_lines};
 use crate::summary::{
-    INTERRUPTED, facts, failures, latencies, names, remarks, safety, why_times_may_be_off, workload,
+    INTERRUPTED, facts, failures, latencies, names, remarks, safety, stages, why_times_may_be_off, workload,
 };
 use crate::table::Table;
 use charts::{comparison_charts, file_chart, run_charts};
@@ -62,6 +62,7 @@ pub(super) fn run_page(record: &Record) -> String {
             @for remark in remarks(run) { p.remark { (remark) } }
             p.workload { (workload(run)) }
         }
+        @if !run.stages.is_empty() { h2 { "Stages" } (stages(run).html()) }
         h2 { "Over time" }
         div.chart data-chart="time" {}
         div.chart data-chart="rate" {}

@@ -105,6 +105,9 @@ fn run() -> Run {
             arrivals: "poisson".to_owned(),
             kept: 0,
             hold_us: 2_000,
+            hold_law: String::new(),
+            trace: String::new(),
+            load_cut_off: None,
             wait_ms: 2_000,
             ttl_ms: 5_000,
             profile: "constant".to_owned(),
@@ -158,6 +161,8 @@ fn run() -> Run {
             hold: timeline.latency(Phase::Hold),
             ..LatencyTable::default()
         },
+        stages: Vec::new(),
+        trace_names: BTreeMap::new(),
         round_trip_us: None,
         contention: Contention {
             retries_per_grant: Some(0.42),

@@ -30,14 +30,14 @@ use clap::Args;
 use loadgen_engine::coordinator::{Watch, execute};
 use loadgen_engine::locks::Driver;
 use loadgen_engine::plan::Plan;
-use loadgen_engine::scenario::duration;
+use loadgen_engine::scenario::{Profile, duration};
 use loadgen_engine::system::process::Interrupts;
 use loadgen_engine::system::was_interrupted;
 use loadgen_record::text::Layout;
 use loadgen_record::{Error, Exit, Run, compact_utc};
 use loadgen_report::{Axis, Sweep, save_run};
 
-use super::options::{CommonArgs, LockParser, exit_status};
+use super::options::{CommonArgs, LockParser, OWN_RATES, exit_status};
 use super::sweep::is_stated;
 use crate::commands::series::long_enough;
 use search::Search;
@@ -71,6 +71,9 @@ pub(crate) fn run(args: &CapacityArgs) -> Result<Exit, Error> {
     let CommonArgs { load, seed, servers, out, watch } = &args.common;
     loadgen_record::check_writable(out)?;
     let mut scenario = load.scenario()?;
+    if matches!(scenario.load.profile, Profile::Stages(_)) {
+        return Err(OWN_RATES.into());
+    }
     if !is_stated(load, &scenario, "rate") {
         scenario.load.rate_per_s = RATE_FIRST;
     }

@@ -11,7 +11,7 @@ use leasehold_sim::time::At;
 use leasehold_test_servers::{Data, Delay, LinkDirection, LinkFault};
 use loadgen_engine::locks::REQUEST_TIMEOUT;
 use loadgen_engine::scenario::{
-    self, Arrivals, ClockChange, LogReader, PlannedFault, Profile, Scenario, planned,
+    self, Arrivals, ClockChange, Hold, LogReader, PlannedFault, Profile, Scenario, planned,
 };
 use loadgen_engine::system::clock::duration_ns;
 use loadgen_record::Skew;
@@ -58,6 +58,9 @@ fn complaint(scenario: &Scenario) -> Option<&'static str> {
     if load.profile != Profile::Constant {
         return Some("the simulator's rate is constant; leave \"profile\" out");
     }
+    if load.trace.is_some() || !matches!(load.hold, Hold::Constant(_)) {
+        return Some("the simulator draws its own holds; give \"hold\" one time, and leave \"trace\" out");
+    }
     if load.arrivals != Arrivals::Poisson {
         return Some("the simulator draws arrivals from the seed; leave \"arrivals\" out");
     }
@@ -96,7 +99,7 @@ fn workload(load: &scenario::Load) -> Workload {
     let us = |time| duration_ns(time) / 1_000;
     // The time between two acquisitions of a node.
     let apart_us = us(Duration::from_secs_f64(f64::from(load.nodes) / load.rate_per_s)).max(1);
-    let hold_us = us(load.hold).max(1);
+    let hold_us = us(load.hold.mean()).max(1);
     let (tasks, think_us) = if load.think.is_zero() {
         let tasks = (hold_us * 2 / apart_us + 2).min(WORKLOAD_TASKS_MAX as u64);
         (tasks, (tasks * apart_us).saturating_sub(hold_us).max(1_000))

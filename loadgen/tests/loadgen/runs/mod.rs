@@ -4,6 +4,7 @@ mod answers;
 mod comparisons;
 mod conditions;
 mod latency;
+mod loads;
 mod pages;
 mod renewals;
 mod sweeps;

@@ -2,18 +2,21 @@
 
 mod perfect_queue;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use loadgen_record::{
-    Bounds, Conditions, Count, Delays, Environment, ExtraFiles, FaultParameters, LatencyTable, Objection,
-    Parameters, Phase, Record, RenewalRate, Renewals, Run, SCHEMA, Usage, Violations, rfc3339,
+    Bounds, Conditions, Count, Delays, Environment, ExtraFiles, FaultParameters, LatencyTable, NameCounts,
+    Objection, Parameters, Phase, Record, RenewalRate, Renewals, Run, SCHEMA, Stage, Timeline, Usage,
+    Violations, rfc3339,
 };
 
 use crate::arrivals::Schedule;
+use crate::checker::Findings;
 use crate::coordinator::arguments::{shareable_command, shown_arguments};
 use crate::coordinator::recorder::RunRecorder;
 use crate::plan::Plan;
-use crate::scenario::{FaultKind, PlannedFault, cut_off, targets_left_out};
+use crate::scenario::{FaultKind, Hold, Load, PlannedFault, cut_off, targets_left_out};
 use crate::servers::ENDPOINTS;
 use crate::system::clock::{duration_ns, now_ns};
 use perfect_queue::perfect_queue;
@@ -103,6 +106,8 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
             max_p99_us: max_p99.map(|max| max.as_secs_f64() * 1e6),
         },
         latency_us: LatencyTable::of(timeline, counts.sent, &perfect_queue),
+        stages: stages(&plan.load, length, timeline),
+        trace_names: trace_names(plan, &findings),
         round_trip_us: round_trip.map(|time| duration_ns(time) as f64 / 1e3),
         contention: findings.contention.with_retries(attempts, counts.sent, recorder.granted),
         renewals: Renewals {
@@ -132,6 +137,27 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
         violations,
         extra,
     }
+}
+
+/// The stages that a run of this `length` has played, with their ends rounded up to whole seconds.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a run lasts a day at most")]
+fn stages(load: &Load, length: Duration, timeline: &Timeline) -> Vec<Stage> {
+    let (mut ends_s, mut at_s) = (vec![0], 0.0);
+    for stretch in load.measured_stretches() {
+        at_s += stretch.length_s;
+        ends_s.push((f64::min(at_s, length.as_secs_f64()) - 1e-6).ceil() as u32);
+    }
+    ends_s.dedup();
+    ends_s.windows(2).filter(|_| ends_s.len() > 2).map(|ends| Stage::of(timeline, ends[0]..ends[1])).collect()
+}
+
+/// The trace's names for the keys that reports mention.
+fn trace_names(plan: &Plan, findings: &Findings) -> BTreeMap<u32, String> {
+    let violated = findings.violations.violations.iter().map(|violation| violation.key);
+    let keys: BTreeSet<u32> =
+        findings.contention.names.iter().filter_map(NameCounts::key).chain(violated).collect();
+    let names = plan.trace.iter().flat_map(|trace| trace.names()).filter(|(key, _)| keys.contains(key));
+    names.map(|(key, name)| (key, name.to_owned())).collect()
 }
 
 /// The number of arrivals that were due in the measured part, up to an interruption.
@@ -167,12 +193,19 @@ fn parameters(plan: &Plan, in_memory: bool) -> Parameters {
         cool_down_ms: ms(plan.load.cool_down),
         keys: plan.load.keys,
         skew: plan.load.skew.to_string(),
-        arrivals: plan.load.arrivals.to_string(),
+        arrivals: if plan.trace.is_some() { "replayed".to_owned() } else { plan.load.arrivals.to_string() },
         kept: plan.load.kept,
-        hold_us: duration_ns(plan.load.hold) / 1_000,
+        hold_us: duration_ns(plan.load.hold.mean()) / 1_000,
+        hold_law: if matches!(plan.load.hold, Hold::Constant(_)) {
+            String::new()
+        } else {
+            plan.load.hold.to_string()
+        },
+        trace: plan.trace.iter().map(|trace| format!("{}, speed {}", trace.about, plan.load.speed)).collect(),
+        load_cut_off: plan.load_cut_off(),
         wait_ms: ms(plan.load.wait),
         ttl_ms: ms(plan.load.ttl),
-        profile: plan.load.profile.to_string(),
+        profile: if plan.trace.is_some() { "trace".to_owned() } else { plan.load.profile.to_string() },
         think_us: duration_ns(plan.load.think) / 1_000,
         latency_us: duration_ns(plan.latency) / 1_000,
         pairs: Some(if plan.lock.takes_pairs { plan.load.pairs } else { 0.0 }),

@@ -28,10 +28,10 @@ pub(super) fn perfect_queue(
     let (from_ns, to_ns) = load.measured_ns();
     let mut free_at_ns = vec![0; load.keys as usize];
     let (mut timeline, mut waits, mut second) = (Timeline::default(), new_histogram(), 0);
-    for Arrival { due_ns, node, key } in arrivals.take_while(|arrival| arrival.due_ns < to_ns) {
+    for Arrival { due_ns, node, key, hold } in arrivals.take_while(|arrival| arrival.due_ns < to_ns) {
         let free_at_ns = free_at_ns.get_mut(key as usize)?;
         let granted_ns = due_ns.max(*free_at_ns);
-        *free_at_ns = granted_ns + duration_ns(load.hold + hand_over);
+        *free_at_ns = granted_ns + duration_ns(hold + hand_over);
         if granted_ns - due_ns > duration_ns(load.wait) {
             return None;
         }
@@ -65,8 +65,12 @@ mod tests {
     fn each_name_serves_its_arrivals_in_turn() {
         let plan = plan(r#"load = { keys = 2, hold = "10ms", warm_up = "5ms", duration = "1s" }"#);
         let arrivals = [(0, 0), (6, 0), (7, 0), (8, 1), (31, 0), (1_005, 0)];
-        let arrivals =
-            arrivals.map(|(due_ms, key): (u64, u32)| Arrival { due_ns: due_ms * 1_000_000, node: 0, key });
+        let arrivals = arrivals.map(|(due_ms, key): (u64, u32)| Arrival {
+            due_ns: due_ms * 1_000_000,
+            node: 0,
+            key,
+            hold: plan.load.hold.mean(),
+        });
         let waits = perfect_queue(&plan, Duration::ZERO, arrivals.into_iter()).unwrap().total(Phase::Acquire);
         let waits_ms = [0.25, 0.5, 0.75, 1.0].map(|quantile| waits.value_at_quantile(quantile) / 1_000_000);
         assert_eq!(
@@ -79,7 +83,12 @@ mod tests {
     #[test]
     fn each_hand_over_adds_its_time_for_all_who_wait() {
         let plan = plan(r#"load = { keys = 1, hold = "10ms", warm_up = "0s", duration = "1s" }"#);
-        let arrivals = [0, 1, 2, 100].map(|due_ms| Arrival { due_ns: due_ms * 1_000_000, node: 0, key: 0 });
+        let arrivals = [0, 1, 2, 100].map(|due_ms| Arrival {
+            due_ns: due_ms * 1_000_000,
+            node: 0,
+            key: 0,
+            hold: plan.load.hold.mean(),
+        });
         let queue = perfect_queue(&plan, Duration::from_millis(2), arrivals.into_iter());
         let waits = queue.unwrap().total(Phase::Acquire);
         let waits_ms = [0.25, 0.5, 0.75, 1.0].map(|quantile| waits.value_at_quantile(quantile) / 1_000_000);
