@@ -78,6 +78,14 @@ impl Metric {
     pub const GRANTED: Self =
         Self::counted("granted", "acquisitions granted", |run| Some(run.granted_count()));
     pub(crate) const P99: Self = Self::percentile("p99", "acquire p99", 0.99);
+    pub(crate) const P50: Self = Self::percentile("p50", "acquire p50", 0.5);
+    pub(crate) const RATE: Self =
+        Self::measured("rate", "grants per second", Unit::PerSecond, |run| Some(run.achieved_per_s));
+    pub(crate) const CONTENTION: Self =
+        Self::counted("contention", "contention: met a holder", |run| run.contention.met_a_holder.clone());
+    pub(crate) const DOUBLE: Self = Self::counted("exclusion_violations", "double acquisitions", |run| {
+        Some(run.safety.exclusion_violations.clone())
+    });
     pub(crate) const PERFECT_P99: Self = Self {
         name: "perfect_p99",
         label: "p99 of a perfect queue",
@@ -95,9 +103,7 @@ impl Metric {
 
     pub const ALL: [Self; 24] = [
         Self::GRANTED,
-        Self::counted("exclusion_violations", "double acquisitions", |run| {
-            Some(run.safety.exclusion_violations.clone())
-        }),
+        Self::DOUBLE,
         Self::counted("stale_holder_overlaps", "stale-holder overlaps", |run| {
             Some(run.safety.stale_holder_overlaps.clone())
         }),
@@ -116,13 +122,13 @@ impl Metric {
             figure: Figure::Computed(|run| Some(run.renewals.peak_per_100ms? as f64)),
         },
         Self::counted("renewed", "renewals that succeeded", Run::renewed_count),
-        Self::counted("contention", "contention: met a holder", |run| run.contention.met_a_holder.clone()),
-        Self::percentile("p50", "acquire p50", 0.5),
+        Self::CONTENTION,
+        Self::P50,
         Self::percentile("p90", "acquire p90", 0.9),
         Self::P99,
         Self::percentile("p999", "acquire p99.9", 0.999),
         Self::PERFECT_P99,
-        Self::measured("rate", "grants per second", Unit::PerSecond, |run| Some(run.achieved_per_s)),
+        Self::RATE,
         Self::RETRIES,
         Self::measured("handoff_p50", "hand-over p50", Unit::Time, |run| run.contention.handoff_us.p50),
         Self::measured("client_cpu", "processor time of nodes", Unit::Processor, |run| {

@@ -43,7 +43,7 @@ const isolated = (values) => [...values.keys()].filter((at) => values[at] != nul
 
 function draw(box) {
   const data = charts[box.dataset.chart], kind = kinds[box.dataset.kind ?? box.dataset.chart];
-  if (!data || !data.series.length) return;
+  if (!data || !data.series.length || data.x.length < 2) return box.remove();
   const axis = { stroke: colour("muted"), grid: { stroke: colour("grid"), width: 1 }, ticks: { show: false } };
   const wide = box.clientWidth > 600, lanes = kind.lanes ? charts.lanes.length : 0;
   box.replaceChildren();

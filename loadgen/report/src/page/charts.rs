@@ -25,6 +25,11 @@ const PHASES: [(Phase, &str); 4] = [
     (Phase::DueToSent, "sent late"),
 ];
 
+/// Numbers of the colours in `style.css`.
+const GREEN: usize = 2;
+const GREY: usize = 7;
+const NOT_GREEN: [usize; 4] = [6, 1, 3, 4];
+
 /// How a line is drawn.
 #[derive(Clone, Copy)]
 enum Style {
@@ -90,10 +95,10 @@ pub(super) fn run_charts(record: &Record) -> Value {
     let axis = TimeAxis::of(&[record]);
     let columns = axis.columns(&[record], |record| &record.timeline);
     let mut rates = vec![
-        series("sent", Style::Solid(0), columns.rates(|column| column.sent as f64)),
-        series("granted", Style::Solid(1), columns.rates(|column| column.acquire.len() as f64)),
+        series("sent", Style::Solid(GREY), columns.rates(|column| column.sent as f64)),
+        series("granted", Style::Solid(GREEN), columns.rates(|column| column.acquire.len() as f64)),
     ];
-    for (reason, colour) in record.run.failures.over_time.keys().zip(2..) {
+    for (reason, colour) in record.run.failures.over_time.keys().zip(NOT_GREEN.into_iter().cycle()) {
         let refused = axis.seconds().map(|second| refused_per_s(&record.run, second, |name| name == reason));
         rates.push(series(&reason.replace('_', " "), Style::Solid(colour), refused));
     }
@@ -131,10 +136,10 @@ pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) 
         times.push(series(&format!("p99, {name}"), style, columns.times(0.99)));
         // Counts hold for all runs.
         let columns = axis.columns(records, |record| &record.timeline);
-        let granted = columns.rates(|column| column.acquire.len() as f64);
-        rates.push(series(&format!("granted, {}", group.name), Style::Solid(colour), granted));
-        let refused = columns.rates(|column| column.refused);
-        rates.push(series(&format!("refused, {}", group.name), Style::Refused(colour), refused));
+        let granted =
+            series("granted", Style::Solid(GREEN), columns.rates(|column| column.acquire.len() as f64));
+        let refused = series("refused", Style::Refused(NOT_GREEN[0]), columns.rates(|column| column.refused));
+        rates.push(chart(axis.seconds(), [granted, refused]));
         renewals.extend(
             columns
                 .renewal_lines(&format!(", {}", group.name), [Style::Solid(colour), Style::Refused(colour)]),
@@ -149,13 +154,14 @@ pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) 
         curves.push(Curve::of_perfect_queue(records));
         times.push(perfect_p99(&axis, records));
     }
-    json!({
+    let mut charts = json!({
         "percentiles": percentiles(&curves),
         "time": chart(axis.seconds(), times),
-        "rate": chart(axis.seconds(), rates),
         "renewals": chart(axis.seconds(), renewals),
         "lanes": comparison_lanes(groups, records),
-    })
+    });
+    rates.into_iter().enumerate().for_each(|(at, chart)| charts[format!("rate {at}")] = chart);
+    charts
 }
 
 /// The percentiles of HDR files: a line for the valid files of each group, and one for its invalid files.

@@ -4,9 +4,8 @@ use std::path::{Path, PathBuf};
 
 use loadgen_record::Error;
 use maud::{Markup, html};
-use serde_json::json;
 
-use super::{PERFECT_QUEUE, Saved, banners, link, page, times_may_be_off, write};
+use super::{PERFECT_QUEUE, Saved, banners, link, page, rate_charts, times_may_be_off, write};
 use crate::comparison::Group;
 use crate::summary::{why_times_may_be_off, workload};
 use crate::table::Table;
@@ -26,9 +25,7 @@ pub struct Act<'a> {
 pub fn write_demo(pauses: &Act<'_>, hot_name: &Act<'_>, file: &Path) -> Result<(), Error> {
     let (first, second) = (Saved::read(pauses.folders)?, Saved::read(hot_name.folders)?);
     let mut charts = first.charts(&pauses.groups);
-    let percentiles = second.charts(&hot_name.groups)["percentiles"].take();
-    let charts =
-        json!({ "rate": charts["rate"].take(), "lanes": charts["lanes"].take(), "percentiles": percentiles });
+    charts["percentiles"] = second.charts(&hot_name.groups)["percentiles"].take();
     let why = hot_name.groups.iter().flat_map(|group| &group.runs).find_map(|run| why_times_may_be_off(run));
     let title = pauses.groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>().join(" and ");
     let body = html! {
@@ -40,7 +37,7 @@ pub fn write_demo(pauses: &Act<'_>, hot_name: &Act<'_>, file: &Path) -> Result<(
             ul.verdicts { li { (pauses.conclusion) } li { (hot_name.conclusion) } }
         }
         (opening(pauses))
-        div.chart data-chart="rate" {}
+        (rate_charts(&pauses.groups))
         (reports(pauses, &first, file))
         (opening(hot_name))
         @if let Some(why) = why { (times_may_be_off(&why)) }

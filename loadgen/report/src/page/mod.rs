@@ -1,18 +1,20 @@
 //! HTML pages for runs, comparisons and HDR files. Each is a single file that needs no network.
 //!
 //! - `charts`: the data that `charts.js` draws with uPlot (MIT license, <https://github.com/leeoniya/uPlot>).
+//! - `top`: the large figures.
 //! - `lifelines`: who held a lease when, for the most serious violations. `demo`: the page of `loadgen demo`.
 
 mod charts;
 mod demo;
 mod lifelines;
 mod renewal_chart;
+mod top;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use loadgen_record::text::MAY_BE_OFF;
-use loadgen_record::{Error, REPORT_FILE, Record, Run, is_peer, title, verdicts};
+use loadgen_record::{Error, Exit, REPORT_FILE, Record, Run, conclusion, is_peer, title, verdicts};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value;
 
@@ -25,6 +27,7 @@ use charts::{comparison_charts, file_chart, run_charts};
 pub use demo::{Act, write_demo};
 use lifelines::lifelines;
 use renewal_chart::renewal_chart;
+use top::{key_figures, origin};
 
 const STYLE: &str = concat!(include_str!("uplot.min.css"), include_str!("style.css"));
 const SCRIPTS: &str = concat!(include_str!("uplot.min.js"), "\n", include_str!("charts.js"));
@@ -50,24 +53,27 @@ pub fn save_run(record: &mut Record, results: &Path) -> Result<PathBuf, Error> {
 pub(super) fn run_page(record: &Record) -> String {
     let run = &record.run;
     let (failures, names) = (failures(run), names(run));
-    let lock = title(&run.lock);
-    let title = format!("{lock} under {}", run.scenario);
+    let title = format!("{}, {}", title(&run.lock), load_name(run));
+    let exit = Exit::of(run);
     let body = html! {
         header {
-            p.over { "loadgen run" }
-            h1 { (title) }
-            @if !run.safety.unsafe_because().is_empty() { (not_safe(lock)) }
+            p.over { "loadgen run: " (title) }
+            h1.banner[exit == Exit::Unsafe] { (conclusion(run)) }
+            (key_figures(&Group { name: String::new(), runs: vec![run] }))
+            (origin(&[run]))
             (verdict_list(run))
             @if !run.complete { p.remark { (INTERRUPTED) } }
             @for remark in remarks(run) { p.remark { (remark) } }
             p.workload { (workload(run)) }
         }
         @if !run.stages.is_empty() { h2 { "Stages" } (stages(run).html()) }
-        h2 { "Over time" }
-        div.chart data-chart="time" {}
-        div.chart data-chart="rate" {}
-        p.note { (gap(&[record])) }
-        @if run.renewals.attempted > 0 { div.chart data-chart="renewals" {} }
+        @if has_course(run) {
+            h2 { "Over time" }
+            div.chart data-chart="time" {}
+            @if is_eventful(run) { div.chart data-chart="rate" {} }
+            p.note { (gap(&[record])) }
+            @if run.renewals.attempted > 0 { div.chart data-chart="renewals" {} }
+        }
         @if !failures.rows.is_empty() { h2 { "Not granted" } (failures.html()) }
         @if !names.rows.is_empty() { h2 { "Names in demand" } (names.html()) }
         h2 { "Latency" }
@@ -79,8 +85,7 @@ pub(super) fn run_page(record: &Record) -> String {
         h2 { "Safety" }
         (safety(run).html())
         (lifelines(record))
-        h2 { "Faults" }
-        @if record.faults.is_empty() { p { "None." } } @else { (fault_list(record)) }
+        @if !record.faults.is_empty() { h2 { "Faults" } (fault_list(record)) }
         h2 { "More" }
         dl { @for (name, value) in facts(run) { dt { (name) } dd { (value) } } }
         h2 { "Repeat it" }
@@ -90,19 +95,39 @@ pub(super) fn run_page(record: &Record) -> String {
     page(&title, &body, &run_charts(record))
 }
 
-fn gap(records: &[&Record]) -> &'static str {
-    if records.iter().all(|record| record.run.intervals_by_due_time) { GAP } else { GAP_BY_END }
+fn load_name(run: &Run) -> String {
+    match run.parameters.trace.as_str() {
+        "" => format!("scenario {}", run.scenario),
+        trace => format!("replay of {trace}"),
+    }
 }
 
-/// The only banner of any page.
-fn not_safe(lock: &str) -> Markup {
-    html! { p.banner { (lock) " was not safe." } }
+/// Whether a chart over time has more than one point.
+const fn has_course(run: &Run) -> bool {
+    run.parameters.duration_ms >= 2_000
+}
+
+/// Whether the chart of grants shows more than the rate that was asked for.
+fn is_eventful(run: &Run) -> bool {
+    let is_steady = run.parameters.faults.is_empty() && run.parameters.profile == "constant";
+    has_course(run) && !(is_steady && run.granted == run.attempted && run.has_whole_load())
+}
+
+/// A chart of grants and refusals for each group, so that colours can tell those apart.
+fn rate_charts(groups: &[Group<'_>]) -> Markup {
+    html! { @for (at, group) in groups.iter().enumerate() {
+        div.chart data-chart={ "rate " (at) } data-kind="rate" data-title={ (group.name) ": acquisitions per second" } {}
+    } }
+}
+
+fn gap(records: &[&Record]) -> &'static str {
+    if records.iter().all(|record| record.run.intervals_by_due_time) { GAP } else { GAP_BY_END }
 }
 
 /// A banner for each lock under test that was not safe. The peers are expected to fail.
 fn banners(groups: &[Group<'_>]) -> Markup {
     let failed = groups.iter().filter(|group| group.is_unsafe() && !is_peer(group.subject()));
-    html! { @for group in failed { (not_safe(&group.name)) } }
+    html! { @for group in failed { p.banner { (group.name) " was not safe." } } }
 }
 
 fn times_may_be_off(why: &str) -> Markup {
@@ -181,15 +206,20 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
     let saved = Saved::read(folders)?;
     let records: Vec<&Record> = saved.0.iter().map(|(_, record)| record).collect();
     let names = groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>().join(", ");
-    let title = format!("{names} under {}", records.first().map_or("", |record| &record.run.scenario));
+    let title =
+        format!("{names}; {}", records.first().map(|record| load_name(&record.run)).unwrap_or_default());
     let is_marked = groups.iter().any(|group| group.reading(&Metric::P99).may_be_off);
     let has_queue = records.iter().any(|record| record.run.latency_us.perfect_queue.is_some());
     let body = html! {
         header {
-            p.over { "loadgen compare" }
-            h1 { (title) }
+            p.over { "loadgen compare: " (title) }
             (banners(groups))
-            @for answer in answers(groups) { p { b { (answer) "." } } }
+            @for answer in answers(groups) { h1.answer { (answer) "." } }
+            @for group in groups {
+                h3 { (group.name) @if group.runs.len() > 1 { small { ", " (group.runs.len()) " runs" } } }
+                (key_figures(group))
+            }
+            (origin(&records.iter().map(|record| &record.run).collect::<Vec<_>>()))
             ul.verdicts { @for (line, group) in verdict_lines(groups).iter().zip(groups) {
                 li.bad[group.is_unsafe()] { (line) "." }
             } }
@@ -200,8 +230,7 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
         div.chart data-chart="time" {}
         p.note { "Percentiles are medians of the runs. Over time, the runs are added up. " (gap(&records)) @if has_queue { " " (PERFECT_QUEUE) } }
         @if is_marked { (times_may_be_off(&format!("runs were disturbed. {DASHED}"))) }
-        h2 { "Granted and refused" }
-        div.chart data-chart="rate" {}
+        @if records.iter().any(|record| is_eventful(&record.run)) { h2 { "Granted and refused" } (rate_charts(groups)) }
         @if records.iter().any(|record| record.run.renewals.attempted > 0) {
             h2 { "Renewals" }
             div.chart data-chart="renewals" {}
@@ -211,12 +240,12 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
         ul { @for sentence in sentences(groups).into_iter().chain(notes(groups)) { li { (sentence) } } }
         h2 { "Runs" }
         div.scroll { table {
-            thead { tr { th { "run" } th { "served" } th { "safe" } th { "seed" } } }
+            thead { tr { th { "run" } th { "verdict" } th { "served" } th { "safe" } th { "seed" } } }
             tbody { @for group in groups { @for (folder, record) in saved.of(group) {
                 @let [served, _, safe] = verdicts(&record.run);
                 tr {
                     th scope="row" { a href=(link(file, folder)) { (group.name) } @if record.run.may_be_off_at(0.99) { " (" (MAY_BE_OFF) ")" } }
-                    td { (served.answer()) } td { (safe.answer()) } td { (record.run.seed) }
+                    td { (Exit::of(&record.run).name().replace('_', " ")) } td { (served.answer()) } td { (safe.answer()) } td { (record.run.seed) }
                 }
             } } }
         } }

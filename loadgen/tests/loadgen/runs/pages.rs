@@ -40,10 +40,18 @@ fn a_browser_draws_the_charts_of_a_run_a_comparison_and_a_log() {
         let (status, printed) = loadgen_in(here.path(), args);
         assert_eq!(status, 0, "{printed}");
     }
-    let of_run = ["served", "fast", "safe", "stale writes accepted", "class=\"lifeline\""];
-    let of_runs = [">difference<", "b, may be off", ">refused, a<", r#""name":"pause-node""#];
+    let of_run = [
+        "none was not safe.</h1>",
+        "<span>p99</span>",
+        "served",
+        "fast",
+        "safe",
+        "stale writes accepted",
+        "class=\"lifeline\"",
+    ];
+    let of_runs = [">difference<", "b, may be off", ">a: acquisitions per second<", r#""name":"pause-node""#];
     for (page, charts, parts) in
-        [("a/report.html", 3, &of_run[..]), ("runs.html", 3, &of_runs), ("logs.html", 1, &["a: hold"])]
+        [("a/report.html", 3, &of_run[..]), ("runs.html", 4, &of_runs), ("logs.html", 1, &["a: hold"])]
     {
         let dom = browse(&browser, &here.path().join(page));
         assert_eq!(dom.matches("<canvas").count(), charts, "{page}");

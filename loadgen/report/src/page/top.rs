@@ -1,0 +1,74 @@
+//! The top of a page, for somebody who decides: the main figures, and where they were measured.
+
+use loadgen_record::text::{MAY_BE_OFF, NOTHING, counted, percent, time, whole};
+use loadgen_record::{Environment, LONGEST_US, Run};
+use maud::{Markup, html};
+
+use crate::comparison::{Group, Metric, Reading, Side, median};
+
+/// Rate, p50, p99, contention and double acquisitions of one or more runs.
+pub(super) fn key_figures(group: &Group<'_>) -> Markup {
+    let granted = group.value(&Metric::GRANTED);
+    let rate = median(&group.reading(&Metric::RATE).values).unwrap_or_default();
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "saturates; never negative")]
+    let rate = if rate < 100.0 { format!("{rate:.1}") } else { whole(rate.round() as u64) };
+    let latency = |metric: Metric| {
+        let Reading { values, may_be_off } = group.reading(&metric);
+        let (value, note) = match median(&values) {
+            None => (NOTHING.to_owned(), "too few acquisitions".to_owned()),
+            Some(f64::INFINITY) => {
+                (NOTHING.to_owned(), format!("{} not granted", percent(granted.map(|share| 1.0 - share))))
+            }
+            Some(us) if us >= LONGEST_US => (time(us * 1e3), "or longer".to_owned()),
+            Some(us) => (
+                time(us * 1e3).replace("us", "µs"),
+                if may_be_off { MAY_BE_OFF } else { "to the grant" }.to_owned(),
+            ),
+        };
+        figure(metric.name, &value, &note, false)
+    };
+    let (double, grants) = group.pooled(&Metric::DOUBLE).map_or((0, 0), |count| (count.count, count.of));
+    html! {
+        div.figures {
+            (figure("rate", &format!("{rate}/s"), &format!("{} granted", percent(granted)), false))
+            (latency(Metric::P50))
+            (latency(Metric::P99))
+            (figure("contention", &percent(group.value(&Metric::CONTENTION)), "met a holder", false))
+            (figure("double acquisitions", &whole(double), &format!("in {}", counted(grants, "grant")), double > 0))
+        }
+    }
+}
+
+fn figure(name: &str, value: &str, note: &str, is_bad: bool) -> Markup {
+    html! { div.bad[is_bad] { span { (name) } b { (value) } span { (note) } } }
+}
+
+/// The dates, the machines and the servers of these runs.
+pub(super) fn origin(runs: &[&Run]) -> Markup {
+    let distinct = |describe: fn(&Run) -> String| {
+        let mut all: Vec<String> = runs.iter().map(|run| describe(run)).collect();
+        all.sort();
+        all.dedup();
+        all.join("; ")
+    };
+    let date = |run: &Run| run.started.split('T').next().unwrap_or_default().to_owned();
+    html! { p.origin { (distinct(date)) " · " (distinct(machine)) " · " (distinct(servers)) } }
+}
+
+fn machine(run: &Run) -> String {
+    let Environment { cpu, cores, .. } = &run.environment;
+    format!("{}, {}", cpu.as_deref().unwrap_or("unknown processor"), counted((*cores).into(), "core"))
+}
+
+fn servers(run: &Run) -> String {
+    let count =
+        run.servers.as_ref().map_or_else(|| "servers".to_owned(), |all| counted(all.len() as u64, "server"));
+    match &run.environment.server {
+        Some(server) if server.image.is_some() => format!("{count} of {} on Docker", server.version),
+        Some(server) => format!("{count} of {}", server.version),
+        None if run.servers.iter().flatten().any(|server| server.url.is_empty()) => {
+            "endpoints in memory".to_owned()
+        }
+        None => count,
+    }
+}
