@@ -33,7 +33,7 @@ pub use schema::{
     OutageKind, PERCENTILES, Parameters, Renewals, Run, SCHEMA, Server, ServerInfo, Usage,
 };
 pub use search::{DEMO_PAGE, SECOND_ACT, search, search_shards};
-pub use verdict::doubt::Doubt;
+pub use verdict::not_shown::Doubt;
 pub use verdict::validity::{Conditions, OTHERS_SHARE_MAX, Objection, disturbances};
 pub use verdict::{Exit, conclusion, overload, verdicts};
 

@@ -1,7 +1,7 @@
 //! The process that makes a run: it starts the workers, injects the faults, and writes the record.
 //!
 //! - `control`: begins and ends the run. `processes`: starts and pauses the workers. `faults`: injects the faults.
-//! - `recorder`: collects the workers' reports. `progress`, `metrics`: display them. `summary`: makes the record.
+//! - `recorder`: collects the workers' reports. `progress`, `metrics`: display them. `results`: makes the record.
 //! - `usage`, `environment`, `arguments`: the resources used, the machine, and the command line.
 
 mod arguments;
@@ -12,7 +12,7 @@ mod metrics;
 mod processes;
 mod progress;
 mod recorder;
-mod summary;
+mod results;
 mod usage;
 
 use std::path::Path;
@@ -34,7 +34,7 @@ use control::{Connected, Share};
 use faults::proxies::Links;
 use faults::round_trip::RoundTripMeter;
 pub use progress::Watch;
-use summary::{Circumstances, sum_up};
+use results::{Circumstances, sum_up};
 use usage::UsageMeter;
 
 /// Runs a plan on these servers.

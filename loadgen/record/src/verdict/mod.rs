@@ -20,7 +20,7 @@
 //!
 //! Any other run is undecided. So is one that was interrupted, or has the objection `not_sent` or `trouble`.
 
-pub(crate) mod doubt;
+pub(crate) mod not_shown;
 pub(crate) mod validity;
 
 use std::process::ExitCode;

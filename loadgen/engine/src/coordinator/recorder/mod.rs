@@ -34,7 +34,7 @@ const CAUSES_MAX: usize = 200;
 /// The most steps in which the checker would reach the present.
 const STEPS_BEHIND_MAX: u64 = 8;
 
-/// The records of a run. `summary` turns them into its results.
+/// The records of a run. `results` sums them up.
 pub(crate) struct RunRecorder {
     pub(super) plan: Arc<Plan>,
     pub(super) start_ns: u64,
