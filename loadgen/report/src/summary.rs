@@ -190,6 +190,7 @@ pub fn workload(run: &Run) -> String {
         "" => " on average".to_owned(),
         law => format!(" on average ({law})"),
     };
+    let skew = if trace.is_empty() { skew } else { "recorded" };
     let profile = printable(if trace.is_empty() { profile } else { trace });
     let profile = if profile == "constant" { String::new() } else { format!(" ({profile})") };
     let poll = poll_us.map(|us| format!(", polling every {} ms on average", us as f64 / 1e3));

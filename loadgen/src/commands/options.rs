@@ -30,8 +30,7 @@ Exit status:
 }
 pub(crate) use exit_status;
 
-pub(super) const OWN_RATES: &str =
-    "stages and traces have their own rates; use `run` or `suite` without --rate, and --speed for a trace";
+pub(super) const OWN_RATES: &str = "stages and traces have their own rates, so --rate, `rates` and `capacity` do not apply; a trace has --speed";
 
 /// Reads the name of a lock, and lists the locks in `--help`.
 #[derive(Clone, Copy, Debug)]
@@ -114,8 +113,8 @@ pub(crate) struct LoadArgs {
     /// Replay a CSV file with the columns time, name and hold, such as "time_s,name,hold_ms"
     #[arg(long, value_name = "FILE")]
     pub(crate) trace: Option<PathBuf>,
-    /// Replay the trace so many times faster. This shortens its holds too [default: 1]
-    #[arg(long, value_name = "FACTOR")]
+    /// Replay the trace so many times faster. Holds keep their length, so this multiplies the load [default: 1]
+    #[arg(long, value_name = "FACTOR", value_parser = factor)]
     pub(crate) speed: Option<f64>,
     /// TTL of the leases
     #[arg(long, value_name = "TIME", value_parser = duration)]
@@ -187,6 +186,9 @@ impl LoadArgs {
             return Err("a trace has its own times, names and holds; omit --keys, --skew, --hold, --profile and --arrivals".into());
         }
         scenario.read_trace()?;
+        if scenario.trace.is_some() && self.scenario.is_none() {
+            "trace".clone_into(&mut scenario.name);
+        }
         // A file's length was chosen for that file's own stages.
         let has_length = scenario.states("duration") && self.profile.is_none() && self.trace.is_none();
         if matches!(scenario.load.profile, Profile::Stages(_)) && !has_length {
@@ -276,6 +278,10 @@ impl WatchArgs {
         }
         Ok(watch)
     }
+}
+
+fn factor(text: &str) -> Result<f64, &'static str> {
+    text.trim_end_matches('x').parse().map_err(|_| "expected a number such as 2 or 0.5")
 }
 
 fn metrics_address(text: &str) -> Result<SocketAddr, String> {

@@ -65,6 +65,9 @@ pub async fn execute_shared(
         plan.lock.needs == Needs::First && !servers.are_given() && plan.topology != Topology::Cluster;
     let which = if is_one_of_own && plan.endpoints.len() > 1 { "the first of " } else { "" };
     watch.tell(format_args!("{} lock on {which}{servers}", plan.lock.title));
+    if let Some(trace) = &plan.trace {
+        watch.tell(format_args!("replaying {}, which takes {:?}", trace.about, plan.load.duration));
+    }
     if let Some(namespace) = &plan.namespace {
         watch.tell(format_args!("leasehold's namespace is {namespace}"));
     }

@@ -54,7 +54,7 @@ pub struct Load {
     pub log: LogReader,
     /// A CSV file of acquisitions to replay, until it has been read.
     pub trace: Option<PathBuf>,
-    /// Divides its times and holds.
+    /// Divides its times. Shorter holds would hide timeouts and expired leases.
     pub speed: f64,
 }
 

@@ -74,6 +74,9 @@ pub fn conclusion(run: &Run) -> String {
             "the machine was too busy to judge speed. With --max-p99, a run within that bound passes",
         ),
         Exit::Undecided => undecided(&format!("{lock} missed a bound, but the machine may be the cause")),
+        Exit::Missed if run.was_served() && run.acquire_us(0.99).is_none() => {
+            "The run is too short for its bound on p99.".to_owned()
+        }
         Exit::Missed if run.was_served() => format!("{lock} missed the bound on p99."),
         Exit::Missed => format!("{lock} granted too little of this load."),
         Exit::Fine if safe(run).passed.is_some() => format!("{lock} passed, and was safe."),
@@ -158,7 +161,7 @@ pub fn overload(run: &Run) -> Option<String> {
         return None;
     }
     if !run.parameters.trace.is_empty() {
-        let advice = "A faster replay also asks more of the lock. Lower --speed, or raise --wait.";
+        let advice = "Acquisitions fail if they wait longer than --wait. A --speed above 1 multiplies the load on each name.";
         return (!run.was_served()).then(|| advice.to_owned());
     }
     let Parameters { keys, hold_us, wait_ms, skew, duration_ms, .. } = &run.parameters;

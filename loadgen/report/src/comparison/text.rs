@@ -189,7 +189,7 @@ pub fn notes(groups: &[Group<'_>]) -> Vec<String> {
                 add(format!("{} is {program}.", group.name));
             }
         }
-        outages(group).into_iter().for_each(&mut add);
+        names_in_demand(group).into_iter().chain(outages(group)).for_each(&mut add);
         if let Some(Doubt { reason, .. }) = doubt(group).filter(|_| !group.is_unsafe()) {
             add(format!("{} was not shown to be safe: {reason}.", group.name));
         }
@@ -208,6 +208,21 @@ pub fn notes(groups: &[Group<'_>]) -> Vec<String> {
         }
     }
     notes
+}
+
+/// The names of a trace that had the most refusals and contention, in a group's first run.
+fn names_in_demand(group: &Group<'_>) -> Option<String> {
+    let run =
+        group.runs.first().filter(|run| !run.trace_names.is_empty() && !run.contention.names.is_empty())?;
+    let names = run.contention.names.iter().take(3).map(|name| {
+        format!(
+            "{} ({} met a holder, {} not granted)",
+            run.name_of(name),
+            whole(name.met_a_holder),
+            whole(name.not_granted)
+        )
+    });
+    Some(format!("Names in demand with {}: {}.", group.name, names.collect::<Vec<_>>().join(", ")))
 }
 
 /// How long the servers of a group did not answer or vote, at most in one run.

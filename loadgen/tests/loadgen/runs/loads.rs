@@ -12,7 +12,7 @@ fn a_trace_is_replayed_row_by_row_and_its_names_stay_text() {
     let here = tempfile::tempdir().unwrap();
     fs::create_dir(here.path().join("day")).unwrap();
     let name = "</script><b>\u{1b}[2J";
-    let trace = format!("time_s,name,hold_s\n0,{name},10\n1,{name},0.1\n2,b,0.1\n15,c,0.1\n");
+    let trace = format!("time_s,name,hold_s\n0,{name},1\n1,{name},0.01\n2,b,0.01\n15,c,0.01\n");
     fs::write(here.path().join("day/locks.csv"), trace).unwrap();
     let scenario = r#"load = { trace = "locks.csv", speed = 10, nodes = 2, wait = "20s" }"#;
     fs::write(here.path().join("day/replay.toml"), scenario).unwrap();

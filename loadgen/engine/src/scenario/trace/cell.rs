@@ -75,7 +75,7 @@ impl Spelling {
                 [1e9, 1e6, 1e3, 1.0].into_iter().find(|unit_ns| (1e18..4e18).contains(&(number * unit_ns)))
             };
             return whole_ns(
-                number * unit_ns.or_else(unix).ok_or("has no unit; name its column time_s or time_ms")?,
+                number * unit_ns.or_else(unix).ok_or("has no unit; name its column time_s or time_ms, or format a spreadsheet's days as dates")?,
             );
         }
         if !cell.contains(':') {

@@ -31,8 +31,9 @@ use table::read_rows;
 
 const ROWS_MAX: u64 = 100_000_000;
 const NAMES_MAX: u32 = 5_000_000;
-/// These two are for the replay, after the speed.
-const HOLD_MAX: Duration = Duration::from_secs(300);
+/// The checker keeps all other grants until a lease ends.
+const HOLD_MAX: Duration = Duration::from_secs(15 * 60);
+/// That of the replay, at its speed.
 const LENGTH_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Into how many stages reports divide a replay, at most.
 const STAGES_MAX: u64 = 12;
@@ -83,7 +84,6 @@ impl Trace {
         read_rows(path, &mut |time_ns, name, hold| {
             let next = u32::try_from(keys.len())?;
             let key = keys.get(name).copied().unwrap_or_else(|| *keys.entry(name.to_owned()).or_insert(next));
-            let hold = hold.div_f64(speed);
             (rows, first_ns, last_ns) = (rows + 1, first_ns.min(time_ns), last_ns.max(time_ns));
             length = Duration::from_nanos(last_ns.abs_diff(first_ns)).div_f64(speed);
             longest_hold = longest_hold.max(hold);
@@ -99,7 +99,7 @@ impl Trace {
                 );
             }
             if hold > HOLD_MAX {
-                return Err("this hold would take over 5 minutes; shorten it, or raise --speed".into());
+                return Err("the hold is over 15 minutes; check its unit, or shorten it".into());
             }
             Ok(spool.push(Row { time_ns, key, hold_ns: duration_ns(hold) })?)
         })?;

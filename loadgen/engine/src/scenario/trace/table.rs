@@ -8,6 +8,7 @@ use csv::{ByteRecord, ReaderBuilder, Terminator};
 use encoding_rs::WINDOWS_1252;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use loadgen_record::Error;
+use loadgen_record::text::listed;
 
 use super::TakeRow;
 use super::cell::{Spelling, unit_ns};
@@ -16,8 +17,13 @@ use super::cell::{Spelling, unit_ns};
 const SAMPLE_BYTES: u64 = 256 << 10;
 /// That of a lease.
 const NAME_BYTES_MAX: usize = 1_024;
-const NO_HEADER: &str = "found no header with the columns time, name and hold; save it as CSV, with a first line \
-                         such as time,name,hold_ms";
+/// What the three columns may be called, in order of preference.
+const TITLES: [&[&str]; 3] = [
+    &["time", "timestamp", "starttime", "start", "datetime", "ts", "date"],
+    &["name", "lockname", "lock", "key"],
+    &["hold", "holdtime", "held", "duration"],
+];
+const DELIMITERS: [u8; 4] = *b",;\t|";
 
 /// Passes each row to `take`. Errors name the file and the line.
 pub(super) fn read_rows(path: &Path, take: TakeRow<'_>) -> Result<(), Error> {
@@ -27,7 +33,7 @@ pub(super) fn read_rows(path: &Path, take: TakeRow<'_>) -> Result<(), Error> {
     let mut text = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(opened);
     let mut sample = Vec::new();
     text.by_ref().take(SAMPLE_BYTES).read_to_end(&mut sample).map_err(|error| unreadable(&error))?;
-    let mut layout = Layout::of(&sample).ok_or_else(|| format!("{file}: {NO_HEADER}"))?;
+    let mut layout = Layout::of(&sample).ok_or_else(|| format!("{file}: {}", no_header(&sample)))?;
     for record in layout.dialect.records(Box::new(sample.chain(text))) {
         let (line, cells) = record.map_err(|error| unreadable(&error))?;
         if layout.is_row(line, &cells) {
@@ -35,6 +41,24 @@ pub(super) fn read_rows(path: &Path, take: TakeRow<'_>) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+/// Names the columns that are missing in the line that is most like a header.
+fn no_header(sample: &[u8]) -> String {
+    let missing = |line: &[u8]| {
+        let cells: Vec<String> = line.split(|byte| DELIMITERS.contains(byte)).map(cell_text).collect();
+        let missing = TITLES.iter().filter(|titles| Column::find(&cells, titles).is_none());
+        missing.map(|titles| titles[0].to_owned()).collect::<Vec<_>>()
+    };
+    let line = sample
+        .split(|byte| *byte == b'\n')
+        .take(20)
+        .min_by_key(|line| missing(line).len())
+        .unwrap_or_default();
+    let (missing, line) = (listed(&missing(line)), cell_text(&line[..line.len().min(80)]));
+    format!(
+        "found no column called {missing} in the line {line:?}; a trace is a CSV file with titles such as time,name,hold_ms"
+    )
 }
 
 #[derive(Clone, Copy)]
@@ -113,7 +137,7 @@ impl Layout {
         let last_end = sample.iter().rposition(|byte| *byte == line_end);
         let sample =
             last_end.filter(|_| sample.len() as u64 == SAMPLE_BYTES).map_or(sample, |end| &sample[..end]);
-        b",;\t|".iter().find_map(|&delimiter| {
+        DELIMITERS.iter().find_map(|&delimiter| {
             let dialect = Dialect { delimiter, line_end };
             let mut records = dialect.records(Box::new(sample)).map_while(Result::ok);
             let mut layout = records.find_map(|(line, cells)| Self::with_header(dialect, line, cells))?;
@@ -127,10 +151,8 @@ impl Layout {
     }
 
     fn with_header(dialect: Dialect, header_line: u64, header: Vec<String>) -> Option<Self> {
-        let time =
-            Column::find(&header, &["time", "timestamp", "starttime", "start", "datetime", "ts", "date"])?;
-        let name = Column::find(&header, &["lockname", "name", "lock", "key"])?.at;
-        let hold = Column::find(&header, &["hold", "holdtime", "held", "duration"])?;
+        let [time, name, hold] = TITLES.map(|titles| Column::find(&header, titles));
+        let (time, name, hold) = (time?, name?.at, hold?);
         let date = Column::find(&header, &["date"]).map(|date| date.at).filter(|at| *at != time.at);
         let spelling = Spelling::new(dialect.delimiter == b';');
         Some(Self { dialect, header, header_line, date, time, name, hold, spelling })

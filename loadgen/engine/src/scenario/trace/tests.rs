@@ -35,16 +35,17 @@ fn the_same_rows_may_be_saved_in_many_ways() {
 }
 
 #[test]
-fn rows_in_any_order_are_replayed_by_time_and_the_speed_divides_times_and_holds() {
+fn rows_in_any_order_are_replayed_by_time_and_the_speed_shortens_no_hold() {
     let rows: Vec<String> = (0..20).map(|row| format!("{},a,10\n", 100 + row * 7 % 20)).collect();
-    let expected: Vec<String> = (0..20).map(|second| format!("{} a 2.5", second * 250)).collect();
+    let expected: Vec<String> = (0..20).map(|second| format!("{} a 10.0", second * 250)).collect();
     assert_eq!(replayed(format!("time_s,name,hold_ms\n{}", rows.concat()), 4.0), Ok(expected));
 }
 
 #[test]
 fn an_error_names_its_line_and_nothing_is_guessed() {
     for (text, expected) in [
-        ("0,a,1ms\n", "no header"),
+        ("0,a,1ms\n", "no column called time, name and hold"),
+        ("Date,@account_id,@held_ms\n", "no column called name in the line \"Date,@acc"),
         ("time,name,hold\n", "no rows"),
         ("time,name,hold\r\n\r\n0s,\"a\r\nb\",1ms\r\n\n1s,a,soon", ":6: the hold \"soon\""),
         ("time,name,hold\n0s,a,5\n", ":2: the hold \"5\" has no unit"),
@@ -58,7 +59,7 @@ fn an_error_names_its_line_and_nothing_is_guessed() {
         ("time,name,hold_ms\n2026-12-30 14:05,a,1\n", "has no seconds"),
         ("time,name,hold_ms\n23:59:59,a,1\n00:00:01,a,1\n", "add the dates"),
         ("time_s,name,hold_ms\n0,a,1\n90000,a,1\n", ":3: with this time"),
-        ("time_s,name,hold_s\n0,a,301\n", ":2: this hold"),
+        ("time_s,name,hold_s\n0,a,901\n", ":2: the hold is over"),
     ] {
         let error = replayed(text, 1.0).unwrap_err();
         assert!(error.contains(expected), "{text}: {error}");
