@@ -29,8 +29,8 @@ pub use schema::shard::Shard;
 pub use schema::skew::Skew;
 pub use schema::stage::Stage;
 pub use schema::{
-    Bounds, Environment, FailureCause, Failures, FaultParameters, LatencyTable, Machine, Merged, Outage,
-    OutageKind, PERCENTILES, Parameters, Renewals, Run, SCHEMA, Server, ServerInfo, Usage,
+    Bounds, Environment, FailureCause, Failures, FaultParameters, Harness, LatencyTable, Machine, Merged,
+    Outage, OutageKind, PERCENTILES, Parameters, Renewals, Run, SCHEMA, Server, ServerInfo, Usage,
 };
 pub use search::{DEMO_PAGE, SECOND_ACT, search, search_shards};
 pub use verdict::not_shown::Doubt;

@@ -66,7 +66,7 @@ impl Alarm {
     }
 
     /// Starts a task of the current runtime instead, which the kernel wakes directly. That saves a switch of threads
-    /// for each ring. Use it only if the runtime has one thread: with more, none may be watching the kernel's events.
+    /// for each ring. A long task can delay a ring, since no other thread may be watching the kernel's events.
     ///
     /// # Errors
     ///

@@ -13,6 +13,7 @@ use std::thread::JoinHandle;
 
 use leasehold::memory::MemoryEndpoints;
 use leasehold_test_servers::Process;
+use loadgen_record::Harness;
 
 use crate::plan::Plan;
 use crate::worker;
@@ -129,6 +130,21 @@ impl Drop for Workers {
 /// A worker ends after its last arrival, which may be before its last pause. The coordinator reports one that has crashed.
 fn unless_ended(signalled: io::Result<()>) -> io::Result<()> {
     signalled.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+/// What the worker processes of this plan ask the system for.
+pub(super) fn harness(plan: &Plan) -> Harness {
+    let timerfd = cfg!(target_os = "linux");
+    let is_fast = plan.load.stretches().iter().any(|part| {
+        let share = plan.nodes().len() as f64 / f64::from(plan.load.nodes);
+        worker::pacer::spacing_ns(share * part.from_per_s.max(part.to_per_s)) > 0
+    });
+    Harness {
+        threads: threads(plan),
+        timerfd,
+        sched_batch: timerfd && is_fast,
+        attempts_max: plan.attempts_max(),
+    }
 }
 
 fn threads(plan: &Plan) -> usize {

@@ -20,13 +20,13 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use loadgen_record::{Phase, ReleaseOutcome};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, interval_at, sleep};
+use tokio::time::{Instant, interval_at};
 
 use super::poll::request_timeout;
 use super::{Driver, Failure, Held, Job, Lock, Needs, NotGranted, Setup, preflight};
 use crate::probe::Probe;
 use crate::servers::{Backend, ConnectError, connection};
-use crate::system::clock::{duration_ns, now_ns, time_until};
+use crate::system::clock::{duration_ns, now_ns, sleep_until, time_until};
 
 pub(super) const LEASE: Driver = Driver {
     id: "lease",
@@ -39,6 +39,7 @@ pub(super) const LEASE: Driver = Driver {
     takes_pairs: false,
     polls: false,
     needs_runtime: true,
+    attempts_max: None,
     prepare: |setup| preflight::redis(setup).boxed(),
     connect: |setup| async { Ok(Arc::new(LeaseLock::connect(setup).await?) as _) }.boxed(),
 };
@@ -100,7 +101,7 @@ impl Manager {
                 return Err(failure);
             }
             let delay = RETRY_STEP * (attempt * attempt) + JITTER_MAX.mul_f64(rand::random::<f64>());
-            sleep(delay.min(left)).await;
+            sleep_until(now_ns() + duration_ns(delay.min(left))).await;
             attempt = LONGEST_PAUSE_AFTER.min(attempt + 1);
         }
     }

@@ -85,6 +85,8 @@ pub struct Driver {
     pub polls: bool,
     /// Whether its work runs on the caller's runtime, and not on a thread of its own.
     pub needs_runtime: bool,
+    /// The number of attempts in flight, over all nodes, with which it grants most in an overload.
+    pub(crate) attempts_max: Option<u32>,
     /// Waits until the servers can grant leases. Called once before a run, unless there are no servers.
     pub prepare: fn(&Setup) -> Connecting<'_, ()>,
     /// Connects one node.
@@ -118,6 +120,8 @@ pub struct Setup {
     pub(crate) ttl: Duration,
     /// The mean pause between two attempts.
     pub(crate) poll: Duration,
+    /// The most attempts that this node has in flight.
+    pub(crate) attempts_max: Option<usize>,
     /// How long a program may be silent while it owes an answer.
     pub(crate) patience: Duration,
     pub(crate) probe: Probe,

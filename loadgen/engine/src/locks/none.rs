@@ -20,6 +20,7 @@ pub(crate) const NONE: Driver = Driver {
     takes_pairs: false,
     polls: false,
     needs_runtime: false,
+    attempts_max: None,
     prepare: |_| ready(Ok(())).boxed(),
     connect: |_| ready(Ok(Arc::new(NoLock) as _)).boxed(),
 };

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 use super::{Failure, NotGranted, Setup};
 use crate::probe::Probe;
-use crate::system::clock::{now_ns, time_until};
+use crate::system::clock::{duration_ns, now_ns, sleep_until, time_until};
 
 /// A request to a single server may take the rest of the wait, and at least this long.
 const REQUEST_MIN: Duration = Duration::from_secs(1);
@@ -16,11 +17,17 @@ pub(super) struct Poller {
     /// The mean pause between two attempts.
     mean: Duration,
     probe: Probe,
+    /// One for each attempt that may be in flight.
+    turns: Semaphore,
 }
 
 impl Poller {
     pub(super) fn new(setup: &Setup) -> Self {
-        Self { mean: setup.poll, probe: setup.probe.clone() }
+        Self {
+            mean: setup.poll,
+            probe: setup.probe.clone(),
+            turns: Semaphore::new(setup.attempts_max.unwrap_or(Semaphore::MAX_PERMITS)),
+        }
     }
 
     /// Makes attempts until one succeeds or the wait is over. Pauses last from zero to twice the mean.
@@ -31,8 +38,11 @@ impl Poller {
     ) -> Result<T, NotGranted> {
         let mut unknown = None;
         loop {
+            let turn = timeout(request_timeout(wait_end_ns), self.turns.acquire()).await;
+            let Ok(turn) = turn else { return Err(unknown.unwrap_or_else(|| Failure::Refused.into())) };
             let sent_ns = now_ns();
             let outcome = attempt().await;
+            drop(turn);
             self.probe.attempt(now_ns().saturating_sub(sent_ns));
             let refusal = match outcome {
                 Ok(grant) => return Ok(grant),
@@ -46,7 +56,8 @@ impl Poller {
             if refusal.failure == Failure::Unknown {
                 unknown = Some(refusal);
             }
-            sleep(self.mean.mul_f64(2.0 * rand::random::<f64>()).min(left)).await;
+            sleep_until(now_ns() + duration_ns(self.mean.mul_f64(2.0 * rand::random::<f64>()).min(left)))
+                .await;
         }
     }
 }

@@ -33,6 +33,7 @@ pub(super) const POSTGRES: Driver = Driver {
     takes_pairs: false,
     polls: true,
     needs_runtime: true,
+    attempts_max: None,
     prepare: |setup| async { preflight::enough(setup, vec![look(setup.first_endpoint()?).await]) }.boxed(),
     connect: |setup| async { Ok(Arc::new(Postgres::connect(setup).await?) as _) }.boxed(),
 };

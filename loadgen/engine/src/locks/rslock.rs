@@ -1,6 +1,6 @@
 //! The peer crate `rslock`: Redlock over all endpoints.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -9,13 +9,13 @@ use leasehold::settings::endpoint;
 use loadgen_record::ReleaseOutcome;
 use redis::{ConnectionAddr, IntoConnectionInfo as _, RedisConnectionInfo};
 use rslock::{LockError, LockGuard, LockManager};
-use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::poll::Poller;
 use super::{Cause, Driver, Failure, Held, Job, Lock, Needs, NotGranted, Setup, preflight};
 use crate::servers::{Backend, ConnectError, connection, is_looked_up, without_password};
 use crate::system::clock::{duration_ns, now_ns};
+use crate::system::locked;
 
 pub(super) const RSLOCK: Driver = Driver {
     id: "redlock",
@@ -28,6 +28,7 @@ pub(super) const RSLOCK: Driver = Driver {
     takes_pairs: false,
     polls: true,
     needs_runtime: true,
+    attempts_max: Some(1_280),
     prepare: |setup| prepare(setup).boxed(),
     connect: |setup| async { Ok(Arc::new(Redlock::connect(setup).await?) as _) }.boxed(),
 };
@@ -110,8 +111,9 @@ impl Redlock {
 
     /// What the servers answer to a write. rslock drops their errors.
     async fn errors(&self) -> Vec<Cause> {
-        let mut errors = self.errors.lock().await;
-        if errors.0 <= now_ns() {
+        if locked(&self.errors).0 <= now_ns() {
+            // Other failures take the last answers meanwhile.
+            locked(&self.errors).0 = now_ns() + LOOK_VALID_NS;
             let looks = (0..).zip(&self.servers).map(|(endpoint, server)| async move {
                 let reason = match timeout(LOOK_TIMEOUT, self.write(server)).await {
                     Ok(written) => written.err()?.to_string(),
@@ -120,9 +122,9 @@ impl Redlock {
                 Some(Cause { endpoint, reason })
             });
             let causes = join_all(looks).await.into_iter().flatten().collect();
-            *errors = (now_ns() + LOOK_VALID_NS, causes);
+            locked(&self.errors).1 = causes;
         }
-        errors.1.clone()
+        locked(&self.errors).1.clone()
     }
 
     async fn write(&self, server: &redis::Client) -> redis::RedisResult<()> {
@@ -213,6 +215,7 @@ mod tests {
             namespace: None,
             ttl: Duration::from_secs(10),
             poll: POLL,
+            attempts_max: None,
             patience: Duration::MAX,
             probe: Probe::new(false),
         };

@@ -28,6 +28,7 @@ pub const SETNX: Driver = Driver {
     takes_pairs: false,
     polls: true,
     needs_runtime: true,
+    attempts_max: Some(5_120),
     prepare: |setup| preflight::redis(setup).boxed(),
     connect: |setup| async { Ok(Arc::new(Setnx::connect(setup).await?) as _) }.boxed(),
 };

@@ -136,9 +136,16 @@ impl Plan {
             namespace: self.namespace.clone(),
             ttl: self.load.ttl,
             poll: self.poll,
+            attempts_max: self.attempts_max(),
             patience: self.patience(),
             probe,
         }
+    }
+
+    /// A node's share of the lock's limit. Attempts on a slow link cost nothing, so they come on top.
+    pub(crate) fn attempts_max(&self) -> Option<usize> {
+        let on_links = self.latency.mul_f64(2.0 * self.load.rate_per_s).as_secs();
+        (u64::from(self.lock.attempts_max?) + on_links).div_ceil(self.nodes().len() as u64).try_into().ok()
     }
 
     /// The URLs at which a node reaches the endpoints.

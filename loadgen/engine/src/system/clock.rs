@@ -45,7 +45,7 @@ fn alarm() -> &'static Alarm {
     ALARM.get_or_init(|| Alarm::start(|| _ = raise_priority()))
 }
 
-/// Lets the current runtime, which has one thread, end all sleeps of this process. Call this before the first one.
+/// Lets the current runtime end all sleeps of this process. Call this before the first one.
 pub(crate) fn sleep_on_this_runtime() {
     // Elsewhere, or after a failure, a thread does it.
     #[cfg(target_os = "linux")]

@@ -146,8 +146,11 @@ pub(crate) fn raise_priority() -> bool {
 /// thread. Its share of the processor time stays the same.
 #[cfg(target_os = "linux")]
 pub(crate) fn wait_for_turns(waits: bool) {
-    // A refusal costs only some speed.
-    set_policy(if waits { libc::SCHED_BATCH } else { libc::SCHED_OTHER }, 0);
+    thread_local!(static WAITS: std::cell::Cell<bool> = const { std::cell::Cell::new(false) });
+    if WAITS.replace(waits) != waits {
+        // A refusal costs only some speed.
+        set_policy(if waits { libc::SCHED_BATCH } else { libc::SCHED_OTHER }, 0);
+    }
 }
 
 #[cfg(target_os = "linux")]

@@ -8,7 +8,7 @@ pub(crate) mod gate;
 mod log;
 mod node;
 mod outbox;
-mod pacer;
+pub(crate) mod pacer;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -53,14 +53,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 pub fn main(threads: NonZero<usize>) -> io::Result<()> {
     end_with_coordinator()?;
     let link = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    // This thread and the one that wakes the pacer run before all others. The nodes themselves have the normal
+    // This thread, which reports, runs before all others. The nodes themselves have the normal
     // priority, as users' code does, or a client with threads of its own would be at a disadvantage.
     let real_time = raise_priority();
     let runtime = runtime::Builder::new_multi_thread().worker_threads(threads.get()).enable_all().build()?;
     let outcome = runtime.block_on(async {
-        if threads.get() == 1 {
-            sleep_on_this_runtime();
-        }
+        sleep_on_this_runtime();
         follow_orders(frames(link)?, None, real_time).await
     });
     if let Err(error) = outcome {

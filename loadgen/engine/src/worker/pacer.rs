@@ -20,15 +20,9 @@ const ADJUST_EVERY_NS: u64 = 100_000_000;
 /// By how much timers may be merged at this rate. A wake-up costs more than the work for an arrival, and at high rates,
 /// that time would be missing for the lock.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is clamped")]
-fn spacing_ns(rate_per_s: f64) -> u64 {
+pub(crate) fn spacing_ns(rate_per_s: f64) -> u64 {
     let (from_per_s, to_per_s) = MERGING_PER_S;
     (((rate_per_s - from_per_s) / (to_per_s - from_per_s)).clamp(0.0, 1.0) * SPACING_NS_MAX) as u64
-}
-
-/// Whether the nodes have one thread, and the lock runs on others.
-fn has_own_thread() -> bool {
-    let runtime = Handle::current();
-    runtime.runtime_flavor() == RuntimeFlavor::MultiThread && runtime.metrics().num_workers() == 1
 }
 
 /// Passes each arrival to `offer` at `start_ns` plus its due time. Late arrivals are released at once, and
@@ -42,18 +36,17 @@ pub(crate) async fn release(
     mut offer: impl FnMut(Arrival),
 ) {
     let (mut spin_ns, mut adjust_at_ns) = (SPIN_NS, 0);
+    let is_process = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
     for arrival in arrivals {
         if arrival.due_ns >= adjust_at_ns {
             let spacing_ns = spacing_ns(rate_at(arrival.due_ns));
             merge_sleeps(spacing_ns);
-            // Thousands of interruptions a second slow the lock's thread down, and gain an arrival nothing: it needs
-            // that thread next.
-            if has_own_thread() {
-                wait_for_turns(spacing_ns > 0);
-            }
             spin_ns = SPIN_NS.saturating_sub(spacing_ns);
             adjust_at_ns = arrival.due_ns + ADJUST_EVERY_NS;
         }
+        // Thousands of interruptions a second slow the lock and the servers down, and an arrival needs those next. This
+        // task moves between the threads, so each of them follows.
+        wait_for_turns(is_process && spin_ns < SPIN_NS);
         let due_ns = start_ns.saturating_add(arrival.due_ns);
         sleep_until(due_ns.saturating_sub(spin_ns)).await;
         while now_ns() < due_ns {
@@ -86,13 +79,13 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn only_a_thread_that_runs_no_lock_waits_for_its_turn_and_only_at_high_rates() {
+    fn the_threads_of_any_lock_wait_for_their_turn_only_at_high_rates() {
         let waits = || {
             let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
             // The policy is the 41st field.
             crate::system::process::sum_of_fields(&stat, 41..=41).unwrap() == libc::SCHED_BATCH as u64
         };
-        for (threads, expected) in [(1, [false, true, false]), (2, [false; 3])] {
+        for threads in [1, 2] {
             let runtime =
                 tokio::runtime::Builder::new_multi_thread().worker_threads(threads).build().unwrap();
             let pacing = runtime.spawn(async move {
@@ -101,7 +94,7 @@ mod tests {
                 release(arrivals(3, ADJUST_EVERY_NS), 0, rate_at, |_| seen.push(waits())).await;
                 seen
             });
-            assert_eq!(runtime.block_on(pacing).unwrap(), expected);
+            assert_eq!(runtime.block_on(pacing).unwrap(), [false, true, false]);
         }
     }
 

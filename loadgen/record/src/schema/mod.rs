@@ -79,6 +79,9 @@ pub struct Run {
     /// The other parameters of the workload.
     pub parameters: Parameters,
     pub environment: Environment,
+    /// Missing in older runs, and if the endpoints were in memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub harness: Option<Harness>,
     /// The servers that the lock used. Missing in older runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub servers: Option<Vec<Server>>,
@@ -364,6 +367,17 @@ pub struct Environment {
     pub real_time: Option<bool>,
     /// `None` if the endpoints were in memory.
     pub server: Option<ServerInfo>,
+}
+
+/// The terms on which the nodes ran their lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Harness {
+    /// Those of each worker, without the lock's own.
+    pub threads: usize,
+    pub timerfd: bool,
+    pub sched_batch: bool,
+    /// The most attempts that a node had in flight, if loadgen limited them.
+    pub attempts_max: Option<usize>,
 }
 
 /// The servers of a run.

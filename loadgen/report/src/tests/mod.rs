@@ -137,6 +137,7 @@ fn run() -> Run {
                 settings: BTreeMap::from([("appendonly".to_owned(), "no".to_owned())]),
             }),
         },
+        harness: None,
         servers: Some(vec![Server::default(); 3]),
         namespace: None,
         prefix: String::new(),

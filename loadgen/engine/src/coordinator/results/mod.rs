@@ -83,6 +83,7 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
         seed: plan.seed,
         parameters: parameters(plan, in_memory),
         environment,
+        harness: (!in_memory).then(|| super::processes::harness(plan)),
         servers: Some(servers),
         namespace: plan.namespace.clone(),
         prefix: plan.prefix.clone(),

@@ -35,6 +35,7 @@ pub(super) const ETCD: Driver = Driver {
     takes_pairs: false,
     polls: false,
     needs_runtime: true,
+    attempts_max: None,
     prepare: |setup| async { preflight::enough(setup, look(&setup.endpoints).await) }.boxed(),
     connect: |setup| async { Ok(Arc::new(Etcd::connect(setup).await?) as _) }.boxed(),
 };

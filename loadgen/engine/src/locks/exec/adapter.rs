@@ -54,6 +54,7 @@ fn setup(lock: Driver, node: u32, endpoints: Vec<String>, ttl_ms: u64) -> Setup 
         namespace: variable("LEASEHOLD_NAMESPACE"),
         ttl: Duration::from_millis(ttl_ms),
         poll: POLL,
+        attempts_max: None,
         patience: Duration::MAX,
         probe: Probe::new(false),
     }

@@ -96,6 +96,7 @@ impl<'a> ExecOption<'a> {
             takes_pairs: false,
             polls: false,
             needs_runtime: true,
+            attempts_max: None,
             prepare: |setup| prepare(setup).boxed(),
             connect: |setup| {
                 async { Ok(Arc::new(Program::start(command(setup.lock)?, setup).await?) as _) }.boxed()

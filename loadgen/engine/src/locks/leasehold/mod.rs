@@ -34,6 +34,7 @@ pub const LEASEHOLD: Driver = Driver {
     takes_pairs: true,
     polls: false,
     needs_runtime: false,
+    attempts_max: None,
     prepare: |setup| votes::prepare(setup).boxed(),
     connect: |setup| async { Ok(Arc::new(Quorum::connect(setup).await?) as _) }.boxed(),
 };
