@@ -7,7 +7,7 @@ use loadgen_record::text::{
     wrapped,
 };
 use loadgen_record::{
-    Count, Environment, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, Stage,
+    Count, Environment, Exit, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, Stage,
     conclusion, overload, title, verdicts,
 };
 
@@ -42,11 +42,18 @@ fn warnings(run: &Run) -> Vec<String> {
     let legend =
         is_marked.then(|| format!("A time with {DOUBT} {MAY_BE_OFF} for that. Counts hold on any machine."));
     let interrupted = (!run.complete).then(|| INTERRUPTED.to_owned());
+    let status = match (Exit::of(run), run.bounds.max_p99_us) {
+        (Exit::Undecided, None) if run.has_whole_load() && run.was_served() => {
+            " That is status 4. With --max-p99, a run within that bound passes."
+        }
+        (Exit::Undecided, _) => " That is status 4.",
+        _ => "",
+    };
     reasons
         .map(|reason| format!("Warning: {reason}"))
         .chain(legend)
         .chain(interrupted)
-        .chain([conclusion(run)])
+        .chain([conclusion(run) + status])
         .collect()
 }
 

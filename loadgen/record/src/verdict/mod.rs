@@ -65,14 +65,14 @@ pub fn verdicts(run: &Run) -> [Verdict; 3] {
 /// The verdict on the whole run, in a sentence.
 pub fn conclusion(run: &Run) -> String {
     let lock = title(&run.lock);
-    let undecided = |why: &str| format!("The run is {UNDECIDED} (status 4): {why}.");
+    let undecided = |why: &str| format!("The run is {UNDECIDED}: {why}.");
     match Exit::of(run) {
         Exit::Unsafe => format!("{lock} was not safe."),
         Exit::NotShown | Exit::Usage => format!("The run could not show whether {lock} is safe."),
         Exit::Undecided if !run.has_whole_load() => undecided("it did not measure its whole load"),
-        Exit::Undecided if run.was_served() && run.bounds.max_p99_us.is_none() => undecided(
-            "the machine was too busy to judge speed. With --max-p99, a run within that bound passes",
-        ),
+        Exit::Undecided if run.was_served() && run.bounds.max_p99_us.is_none() => {
+            undecided(&format!("{lock} served the load, but the machine was too busy to judge speed"))
+        }
         Exit::Undecided => undecided(&format!("{lock} missed a bound, but the machine may be the cause")),
         Exit::Missed if run.was_served() && run.acquire_us(0.99).is_none() => {
             "The run is too short for its bound on p99.".to_owned()

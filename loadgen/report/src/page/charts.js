@@ -17,15 +17,15 @@ const kinds = {
 
 // Each kind of fault or violation has a lane above the plot, so that many short ones leave the lines readable.
 const laneHeight = 24;
-function drawLanes(plot) {
+function drawLanes(plot, lanes) {
   const { ctx, bbox } = plot, scale = devicePixelRatio;
   ctx.save();
   ctx.font = 11 * scale + "px system-ui, sans-serif";
   ctx.textBaseline = "top";
   ctx.textAlign = "left";
-  charts.lanes.forEach(({ name, spans, bad }, at) => {
+  lanes.forEach(({ name, spans, bad }, at) => {
     // The name stands above the marks, so that neither hides the other.
-    const top = bbox.top - (charts.lanes.length - at) * laneHeight * scale;
+    const top = bbox.top - (lanes.length - at) * laneHeight * scale;
     ctx.fillStyle = colour("ink");
     ctx.fillText(name, bbox.left, top);
     ctx.fillStyle = colour(bad ? "bad" : "fault");
@@ -45,7 +45,7 @@ function draw(box) {
   const data = charts[box.dataset.chart], kind = kinds[box.dataset.kind ?? box.dataset.chart];
   if (!data || !data.series.length || data.x.length < 2) return box.remove();
   const axis = { stroke: colour("muted"), grid: { stroke: colour("grid"), width: 1 }, ticks: { show: false } };
-  const wide = box.clientWidth > 600, lanes = kind.lanes ? charts.lanes.length : 0;
+  const wide = box.clientWidth > 600, marks = kind.lanes ? data.lanes ?? charts.lanes : [], lanes = marks.length;
   box.replaceChildren();
   new uPlot({
     width: box.clientWidth,
@@ -69,7 +69,7 @@ function draw(box) {
     ],
     legend: { markers: { dash: (plot, at) => plot.series[at].dash ? (data.series[at - 1].dash[0] > 2 ? "dashed" : "dotted") : "solid" } },
     padding: [lanes ? lanes * laneHeight + 6 : null, null, null, null],
-    hooks: { drawClear: lanes ? [drawLanes] : [] },
+    hooks: { drawClear: [(plot) => drawLanes(plot, marks)] },
   }, [data.x, ...data.series.map((series) => data.x.map((_, at) => series.values[at] ?? null))], box);
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::slice;
 
 use hdrhistogram::Histogram;
 use loadgen_record::hdr::Distribution;
@@ -139,7 +140,9 @@ pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) 
         let granted =
             series("granted", Style::Solid(GREEN), columns.rates(|column| column.acquire.len() as f64));
         let refused = series("refused", Style::Refused(NOT_GREEN[0]), columns.rates(|column| column.refused));
-        rates.push(chart(axis.seconds(), [granted, refused]));
+        let mut own = chart(axis.seconds(), [granted, refused]);
+        own["lanes"] = comparison_lanes(slice::from_ref(group), slice::from_ref(records)).into();
+        rates.push(own);
         renewals.extend(
             columns
                 .renewal_lines(&format!(", {}", group.name), [Style::Solid(colour), Style::Refused(colour)]),

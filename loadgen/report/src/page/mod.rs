@@ -13,7 +13,7 @@ mod top;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use loadgen_record::text::MAY_BE_OFF;
+use loadgen_record::text::{MAY_BE_OFF, listed};
 use loadgen_record::{Error, Exit, REPORT_FILE, Record, Run, conclusion, is_peer, title, verdicts};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value;
@@ -93,6 +93,18 @@ pub(super) fn run_page(record: &Record) -> String {
         p.note { "Begun " (run.started) "." }
     };
     page(&title, &body, &run_charts(record))
+}
+
+/// Names the sides that were not safe. That matters more than any speed.
+fn unsafe_sides(groups: &[Group<'_>]) -> Option<String> {
+    let names = |is_unsafe: bool| -> Vec<String> {
+        groups.iter().filter(|group| group.is_unsafe() == is_unsafe).map(|group| group.name.clone()).collect()
+    };
+    let (failed, others) = (names(true), names(false));
+    let verb = if failed.len() == 1 { "was" } else { "were" };
+    let others =
+        if others.is_empty() { String::new() } else { format!("; {} had no violation", listed(&others)) };
+    (!failed.is_empty()).then(|| format!("{} {verb} not safe{others}", listed(&failed)))
 }
 
 fn load_name(run: &Run) -> String {
@@ -214,7 +226,9 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
         header {
             p.over { "loadgen compare: " (title) }
             (banners(groups))
-            @for answer in answers(groups) { h1.answer { (answer) "." } }
+            @for (at, answer) in unsafe_sides(groups).into_iter().chain(answers(groups)).enumerate() {
+                @if at == 0 { h1.answer { (answer) "." } } @else { p { (answer) "." } }
+            }
             @for group in groups {
                 h3 { (group.name) @if group.runs.len() > 1 { small { ", " (group.runs.len()) " runs" } } }
                 (key_figures(group))

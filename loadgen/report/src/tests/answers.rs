@@ -65,7 +65,7 @@ fn the_line_the_table_and_the_rule_make_one_decision() {
 fn a_side_that_was_not_served_gets_its_share_and_no_ratio() {
     let (mut before, mut after) = (runs(&[1_000.0]), runs(&[2_000.0]));
     before[0].granted = 45_000;
-    after[0].parameters.faults.clear();
+    before.iter_mut().chain(&mut after).for_each(|run| run.parameters.faults.clear());
     let end = "failed, against 25.00 % for before; to compare p99, repeat both with a lower --rate";
     assert!(answer(&before, &after).ends_with(end));
     let rows = figures(&sides(&before, &after)).rows;

@@ -149,7 +149,7 @@ fn what_makes_a_run_unusable_comes_before_the_verdicts() {
     run.valid = false;
     run.invalid_because = vec!["the machine was busy".to_owned()];
     let legend = "A time with * may be off for that. Counts hold on any machine.";
-    let status = "The run is undecided (status 4): it did not measure its whole load.";
+    let status = "The run is undecided: it did not measure its whole load. That is status 4.";
     assert!(
         summary(&run).contains(&format!("\nWarning: the machine was busy\n{legend}\n{status}\n\nserved yes"))
     );
