@@ -136,13 +136,17 @@ fn a_run_removes_its_own_containers_and_those_of_a_killed_run_and_no_others() {
 
 #[test]
 #[ignore = "trial: make trials"]
-fn containers_stand_in_where_no_server_is_installed() {
+fn containers_stand_in_where_no_server_is_installed_with_the_image_of_the_env_file() {
     let Some(engine) = Engine::or_skip() else { return };
     let programs = tempfile::tempdir().unwrap();
     for path in ["docker", "docker-compose"].into_iter().filter_map(|name| in_path(Path::new(name))) {
         symlink(&path, programs.path().join(path.file_name().unwrap())).unwrap();
     }
     let mut command = engine.command(&format!("{SHORT} --duration 1s"));
+    let settings =
+        format!("MIRROR={}\nLEASEHOLD_IMAGE=${{MIRROR}}\nLEASEHOLD_USERS=/missing.acl\n", engine.image);
+    fs::write(programs.path().join(".env"), settings).unwrap();
+    command.env_remove("LEASEHOLD_IMAGE").current_dir(&programs);
     let run = Run::with(command.env("PATH", programs.path()).env_remove("LEASEHOLD_SERVER"));
     run.assert_complete();
     assert_eq!(run.stderr.matches("so loadgen uses three containers").count(), 1, "{}", run.stderr);

@@ -131,7 +131,7 @@ impl<'p> ProgressDisplay<'p> {
         let mut latency =
             format!("{}{} waiting", p99.unwrap_or_default(), whole(recorder.sum(|worker| worker.waiting)));
         for (reason, count) in recorder.failed() {
-            write!(latency, ", {} {reason}", whole(count)).unwrap_or_default();
+            write!(latency, ", {} refused ({reason})", whole(count)).unwrap_or_default();
         }
         let faults = recorder.faults_active().into_iter();
         let faults = faults.map(|(name, targets)| format!("{name}: {}", targets.join(", ")));

@@ -62,10 +62,9 @@ impl Backend {
     fn start(self, topology: Topology) -> Result<Arc<dyn Cluster>, Error> {
         Ok(match self {
             Self::Redis if topology == Topology::Single => Arc::new(redis::RedisCluster::start()?),
-            Self::Redis if topology == Topology::Compose => Arc::new(
-                compose::Containers::start()
-                    .map_err(|error| format!("--servers compose cannot use Docker: {error}"))?,
-            ),
+            Self::Redis if topology == Topology::Compose => {
+                Arc::new(compose::Containers::start().map_err(|error| format!("--servers compose: {error}"))?)
+            }
             Self::Redis => Arc::new(replicated::Replicated::start(topology)?),
             Self::Postgres => Arc::new(postgres::PostgresCluster::start()?),
             Self::Etcd => Arc::new(etcd::EtcdServers::start()?),

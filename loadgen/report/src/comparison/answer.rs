@@ -17,7 +17,11 @@ pub fn answers(groups: &[Group<'_>]) -> Vec<String> {
 
 fn answer(before: &Group<'_>, after: &Group<'_>) -> String {
     // Speed is worth nothing then.
-    let safety = after.is_unsafe().then(|| "NOT safe".to_owned());
+    let safety = match (before.is_unsafe(), after.is_unsafe()) {
+        (_, true) => Some("NOT safe".to_owned()),
+        (true, false) => Some(format!("no violation, where {} was NOT safe", before.name)),
+        (false, false) => None,
+    };
     let speed = refusals(before, after).unwrap_or_else(|| speed(before, after));
     let parts = [safety, Some(speed), changed(before, after)];
     let is_compared = ratio(&Metric::P99, before, after).is_some() && !after.has_failed();

@@ -203,7 +203,12 @@ pub fn notes(groups: &[Group<'_>]) -> Vec<String> {
         for (a, b) in first.runs.first().into_iter().flat_map(|a| group.runs.iter().map(move |b| (a, b))) {
             let differences: Vec<String> = other_conditions(a, b).into_iter().map(|(_, text)| text).collect();
             if !differences.is_empty() {
-                add(format!("Other conditions for {}: {}.", group.name, differences.join(", ")));
+                add(format!(
+                    "Other conditions, {} against {}: {}.",
+                    first.name,
+                    group.name,
+                    differences.join(", ")
+                ));
             }
         }
     }

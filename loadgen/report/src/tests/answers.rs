@@ -37,6 +37,7 @@ fn the_first_line_has_the_factor_the_ranges_and_what_differs() {
     assert_eq!(answer(&before, &after), format!("{expected}; {doubt}").replace("shown", "likely"));
     after[1].safety = safety(None);
     assert!(answer(&before, &after).starts_with("after: NOT safe; p99 is"));
+    assert!(answer(&after, &before).starts_with("after: no violation, where before was NOT safe; p99 is"));
 }
 
 #[test]

@@ -57,12 +57,7 @@ impl Docker {
 
     /// Starts the services of a compose file as a new project.
     pub(super) fn compose_up(&self, project: &str, file: &str, image: &str) -> io::Result<()> {
-        let has_plugin = output(self.command("docker", &["compose", "version"]), "").is_ok();
-        let mut up = if has_plugin {
-            self.command("docker", &["compose"])
-        } else {
-            self.command("docker-compose", &[])
-        };
+        let mut up = self.compose();
         // Neither the user's `.env` nor their variables may turn on passwords or further services.
         let empty = tempfile::tempdir()?;
         for (name, _) in std::env::vars_os() {
@@ -71,7 +66,25 @@ impl Docker {
             }
         }
         up.args(["-p", project, "-f", "-", "up", "-d"]).current_dir(&empty).env("LEASEHOLD_IMAGE", image);
-        output(up, file).map(drop)
+        output(up, file).map(drop).map_err(|error| {
+            io::Error::other(format!(
+                "containers of {image} did not start; LEASEHOLD_IMAGE names their image. {error}"
+            ))
+        })
+    }
+
+    /// The image that a compose file would get for this text, with the variables of `.env` in the working directory.
+    pub(super) fn resolve_image(&self, text: &str) -> io::Result<String> {
+        let mut config = self.compose();
+        config.args(["--env-file", ".env", "-p", "loadgen", "-f", "-", "config"]);
+        let file = output(config, &format!("services:\n  server:\n    image: {text}\n"))?;
+        let image = file.lines().find_map(|line| line.trim().strip_prefix("image: "));
+        image.map(str::to_owned).ok_or_else(|| io::Error::other("LEASEHOLD_IMAGE in .env names no image"))
+    }
+
+    fn compose(&self) -> Command {
+        let has_plugin = output(self.command("docker", &["compose", "version"]), "").is_ok();
+        if has_plugin { self.command("docker", &["compose"]) } else { self.command("docker-compose", &[]) }
     }
 
     /// Runs a shell command in a container.
@@ -152,5 +165,7 @@ fn output(mut command: Command, input: &str) -> io::Result<String> {
         process.wait_within(TIMEOUT)?.ok_or_else(|| failed(format!("did not end within {TIMEOUT:?}")))?;
     printed.rewind()?;
     let text = io::read_to_string(printed.take(REPLY_BYTES_MAX))?.trim().to_owned();
-    if status.success() { Ok(text) } else { Err(failed(format!("failed: {text}"))) }
+    // Lines of progress come first.
+    let end = text.rmatch_indices('\n').nth(2).map_or(&*text, |(at, _)| &text[at..]);
+    if status.success() { Ok(text) } else { Err(failed(format!("failed: {end}"))) }
 }

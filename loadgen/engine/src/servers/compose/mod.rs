@@ -12,7 +12,6 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use leasehold::settings::unquoted;
 use leasehold_test_servers::{Data, ReservedPort};
 
 use super::{Cluster, ENDPOINTS, variable};
@@ -47,9 +46,15 @@ struct Container {
 
 impl Containers {
     pub(super) fn start() -> io::Result<Self> {
-        let saved = || image_in(&read_text(Path::new(".env")).ok()?);
-        let image = variable("LEASEHOLD_IMAGE").or_else(saved).unwrap_or_else(|| DEFAULT_IMAGE.to_owned());
         let docker = Docker::find()?;
+        let image = match variable("LEASEHOLD_IMAGE") {
+            Some(image) => image,
+            // The file may belong to something else, and Compose may be unable to read it.
+            None if read_text(Path::new(".env")).is_ok_and(|file| file.contains("LEASEHOLD_IMAGE")) => {
+                docker.resolve_image(&format!("${{LEASEHOLD_IMAGE:-{DEFAULT_IMAGE}}}"))?
+            }
+            None => DEFAULT_IMAGE.to_owned(),
+        };
         docker.provide(&image)?;
         let ports = [ReservedPort::free()?, ReservedPort::free()?, ReservedPort::free()?];
         let project = Project::up(docker, &image, ports.each_ref().map(ReservedPort::number))?;
@@ -203,25 +208,13 @@ impl Cluster for Containers {
     }
 }
 
-/// The image that a `.env` file names.
-fn image_in(settings: &str) -> Option<String> {
-    let mut lines = settings.lines().rev().filter_map(|line| line.split_once('='));
-    let (_, value) =
-        lines.find(|(name, _)| name.trim().trim_start_matches("export ") == "LEASEHOLD_IMAGE")?;
-    Some(unquoted(value.split_whitespace().next()?).to_owned()).filter(|image| !image.is_empty())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_image_is_the_one_that_compose_would_take() {
+    fn the_default_image_is_that_of_the_file() {
         let file = include_str!("../../../../../docker-compose.yml");
         assert!(file.contains(&format!("${{LEASEHOLD_IMAGE:-{DEFAULT_IMAGE}}}")));
-        let settings =
-            "LEASEHOLD_IMAGE=a\r\nexport LEASEHOLD_IMAGE = 'b:9' # ours\r\n# LEASEHOLD_IMAGE=c\r\n";
-        assert_eq!(image_in(settings).as_deref(), Some("b:9"));
-        assert_eq!(image_in("LEASEHOLD_USERS=x\nLEASEHOLD_IMAGE=\n"), None);
     }
 }
