@@ -40,8 +40,7 @@ impl UsageMeter {
 
     /// Looks at the machine before a run, and warns if other programs keep it busy.
     pub(crate) async fn look(servers: &Servers, links: &Links, cores: u32) {
-        // A health check of a container takes much of so short a time, and counts for Docker only once it has ended.
-        if servers.are_given() || servers.image().is_some() {
+        if servers.are_given() {
             return;
         }
         let meter = Self::start(servers, links).await;

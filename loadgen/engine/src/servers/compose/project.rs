@@ -105,6 +105,8 @@ fn file(ports: [u16; 3], owner: &str) -> String {
         .filter(|line| !line.starts_with("name:") && !line.trim_start().starts_with('#'))
         .fold(String::new(), |file, line| file + line + "\n")
         .replace(", \"./deploy:/etc/leasehold:ro\"", "")
+        // Nobody reads the health checks, and they can take a tenth of two cores.
+        .replace("interval: 1s", "interval: 24h")
         // Only a fault's end starts a server again, and a reboot revives no leftovers.
         .replace("restart: unless-stopped", &labels);
     file += &format!("networks:\n  default: {{ {labels} }}\nvolumes:\n");
