@@ -1,4 +1,4 @@
-//! The locks that a run can drive. Each is one [`Driver`] in a file of its own, and is listed in [`BUILTIN`].
+//! The locks that a run can drive. Each is one [`Driver`] in a file of its own, and is listed in `BUILTIN`.
 //!
 //! - `holder`: what a node does with a lock. `refusal`: why it got none.
 //! - `exec`: any other lock, through a program.
@@ -81,7 +81,7 @@ pub struct Driver {
     pub runs_in_memory: bool,
     /// Whether it can acquire two names at once.
     pub takes_pairs: bool,
-    /// Whether it asks again after a pause of [`Setup::poll`] while a name is held.
+    /// Whether it asks again after a pause of `Setup::poll` while a name is held.
     pub polls: bool,
     /// Whether its work runs on the caller's runtime, and not on a thread of its own.
     pub needs_runtime: bool,

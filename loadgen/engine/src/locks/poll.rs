@@ -67,3 +67,22 @@ impl Poller {
 pub(super) fn request_timeout(wait_end_ns: u64) -> Duration {
     time_until(wait_end_ns).max(REQUEST_MIN)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_attempt_beyond_the_limit_waits_for_a_turn_but_not_forever() {
+        let poller = Poller { mean: Duration::ZERO, probe: Probe::new(false), turns: Semaphore::new(1) };
+        let mut hung = Box::pin(poller.until(0, pending::<Result<(), _>>));
+        assert!(futures::poll!(&mut hung).is_pending());
+        assert!(
+            poller.until(0, || ready(Ok(()))).await.is_err_and(|refusal| refusal.failure == Failure::Refused)
+        );
+        drop(hung);
+        assert!(poller.until(0, || ready(Ok(()))).await.is_ok());
+    }
+}

@@ -54,7 +54,7 @@ impl Verdict {
 /// The three answers. An undecided run has missed nothing for certain.
 pub fn verdicts(run: &Run) -> [Verdict; 3] {
     let excused = |verdict: Verdict| match verdict.passed {
-        Some(false) if run.is_undecided() => {
+        Some(false) if Exit::of(run) == Exit::Undecided => {
             Verdict { passed: None, reason: format!("{UNDECIDED}: {}", verdict.reason), ..verdict }
         }
         _ => verdict,

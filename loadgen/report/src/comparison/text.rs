@@ -183,6 +183,13 @@ pub fn notes(groups: &[Group<'_>]) -> Vec<String> {
         if let Some(because) = disturbances(group.runs.iter().copied()) {
             add(format!("Some times of {} {MAY_BE_OFF}: {because}.", group.name));
         }
+        if group.has_failed() {
+            let failed = percent(group.value(&Metric::GRANTED).map(|granted| 1.0 - granted));
+            add(format!(
+                "{} was not served: {failed} failed. Unless faults explain that, lower --rate.",
+                group.name
+            ));
+        }
         for run in &group.runs {
             left_out(run).into_iter().chain(not_kept(run)).chain(debug_build(run)).for_each(&mut add);
             if let Some(program) = &run.program {
