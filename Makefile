@@ -68,7 +68,7 @@ fuzz: ## Search for inputs that break what reads them, FUZZ_TIME (60) seconds a 
 bench: ## Measure, side by side with the peers, and write a table of each into results/ (a quarter of an hour)
 	@$(WITH) redis postgresql etcd -- scripts/bench
 
-results: ## Record the figures of results/README.md again (half an hour on a quiet machine)
+results: ## Record the figures of results/README.md again (about two hours on a quiet machine)
 	@cargo build --release --locked -p loadgen
 	@$(WITH) redis -- scripts/results "$(TARGET)/release/loadgen"
 
