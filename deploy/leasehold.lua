@@ -28,7 +28,7 @@
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 11
+local LIBRARY_VERSION = 12
 
 -- Defines everything below, once, on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
 local function make_library()
@@ -174,6 +174,7 @@ local function new_space(name)
     quarantine_until_us = 0, quarantine_reason = '',
     is_unknown = false,       -- whether the quarantine is only a precaution, without a record of earlier votes: lh_new ends it
     is_precaution = false,    -- whether that is also its reason, which `members new --force` asks
+    is_declared = false,      -- whether an operator has declared it new, and it has not started in a set since
     plain_from_us = 0,        -- from this time on, there is no quarantine, no grace lock, and no queue except those in `queued`
     grace_until_us = 0,       -- no grace lock exists after this time
     queue_until_us = 0,       -- no wait queue exists after this time
@@ -227,6 +228,7 @@ end
 local function write_record()
   callers = {}
   space.failovers = is_for_failovers(space.members)
+  space.is_declared = space.is_declared and space.started == '0'
   -- After a failover, a connection may stay open and lead to another process.
   space.voter = space.started == '1' and space.set .. ':' .. space.id .. (space.view > 0 and ':' .. space.view or '')
     .. (space.failovers and ':' .. space.process or '')
@@ -487,7 +489,7 @@ local function settle(name)
     -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
     if not is_successor then start_quarantine(space, ttl_ms, reason, is_precaution) end
     update_plain(space)
-    space.is_unknown = space.set == '-'
+    space.is_unknown, space.is_declared = space.set == '-', false
     space.witness = random_id()
     write_record()
     spaces[name] = space
@@ -1166,7 +1168,8 @@ end
 
 -- lh_join SPACE, then one of:
 --   look                                       only reply
---   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it
+--   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it. A first set starts a
+--                                              quarantine, unless the server was declared new
 --   return NOW SET ID TTL MEMBERS FROM [MS]    become this member again after a loss of data; starts a quarantine. MS is the longest
 --                                              quarantine of the members that have this record, if they are a majority
 --   start SET MS                               start voting after a quarantine, because every member has accepted. In a first set, MS is the
@@ -1202,6 +1205,18 @@ local function doubt_record()
   end
 end
 
+-- Waits for votes of which nobody has a record. A declaration ends this wait, unless a quarantine with another cause is running.
+local function take_precaution(lasts_ms, reason)
+  local is_alone = space.is_unknown or quarantine_left_ms() == 0
+  hold_votes(space, lasts_ms, is_alone and reason or space.quarantine_reason, is_alone)
+  space.is_unknown = is_alone
+end
+
+-- A standby may have taken the address of a server with valid leases just now, long after a health check began its quarantine.
+local function doubt_address()
+  if not space.is_declared then take_precaution(QUARANTINE_MS_MAX, 'it has no record of earlier votes') end
+end
+
 local function read_set(started, set, id, ttl, members, from)
   local ttl_ms = tonumber(ttl)
   local is_valid = is_id(set) and is_id(id) and ttl_ms and ttl_ms >= 1 and ttl_ms <= TTL_MS_MAX
@@ -1216,7 +1231,10 @@ end
 
 local function leave_set(reason)
   doubt_record()
-  if reason then start_quarantine(space, space.ttl_ms, reason) end
+  if reason then
+    start_quarantine(space, space.ttl_ms, reason)
+    space.is_declared = false
+  end
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = random_id(), '-', '0', 0, '-', '-'
   space.peers, space.roster = {}, nil
   write_record()
@@ -1229,6 +1247,7 @@ local requests = {
     local may_leave = space.set == '-' or find(from or '', space.set, 1, true)
     if space.id ~= id or space.set == set or not may_leave then return end
     read_set('0', set, id, ttl, members, from)
+    if from == '-' then doubt_address() end
     write_record()
   end,
 
@@ -1241,7 +1260,9 @@ local requests = {
     if not is_for_failovers(members) then
       -- Its forgotten votes end within the set's TTL, or with the others' quarantines if they were for an earlier set.
       start_quarantine(space, space.ttl_ms, 'it lost its data')
-      hold_votes(space, min(wait_ms or 0, QUARANTINE_MS_MAX), 'it lost its data')
+      -- Without their time, the long wait begins here, for the reason of doubt_address.
+      wait_ms = wait_ms or space.is_declared and 0 or QUARANTINE_MS_MAX
+      hold_votes(space, min(wait_ms, QUARANTINE_MS_MAX), 'it lost its data')
     end
     space.is_unknown = false
     update_plain(space)
@@ -1253,8 +1274,7 @@ local requests = {
     local lasts_ms = tonumber(quarantine)
     if lasts_ms > 0 and space.from == '-' then
       -- If one member of a first set forgot votes, the others must not grant those locks either.
-      hold_votes(space, lasts_ms, 'a member of its set has no record of earlier votes', true)
-      space.is_unknown = true
+      take_precaution(lasts_ms, 'a member of its set has no record of earlier votes')
     elseif lasts_ms > 0 then
       start_quarantine(space, lasts_ms, 'its set took the place of another')
     end
@@ -1298,8 +1318,9 @@ local requests = {
   propose = propose,
   confirm = confirm,
 
-  -- The data keeps no declaration, because old data may come back. Has no effect if there is a record of earlier votes.
+  -- The data keeps no declaration, because old data may come back. It ends no quarantine for which there is a record of earlier votes.
   new = function()
+    space.is_declared = space.started == '0'
     if not space.is_unknown then return end
     space.quarantine_until_us, space.is_unknown = 0, false
     if space.voter then
@@ -1343,7 +1364,10 @@ local function ready(arguments, is_new)
   end
   if left_ms == 0 then return redis.status_reply('ready') end
   local remedy = space.is_unknown and ', or at once if you know that no member of its set has ever voted and say so: FCALL lh_new 0 ' .. name or ''
-  return redis.error_reply(format('NOTREADY %s; it votes in %d s%s', space.quarantine_reason, math.ceil(left_ms / 1000), remedy))
+  -- A blank server waits again when it gets a set.
+  local when = space.set == '-' and not space.is_declared and 'up to 32 s after a client has given it a set'
+    or format('in %d s', math.ceil(left_ms / 1000))
+  return redis.error_reply(format('NOTREADY %s; it votes %s%s', space.quarantine_reason, when, remedy))
 end
 
 -- lh_show SPACE NAME...: returns the state of each name, for operators, and changes nothing. The
@@ -1380,7 +1404,7 @@ local HANDOVER_MS = 10000
 -- The fields of a space that are handed over. Key names are not, because another version may use different ones.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
-  'roster', 'is_founder', 'is_precaution', 'expected', 'locks_until_us'}
+  'roster', 'is_founder', 'is_precaution', 'expected', 'locks_until_us', 'is_declared'}
 
 local function depart(arguments)
   read_clock()
@@ -1422,6 +1446,8 @@ local function arrive(arguments)
       of.locks_until_us = state.locks_until_us or now_us + of.ttl_ms * 1000
       -- Up to version 8, only the reason tells.
       if state.is_precaution == nil then of.is_precaution = find(of.quarantine_reason, 'has no record of earlier votes$') ~= nil end
+      -- Up to version 11, only a declaration leaves a server outside a started set without the end of any quarantine.
+      if state.is_declared == nil then of.is_declared = of.started == '0' and of.quarantine_until_us == 0 end
       -- A replica may have missed the upgrade too. Up to version 9, it began a wait by its own record's TTL.
       if is_promoted and now_us < of.quarantine_until_us and not arriving.version then
         start_quarantine(of, TTL_MS_MAX, 'it is a new primary, and may have missed a later set')

@@ -157,7 +157,9 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
         MembersCommand::Forget(args) => {
             admin::forget(&args.builder()?).await?;
             say!("the endpoints forgot their set; the next client adds them to one");
-            say!("a new set gets that client's longest TTL, and is made for failovers only with its consent");
+            say!(
+                "a new set waits 31 s, gets that client's longest TTL, and is made for failovers only with its consent"
+            );
             Ok(ExitCode::SUCCESS)
         }
     }

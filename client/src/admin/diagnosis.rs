@@ -250,7 +250,7 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
                 findings.push(Finding::fault(
                     checkup,
                     "it belongs to no set yet",
-                    "check LEASEHOLD_NAMESPACE. If the servers are new, start all and run `leasehold members new` once; else the first client makes the set",
+                    "check LEASEHOLD_NAMESPACE. If the servers are new, start all and run `leasehold members new` once; else the first client makes the set, which then waits 31 s",
                 ));
                 continue;
             }

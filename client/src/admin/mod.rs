@@ -371,6 +371,7 @@ pub async fn set_failovers(builder: &ClientBuilder, failovers: bool) -> Result<O
         // The servers may have lost their data, so the set begins in quarantine.
         servers.begin_set_for_failovers().await?;
         builder.clone().connect().await?;
+        let replies = servers.tell_all(&JoinRequest::Look).await?;
         let left_ms = replies.iter().filter_map(|reply| Some(reply.quarantine.as_ref()?.left_ms)).max();
         return Ok(Some(Duration::from_millis(left_ms.unwrap_or_default())));
     };
@@ -430,7 +431,7 @@ async fn run_move(servers: &Servers, members: usize, mut command: SetMove) -> Re
 }
 
 /// Makes these endpoints forget their set, so that they can form a new one. Use this when a majority of
-/// members is gone for good or lost its data at the same time. The endpoints do not vote for the longest TTL.
+/// members is gone for good or lost its data at the same time. A set that a client then creates waits 31 s.
 ///
 /// Only safe if no other member of the set is alive: it would keep voting in the old set.
 ///

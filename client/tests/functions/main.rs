@@ -16,6 +16,7 @@ mod new_servers;
 mod ready;
 mod replicas;
 mod single;
+mod standbys;
 mod text;
 mod unfit_servers;
 mod upgrade;

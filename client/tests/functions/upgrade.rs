@@ -6,13 +6,14 @@ use std::net::TcpStream;
 
 use leasehold_proto::server::library::{LIBRARY, LIBRARY_VERSION};
 use leasehold_proto::{JoinRequest, Reply};
+use leasehold_test_servers::Server;
 
 use crate::library::{self, SPACE};
 use crate::member::{VotingServer, extend, validate};
 
 /// Sends commands over one connection, and reads a line of reply to each.
-fn transaction(subject: &VotingServer, commands: &[&[&str]]) -> Vec<String> {
-    let mut stream = TcpStream::connect(("127.0.0.1", subject.server.port())).unwrap();
+fn transaction(server: &Server, commands: &[&[&str]]) -> Vec<String> {
+    let mut stream = TcpStream::connect(("127.0.0.1", server.port())).unwrap();
     for command in commands {
         write!(stream, "*{}\r\n", command.len()).unwrap();
         for argument in *command {
@@ -22,9 +23,9 @@ fn transaction(subject: &VotingServer, commands: &[&[&str]]) -> Vec<String> {
     BufReader::new(stream).lines().take(commands.len()).map(Result::unwrap).collect()
 }
 
-fn upgrade(subject: &VotingServer, text: &str) -> Vec<String> {
+pub(crate) fn upgrade(server: &Server, text: &str) -> Vec<String> {
     transaction(
-        subject,
+        server,
         &[
             &["MULTI"],
             &["FCALL", "lh_depart", "0", SPACE, "a nonce"],
@@ -40,7 +41,7 @@ fn an_upgrade_in_one_transaction_keeps_votes_and_quarantines() {
     let subject = VotingServer::start();
     let fence = subject.take("job");
     assert_eq!(
-        upgrade(&subject, library::next_version().text),
+        upgrade(&subject.server, library::next_version().text),
         ["+OK", "+QUEUED", "+QUEUED", "+QUEUED", "*3"]
     );
     assert_eq!(subject.join(&JoinRequest::Look).library_version, LIBRARY_VERSION + 1);
@@ -50,7 +51,7 @@ fn an_upgrade_in_one_transaction_keeps_votes_and_quarantines() {
 
     subject.command(&["FLUSHALL"]);
     assert!(subject.quarantine().is_some());
-    upgrade(&subject, LIBRARY);
+    upgrade(&subject.server, LIBRARY);
     assert_eq!(subject.quarantine().as_deref(), Some("its data was deleted"), "a quarantine goes on");
 }
 
@@ -62,7 +63,7 @@ fn an_upgrade_by_a_user_who_may_not_read_the_record_keeps_it_all_the_same() {
     subject.command(&["ACL", "SETUSER", "pay", "on", ">word", "~pay:*", "&pay:*", "+@all"]);
     let space = "pay@0";
     let answers = transaction(
-        &subject,
+        &subject.server,
         &[
             &["AUTH", "pay", "word"],
             &["MULTI"],
@@ -80,7 +81,7 @@ fn an_upgrade_by_a_user_who_may_not_read_the_record_keeps_it_all_the_same() {
 #[test]
 fn a_library_reads_the_record_of_the_next_version() {
     let subject = VotingServer::start();
-    upgrade(&subject, library::next_version().text);
+    upgrade(&subject.server, library::next_version().text);
     // The next version adds a field to the record.
     subject.command(&["FLUSHALL"]);
     subject.quarantine();
@@ -94,7 +95,7 @@ fn a_library_reads_the_record_of_the_next_version() {
 fn a_text_that_cannot_be_loaded_changes_nothing() {
     let subject = VotingServer::start();
     let fence = subject.take("job");
-    upgrade(&subject, "#!lua name=leasehold\nnonsense");
+    upgrade(&subject.server, "#!lua name=leasehold\nnonsense");
     assert_eq!(subject.quarantine(), None);
     assert_eq!(subject.ask(validate("job")), Reply::Granted { fence });
 }

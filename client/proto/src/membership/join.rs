@@ -52,7 +52,8 @@ pub enum JoinRequest {
     /// Join a new set, and stop voting in the old one. The record lists the endpoint under its current id.
     ///
     /// Only accepted by an endpoint without a set, or a member of a set in [`SetRecord::from`]. The endpoint
-    /// does not vote before [`Start`](Self::Start).
+    /// does not vote before [`Start`](Self::Start). A first set starts the longest quarantine, unless the endpoint was
+    /// [declared new](Self::DeclareNew).
     Accept {
         /// The endpoint's id. An endpoint that has lost its data since then has a new id, and refuses.
         id: MemberId,
@@ -70,7 +71,7 @@ pub enum JoinRequest {
         /// The record of its set, as reported by the other members.
         record: SetRecord,
         /// The longest quarantine of those members, if they are a majority. The endpoint then waits that long, or for the
-        /// set's longest TTL if that is longer. Without it, a blank endpoint keeps waiting for the longest TTL of any set.
+        /// set's longest TTL if that is longer. Without it, a blank endpoint waits for the longest TTL of any set.
         wait_ms: Option<u64>,
     },
     /// Start voting, because every member has accepted the set. Only accepted by a member of this set.

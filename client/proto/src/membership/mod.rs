@@ -41,10 +41,10 @@
 //! |---|---|---|
 //! | a running process, after a flush, an eviction, a vanished key, a wrong clock or `members forget` | its set's TTL | It has been in this set since it began to vote there, and no running wait is shortened. |
 //! | a member of an ordinary set that restarts with its record | the same, or the end of the quarantine in the record | `members move` and `members forget` save the data, so the disk holds no earlier set. A promoted replica, or the record of a set that had not started, waits 31 s. |
-//! | a blank server that returns to an ordinary set | the same, or the longest quarantine of the other members | A majority names the set, so no later one grants. Their quarantines outlast the leases of earlier sets. Without a majority, or with a client that sends no time, it keeps its 31 s. |
+//! | a blank server that returns to an ordinary set | the same, or the longest quarantine of the other members | A majority names the set, so no later one grants. Their quarantines outlast the leases of earlier sets. Without a majority, or with a client that sends no time, it waits 31 s from its return. |
 //! | a new process in a set for failovers | the time that all other members name, and at least 5 s | All of them are confirmed, and have given up its predecessor. One is not enough: it may be an old primary that has missed a move. |
 //! | the processes that create a set for failovers | no more than the set's start | They have no predecessors in it. |
-//! | a first set | the longest quarantine of its members | Each is blank, or has left its set with a wait from this table. |
+//! | a first set | the longest quarantine of its members | Each was declared new. Any other waits 31 s from when it accepts the set: it may have just taken another server's address. |
 //! | a moved set | the longest TTL of the old sets and the new one, or the longest quarantine of their servers | A majority names an old set, and every server that is silent or gone belongs to it. Otherwise the set waits 31 s. |
 //! | a process that replaces a copy | the set's TTL after the member's last vote | Each member counts its own votes. |
 //! | a server that is declared new | nothing | The operator's word. |

@@ -1,7 +1,8 @@
 
 -- lh_join SPACE, then one of:
 --   look                                       only reply
---   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it
+--   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it. A first set starts a
+--                                              quarantine, unless the server was declared new
 --   return NOW SET ID TTL MEMBERS FROM [MS]    become this member again after a loss of data; starts a quarantine. MS is the longest
 --                                              quarantine of the members that have this record, if they are a majority
 --   start SET MS                               start voting after a quarantine, because every member has accepted. In a first set, MS is the
@@ -37,6 +38,18 @@ local function doubt_record()
   end
 end
 
+-- Waits for votes of which nobody has a record. A declaration ends this wait, unless a quarantine with another cause is running.
+local function take_precaution(lasts_ms, reason)
+  local is_alone = space.is_unknown or quarantine_left_ms() == 0
+  hold_votes(space, lasts_ms, is_alone and reason or space.quarantine_reason, is_alone)
+  space.is_unknown = is_alone
+end
+
+-- A standby may have taken the address of a server with valid leases just now, long after a health check began its quarantine.
+local function doubt_address()
+  if not space.is_declared then take_precaution(QUARANTINE_MS_MAX, 'it has no record of earlier votes') end
+end
+
 local function read_set(started, set, id, ttl, members, from)
   local ttl_ms = tonumber(ttl)
   local is_valid = is_id(set) and is_id(id) and ttl_ms and ttl_ms >= 1 and ttl_ms <= TTL_MS_MAX
@@ -51,7 +64,10 @@ end
 
 local function leave_set(reason)
   doubt_record()
-  if reason then start_quarantine(space, space.ttl_ms, reason) end
+  if reason then
+    start_quarantine(space, space.ttl_ms, reason)
+    space.is_declared = false
+  end
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = random_id(), '-', '0', 0, '-', '-'
   space.peers, space.roster = {}, nil
   write_record()
@@ -64,6 +80,7 @@ local requests = {
     local may_leave = space.set == '-' or find(from or '', space.set, 1, true)
     if space.id ~= id or space.set == set or not may_leave then return end
     read_set('0', set, id, ttl, members, from)
+    if from == '-' then doubt_address() end
     write_record()
   end,
 
@@ -76,7 +93,9 @@ local requests = {
     if not is_for_failovers(members) then
       -- Its forgotten votes end within the set's TTL, or with the others' quarantines if they were for an earlier set.
       start_quarantine(space, space.ttl_ms, 'it lost its data')
-      hold_votes(space, min(wait_ms or 0, QUARANTINE_MS_MAX), 'it lost its data')
+      -- Without their time, the long wait begins here, for the reason of doubt_address.
+      wait_ms = wait_ms or space.is_declared and 0 or QUARANTINE_MS_MAX
+      hold_votes(space, min(wait_ms, QUARANTINE_MS_MAX), 'it lost its data')
     end
     space.is_unknown = false
     update_plain(space)
@@ -88,8 +107,7 @@ local requests = {
     local lasts_ms = tonumber(quarantine)
     if lasts_ms > 0 and space.from == '-' then
       -- If one member of a first set forgot votes, the others must not grant those locks either.
-      hold_votes(space, lasts_ms, 'a member of its set has no record of earlier votes', true)
-      space.is_unknown = true
+      take_precaution(lasts_ms, 'a member of its set has no record of earlier votes')
     elseif lasts_ms > 0 then
       start_quarantine(space, lasts_ms, 'its set took the place of another')
     end
@@ -133,8 +151,9 @@ local requests = {
   propose = propose,
   confirm = confirm,
 
-  -- The data keeps no declaration, because old data may come back. Has no effect if there is a record of earlier votes.
+  -- The data keeps no declaration, because old data may come back. It ends no quarantine for which there is a record of earlier votes.
   new = function()
+    space.is_declared = space.started == '0'
     if not space.is_unknown then return end
     space.quarantine_until_us, space.is_unknown = 0, false
     if space.voter then
@@ -178,5 +197,8 @@ local function ready(arguments, is_new)
   end
   if left_ms == 0 then return redis.status_reply('ready') end
   local remedy = space.is_unknown and ', or at once if you know that no member of its set has ever voted and say so: FCALL lh_new 0 ' .. name or ''
-  return redis.error_reply(format('NOTREADY %s; it votes in %d s%s', space.quarantine_reason, math.ceil(left_ms / 1000), remedy))
+  -- A blank server waits again when it gets a set.
+  local when = space.set == '-' and not space.is_declared and 'up to 32 s after a client has given it a set'
+    or format('in %d s', math.ceil(left_ms / 1000))
+  return redis.error_reply(format('NOTREADY %s; it votes %s%s', space.quarantine_reason, when, remedy))
 end

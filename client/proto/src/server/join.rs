@@ -24,6 +24,23 @@ impl AdmissionRecord {
         };
         self.start_quarantine(now_us, TTL_MS_MAX, reason);
     }
+
+    /// Waits for votes of which nobody has a record. A declaration ends this wait, unless a quarantine with another cause
+    /// is running.
+    fn take_precaution(&mut self, now_us: u64, lasts_ms: u64, reason: &'static str) {
+        let is_alone = self.is_unknown || self.quarantine_left_ms(now_us) == 0;
+        if self.hold_votes(now_us, lasts_ms, if is_alone { reason } else { self.quarantine_reason }) {
+            self.is_precaution = is_alone;
+        }
+        self.is_unknown = is_alone;
+    }
+
+    /// Starts the quarantine of a server that leaves a set in which it may have voted.
+    fn outlast_set(&mut self, now_us: u64, reason: &'static str) {
+        self.doubt_record(now_us);
+        self.start_quarantine(now_us, self.ttl_ms(), reason);
+        self.is_declared = false;
+    }
 }
 
 impl LibraryMemory {
@@ -55,6 +72,14 @@ impl LibraryMemory {
                     admission.doubt_record(now_us);
                     admission.enter(record, successor, true);
                     admission.voter = None;
+                    // A standby may have taken the address of a server with valid leases just now.
+                    if record.from.is_empty() && !admission.is_declared {
+                        admission.take_precaution(
+                            now_us,
+                            QUARANTINE_MS_MAX,
+                            "it has no record of earlier votes",
+                        );
+                    }
                     admission.write(keys, space, now_us);
                 }
             }
@@ -68,7 +93,9 @@ impl LibraryMemory {
                 if !record.failovers {
                     let reason = "it lost its data";
                     admission.start_quarantine(now_us, record.ttl_ms, reason);
-                    admission.hold_votes(now_us, wait_ms.unwrap_or(0).min(QUARANTINE_MS_MAX), reason);
+                    let wait_ms =
+                        wait_ms.unwrap_or(if admission.is_declared { 0 } else { QUARANTINE_MS_MAX });
+                    admission.hold_votes(now_us, wait_ms.min(QUARANTINE_MS_MAX), reason);
                 }
                 admission.is_unknown = false;
                 admission.update_plain();
@@ -80,8 +107,7 @@ impl LibraryMemory {
                 let is_first = admission.set.as_ref().is_some_and(|record| record.from.is_empty());
                 if *quarantine_ms > 0 && is_first {
                     let reason = "a member of its set has no record of earlier votes";
-                    admission.is_precaution |= admission.hold_votes(now_us, (*quarantine_ms).into(), reason);
-                    admission.is_unknown = true;
+                    admission.take_precaution(now_us, (*quarantine_ms).into(), reason);
                 } else if *quarantine_ms > 0 {
                     admission.start_quarantine(now_us, *quarantine_ms, "its set took the place of another");
                 }
@@ -108,9 +134,7 @@ impl LibraryMemory {
                 admission.write(keys, space, now_us);
             }
             JoinRequest::Leave { process } if admission.process == *process && set.is_some() => {
-                admission.doubt_record(now_us);
-                let reason = "it had the data of another member, or of an earlier set";
-                admission.start_quarantine(now_us, admission.ttl_ms(), reason);
+                admission.outlast_set(now_us, "it had the data of another member, or of an earlier set");
                 admission.leave(keys, space, now_us, blank);
             }
             JoinRequest::Distrust { set: distrusted } if set == Some(*distrusted) => {
@@ -124,18 +148,18 @@ impl LibraryMemory {
             JoinRequest::Confirm { process, epoch, wait_ms } if admission.process == *process => {
                 admission.confirm(*epoch, *wait_ms, now_us);
             }
-            JoinRequest::DeclareNew if admission.is_unknown => {
-                admission.quarantine_until_us = 0;
-                admission.is_unknown = false;
-                if admission.voter.is_some() {
-                    admission.peers.change_view();
-                    admission.write(keys, space, now_us);
+            JoinRequest::DeclareNew => {
+                admission.is_declared = admission.voter.is_none();
+                if std::mem::take(&mut admission.is_unknown) {
+                    admission.quarantine_until_us = 0;
+                    if admission.voter.is_some() {
+                        admission.peers.change_view();
+                        admission.write(keys, space, now_us);
+                    }
                 }
             }
             JoinRequest::Forget if set.is_some() => {
-                admission.doubt_record(now_us);
-                let reason = "an operator made it forget its set";
-                admission.start_quarantine(now_us, admission.ttl_ms(), reason);
+                admission.outlast_set(now_us, "an operator made it forget its set");
                 admission.leave(keys, space, now_us, blank);
             }
             _ => {}

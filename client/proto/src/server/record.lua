@@ -36,6 +36,7 @@ local function new_space(name)
     quarantine_until_us = 0, quarantine_reason = '',
     is_unknown = false,       -- whether the quarantine is only a precaution, without a record of earlier votes: lh_new ends it
     is_precaution = false,    -- whether that is also its reason, which `members new --force` asks
+    is_declared = false,      -- whether an operator has declared it new, and it has not started in a set since
     plain_from_us = 0,        -- from this time on, there is no quarantine, no grace lock, and no queue except those in `queued`
     grace_until_us = 0,       -- no grace lock exists after this time
     queue_until_us = 0,       -- no wait queue exists after this time
@@ -89,6 +90,7 @@ end
 local function write_record()
   callers = {}
   space.failovers = is_for_failovers(space.members)
+  space.is_declared = space.is_declared and space.started == '0'
   -- After a failover, a connection may stay open and lead to another process.
   space.voter = space.started == '1' and space.set .. ':' .. space.id .. (space.view > 0 and ':' .. space.view or '')
     .. (space.failovers and ':' .. space.process or '')

@@ -48,6 +48,8 @@ pub(super) struct AdmissionRecord {
     pub(super) is_unknown: bool,
     /// Whether that is also its reason.
     pub(super) is_precaution: bool,
+    /// Whether an operator has declared the server new, and it has not started in a set since.
+    pub(super) is_declared: bool,
     /// No grace lock exists after this time.
     pub(super) grace_until_us: u64,
     /// No wait queue exists after this time.
@@ -97,6 +99,7 @@ impl AdmissionRecord {
             quarantine_reason: "",
             is_unknown: false,
             is_precaution: false,
+            is_declared: false,
             grace_until_us: 0,
             queue_until_us: 0,
             queued: BTreeMap::new(),
@@ -259,6 +262,7 @@ impl AdmissionRecord {
     /// Writes the record to the data and to memory.
     pub(super) fn write(&mut self, keys: &mut Keyspace, space: &Space, now_us: u64) {
         let started = u8::from(self.voter.is_some());
+        self.is_declared &= self.voter.is_none();
         let process = if self.is_for_failovers() { format!(":{}", self.process) } else { String::new() };
         self.voter = self
             .set

@@ -8,7 +8,7 @@ local HANDOVER_MS = 10000
 -- The fields of a space that are handed over. Key names are not, because another version may use different ones.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
-  'roster', 'is_founder', 'is_precaution', 'expected', 'locks_until_us'}
+  'roster', 'is_founder', 'is_precaution', 'expected', 'locks_until_us', 'is_declared'}
 
 local function depart(arguments)
   read_clock()
@@ -50,6 +50,8 @@ local function arrive(arguments)
       of.locks_until_us = state.locks_until_us or now_us + of.ttl_ms * 1000
       -- Up to version 8, only the reason tells.
       if state.is_precaution == nil then of.is_precaution = find(of.quarantine_reason, 'has no record of earlier votes$') ~= nil end
+      -- Up to version 11, only a declaration leaves a server outside a started set without the end of any quarantine.
+      if state.is_declared == nil then of.is_declared = of.started == '0' and of.quarantine_until_us == 0 end
       -- A replica may have missed the upgrade too. Up to version 9, it began a wait by its own record's TTL.
       if is_promoted and now_us < of.quarantine_until_us and not arriving.version then
         start_quarantine(of, TTL_MS_MAX, 'it is a new primary, and may have missed a later set')
