@@ -4,7 +4,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use leasehold::admin::{self, AdminError};
+use leasehold::ClientBuilder;
+use leasehold::admin::{self, AdminError, EndpointReport};
 
 use crate::endpoints::Endpoints;
 use crate::text::say;
@@ -101,8 +102,9 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
             let members = reports.iter().map(|report| report.members.len()).max().unwrap_or_default();
             let votes = reports.iter().filter(|report| report.votes).count();
             let has_majority = members > 0 && votes > members / 2;
-            match members {
-                0 => say!("no reachable endpoint belongs to a set"),
+            match (members, list_problem(&reports)) {
+                (_, Some(problem)) => say!("{problem}"),
+                (0, None) => say!("no reachable endpoint belongs to a set"),
                 _ => say!(
                     "{votes} of {members} members vote: {}",
                     if has_majority {
@@ -123,10 +125,8 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
                         "the set keeps the longest TTL that its first client chose, {longest:?}; `members move` changes it"
                     );
                 }
-            } else if failovers {
-                admin::declare_new_for_failovers(builder.clone()).await?;
             } else {
-                admin::declare_new(builder.clone()).await?;
+                declare_new(&builder, failovers).await?;
             }
             // A server that has forgotten a set keeps its quarantine, and all members share the longest.
             if admin::members(&builder).await?.iter().any(|report| report.votes) {
@@ -163,4 +163,24 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
             Ok(ExitCode::SUCCESS)
         }
     }
+}
+
+async fn declare_new(builder: &ClientBuilder, failovers: bool) -> Result<(), AdminError> {
+    let outcome = if failovers {
+        admin::declare_new_for_failovers(builder.clone()).await
+    } else {
+        admin::declare_new(builder.clone()).await
+    };
+    // That error advises --force, which makes no set larger.
+    if matches!(outcome, Err(AdminError::NotNew { .. }))
+        && let Some(problem) = list_problem(&admin::members(builder).await?)
+    {
+        return Err(AdminError::ListDiffers { problem: problem.to_owned() });
+    }
+    outcome
+}
+
+/// What is wrong with the list of these endpoints, and what to do.
+pub(crate) fn list_problem(reports: &[EndpointReport]) -> Option<&str> {
+    reports.first()?.list_problem.as_deref()
 }

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::endpoints::Endpoints;
 use crate::holder::{holder, is_held};
+use crate::members::list_problem;
 use crate::other_lease;
 use crate::text::{print_json, print_line, print_table, say, span};
 
@@ -180,6 +181,9 @@ fn print_endpoints(endpoints: &[EndpointReport]) {
     for EndpointReport { endpoint, votes, reason, .. } in endpoints {
         let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
         say!("endpoint {endpoint} {}{reason}", if *votes { "votes" } else { "does not vote" });
+    }
+    if let Some(problem) = list_problem(endpoints) {
+        say!("{problem}");
     }
 }
 

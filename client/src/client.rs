@@ -64,15 +64,24 @@ impl Client {
     /// [`ConnectError::NoQuorum`] if no majority is admitted `within` this time, or if one cannot be until an
     /// operator fixes the problem. The client keeps connecting.
     pub async fn connected(&self, within: Duration) -> Result<(), ConnectError> {
+        self.admitted(within).await.map(drop)
+    }
+
+    /// The same. Returns `false` if the time has ended while a small set waits for the rest of the list.
+    async fn admitted(&self, within: Duration) -> Result<bool, ConnectError> {
         if self.inner.is_forked() {
             return Err(ConnectError::Forked);
         }
         let begun = time::Instant::now();
-        if let Some(Some(true)) = self.in_time(within, self.inner.ask(Input::WhenConnected)).await? {
-            return Ok(());
+        let answer = self.in_time(within, self.inner.ask(Input::WhenConnected)).await?;
+        if answer == Some(Some(true)) {
+            return Ok(true);
         }
         let is_member =
             |state: &EndpointState| matches!(state, EndpointState::Ready | EndpointState::Quarantined { .. });
+        if answer.is_none() && self.inner.endpoints_where(is_member).0.len() >= self.inner.majority() {
+            return Ok(false);
+        }
         let endpoints = self.inner.endpoints_where(|state| !is_member(state));
         Err(ConnectError::NoQuorum { after: begun.elapsed().min(within), endpoints })
     }
@@ -160,11 +169,11 @@ impl Client {
         self.inner.is_denied()
     }
 
-    /// For the command, which has no log: the warnings about servers that may evict keys.
+    /// For the command, which has no log: the warnings about servers that may evict keys, or are no members.
     #[doc(hidden)]
     #[must_use]
-    pub fn eviction_warnings(&self) -> Vec<String> {
-        self.inner.eviction_warnings()
+    pub fn warnings(&self) -> Vec<String> {
+        self.inner.warnings()
     }
 
     /// This client's metrics, as numbers and as text for Prometheus.
@@ -245,12 +254,18 @@ impl ClientBuilder {
     /// Connects, and returns as soon as a majority of endpoints has been admitted. The client keeps
     /// connecting to the others in the background. Must be called on a tokio runtime with time enabled.
     ///
+    /// If no more than half of the endpoints are members of that set, the others may form another. The client then also
+    /// waits for their answers, for one more connect timeout at most.
+    ///
     /// # Errors
     /// [`ConnectError`] if a setting is invalid, or if no majority is admitted within the connect timeout.
     /// The error names each missing endpoint, and why.
     pub async fn connect(self) -> Result<Client, ConnectError> {
         let client = self.connect_lazy()?;
-        client.connected(Duration::from_millis(client.inner.limits.connect_timeout_ms.into())).await?;
+        let timeout = Duration::from_millis(client.inner.limits.connect_timeout_ms.into());
+        if !client.admitted(timeout).await? {
+            client.connected(timeout).await?;
+        }
         Ok(client)
     }
 

@@ -66,7 +66,7 @@ impl Client {
 
 /// Asks all endpoints, and returns as soon as the others cannot change the answer.
 async fn read_holder(client: &ClientInner, name: &LeaseName) -> Result<Option<LeaseHolder>, HolderError> {
-    let (endpoints, majority) = (client.status(), client.majority());
+    let (endpoints, mut majority) = (client.status(), client.majority());
     let mut records = vec![None; endpoints.len()];
     let mut reasons = Vec::new();
     let mut replies = client.show(name);
@@ -75,6 +75,8 @@ async fn read_holder(client: &ClientInner, name: &LeaseName) -> Result<Option<Le
             Ok(record) => records[place] = Some(record),
             Err(reason) => reasons.push((place, reason)),
         }
+        // A new client learns the size of its set with the first answers.
+        majority = client.majority();
         let is_agreed =
             possible_holders(&records, majority).first().is_none_or(|(_, at)| at.len() >= majority);
         if is_agreed && records.iter().flatten().count() >= majority {

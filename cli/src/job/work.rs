@@ -6,7 +6,8 @@ use std::sync::Once;
 use std::time::Duration;
 
 use leasehold::{
-    AcquireError, Client, ConnectError, EndpointState, Lease, LeaseRequest, LeaseState, LossReason,
+    AcquireError, Client, ConnectError, EndpointState, EndpointStatus, Lease, LeaseRequest, LeaseState,
+    LossReason,
 };
 use nix::sys::signal::Signal;
 use tokio::time;
@@ -103,7 +104,7 @@ pub(crate) async fn work(
     };
     // The servers have answered that question by now. `elect` comes here again for each term.
     static WARNED: Once = Once::new();
-    WARNED.call_once(|| client.eviction_warnings().iter().for_each(|warning| log!("warning: {warning}")));
+    WARNED.call_once(|| client.warnings().iter().for_each(|warning| log!("warning: {warning}")));
     let mut work = run_under(client, &lease, &words, plan.output, signals).await;
     if plan.is_scheduled {
         lease.record_exit(work.status).await;
@@ -169,14 +170,17 @@ pub(crate) fn own_lease(name: &str) -> &'static str {
 
 /// The endpoints that do not vote, and why. Empty if a majority votes.
 fn trouble(client: &Client) -> String {
-    let endpoints = client.endpoints();
-    let silent = endpoints.iter().filter(|endpoint| endpoint.state != EndpointState::Ready);
-    let silent: Vec<String> =
-        silent.map(|endpoint| format!("{}: {}", endpoint.label, endpoint.state)).collect();
-    if silent.len() <= endpoints.len() / 2 {
+    let (endpoints, metrics) = (client.endpoints(), client.metrics());
+    if metrics.endpoints_voting() >= metrics.endpoints_needed() {
         return String::new();
     }
-    format!("; {}; so no majority of endpoints votes", silent.join("; "))
+    let alike = endpoints.chunk_by(|one, next| one.state == next.state);
+    let describe = |group: &[EndpointStatus]| {
+        let labels: Vec<&str> = group.iter().map(|endpoint| endpoint.label.as_str()).collect();
+        format!("; {}: {}", labels.join(", "), group[0].state)
+    };
+    let silent: String = alike.filter(|group| group[0].state != EndpointState::Ready).map(describe).collect();
+    format!("{silent}; so no majority of endpoints votes")
 }
 
 /// The reason why a lease was not renewed.

@@ -4,6 +4,7 @@
 mod access;
 mod jobs;
 mod leases;
+mod lists;
 mod members;
 mod names;
 

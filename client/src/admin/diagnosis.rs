@@ -212,7 +212,7 @@ impl Servers {
     /// The arguments that make a command of `leasehold` act on this endpoint alone.
     fn arguments(&self, checkup: &Checkup) -> String {
         let is_this = |endpoint: &Arc<dyn Endpoint>| Arc::ptr_eq(endpoint, &checkup.endpoint);
-        let url = self.endpoints.iter().position(is_this).and_then(|place| self.urls.get(place));
+        let url = self.endpoints.iter().position(is_this).and_then(|place| self.command_line.urls.get(place));
         let url = url.map_or_else(|| checkup.endpoint.label(), String::as_str);
         let namespace = match self.space.namespace.as_str() {
             NAMESPACE => String::new(),
@@ -260,6 +260,14 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
             NextStep::Blocked(_, MembershipError::Unknown) => {
                 let error = membership.roster_error(id).unwrap_or(MembershipError::Unknown);
                 findings.push(Finding::of(checkup, &error.trouble()));
+            }
+            // Only the list's remedy helps, however long the endpoint's quarantine lasts.
+            NextStep::Blocked(
+                _,
+                error @ (MembershipError::OtherSet { .. } | MembershipError::NotAMember { .. }),
+            ) => {
+                findings.push(Finding::of(checkup, &membership.explain(&error).trouble()));
+                continue;
             }
             NextStep::Blocked(_, error) => findings.push(Finding::of(checkup, &error.trouble())),
             // A client would put it into quarantine.

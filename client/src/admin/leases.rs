@@ -111,9 +111,7 @@ pub async fn status(
     if let Some(lease) = leases.first_mut().filter(|_| last_run.is_some()) {
         lease.last_run = last_run;
     }
-    let endpoints = servers.endpoints.iter().zip(&replies);
-    let endpoints = endpoints.map(|(endpoint, reply)| EndpointReport::new(endpoint, reply)).collect();
-    Ok(Status { endpoints, leases, is_cut })
+    Ok(Status { endpoints: servers.reports(&replies), leases, is_cut })
 }
 
 /// The number of members in the set that these endpoints belong to.

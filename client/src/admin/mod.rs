@@ -73,7 +73,7 @@ pub enum AdminError {
     },
     /// An endpoint has a trace of an earlier vote or set. Nothing has been written.
     #[error(
-        "endpoint {endpoint} is not new: {trace}. Wait for its quarantine with `leasehold doctor --wait`"
+        "endpoint {endpoint} is not new: {trace}. Use it as it is: `leasehold doctor --wait` waits for any quarantine"
     )]
     HasVoted {
         /// The endpoint's label.
@@ -111,6 +111,12 @@ pub enum AdminError {
     /// The endpoints are declared new, but have not formed a set. The next client will create it.
     #[error(transparent)]
     Connect(#[from] ConnectError),
+    /// The endpoints belong to separate sets, or only some belong to their set. Nothing has been written.
+    #[error("{problem}")]
+    ListDiffers {
+        /// The sets, and the command that makes one set of the endpoints.
+        problem: String,
+    },
 }
 
 /// An endpoint's state, as it reports it.
@@ -134,6 +140,9 @@ pub struct EndpointReport {
     pub votes: bool,
     /// Why the endpoint does not vote, and for how long; or why it does not answer.
     pub reason: Option<String>,
+    /// The problem and its remedy if the endpoints belong to separate sets, or only some belong to their set. It is the same
+    /// in each endpoint's report.
+    pub list_problem: Option<String>,
 }
 
 impl fmt::Display for EndpointReport {
@@ -167,6 +176,7 @@ impl EndpointReport {
                     max_ttl: None,
                     votes: false,
                     reason,
+                    list_problem: None,
                 };
             }
         };
@@ -182,7 +192,17 @@ impl EndpointReport {
         let votes = reply.voter.is_some() && reason.is_none();
         let members = addresses(reply.record.as_ref());
         let max_ttl = reply.record.as_ref().map(|record| Duration::from_millis(record.ttl_ms.into()));
-        Self { endpoint, answers: true, is_denied: false, members, failovers, max_ttl, votes, reason }
+        Self {
+            endpoint,
+            answers: true,
+            is_denied: false,
+            members,
+            failovers,
+            max_ttl,
+            votes,
+            reason,
+            list_problem: None,
+        }
     }
 }
 
@@ -193,12 +213,7 @@ impl EndpointReport {
 pub async fn members(builder: &ClientBuilder) -> Result<Vec<EndpointReport>, AdminError> {
     let servers = Servers::connect(builder)?;
     let replies = servers.ask_all(&JoinRequest::Look).await;
-    Ok(servers
-        .endpoints
-        .iter()
-        .zip(&replies)
-        .map(|(endpoint, reply)| EndpointReport::new(endpoint, reply))
-        .collect())
+    Ok(servers.reports(&replies))
 }
 
 /// Declares that these servers have never voted, and creates their set. Clients then get their first lease at
@@ -237,7 +252,11 @@ pub async fn declare_new_for_failovers(builder: ClientBuilder) -> Result<(), Adm
 pub async fn force_new(builder: ClientBuilder) -> Result<Duration, AdminError> {
     let servers = Servers::connect(&builder)?;
     let mut ttl_ms = servers.ttl_ms_max;
-    for (endpoint, reply) in servers.endpoints.iter().zip(servers.tell_all(&JoinRequest::Look).await?) {
+    let replies = servers.tell_all(&JoinRequest::Look).await?;
+    if let Some(trouble) = servers.membership_after(replies.iter().map(Some)).list_trouble() {
+        return Err(AdminError::ListDiffers { problem: trouble.to_string() });
+    }
+    for (endpoint, reply) in servers.endpoints.iter().zip(replies) {
         if let Some(trace) =
             servers.find_trace(endpoint, &reply).await.map_err(|error| failed(endpoint, &error))?
         {
@@ -257,6 +276,22 @@ pub async fn force_new(builder: ClientBuilder) -> Result<Duration, AdminError> {
 }
 
 impl Servers {
+    /// Describes each endpoint by its reply to a look.
+    fn reports(&self, replies: &[Result<JoinReply, CallError>]) -> Vec<EndpointReport> {
+        let membership = self.membership_after(replies.iter().map(|reply| reply.as_ref().ok()));
+        let list_problem = membership.list_trouble().map(|trouble| trouble.to_string());
+        let report = |(endpoint, reply)| {
+            let mut report =
+                EndpointReport { list_problem: list_problem.clone(), ..EndpointReport::new(endpoint, reply) };
+            if report.votes && membership.has_rival() {
+                report.votes = false;
+                report.reason = Some("another set is listed too".to_owned());
+            }
+            report
+        };
+        self.endpoints.iter().zip(replies).map(report).collect()
+    }
+
     /// Checks that every endpoint answers, and belongs to no set.
     async fn check_blank(&self) -> Result<(), AdminError> {
         for (endpoint, reply) in self.endpoints.iter().zip(self.tell_all(&JoinRequest::Look).await?) {
@@ -321,12 +356,12 @@ pub async fn move_set(
     let (old, new) = (Servers::connect(from)?, Servers::connect(to)?);
     // A slot or a service does not tell clusters apart. The old member would be taken for the new one, and keep voting.
     for (endpoint, url) in
-        old.endpoints.iter().zip(&old.urls).filter(|(endpoint, _)| is_found(endpoint.label()))
+        old.endpoints.iter().zip(&old.command_line.urls).filter(|(endpoint, _)| is_found(endpoint.label()))
     {
         if new
             .endpoints
             .iter()
-            .zip(&new.urls)
+            .zip(&new.command_line.urls)
             .any(|(other, other_url)| other.label() == endpoint.label() && other_url != url)
         {
             let reason = "both sets have it, under different nodes. Name the same nodes if it stays; otherwise give the new set other slots or services";

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetRecord};
-use leasehold_proto::membership::{Membership, NextStep};
+use leasehold_proto::membership::{CommandLine, Membership, NextStep};
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::{EndpointId, Space};
 use tokio::time::{Instant, timeout_at};
 
 use super::AdminError;
 use crate::client::endpoints;
-use crate::config::{Address, ClientBuilder};
+use crate::config::ClientBuilder;
 use crate::endpoint::{CallError, Connection, Endpoint};
 use crate::system::clock::{self, Clock};
 
@@ -25,8 +25,8 @@ const RESTORE_STEPS_MAX: usize = 16;
 /// The endpoints that an operator's command talks to.
 pub(super) struct Servers {
     pub(super) endpoints: Vec<Arc<dyn Endpoint>>,
-    /// The endpoints' URLs without passwords. Empty for endpoints in memory.
-    pub(super) urls: Vec<String>,
+    /// It has no URLs for endpoints in memory.
+    pub(super) command_line: CommandLine,
     /// The labels of those whose certificates are not verified.
     pub(super) unverified: Vec<String>,
     pub(super) space: Space,
@@ -42,7 +42,7 @@ impl Servers {
         let endpoints = endpoints(builder, &config)?;
         Ok(Self {
             endpoints,
-            urls: config.addresses.iter().map(Address::url).collect(),
+            command_line: config.command_line(),
             unverified: config.unverified(),
             space: config.space,
             clock: config.clock,
@@ -74,7 +74,23 @@ impl Servers {
     /// What a new client of these endpoints knows.
     pub(super) fn membership(&self) -> Membership {
         let addresses = self.endpoints.iter().map(|endpoint| endpoint.label().into()).collect();
-        Membership::new(addresses, self.ttl_ms_max).for_failovers(self.failovers)
+        Membership::new(addresses, self.ttl_ms_max)
+            .for_failovers(self.failovers)
+            .with_command_line(self.command_line.clone())
+    }
+
+    /// What that client knows after a look at each endpoint. `None` is no reply.
+    pub(super) fn membership_after<'a>(
+        &self,
+        replies: impl Iterator<Item = Option<&'a JoinReply>>,
+    ) -> Membership {
+        let (mut membership, now) = (self.membership(), self.clock.now());
+        for (id, reply) in membership.quorum().ids().zip(replies) {
+            if let Some(reply) = reply {
+                membership.handle_join(now, now, id, JoinRequest::Look, reply.clone());
+            }
+        }
+        membership
     }
 
     /// Restores members of an existing set, as clients do: returns the membership of a server that lost its

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use leasehold_proto::Space;
 use leasehold_proto::engine::Smoothing;
+use leasehold_proto::membership::CommandLine;
 use leasehold_proto::quorum::{ENDPOINTS_MAX, QuorumError};
 use leasehold_proto::round_times::Ttl;
 use leasehold_proto::server::library::Library;
@@ -103,6 +104,17 @@ impl Config {
     /// Whether the endpoints are in this process, for tests.
     pub(crate) const fn is_in_memory(&self) -> bool {
         self.addresses.is_empty()
+    }
+
+    /// How an operator names these endpoints to the command.
+    pub(crate) fn command_line(&self) -> CommandLine {
+        let has_login =
+            self.credentials.is_some() || self.addresses.iter().any(|address| address.login.is_some());
+        CommandLine {
+            urls: self.addresses.iter().map(Address::url).collect(),
+            namespace: Some(self.space.namespace.clone()).filter(|namespace| namespace != NAMESPACE),
+            has_secrets: has_login || self.tls.is_some(),
+        }
     }
 
     /// A warning for each option that a URL repeats.

@@ -321,7 +321,7 @@ impl StartRequest {
         let answers = replies.iter().flatten();
         let answers =
             answers.filter(|reply| matches!(reply, Reply::Granted { .. } | Reply::Quarantined { .. }));
-        if answers.count() > replies.len() / 2 {
+        if answers.count() >= self.client.majority() {
             Record::Unknown
         } else {
             Record::NoQuorum(self.client.reasons(&replies))

@@ -348,6 +348,10 @@ impl Driver {
                     "this machine's clock stopped or jumped, or the servers' clocks jumped together: this client's leases end"
                 );
             }
+            Event::ListDiffers(trouble) => {
+                self.reports.figures.list_warning.get_or_init(|| trouble.to_string());
+                tracing::warn!("{trouble}");
+            }
             Event::SetReplaced { old_ttl_ms, new_ttl_ms } => {
                 tracing::warn!(
                     "the endpoints were moved to another set, or all lost their data: this client's leases end"
@@ -440,6 +444,8 @@ impl Driver {
 
     fn tell_session(&mut self, endpoint: EndpointId, session: SessionState) {
         self.reports.copy_denial(&self.engine);
+        // Whoever reads the new state compares it with the majority.
+        self.reports.copy_figures(&self.engine);
         self.descriptions.forget(endpoint.index());
         let label = self.endpoints[endpoint.index()].label();
         let state = EndpointState::new(&session, self.clock.now());

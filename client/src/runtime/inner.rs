@@ -110,7 +110,8 @@ impl ClientInner {
                 client: ClientId::new(random.bits()),
                 seed: random.bits(),
             },
-        );
+        )
+        .with_command_line(config.command_line());
         let inbox = Arc::new(Inbox::default());
         let leases = Arc::new(Registry::default());
         // Endpoints in memory may use a clock that a test advances, and their client runs on the user's runtime.
@@ -285,10 +286,13 @@ impl ClientInner {
         self.endpoints.iter().enumerate().map(show).collect::<FuturesUnordered<_>>()
     }
 
-    /// How many endpoints make a majority. The set may have members that this client does not know.
+    /// How many endpoints make a majority. The set may have more or fewer members than this client lists.
     pub(crate) fn majority(&self) -> usize {
-        let of_set = usize::try_from(self.metrics().endpoints_needed()).unwrap_or(usize::MAX);
-        of_set.max(self.endpoints.len() / 2 + 1)
+        match self.metrics().endpoints_needed() {
+            // The driver has not run yet.
+            0 => self.endpoints.len() / 2 + 1,
+            of_set => usize::try_from(of_set).unwrap_or(usize::MAX),
+        }
     }
 
     /// Records who runs a scheduled job, when it started, and how it ended if it has. `leasehold status`
@@ -313,7 +317,9 @@ impl ClientInner {
                 (Some(Some(Reply::Quarantined { .. })), state @ EndpointState::Quarantined { .. })
                 | (
                     Some(Some(Reply::NotSent(_))),
-                    state @ (EndpointState::Unreachable { .. } | EndpointState::Waiting { .. }),
+                    state @ (EndpointState::Unreachable { .. }
+                    | EndpointState::Waiting { .. }
+                    | EndpointState::Refused { .. }),
                 ) => state.to_string(),
                 (Some(Some(reply)), _) => error::describe(reply),
                 (Some(None), _) => error::NOT_AWAITED.to_owned(),
@@ -349,8 +355,9 @@ impl ClientInner {
         !self.is_forked() && self.figures.is_denied.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn eviction_warnings(&self) -> Vec<String> {
-        self.endpoints.iter().filter_map(|endpoint| endpoint.eviction.get().cloned()).collect()
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let evictions = self.endpoints.iter().filter_map(|endpoint| endpoint.eviction.get());
+        evictions.chain(self.figures.list_warning.get()).cloned().collect()
     }
 
     /// The endpoints in certain states, with their states as reasons.

@@ -100,6 +100,7 @@ mod sets {
     mod released_libraries;
     mod set_moves;
     mod single_server;
+    mod small_sets;
     mod status;
     mod topologies;
     mod undeclared;

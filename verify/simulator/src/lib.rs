@@ -16,6 +16,7 @@
 //! | about a third | changes of the set: lists differ, operators move the set and crash, and old data returns |
 //! | a fifth | a set for failovers, with fail-backs and old primaries that keep serving some hosts; or a server that starts with a copy of a member's data |
 //! | a twentieth | hosts that disagree about the longest TTL; all servers lose their data, and some again; replicas miss a move or a new set |
+//! | a twentieth | servers that begin as any partition into sets and blanks, and a list that may omit members |
 //! | a tenth | elections with leases of 10 s, and one fault at a time: an endpoint hangs, restarts or is cut off, or connections fall silent |
 //! | a tenth | a client with hundreds of leases, under mixed TTLs, heartbeats, pauses, hangs, slow links and floods of acquisitions |
 //! | a tenth | a steady stream of callers, on healthy links that take 0 to 150 ms each way, jitter and change; one server may die, hang, be cut off or have a full disk |

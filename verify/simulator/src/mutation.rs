@@ -125,11 +125,13 @@ pub enum SimMutation {
     TiedWaiterStaysAway,
     /// A release that an endpoint has refused is never repeated.
     RefusedReleaseForgotten,
+    /// A client trusts a small set without waiting for the rest of its list.
+    SmallSetTrusted,
 }
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 56] = [
+    pub const ALL: [Self; 57] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -186,6 +188,7 @@ impl SimMutation {
         Self::OneAttemptWhenSlow,
         Self::TiedWaiterStaysAway,
         Self::RefusedReleaseForgotten,
+        Self::SmallSetTrusted,
     ];
 
     /// The bias for this mutation's seeds, if it needs one.
@@ -208,6 +211,7 @@ impl SimMutation {
             | Self::VotesUnnamed
             | Self::RosterUnannounced
             | Self::VoteTakenBack => Bias::NetworkSplits,
+            Self::SmallSetTrusted => Bias::SetUpApart,
             Self::NoReset => Bias::NetworkAway,
             Self::ReturnIgnoresQuarantines => Bias::EmptyAgain,
             Self::SuccessorTrustsRecord | Self::OutdatedStays => Bias::ReplicasBehind,

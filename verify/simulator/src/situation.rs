@@ -45,6 +45,8 @@ pub enum Situation {
     OldPrimaryOfUnknownSet,
     /// Callers wait for a name that is locked on every endpoint, but no client has a majority. One must give way.
     WaitersTie,
+    /// A client holds a lease in a small set, and then hears of another set.
+    RivalEndsLease,
 }
 
 impl Situation {
@@ -53,6 +55,7 @@ impl Situation {
         match self {
             Self::SecondSet | Self::TwoSetsVote => Some(Bias::SharedServerEmptied),
             Self::WaitersTie => Some(Bias::QueuesDiffer),
+            Self::RivalEndsLease => Some(Bias::SetUpApart),
             _ => None,
         }
     }

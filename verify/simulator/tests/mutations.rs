@@ -3,6 +3,7 @@
 #![allow(missing_docs, reason = "a test")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
+use leasehold_sim::checker::Rule;
 use leasehold_sim::detection::detect;
 use leasehold_sim::mutation::SimMutation;
 use leasehold_sim::plan::{Bias, Plan};
@@ -61,6 +62,18 @@ fn mutations_that_matter_in_few_histories_are_found_with_their_bias() {
         let detection = detect(mutation, 0, 400, 2);
         assert!(detection.found.is_some() && detection.unsound.is_empty(), "{detection:?}");
     }
+}
+
+#[test]
+fn a_small_set_that_is_trusted_at_once_gives_two_holders() {
+    let mutation = SimMutation::SmallSetTrusted;
+    let has_two_holders = |seed, mutation| {
+        let plan = Plan::draw_from(Some(Bias::SetUpApart), seed);
+        let violations = simulate(&plan, Options { trace: false, mutation }).violations;
+        violations.iter().any(|violation| violation.rule == Rule::ExclusionViolation)
+    };
+    let seed = (0..100).find(|&seed| has_two_holders(seed, Some(mutation))).unwrap();
+    assert!(!has_two_holders(seed, None));
 }
 
 #[test]

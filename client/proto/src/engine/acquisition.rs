@@ -142,6 +142,7 @@ impl Engine {
                 self.drive_attempt(now, number, |machine, _| machine.handle_end_of_wait());
                 self.settle_attempt(now, number);
             }
+            None if self.dials.callers.remove(&id) => self.ask(now, id),
             None if self.held_back.contains(&id) && !is_given_up => {}
             None if self.held_back.contains(&id) => self.refuse_overload(now, id),
             None if is_over => match self.known_refusal(now, id) {
@@ -197,7 +198,7 @@ impl Engine {
                 let cut = attempt.machine.is_voting().then_some(give_up);
                 [attempt.machine.poll_timeout(), cut].into_iter().flatten().min()
             }
-            _ if self.dials.callers.contains(&id) => None,
+            _ if self.dials.callers.contains(&id) => Some(self.dials_end_for(acquisition)),
             _ if self.held_back.contains(&id) => Some(give_up.max(acquisition.answers_until)),
             _ => {
                 let waiting = acquisition.waiting.as_ref().filter(|_| self.may_ask(id));

@@ -37,7 +37,8 @@ pub(super) struct ActiveAttempt {
 
 impl Engine {
     pub(super) fn begin_attempt(&mut self, now: Moment, id: LeaseId, wall_us: u64) {
-        if self.needs_dials_until(now).is_some() {
+        let has_time = |caller| now < self.dials_end_for(caller);
+        if self.needs_dials_until(now).is_some() && self.acquisitions.get(&id).is_some_and(has_time) {
             self.dials.callers.insert(id);
             return;
         }
@@ -261,8 +262,11 @@ impl Engine {
                 self.drive_attempt(now, number, |machine, _| machine.handle_cancel());
                 self.fail_attempt(now, id, number, AttemptFailure::ValidityExhausted);
             }
-            // The set turned out to have more members than this client lists, and thus a larger majority.
-            Some(Ok(grant)) if grant.voters.len() < self.quorum().majority() => {
+            // The set turned out to have more members than this client lists, and thus a larger majority. Or it turned
+            // out to be small.
+            Some(Ok(grant))
+                if grant.voters.len() < self.quorum().majority() || !self.roll_call.is_trusted() =>
+            {
                 self.drive_attempt(now, number, |machine, _| machine.handle_cancel());
                 self.fail_attempt(now, id, number, AttemptFailure::NoQuorum);
             }

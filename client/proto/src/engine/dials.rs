@@ -2,11 +2,12 @@
 //! connection has closed. A caller that does not wait for a holder still wants an answer from healthy servers.
 //!
 //! Such a dial is *awaited* until the endpoint is admitted or has failed, and for the connect timeout at most. Later
-//! dials are not, so callers fail fast during an outage.
+//! dials are not, so callers fail fast during an outage. Callers wait for a [roll call](super::roll_call) in the same way.
 
 use std::collections::BTreeSet;
 
 use super::Engine;
+use super::acquisition::Acquisition;
 use super::link::Link;
 use super::messages::LeaseId;
 use crate::quorum::{EndpointId, EndpointSet};
@@ -27,9 +28,25 @@ impl Dials {
     pub(super) fn new(awaited: EndpointSet) -> Self {
         Self { awaited, callers: BTreeSet::new(), waited_until: Moment::default() }
     }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.awaited.is_empty() && self.callers.is_empty()
+    }
 }
 
 impl Engine {
+    /// When a caller stops waiting for dials. Connections that close by turns would keep one awaited for good. The second
+    /// connect timeout is for a roll call, or for a connection that closes under the caller's attempt.
+    pub(super) fn dials_end_for(&self, caller: &Acquisition) -> Moment {
+        let limit_ms = 2 * u64::from(self.params.connect_timeout_ms);
+        caller.give_up().max(caller.began.max(self.resumed_at).plus_ms(limit_ms))
+    }
+
+    /// Whether no set is known, and a dial is awaited. Its server may be a set of one, however many others have failed.
+    pub(super) fn may_find_set(&self) -> bool {
+        self.membership.set().is_none() && !self.dials.awaited.is_empty()
+    }
+
     /// Notes the end of a connection, before its session learns of it.
     pub(super) fn note_closing(&mut self, now: Moment, endpoint: EndpointId, next: &Connection) {
         let link = &mut self.links[endpoint.index()];
@@ -47,7 +64,7 @@ impl Engine {
 
     /// Ends the dials that have an outcome, and begins the attempts that need not wait any longer.
     pub(super) fn settle_dials(&mut self, now: Moment) {
-        if self.dials.awaited.is_empty() {
+        if self.dials.is_idle() {
             return;
         }
         for endpoint in self.dials.awaited.iter() {
@@ -74,13 +91,17 @@ impl Engine {
         self.dials.awaited.iter().map(|endpoint| self.links[endpoint.index()].dial_ends).min()
     }
 
-    /// The latest end of the awaited dials, if a majority is possible with them, and not without them.
+    /// The latest end of the awaited dials, if a majority is possible with them, and not without them. Or that of a
+    /// roll call.
     pub(super) fn needs_dials_until(&self, now: Moment) -> Option<Moment> {
+        if let Some(end) = self.roll_call.poll_timeout() {
+            return Some(end.max(now));
+        }
         let ends = self.dials.awaited.iter().map(|endpoint| self.links[endpoint.index()].dial_ends);
         let end = ends.max().filter(|&end| end > now)?;
         let ready = self.promising(now).filter(|link| link.is_responsive()).count();
         let majority = self.quorum().majority() as usize;
-        (ready < majority && self.promising(now).count() >= majority).then_some(end)
+        (self.may_find_set() || ready < majority && self.promising(now).count() >= majority).then_some(end)
     }
 
     /// Whether an attempt that was `asked` then lacks a vote because of an awaited dial, and another one may win.

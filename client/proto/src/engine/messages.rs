@@ -300,6 +300,8 @@ pub enum Event {
     ClockFault(EndpointId),
     /// This machine's own clock stopped or jumped. All leases are over.
     OwnClockFault,
+    /// The set grants leases, but some listed endpoints are not its members. Somebody should know.
+    ListDiffers(Trouble),
     /// The endpoints belong to another set, after a move or a loss of all data. No lease is renewed any more.
     SetReplaced {
         /// The longest TTL of the old set.

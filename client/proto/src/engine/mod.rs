@@ -30,7 +30,7 @@
 //! | timeouts | Each request has its own timeout, after which its vote counts as unknown. | `traffic.rs` |
 //! | overload | At most 4,096 attempts run at once, and fewer if the links are full or attempts time out. The client queues the other callers, and serves the oldest and the newest by turns. This limit never holds a renewal or release back. | `congestion.rs` |
 //! | cancellation | The client undoes a dropped acquisition, and releases a granted lease that its caller never picks up. | `leases.rs` |
-//! | connecting | Callers wait for the first dial, and for the first after a working connection has closed, for the connect timeout at most. A caller whose connection closes makes one more attempt. | `dials.rs` |
+//! | connecting | Callers wait for the first dial, and for the first after a working connection has closed, for the connect timeout at most. A caller whose connection closes makes one more attempt. All dials together delay it by two connect timeouts at most. | `dials.rs` |
 //! | silence | The client dials beside a silent connection once a call has timed out, or a renewal has waited for a third of its lease's remaining time. Whichever connection answers first stays. | `silence.rs` |
 //! | refusals | While one of its preferred endpoints refuses requests, the client asks all of them. It repeats a refused release every 0.1 s, for up to the set's longest TTL. | `choice.rs`, `link.rs` |
 //!
@@ -40,7 +40,7 @@
 //! * `acquisition`: callers that want a lease. `attempts`: the requests for them. `wait_queue`: callers that
 //!   wait for the same name.
 //! * `choice`: which endpoints an attempt asks first. `congestion`: the limit on concurrent attempts.
-//!   `dials`: callers that wait for a connection.
+//!   `dials`: callers that wait for a connection. `roll_call`: whether a small set may grant leases.
 //! * `leases`: held leases and validations. `renewals`: when their renewals start.
 //! * `link`: an endpoint's batches in flight. `request_queue`: the order of its requests. `round_trip`: how long its
 //!   replies take. `session`: whether the endpoint may be asked. `silence`: when it is dialled again.
@@ -60,6 +60,7 @@ mod link;
 mod messages;
 mod renewals;
 mod request_queue;
+mod roll_call;
 mod round_trip;
 mod session;
 mod silence;
@@ -81,6 +82,7 @@ pub use self::messages::{
     Answer, Ask, AttemptSummary, Call, CallId, Command, EngineParams, Event, LeaseId, LeaseStatus,
     LeaseTerms, Notification, Refusal, SessionState, Silence, Smoothing, ValidationId,
 };
+use self::roll_call::RollCall;
 use self::silence::Unconfirmed;
 use self::timers::{Timer, Timers};
 use super::clocks::ClockAlarm;
@@ -88,7 +90,7 @@ use super::fence::{ClientId, OwnerId};
 use super::hash::hash;
 use super::lease::HeldLease;
 use super::limiter::{Delays, Limiter};
-use super::membership::Membership;
+use super::membership::{CommandLine, Membership};
 use super::name::LeaseName;
 use super::quorum::{EndpointId, EndpointSet, Quorum};
 use super::round_times::RoundTimes;
@@ -109,6 +111,7 @@ pub struct Engine {
     calls: u64,
     links: Vec<Link>,
     membership: Membership,
+    roll_call: RollCall,
     clock_alarm: ClockAlarm,
     /// When the engine last got an input.
     ran_at: Moment,
@@ -165,6 +168,7 @@ impl Engine {
         Self {
             links: quorum.ids().map(|id| Link::new(id, dial_ends)).collect(),
             membership: Membership::new(endpoints, params.ttl_ms_max).for_failovers(params.failovers),
+            roll_call: RollCall::new(params.connect_timeout_ms),
             clock_alarm: ClockAlarm::default(),
             params,
             wall: (now, wall_us),
@@ -194,6 +198,12 @@ impl Engine {
             events: VecDeque::new(),
             is_closed: false,
         }
+    }
+
+    /// Sets how remedies name the endpoints.
+    #[must_use]
+    pub fn with_command_line(self, command_line: CommandLine) -> Self {
+        Self { membership: self.membership.with_command_line(command_line), ..self }
     }
 
     /// The endpoints that vote now, and how many make a majority.
@@ -266,7 +276,10 @@ impl Engine {
             }
         }
         let quorum = self.quorum();
-        if members >= quorum.majority() { Some(true) } else { (refused > quorum.spare()).then_some(false) }
+        if members >= quorum.majority() {
+            return self.roll_call.is_trusted().then_some(true);
+        }
+        (refused > quorum.spare() && !self.may_find_set()).then_some(false)
     }
 
     /// Whether so many endpoints refuse this client's password, rights, certificate or database that no majority is left.
@@ -365,6 +378,8 @@ impl Engine {
     /// Handles the timeout.
     pub fn handle_timeout(&mut self, now: Moment) {
         self.note_pause(now);
+        let finding = self.roll_call.handle_timeout(now, self.resumed_at);
+        self.follow_roll_call(now, finding);
         while let Some(timer) = self.timers.pop(now) {
             match timer {
                 Timer::Acquisition(id) => self.handle_acquisition_timeout(now, id),
@@ -405,6 +420,7 @@ impl Engine {
             self.next_urgent_at(),
             idle,
             self.dial_timeout(),
+            self.roll_call.poll_timeout(),
         ]
         .into_iter()
         .flatten()
@@ -416,7 +432,10 @@ impl Engine {
     fn note_pause(&mut self, now: Moment) {
         let is_late = |due: Moment| now.ns_since(due) >= ANSWER_NS_MIN;
         if is_late(self.ran_at)
-            && [self.next_urgent_at(), self.timers.next()].into_iter().flatten().any(is_late)
+            && [self.next_urgent_at(), self.timers.next(), self.roll_call.poll_timeout()]
+                .into_iter()
+                .flatten()
+                .any(is_late)
         {
             self.resumed_at = now;
         }

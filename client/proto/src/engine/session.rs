@@ -130,7 +130,7 @@ impl Session {
             (Some((state, _)), ..) => state.clone(),
             (None, Connection::Down(trouble), _) => SessionState::Unreachable(trouble.clone()),
             (None, _, NextStep::Blocked(_, MembershipError::Unknown)) => SessionState::Connecting,
-            (None, _, NextStep::Blocked(_, error)) => SessionState::Blocked(error.clone()),
+            (None, _, NextStep::Blocked(_, error)) => SessionState::Blocked(membership.explain(error)),
             // A roster that names its process is on its way.
             _ if membership.roster_error(self.endpoint).is_some() => SessionState::Connecting,
             // So is the reason for its quarantine.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::link::{Delivery, Flight, Link};
 use super::messages::{Answer, Ask, Call, CallId, Event, SessionState, Silence, ValidationId};
 use super::request_queue::{Displaced, Lane, QueuedRequest, ReplyTo};
+use super::roll_call::Finding;
 use super::session::{Readiness, Verdict};
 use super::{Engine, Subject};
 use crate::lease::HeldLease;
@@ -100,7 +101,7 @@ impl Engine {
         };
         self.limiter.is_idle()
             && self.held_back.is_empty()
-            && self.dials.awaited.is_empty()
+            && self.dials.is_idle()
             && self.links.iter().all(is_well)
     }
 
@@ -342,6 +343,18 @@ impl Engine {
         }
         for place in 0..self.links.len() {
             self.publish(self.links[place].id);
+        }
+        let finding = self.roll_call.follow(now, &self.membership);
+        self.follow_roll_call(now, finding);
+    }
+
+    pub(super) fn follow_roll_call(&mut self, now: Moment, finding: Option<Finding>) {
+        match finding {
+            Some(Finding::Trusted) => {
+                self.events.extend(self.membership.list_trouble().map(Event::ListDiffers))
+            }
+            Some(Finding::Rival) => self.invalidate(now, HeldLease::handle_rival_set),
+            None => {}
         }
     }
 

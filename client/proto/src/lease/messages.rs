@@ -75,6 +75,8 @@ pub enum LossReason {
     SetReplaced,
     /// The holder released the lease. This is not a loss, but the lease is over.
     Released,
+    /// The client's endpoints turned out to belong to separate sets. Another one may have granted the same name.
+    RivalSet,
 }
 
 impl fmt::Display for LossReason {
@@ -89,6 +91,9 @@ impl fmt::Display for LossReason {
             Self::Revoked => "an operator revoked it",
             Self::SetReplaced => "an operator moved the endpoints to another set, or all lost their data",
             Self::Released => "it was released",
+            Self::RivalSet => {
+                "the endpoints belong to separate sets, and another one may have granted it too"
+            }
         })
     }
 }

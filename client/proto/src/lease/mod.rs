@@ -352,6 +352,13 @@ impl HeldLease {
         }
     }
 
+    /// Handles a rival of the lease's set. It does not wait for this lease, so there is no time to clean up.
+    pub fn handle_rival_set(&mut self) {
+        if matches!(self.state, State::Held) {
+            self.lose(LossReason::RivalSet);
+        }
+    }
+
     /// Handles an endpoint that counts other processes as members than the client did. Its confirmations of
     /// later rounds must not complete a round in which those processes have voted.
     pub fn handle_contradiction(&mut self) {

@@ -7,15 +7,19 @@
 //!
 //! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`set_move`]: moves endpoints to
 //! another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
-//! for failovers, it uses a [`roster`]. [`address`]: compares addresses. `ids`: random ids.
+//! for failovers, it uses a [`roster`]. `lists`: whether the client's list fits its set. [`address`]: compares
+//! addresses. `ids`: random ids.
 //!
 //! # Rules
 //!
-//! These rules decide which servers vote together. Without any one of them, the model finds two valid leases, or a
-//! set that never grants again. That is why a move pauses all grants, and does not change members one by one.
+//! These rules decide which servers vote together. Without any one of them, the model or the simulator finds
+//! two valid leases, or a set that never grants again. That is why a move pauses all grants, and does not change
+//! members one by one.
 //!
 //! * Votes count only within one recorded set, and each member counts once, whatever its addresses. Owner ids are
 //!   unique, even after a fork.
+//! * A client that reaches majorities of two sets uses neither. So that it cannot miss one, it does not trust a small
+//!   set before it has heard the rest of its list (`engine/roll_call.rs`).
 //! * A new set starts to vote when all its members have accepted it, and the longest of their quarantines is over.
 //!   Clients ask the members in one order, so two clients cannot each recruit some members for a different set.
 //! * An endpoint that lost all its data rejoins its set if a majority of that set still votes. It also rejoins if
@@ -60,6 +64,7 @@ pub mod address;
 mod error;
 mod ids;
 pub mod join;
+mod lists;
 mod places;
 pub mod roster;
 pub mod set_move;
@@ -70,6 +75,7 @@ use std::sync::Arc;
 
 pub use self::error::MembershipError;
 use self::join::{JoinReply, JoinRequest, Member, MemberId, ProcessId, SetId, SetRecord};
+pub use self::lists::CommandLine;
 use self::succession::Succession;
 use crate::clocks::ClockOffset;
 use crate::quorum::{EndpointId, Quorum};
@@ -103,6 +109,7 @@ pub enum NextStep {
 pub struct Membership {
     /// The addresses in the client's list. They identify a member that lost its data.
     addresses: Vec<Arc<str>>,
+    command_line: CommandLine,
     /// The longest TTL of a set that this client creates.
     ttl_ms_max: u32,
     /// Whether such a set is made for failovers.
@@ -182,6 +189,7 @@ impl Membership {
                 && addresses.iter().any(|address| address::is_found(address)),
             succession: Succession::default(),
             addresses,
+            command_line: CommandLine::default(),
             ttl_ms_max,
             endpoints,
             voters: Vec::new(),

@@ -8,6 +8,7 @@ mod histogram;
 mod text;
 mod view;
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use leasehold_proto::engine::Refusal;
@@ -61,6 +62,7 @@ label! {
         ClockSuspect = "clock_suspect",
         SetReplaced = "set_replaced",
         Revoked = "revoked",
+        RivalSet = "rival_set",
     }
 }
 
@@ -93,6 +95,8 @@ pub(crate) struct Figures {
     majority: AtomicU64,
     /// Whether refused passwords, rights, certificates or databases leave no majority.
     pub(super) is_denied: AtomicBool,
+    /// The first warning of listed endpoints that are no members.
+    pub(super) list_warning: OnceLock<String>,
 }
 
 fn add(counter: &AtomicU64) {
@@ -122,6 +126,7 @@ impl Figures {
             renewal_slack: Histogram::new(&RATIO_BOUNDS, 1e3),
             request_ns: (0..endpoints).map(|_| times()).collect(),
             is_denied: AtomicBool::default(),
+            list_warning: OnceLock::new(),
             held: AtomicU64::default(),
             degraded: AtomicU64::default(),
             short: AtomicU64::default(),
@@ -174,6 +179,7 @@ impl Figures {
             LossReason::HeldTooLong => Loss::HeldTooLong,
             LossReason::ClockSuspect => Loss::ClockSuspect,
             LossReason::SetReplaced => Loss::SetReplaced,
+            LossReason::RivalSet => Loss::RivalSet,
             LossReason::Revoked => Loss::Revoked,
             LossReason::Released => return,
             // The enum is non-exhaustive, so the compiler cannot ask for the label of a new reason.

@@ -7,20 +7,20 @@ use leasehold_proto::wire::call::{CallError, Connection};
 use super::{LEASE, REQUEST_TIMEOUT_MS, World, acquire, terms};
 use crate::support::id;
 
-const fn is_outcome(event: &Event) -> bool {
+pub(super) const fn is_outcome(event: &Event) -> bool {
     matches!(event, Event::Granted { .. } | Event::NotGranted { .. })
 }
 
 impl World {
     /// Whether the next caller with an outcome is granted its lease, and after how many milliseconds.
-    fn outcome(&mut self) -> (bool, u64) {
+    pub(super) fn outcome(&mut self) -> (bool, u64) {
         let began = self.now;
         self.pass_ms(60_000, is_outcome);
         let outcome = self.events.drain(..).find(is_outcome).unwrap();
         (matches!(outcome, Event::Granted { .. }), self.now.ns_since(began) / 1_000_000)
     }
 
-    fn connect_all(&mut self, connection: &Connection) {
+    pub(super) fn connect_all(&mut self, connection: &Connection) {
         (0..3).for_each(|index| self.connect(id(index), connection.clone()));
     }
 
@@ -72,7 +72,8 @@ fn the_connect_timeout_counts_from_the_start_of_the_dial_and_only_once() {
 
 #[test]
 fn nobody_waits_for_the_third_dial_when_two_have_failed() {
-    let mut world = World::new(3, REQUEST_TIMEOUT_MS);
+    let mut world = World::connected();
+    world.connect_all(&Connection::Connecting);
     world.command(acquire());
     (0..2).for_each(|index| world.connect(id(index), Connection::Down("refused".into())));
     assert_eq!(world.outcome(), (false, 0));
@@ -126,4 +127,23 @@ fn a_caller_makes_only_one_further_attempt() {
     joins.into_iter().for_each(|join| world.answer(join));
     world.close_under_calls();
     assert_eq!(world.outcome(), (false, 0));
+}
+
+#[test]
+fn connections_that_close_by_turns_delay_a_caller_by_two_connect_timeouts_at_most() {
+    for (wait_ms, limit_ms) in [(0, 4_000), (1_000, 4_000), (6_000, 6_000)] {
+        let mut world = World::connected();
+        world.connect(id(2), Connection::Down("refused".into()));
+        world.connect(id(0), Connection::Connecting);
+        let began = world.now;
+        world.command(Command::Acquire(LEASE, Box::new(terms("job", wait_ms))));
+        for (turn, epoch) in (0..40).zip(2..) {
+            world.pass_ms(700, is_outcome);
+            world.connect(id(1 - turn % 2), Connection::Connecting);
+            world.connect(id(turn % 2), Connection::Up { epoch });
+        }
+        assert!(world.events.iter().any(is_outcome));
+        let took_ms = world.now.ns_since(began) / 1_000_000;
+        assert!((limit_ms..limit_ms + 250).contains(&took_ms), "{took_ms} ms");
+    }
 }

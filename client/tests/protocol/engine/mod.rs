@@ -2,6 +2,7 @@
 
 mod dials;
 mod hand_overs;
+mod small_sets;
 
 use std::sync::Arc;
 
@@ -28,7 +29,8 @@ const QUARANTINE_MS: u64 = 30_000;
 /// An engine and three endpoints, which answer at once unless they hang.
 struct World {
     engine: Engine,
-    members: u64,
+    /// The members of each endpoint's set, numbered from 1. None if it is blank.
+    sets: [Vec<u64>; 3],
     now: Moment,
     /// How much longer than 0.1 ms each answer takes.
     delay_ms: u64,
@@ -73,7 +75,7 @@ impl World {
         let (hung, quarantined, run, events) = (Vec::new(), None, Vec::new(), Vec::new());
         Self {
             engine,
-            members,
+            sets: [(); 3].map(|()| (1..=members).collect()),
             now: T0,
             delay_ms: 0,
             hung,
@@ -144,19 +146,15 @@ impl World {
 
     fn member(&self, endpoint: EndpointId) -> JoinReply {
         let member = |id| Member { id: MemberId::new(id), address: format!("redis{id}").into() };
-        let record = SetRecord {
-            set: SetId::new(1),
-            ttl_ms: 30_000,
-            members: (1..=self.members).map(member).collect(),
-            from: Vec::new(),
-            failovers: false,
-        };
+        let set = &self.sets[endpoint.index()];
+        let members = set.iter().copied().map(member).collect();
+        let record = set.first().map(|&first| SetRecord::first(SetId::new(first), 30_000, members));
         JoinReply {
             server_time_us: self.now.as_nanos() / 1_000,
             library_version: 4,
-            voter: Some("voter".into()),
+            voter: record.is_some().then(|| "voter".into()),
             id: MemberId::new(endpoint.index() as u64 + 1),
-            record: Some(record),
+            record,
             quarantine: (self.quarantined == Some(endpoint)).then(|| Quarantine {
                 left_ms: QUARANTINE_MS,
                 reason: "it lost its data".into(),

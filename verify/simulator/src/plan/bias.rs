@@ -85,6 +85,8 @@ pub enum Bias {
     ListsApart,
     /// The same, and that server loses its data while only the second host reaches it.
     SharedServerEmptied,
+    /// The servers begin as any partition into sets and blanks, and the hosts' list may omit members.
+    SetUpApart,
 }
 
 impl Plan {
@@ -125,6 +127,7 @@ impl Plan {
             Bias::ReplicasBehind => self.draw_replicas_behind(&mut dice),
             Bias::ListsApart => self.draw_lists_apart(&mut dice),
             Bias::SharedServerEmptied => self.draw_shared_server_emptied(&mut dice),
+            Bias::SetUpApart => self.draw_set_up_apart(&mut dice),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => waiters::network_away(self, &mut dice),

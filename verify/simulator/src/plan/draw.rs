@@ -40,6 +40,9 @@ impl Plan {
         } else if !plan.keeps_leases && Dice::new(seed, Stream::Callers, 1).below(11) < 2 {
             // Two elevenths of the rest are a tenth of all.
             plan.apply(Bias::LinksDiffer);
+        } else if !plan.keeps_leases && Dice::new(seed, Stream::Members, 1).below(9) == 0 {
+            // A ninth of the rest is a twentieth of all.
+            plan.apply(Bias::SetUpApart);
         }
         plan
     }
@@ -64,6 +67,7 @@ impl Plan {
             names,
             length,
             declared_new: dice.percent(95),
+            sets: Vec::new(),
             keeps_leases: false,
             failovers: false,
             work: draw_work(&mut dice, &terms, length),

@@ -12,6 +12,7 @@ mod machine;
 mod members;
 mod print;
 mod records;
+mod setups;
 mod waiters;
 mod workload;
 
@@ -45,6 +46,9 @@ pub struct Plan {
     pub length: At,
     /// Whether an operator declared the servers new. If not, they begin in quarantine.
     pub declared_new: bool,
+    /// The sets that exist before any host starts, each as bits of servers. All other servers are blank.
+    #[serde(default)]
+    pub sets: Vec<u32>,
     /// Whether the faults are so few and far apart that no lease may be lost.
     pub keeps_leases: bool,
     /// Whether the servers are under Sentinels, so that their sets are made for failovers.

@@ -14,6 +14,9 @@ impl fmt::Display for Plan {
         writeln!(f, "  {:?}", self.terms)?;
         writeln!(f, "  {:?}", self.work)?;
         writeln!(f, "  {:?}", self.network)?;
+        for set in &self.sets {
+            writeln!(f, "  servers {set:b} begin as a set")?;
+        }
         for crowd in &self.crowds {
             writeln!(f, "  {crowd:?}")?;
         }

@@ -72,6 +72,7 @@ impl Workload {
             names: self.names,
             length: self.length,
             declared_new: true,
+            sets: Vec::new(),
             keeps_leases: false,
             failovers: false,
             terms: Terms {

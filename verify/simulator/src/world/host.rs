@@ -75,7 +75,7 @@ impl Host {
         let now = clock.moment(At(0));
         Self {
             plan: host,
-            engine: new_engine(plan, &host, now, &list, client, 0),
+            engine: Engine::new(now, BEGIN_US, engine_params(plan, &host, &list, client, 0)),
             list,
             client,
             clock,
@@ -119,15 +119,8 @@ impl Host {
     }
 }
 
-fn new_engine(
-    plan: &Plan,
-    host: &HostPlan,
-    now: Moment,
-    list: &[usize],
-    client: ClientId,
-    seed: u64,
-) -> Engine {
-    let params = EngineParams {
+fn engine_params(plan: &Plan, host: &HostPlan, list: &[usize], client: ClientId, seed: u64) -> EngineParams {
+    EngineParams {
         endpoints: list.iter().map(|&server| Arc::from(listed(plan, host.names, server))).collect(),
         ttl_ms_max: host.ttl_ms_max.unwrap_or(plan.terms.ttl_ms_max),
         request_timeout_ms: plan.terms.request_timeout_ms,
@@ -137,8 +130,7 @@ fn new_engine(
         smoothing: Smoothing::Full,
         client,
         seed,
-    };
-    Engine::new(now, BEGIN_US, params)
+    }
 }
 
 /// The usual address of a server.
@@ -172,7 +164,11 @@ impl World<'_> {
         let (client, seed) =
             if is_twin { (1, self.plan.seed) } else { ((host as u64 + 1) << 48 | serial, this.dice.bits()) };
         this.client = ClientId::new(client);
-        this.engine = new_engine(self.plan, &this.plan, now, &this.list, this.client, seed);
+        let mut params = engine_params(self.plan, &this.plan, &this.list, this.client, seed);
+        if self.options.mutation == Some(SimMutation::SmallSetTrusted) {
+            params.connect_timeout_ms = 0;
+        }
+        this.engine = Engine::new(now, BEGIN_US, params);
         this.told = now;
         this.timer = None;
         for endpoint in this.list.clone() {

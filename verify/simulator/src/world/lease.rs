@@ -142,7 +142,10 @@ impl World<'_> {
                 let endpoint = self.hosts[host].list[endpoint.index()];
                 self.dial_beside(host, endpoint, silence != Silence::Over);
             }
-            told @ (Told::ClockFault(_) | Told::OwnClockFault | Told::SetReplaced { .. }) => {
+            told @ (Told::ClockFault(_)
+            | Told::OwnClockFault
+            | Told::SetReplaced { .. }
+            | Told::ListDiffers(_)) => {
                 self.note(|_| format!("host {host}: {told:?}"));
             }
             Told::Cancelled(_) => {}

@@ -255,6 +255,8 @@ impl World<'_> {
             LossReason::SetReplaced if !faults.iter().any(|fault| fault.kind.may_replace_set()) => {
                 "its set is said to be replaced, but nothing happened to any endpoint"
             }
+            LossReason::RivalSet if !self.has_had_two_sets() => "there has never been another set",
+            LossReason::RivalSet => return self.meet(Situation::RivalEndsLease),
             LossReason::Revoked if self.revocation_of(host, id).is_none() => "nobody revoked it",
             LossReason::Released => "it was released, although its caller had taken it",
             LossReason::Expired | LossReason::Taken => {
@@ -410,7 +412,8 @@ impl World<'_> {
     /// Whether the host's list contains a majority of the voting set, not counting members that lost their
     /// data. A client with a short list cannot restore those.
     fn leads_to_majority(&mut self, host: usize) -> bool {
-        let Some(set) = self.voting_set() else { return true };
+        // An even list creates no set, as its error says.
+        let Some(set) = self.voting_set() else { return self.hosts[host].list.len() % 2 == 1 };
         // A client that reaches two sets uses neither.
         if self.voting_sets().any(|other| other.set != set.set) {
             self.meet(Situation::TwoSetsVote);

@@ -265,6 +265,7 @@ impl<'a> World<'a> {
         if self.plan.declared_new {
             self.servers.iter_mut().for_each(Server::declare_new);
         }
+        self.plan.sets.iter().for_each(|&servers| self.make_set(servers));
         for (place, fault) in self.plan.faults.iter().enumerate() {
             self.queue.plan(fault.from, Event::Fault { place, begins: true });
             self.queue.plan(fault.until, Event::Fault { place, begins: false });

@@ -1,9 +1,10 @@
 //! Follows the sets of a run, and judges a client that founds one beside another.
 
 use leasehold_proto::engine::{Answer, Ask};
-use leasehold_proto::{JoinRequest, SetId, SetRecord};
+use leasehold_proto::{JoinRequest, Member, SetId, SetRecord};
 
 use super::World;
+use super::host::address;
 use crate::checker::Rule;
 use crate::mutation::SimMutation;
 use crate::server::Server;
@@ -31,6 +32,33 @@ pub(super) struct SecondSet {
 }
 
 impl World<'_> {
+    /// Makes a set of these servers, given as bits, as `members new` does.
+    pub(super) fn make_set(&mut self, servers: u32) {
+        let places: Vec<usize> =
+            (0..self.servers.len()).filter(|place| servers & (1 << place) != 0).collect();
+        let mut ask = |place: usize, request| match self.servers[place].execute(self.now, &Ask::Join(request))
+        {
+            Answer::Join(Ok(reply)) => reply.id,
+            answer => unreachable!("a new server refuses nothing: {answer:?}"),
+        };
+        let member = |&place: &usize| Member {
+            id: ask(place, JoinRequest::DeclareNew),
+            address: address(self.plan, place).into(),
+        };
+        let members: Vec<Member> = places.iter().map(member).collect();
+        let record = SetRecord::first(SetId::of(&members), self.plan.terms.ttl_ms_max, members);
+        for (&place, member) in places.iter().zip(&record.members) {
+            ask(place, JoinRequest::Accept { id: member.id, record: record.clone() });
+            ask(place, JoinRequest::Start { set: record.set, quarantine_ms: 0 });
+        }
+        self.sets.order.push(record.set);
+    }
+
+    /// Whether more than one set has existed.
+    pub(super) const fn has_had_two_sets(&self) -> bool {
+        self.sets.order.len() > 1
+    }
+
     /// The set in which a majority of its members votes.
     pub(super) fn voting_set(&self) -> Option<&SetRecord> {
         self.voting_sets().next()

@@ -1,0 +1,154 @@
+//! Compares a client's list with the sets that it leads to, and words the command that makes them agree.
+
+use super::join::{Member, SetRecord};
+use super::{Membership, MembershipError, addresses, is_in};
+use crate::trouble::Trouble;
+use crate::validity::TTL_MS_MAX;
+
+/// How an operator names a client's endpoints to the command `leasehold`.
+#[derive(Clone, Debug, Default)]
+pub struct CommandLine {
+    /// Each endpoint's URL, without user and password. If there are none, the addresses stand in.
+    pub urls: Vec<String>,
+    /// The namespace, unless it is the default.
+    pub namespace: Option<String>,
+    /// Whether the endpoints need a password or a certificate, which no message shows.
+    pub has_secrets: bool,
+}
+
+impl Membership {
+    /// Sets how remedies name the endpoints.
+    #[must_use]
+    pub fn with_command_line(self, command_line: CommandLine) -> Self {
+        Self { command_line, ..self }
+    }
+
+    /// Whether more than half of the listed endpoints are members of the set whose votes count. No other set of this list
+    /// can then be as large.
+    pub(crate) fn is_set_large(&self) -> bool {
+        let Some(set) = &self.set else { return false };
+        let places = || 0..self.addresses.len();
+        // An address can suggest one match while an answer shows another, as with each machine's own `localhost`.
+        let endpoints =
+            places().filter(|&place| set.members.iter().any(|member| self.leads_to(place, set, member)));
+        let members = set.members.len() - self.unlisted(set).count();
+        endpoints.count().min(members) > self.addresses.len() / 2
+    }
+
+    /// Whether an endpoint is this member, by its address or by its answer.
+    fn leads_to(&self, place: usize, set: &SetRecord, member: &Member) -> bool {
+        let reply = self.endpoints[place].reply.as_ref();
+        reply.is_some_and(|reply| reply.id == member.id && is_in(reply, set.set))
+            || self.is_address_of(&self.addresses[place], member)
+    }
+
+    fn unlisted<'a>(&self, set: &'a SetRecord) -> impl Iterator<Item = &'a Member> {
+        set.members
+            .iter()
+            .filter(|member| !(0..self.addresses.len()).any(|place| self.leads_to(place, set, member)))
+    }
+
+    /// Whether a majority has answered of the set whose votes count.
+    pub(crate) fn has_heard_majority(&self) -> bool {
+        self.set.as_ref().is_some_and(|set| self.has_majority(set))
+    }
+
+    /// Whether every endpoint has told its state over its current connection.
+    pub(crate) fn has_heard_all(&self) -> bool {
+        self.replies().count() == self.addresses.len()
+    }
+
+    /// Whether the list leads to the majority of another set too. No vote counts then.
+    #[must_use]
+    pub fn has_rival(&self) -> bool {
+        self.set.as_ref().is_some_and(|set| self.rival_of(set).is_some())
+    }
+
+    /// The problem if the list leads to rival sets, or is longer than its set.
+    #[must_use]
+    pub fn list_trouble(&self) -> Option<Trouble> {
+        let (set, listed) = (self.set.as_ref()?, self.addresses.len());
+        if self.has_rival() {
+            let sets: Vec<String> =
+                self.distinct_sets().map(|(_, set)| format!("({})", addresses(&set.members))).collect();
+            return Some(Trouble::new(
+                format!(
+                    "the endpoints belong to separate sets, {}, which could each grant the same lease",
+                    sets.join(" and ")
+                ),
+                format!("correct the list, or make them one set with {}", self.move_command()),
+            ));
+        }
+        (set.members.len() < listed).then(|| {
+            Trouble::new(
+                format!(
+                    "{listed} endpoints are listed, but only the set of {} votes",
+                    addresses(&set.members)
+                ),
+                format!("list only its members, or add the others to it with {}", self.move_command()),
+            )
+        })
+    }
+
+    /// Replaces an endpoint's error with the [problem of the list](Self::list_trouble), if that is its cause.
+    #[must_use]
+    pub fn explain(&self, error: &MembershipError) -> MembershipError {
+        let trouble = match error {
+            MembershipError::OtherSet { .. } | MembershipError::NotAMember { .. } => self.list_trouble(),
+            _ => None,
+        };
+        trouble.map_or_else(|| error.clone(), MembershipError::Trouble)
+    }
+
+    /// Each set in which an endpoint votes, with the first such endpoint.
+    fn distinct_sets(&self) -> impl Iterator<Item = (usize, &SetRecord)> {
+        let voting = || self.replies().filter(|(_, reply)| reply.voter.is_some());
+        voting().filter_map(move |(place, reply)| {
+            let set = reply.record.as_ref()?;
+            let (first, _) = voting().find(|(_, other)| is_in(other, set.set))?;
+            (first == place).then_some((place, set))
+        })
+    }
+
+    /// The command that moves all sets to the listed endpoints, and its price.
+    fn move_command(&self) -> String {
+        let CommandLine { urls, namespace, has_secrets } = &self.command_line;
+        let url = |place: usize| urls.get(place).map_or(&*self.addresses[place], String::as_str);
+        let listed = self.addresses.len();
+        let mut old: Vec<String> = (0..listed).map(|place| url(place).to_owned()).collect();
+        // A move needs every old member. One that is not listed is probably reached like the others of its set.
+        for (place, set) in self.distinct_sets() {
+            for member in self.unlisted(set) {
+                let guess = url(place).replacen(&*self.addresses[place], &member.address, 1);
+                if !old.contains(&guess) {
+                    old.push(guess);
+                }
+            }
+        }
+        // A set has an odd number of members.
+        let new = old[..listed - usize::from(listed.is_multiple_of(2))].join(",");
+        let mut words = vec![("--endpoints", old.join(",")), ("--to", new)];
+        words.extend(namespace.clone().map(|namespace| ("--namespace", namespace)));
+        let ttl_ms = self.voting_sets().map(|set| set.ttl_ms).max().filter(|&ttl_ms| ttl_ms < TTL_MS_MAX);
+        words.extend(ttl_ms.map(|ttl_ms| ("--max-ttl", ttl_ms.div_ceil(1_000).to_string())));
+        let options: String =
+            words.iter().map(|(name, value)| format!(" {name} {}", quoted(value))).collect();
+        let secrets = if *has_secrets {
+            " (set LEASEHOLD_USER, LEASEHOLD_PASSWORD and your TLS variables first)"
+        } else {
+            ""
+        };
+        let even = if listed.is_multiple_of(2) {
+            ", and leaves the last endpoint out: a set needs an odd number"
+        } else {
+            ""
+        };
+        format!("`leasehold members move{options}`{secrets}, which ends all leases{even}")
+    }
+}
+
+/// One word for a shell.
+fn quoted(word: &str) -> String {
+    let is_plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.,:/".contains(&byte));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
