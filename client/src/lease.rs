@@ -484,6 +484,12 @@ impl LeaseHandle {
         }
     }
 
+    /// For the command's watchdogs: resolves with the lease's [generation](Self::generation) once that exceeds this one.
+    #[doc(hidden)]
+    pub async fn renewed_after(&self, generation: u32) -> u32 {
+        self.shared.until(|lease| Some(lease.generation()).filter(|&now| now > generation)).await
+    }
+
     /// Records the exit status of the scheduled job that ran under this lease. `leasehold status` shows it.
     #[doc(hidden)]
     pub async fn record_exit(&self, status: u8) {

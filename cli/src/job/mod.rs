@@ -178,6 +178,7 @@ impl Job {
         let (mut is_asked, mut is_unwatched, mut is_late, mut is_closed) = (false, false, false, false);
         let mut follow = time::interval(self.watchdogs.period());
         follow.set_missed_tick_behavior(time::MissedTickBehavior::Delay);
+        let mut generation = self.lease.generation();
         let mut leftovers = Leftovers::Unknown;
         let mut limit = Instant::now();
         loop {
@@ -197,6 +198,11 @@ impl Job {
                     is_lost = true;
                     is_killed = status.is_none();
                     self.watchdogs.kill();
+                }
+                // A late renewal may come just before the watchdogs would act.
+                renewed = self.lease.renewed_after(generation) => {
+                    generation = renewed;
+                    follow.reset_immediately();
                 }
                 _ = follow.tick() => {
                     if !is_lost && !is_unwatched && self.watchdogs.follow(&self.lease).is_err() && status.is_none() {

@@ -50,10 +50,21 @@ pub(super) struct Watchdogs {
     leader: Watchdog,
     other: Watchdog,
     run: Run,
-    /// The longest remaining time of the lease so far. A lease that was waited for begins with less than its TTL.
-    ttl: Duration,
+    term: Term,
     /// Whether the watchdogs have ended. The group's id may then belong to other processes.
     is_over: bool,
+}
+
+/// The longest remaining time of the lease so far, up to its TTL. A lease that was waited for begins with less.
+struct Term(Duration);
+
+impl Term {
+    /// How many milliseconds before the lease's end to tell the command to stop, and to kill it.
+    fn margins_ms(&mut self, remaining: Duration, ttl: Duration) -> [u64; 2] {
+        // Grace locks last up to ten TTLs, and a fifth of that would come before the next ordinary renewal.
+        self.0 = self.0.max(remaining).min(ttl);
+        [millis(self.0 / 5), millis(self.0 / 20)]
+    }
 }
 
 struct Watchdog {
@@ -111,7 +122,7 @@ impl Watchdogs {
         // If starting the other one fails, the leader ends by itself, because it has no deadline.
         let other = Watchdog::start(leader.process.id().cast_signed(), &path)?;
         let run = Run::new(Pid::from_raw(leader.process.id().cast_signed()), path);
-        let mut watchdogs = Self { leader, other, run, ttl: lease.remaining(), is_over: false };
+        let mut watchdogs = Self { leader, other, run, term: Term(lease.remaining()), is_over: false };
         watchdogs.leader.await_ready()?;
         watchdogs.other.await_ready()?;
         watchdogs.follow(lease)?;
@@ -129,9 +140,9 @@ impl Watchdogs {
         self.run.set_command(command.as_raw());
     }
 
-    /// How often to call [`follow`](Self::follow).
+    /// How often to call [`follow`](Self::follow) between renewals.
     pub(super) fn period(&self) -> Duration {
-        (self.ttl / 10).max(Duration::from_millis(1))
+        (self.term.0 / 10).max(Duration::from_millis(1))
     }
 
     /// Sends the lease's deadline to the watchdogs.
@@ -142,10 +153,9 @@ impl Watchdogs {
         // Read the clock first: a pause in between makes the deadline too early, never too late.
         let now_ms = now_ms();
         let remaining = lease.remaining();
-        self.ttl = self.ttl.max(remaining);
         let end_ms = now_ms + millis(remaining);
-        let stop_ms = end_ms.saturating_sub(millis(self.ttl / 5));
-        let kill_ms = end_ms.saturating_sub(millis(self.ttl / 20));
+        let [stop_ms, kill_ms] =
+            self.term.margins_ms(remaining, lease.ttl()).map(|ms| end_ms.saturating_sub(ms));
         // After a revocation, the command is told to stop at once, and has the remaining time to clean up.
         let stop_ms = if lease.revocation().is_some() { now_ms } else { stop_ms };
         let command = self.run.command();
@@ -336,4 +346,16 @@ fn now_ms() -> u64 {
 
 fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_margins_grow_after_a_hand_over_but_not_with_grace_locks() {
+        let (mut term, ttl) = (Term(Duration::ZERO), Duration::from_secs(10));
+        let margins_ms = [5, 10, 30, 6].map(|left_s| term.margins_ms(Duration::from_secs(left_s), ttl));
+        assert_eq!(margins_ms, [[1_000, 250], [2_000, 500], [2_000, 500], [2_000, 500]]);
+    }
 }

@@ -10,6 +10,7 @@ mod groups;
 mod loss;
 #[cfg(target_os = "linux")]
 mod remote;
+mod renewals;
 mod schedule;
 mod signals;
 mod statuses;
