@@ -235,9 +235,13 @@ pub enum AcquireError {
         endpoints: EndpointReasons,
     },
     /// Too few endpoints voted, so nobody knows whether the lock is free. See each endpoint's reason.
+    ///
+    /// With [`once_per`](crate::LeaseRequest::once_per), endpoints may have recorded the start without confirming it. The
+    /// message then says that the start may count, although the job has not run.
     #[error(
-        "{}no majority of endpoints voted on lease {name:?}{}",
+        "{}no majority of endpoints voted on lease {name:?}{}{}",
         Causes(endpoints),
+        if_start_may_count(endpoints),
         if_quarantined(endpoints)
     )]
     NoQuorum {
@@ -303,6 +307,13 @@ impl AcquireError {
                 .for_each(|endpoint| endpoint.reason = format!("all {count} {SLOTS_TAKEN}"));
         }
         self
+    }
+
+    /// The error for a start of a scheduled job that no majority has confirmed.
+    pub(crate) fn of_unconfirmed_start(name: &LeaseName, mut endpoints: EndpointReasons) -> Self {
+        // The variant's fields are public, so only the reasons can carry this.
+        endpoints.0.iter_mut().for_each(|endpoint| endpoint.reason.push_str(RECORDING_START));
+        Self::NoQuorum { name: name.to_string(), endpoints }
     }
 
     /// Whether somebody else has the lease: nothing is wrong, and there is nothing to report.
@@ -510,6 +521,18 @@ impl fmt::Display for Causes<'_> {
             write!(f, "{}: {reason}; ", endpoints.join(", "))?;
         }
         if groups.is_empty() { Ok(()) } else { f.write_str("so ") }
+    }
+}
+
+/// How an endpoint's reason ends if it was asked to record a start.
+const RECORDING_START: &str = " (while recording the start)";
+
+fn if_start_may_count(endpoints: &EndpointReasons) -> &'static str {
+    if endpoints.0.iter().any(|endpoint| endpoint.reason.ends_with(RECORDING_START)) {
+        ". The job has not run, but its start may count, so that every machine skips this period; if they do, run it \
+         without a schedule"
+    } else {
+        ""
     }
 }
 

@@ -298,8 +298,7 @@ impl StartRequest {
             let record = |id| Command::RecordStart(lease.id(), id, self.start_ms());
             let Err(replies) = self.client.validate(record).await else { return Ok(()) };
             if !lease.is_valid() || Instant::now() >= until {
-                let endpoints = self.client.reasons(&replies);
-                return Err(AcquireError::NoQuorum { name: self.name.to_string(), endpoints });
+                return Err(AcquireError::of_unconfirmed_start(&self.name, self.client.reasons(&replies)));
             }
             sleep(WRITE_EVERY).await;
         }

@@ -140,6 +140,30 @@ async fn a_start_is_recorded_although_an_endpoint_refuses_for_a_moment() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_an_error_after_the_start_was_sent_says_that_it_may_count() {
+    let endpoints = MemoryEndpoints::with_seed(3, 8).unwrap();
+    let client = client(&endpoints).await;
+    let [down, slow, fast] = endpoints.servers() else { panic!("three endpoints") };
+    let latency = Duration::from_millis(30);
+    down.disconnect();
+    slow.set_latency(latency..=latency);
+    let outage = async {
+        while fast.get("lh:started:job").is_none() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        slow.refuse("it is busy");
+    };
+    let refusal = async |name| client.lease(name).once_per(PERIOD).acquire().await.unwrap_err();
+    let (sent, ()) = tokio::join!(refusal("job"), outage);
+    for (error, may_count) in [(sent, true), (refusal("other").await, false)] {
+        assert!(matches!(error, AcquireError::NoQuorum { .. }), "{error}");
+        assert_eq!(error.to_string().contains("its start may count"), may_count, "{error}");
+    }
+    slow.accept();
+    assert!(matches!(refusal("job").await, AcquireError::AlreadyStarted { .. }));
+}
+
+#[tokio::test(start_paused = true)]
 async fn where_a_majority_lost_its_data_the_user_decides() {
     let endpoints = MemoryEndpoints::with_seed(3, 3).unwrap();
     let client = client(&endpoints).await;
