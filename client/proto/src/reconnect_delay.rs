@@ -18,6 +18,35 @@ pub const DIALS_MAX: usize = 12;
 /// The first delay between those dials, and how much each further one grows.
 const BESIDE_NS_FIRST: u64 = 100 * NS_PER_MS;
 const BESIDE_NS_STEP: u64 = 10 * NS_PER_MS;
+/// How many dials to one endpoint may begin together. Beyond those, one begins every 100 ms.
+const BURST_DIALS: u64 = 10;
+
+/// Bounds the rate of all dials to one endpoint, whatever has caused them. It is a token bucket.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DialBudget {
+    /// How long the bucket needed to fill up after the last dial.
+    debt_ns: u64,
+}
+
+impl DialBudget {
+    /// Records a dial that begins this long after the last one.
+    pub const fn handle_dial(&mut self, since_last_ns: u64) {
+        self.debt_ns = self.debt_ns.saturating_sub(since_last_ns) + DELAY_NS_SOON;
+    }
+
+    /// The least time from the last dial to the next, in nanoseconds.
+    #[must_use]
+    pub const fn gap_ns(self) -> u64 {
+        self.debt_ns.saturating_sub((BURST_DIALS - 1) * DELAY_NS_SOON)
+    }
+}
+
+/// For how many nanoseconds nobody dials beside a connection that has just opened or answered. It doubles, up to 3.2 s,
+/// with each of the last connections that was `replaced` before its admission. So a slow admission gets its time.
+#[must_use]
+pub fn patience_ns(replaced: u32) -> u64 {
+    BESIDE_NS_FIRST << replaced.min(5)
+}
 
 /// The delay in nanoseconds, from 100 to 250 ms, between a dial that has `earlier` others beside it and the next one.
 #[must_use]

@@ -19,6 +19,8 @@ pub struct Trouble {
 pub enum Kind {
     /// Nothing answered in time.
     Unanswered,
+    /// The server answered, with an error or a reply that the client does not know.
+    Unexpected,
     /// The server is a replica.
     Replica,
     /// The name service knows no address of the host.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
-use fred::prelude::{Error, Value};
+use fred::prelude::Value;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -16,6 +16,7 @@ use leasehold_proto::wire::{self, Arguments, BatchReply, Function};
 use tokio::time::Instant;
 
 use super::connection::CommandConnection;
+use super::failure::Failure;
 use super::library::NO_KEYS;
 use super::pipeline::{Command, Pending};
 use super::reply::{closed, decode, no_reply, outage_in_batch};
@@ -128,7 +129,7 @@ impl RedisEndpoint {
     async fn recover(
         &self,
         open: &Arc<CommandConnection>,
-        error: Error,
+        error: Failure,
         end: Instant,
         voter: &str,
         operations: &[Operation],

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use fred::prelude::{Error, ErrorKind};
 use leasehold_proto::trouble::Trouble;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
 
+use super::activity::Activity;
 use super::dial::{Dialer, ServerAddress, keepalive};
-use super::pipeline::{Command, Pipeline, Reply, Socket, timed_out};
+use super::failure::Failure;
+use super::pipeline::{Command, Pipeline, Reply, Socket};
 use super::reply::trouble;
 use crate::config::{Credentials, Location};
 
@@ -25,6 +26,7 @@ pub(super) struct CommandConnection {
     /// Why the server does not serve as the primary. Setting this replaces the connection soon: a new one may lead to
     /// the server's successor.
     pub(super) outage: SetOnce<Trouble>,
+    pub(super) activity: Activity,
     is_named: AtomicBool,
 }
 
@@ -38,6 +40,7 @@ impl CommandConnection {
             pipeline,
             epoch: 0,
             outage: SetOnce::new(),
+            activity: Activity::new(0),
             is_named: AtomicBool::new(true),
         })
     }
@@ -73,12 +76,10 @@ async fn set_up(dialer: &Dialer, address: ServerAddress) -> Result<Pipeline, Tro
     dialer.refresh_tls().await;
     let steps = async {
         let socket = timeout(dialer.socket_timeout(), connect(dialer, &address)).await;
-        let pipeline = Pipeline::start(socket.map_err(|_| timed_out())??);
+        let pipeline = Pipeline::start(socket.map_err(|_| Failure::TimedOut)??);
         let end = Instant::now() + dialer.timeout;
         let credentials = match &dialer.login {
-            Some(login) => {
-                Some(login.fetch().await.map_err(|reason| Error::new(ErrorKind::Auth, reason.to_string()))?)
-            }
+            Some(login) => Some(login.fetch().await.map_err(Failure::Credentials)?),
             None => dialer.address.login.clone(),
         };
         let greeting = credentials.as_ref().map_or_else(|| vec!["PING"], auth);
@@ -89,7 +90,7 @@ async fn set_up(dialer: &Dialer, address: ServerAddress) -> Result<Pipeline, Tro
     dialer.conclude(steps.await)
 }
 
-async fn connect(dialer: &Dialer, address: &ServerAddress) -> Result<Box<dyn Socket>, Error> {
+async fn connect(dialer: &Dialer, address: &ServerAddress) -> Result<Box<dyn Socket>, Failure> {
     let stream = match address {
         ServerAddress::Unix(path) => return Ok(Box::new(UnixStream::connect(path).await?)),
         ServerAddress::Tcp(peer) => TcpStream::connect(peer).await?,

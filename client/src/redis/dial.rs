@@ -1,11 +1,11 @@
 //! What all connections to a server share: its addresses, their race, and the reasons for failures.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use fred::prelude::{Error, ErrorKind};
 use fred::socket2::TcpKeepalive;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryFutureExt as _};
@@ -14,7 +14,8 @@ use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 
 use super::credentials::Login;
-use super::reply::{IS_IT_RUNNING, closed, is_hang_up, trouble};
+use super::failure::Failure;
+use super::reply::{IS_IT_RUNNING, closed, trouble};
 use super::tls::Encryption;
 use crate::config::{Address, Location, Origin};
 use crate::error::scheme_of;
@@ -89,10 +90,10 @@ impl Dialer {
     }
 
     /// Counts the refused logins in a row, and explains a failure to set up a connection.
-    pub(super) fn conclude<T>(&self, outcome: Result<T, Error>) -> Result<T, Trouble> {
+    pub(super) fn conclude<T>(&self, outcome: Result<T, Failure>) -> Result<T, Trouble> {
         match (&self.login, &outcome) {
             (Some(login), Ok(_)) => login.refusals.store(0, Relaxed),
-            (Some(login), Err(error)) if *error.kind() == ErrorKind::Auth => {
+            (Some(login), Err(error)) if error.is_login() => {
                 login.refusals.fetch_add(1, Relaxed);
             }
             _ => {}
@@ -101,28 +102,23 @@ impl Dialer {
     }
 
     /// Why a connection was not set up. Some errors only hint at a wrong scheme in the URL.
-    fn explain(&self, error: &Error) -> Trouble {
+    fn explain(&self, error: &Failure) -> Trouble {
         let is_encrypted = self.encryption.is_some();
         let other = scheme_of(&self.address.label(), !is_encrypted);
-        match error.details() {
+        match error {
             // Without TLS, a Redis port waits for the rest of what looks to it like a command.
-            _ if is_encrypted && *error.kind() == ErrorKind::Timeout => Trouble::new(
+            Failure::TimedOut if is_encrypted => Trouble::new(
                 "TLS: no answer in time",
                 format!("if its port speaks no TLS, write {other}; otherwise {UNANSWERED}"),
             ),
-            text if text.contains("InvalidContentType") => Trouble::new(
-                "TLS: it does not speak TLS there",
-                format!("name its TLS port, or write {other}"),
-            ),
-            _ if !is_encrypted
-                && matches!(self.address.location, Location::Tcp { .. })
-                && is_hang_up(error) =>
+            Failure::NotTls => trouble(error).with_advice(format!("name its TLS port, or write {other}")),
+            Failure::Closed | Failure::Io(ErrorKind::ConnectionReset, _) if !is_encrypted && matches!(self.address.location, Location::Tcp { .. }) =>
             {
                 closed().with_advice(format!(
                     "{IS_IT_RUNNING}. A stopped container looks like this. If it runs, and its port speaks TLS, write {other}"
                 ))
             }
-            text if text.starts_with("ERR unknown command 'SELECT'") => Trouble::new(
+            Failure::Server(text) if text.starts_with("ERR unknown command 'SELECT'") => Trouble::new(
                 "it has no databases, like a Sentinel",
                 format!("if it is one, write {}?sentinelServiceName=NAME", self.url_as("sentinel")),
             ),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::BytesMut;
-use fred::prelude::{Error, ErrorKind, Value};
+use fred::prelude::Value;
 use leasehold_proto::engine::CallId;
 use leasehold_proto::membership::join::JoinReply;
 use leasehold_proto::wire::operation::Operation;
@@ -13,6 +13,7 @@ use leasehold_proto::wire::{self, BatchReply};
 use leasehold_proto::{HandOver, Moment};
 
 use super::batches::InFlight;
+use super::failure::Failure;
 use super::notifications::hand_over;
 use super::pipeline::{Command, Reader, Reply};
 use super::reply::{call_error, decode};
@@ -147,7 +148,7 @@ pub fn join_reply(reply: Element) -> Result<JoinReply, CallError> {
 /// Classifies a server's error.
 #[must_use]
 pub fn server_error(word: &str) -> CallError {
-    call_error(&Error::new(ErrorKind::Unknown, word.to_owned()))
+    call_error(&Failure::of_server(word))
 }
 
 /// Decodes a message to a waiter.

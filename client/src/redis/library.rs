@@ -1,20 +1,36 @@
 //! Calls the endpoint's functions that carry no batch, and loads their library.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use fred::prelude::Value;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::{self, Arguments};
 use leasehold_proto::{LeaseName, LockRecord};
+use tokio::time::Instant;
 
 use super::RedisEndpoint;
 use super::pipeline::Command;
 use super::reply::decode;
 use crate::endpoint::CallError;
+use crate::system::sync::lock;
 
 /// The number of keys in each `FCALL`: they are among the function's own arguments.
 pub(super) const NO_KEYS: &str = "0";
+
+/// The pause after an upgrade that has failed. The older library works meanwhile.
+const UPGRADE_PAUSE: Duration = Duration::from_secs(600);
+/// The pause after a server without a working library has refused it for a lasting reason.
+const LOAD_PAUSE: Duration = Duration::from_secs(2);
+
+/// The last uploads that have failed. The library is large, so an admission does not repeat them.
+#[derive(Default)]
+pub(super) struct Uploads {
+    /// When an upgrade began that has not succeeded.
+    upgrade: Option<Instant>,
+    load: Option<(Instant, CallError)>,
+}
 
 impl RedisEndpoint {
     /// Sends a request to join a set. Loads the function library if it is missing, or replaces an older
@@ -26,7 +42,9 @@ impl RedisEndpoint {
     ) -> Result<JoinReply, CallError> {
         let reply = self.join_with_library(request, timeout_ms).await?;
         self.has_single_functions.store(reply.library_version >= wire::SINGLE_SINCE, Ordering::Relaxed);
-        let is_named = self.command_connection.borrow().as_ref().is_none_or(|open| open.is_named());
+        let open = self.command_connection.borrow().clone();
+        open.iter().for_each(|open| open.activity.handle_admission());
+        let is_named = open.is_none_or(|open| open.is_named());
         Ok(JoinReply { is_named, ..reply })
     }
 
@@ -41,7 +59,9 @@ impl RedisEndpoint {
                 self.try_join(request, timeout_ms).await
             }
             // Such a library refuses every call, so it has nothing to hand over.
-            Err(CallError::Unfit(trouble)) if trouble.kind == Kind::LibraryWithoutClusters => {
+            Err(CallError::Unfit(trouble))
+                if trouble.kind == Kind::LibraryWithoutClusters && self.may_upgrade(LOAD_PAUSE) =>
+            {
                 drop(self.upgrade_library(timeout_ms).await);
                 self.try_join(request, timeout_ms).await
             }
@@ -58,7 +78,7 @@ impl RedisEndpoint {
             }
             error => error,
         })?;
-        if reply.library_version >= self.library.version {
+        if reply.library_version >= self.library.version || !self.may_upgrade(UPGRADE_PAUSE) {
             return Ok(reply);
         }
         match self.upgrade_library(timeout_ms).await {
@@ -106,16 +126,37 @@ impl RedisEndpoint {
     }
 
     async fn load_library(&self, timeout_ms: u32) -> Result<(), CallError> {
-        match self.call(&["FUNCTION", "LOAD", self.library.text], timeout_ms).await {
-            Ok(_) => Ok(()),
+        if let Some((_, refusal)) =
+            lock(&self.uploads).load.as_ref().filter(|(at, _)| at.elapsed() < LOAD_PAUSE)
+        {
+            return Err(refusal.clone());
+        }
+        let refusal = match self
+            .call(&["FUNCTION", "LOAD", self.library.text], self.upload_ms(timeout_ms))
+            .await
+        {
+            Ok(_) => return Ok(()),
             // Another client loaded it first.
-            Err(CallError::Refused(trouble)) if trouble.kind == Kind::LibraryExists => Ok(()),
-            Err(CallError::Forbidden(_)) => Err(CallError::Forbidden(Trouble::new(
+            Err(CallError::Refused(trouble)) if trouble.kind == Kind::LibraryExists => return Ok(()),
+            Err(CallError::Forbidden(_)) => CallError::Forbidden(Trouble::new(
                 "it has no function library, and this user may not load it",
                 "load it: `redis-cli -x FUNCTION LOAD < deploy/leasehold.lua`",
-            ))),
-            Err(error) => Err(error),
-        }
+            )),
+            // The next connection may do better.
+            Err(error) if error.is_silence() || error.trouble().kind == Kind::Replica => return Err(error),
+            Err(error) => error,
+        };
+        lock(&self.uploads).load = Some((Instant::now(), refusal.clone()));
+        Err(refusal)
+    }
+
+    /// The timeout for a call that carries the library.
+    fn upload_ms(&self, timeout_ms: u32) -> u32 {
+        timeout_ms.max(self.dialer.timeout.as_millis().try_into().unwrap_or(u32::MAX))
+    }
+
+    fn may_upgrade(&self, pause: Duration) -> bool {
+        lock(&self.uploads).upgrade.is_none_or(|at| at.elapsed() >= pause)
     }
 
     /// Replaces the library in one transaction. The old library passes its memory on, which avoids a
@@ -129,8 +170,10 @@ impl RedisEndpoint {
             &["FCALL", "lh_arrive", NO_KEYS, &self.space_text, &nonce],
             &["EXEC"],
         ];
-        // The library is large, and no lease waits for this.
-        let timeout_ms = timeout_ms.max(self.dialer.timeout.as_millis().try_into().unwrap_or(u32::MAX));
-        self.call_all(&transaction.map(Command::new), timeout_ms).await.map(drop)
+        // First, because the next connection's admission may begin before this one has failed.
+        lock(&self.uploads).upgrade = Some(Instant::now());
+        self.call_all(&transaction.map(Command::new), self.upload_ms(timeout_ms)).await?;
+        lock(&self.uploads).upgrade = None;
+        Ok(())
     }
 }

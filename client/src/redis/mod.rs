@@ -2,12 +2,13 @@
 //!
 //! * `connection`: the client's own connection, for commands. `pipeline`: writes its calls, and reads their replies.
 //!   `reconnect`: replaces it. `redial`: repeats a dial that fails or is silent. `finder`: asks a cluster or Sentinels
-//!   where it must lead.
+//!   where it must lead. `activity`: whether it still answers.
 //! * `side_connection`: fred's connections, for all else. `notifications`: the one that wakes waiters.
 //! * `dial`: what both kinds share. `tls`, `credentials`: encrypt and authenticate them. `verifier`: which
 //!   certificates they accept.
 //! * `batches`, `library`: call the endpoint's functions. `reply`: classifies replies and errors. `saving`: writes
 //!   the server's data to disk.
+//! * `failure`: what can go wrong on any connection. `fred_errors`: translates fred's errors into that.
 //! * `fuzzing`: entry points for fuzzing. `no_tls`: replaces `tls` in builds without TLS.
 //!
 //! # Connections
@@ -19,17 +20,22 @@
 //! * A closed connection is replaced at once, then every 0.1 s, and after a minute every second. Idle connections
 //!   are pinged every 5 to 10 s, and replaced if that fails. A replica answers pings too, so in a set for failovers
 //!   an idle client also sends each member an empty batch every 5 s.
-//! * A silent connection stays until a new one is open, and for good if it answers first.
+//! * A silent connection stays until a new one is open, and for good if it answers first. An error is an answer, and
+//!   so is each reply during an admission.
+//! * Whatever a server does, each of the two connections is dialled at most ten times at once, and then ten times a second.
 //! * Requests wait for an endpoint that is still connecting, because its vote may decide.
 //! * `READONLY`, `LOADING`, `NOREPLICAS` and `CLUSTERDOWN` mean that the primary may have moved, even while
 //!   connecting or inside a batch's reply. The client looks for the primary again after 0.1 s, and then backs off
 //!   to once a second.
 
+mod activity;
 mod batches;
 mod connection;
 mod credentials;
 mod dial;
+mod failure;
 mod finder;
+mod fred_errors;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod library;
@@ -45,11 +51,11 @@ mod tls;
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
 mod verifier;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use fred::prelude::{Error, Value};
+use fred::prelude::Value;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use leasehold_proto::engine::{Notification, Silence};
@@ -67,7 +73,9 @@ use self::batches::InFlight;
 use self::connection::CommandConnection;
 use self::credentials::Login;
 use self::dial::Dialer;
+use self::failure::Failure;
 use self::finder::{Cluster, Finder};
+use self::library::Uploads;
 use self::pipeline::Command;
 use self::reconnect::{keep_authenticated, keep_connected};
 use self::reply::{call_error, closed, outage_of};
@@ -103,6 +111,7 @@ pub(crate) struct RedisEndpoint {
     library: Library,
     /// Whether the server's library has functions for one operation, as it last said.
     has_single_functions: AtomicBool,
+    uploads: Mutex<Uploads>,
     dialer: Dialer,
     /// The open connection, if there is one.
     command_connection: watch::Receiver<Option<Arc<CommandConnection>>>,
@@ -178,6 +187,7 @@ impl<'a> Connector<'a> {
             space,
             library: self.config.library,
             has_single_functions: AtomicBool::new(false),
+            uploads: Mutex::default(),
             dialer,
             command_connection,
             state,
@@ -222,19 +232,26 @@ impl RedisEndpoint {
     async fn call_all(&self, commands: &[Command<'_>], timeout_ms: u32) -> Result<Value, CallError> {
         let end = deadline(timeout_ms);
         let open = self.wait_for_connection(end).await?;
-        match open.pipeline.call(commands, end).await {
+        let reply = open.pipeline.call(commands, end).await;
+        if matches!(reply, Ok(_) | Err(Failure::Server(_))) {
+            open.activity.handle_answer();
+        }
+        match reply {
             Ok(reply) => Ok(reply),
             Err(error) => Err(self.handle_error(&open, error, end).await),
         }
     }
 
     /// Classifies the error of a call that was due by `end`, and leaves a server that does not serve.
-    async fn handle_error(&self, open: &Arc<CommandConnection>, error: Error, end: Instant) -> CallError {
+    async fn handle_error(&self, open: &Arc<CommandConnection>, error: Failure, end: Instant) -> CallError {
         if let Some(outage) = outage_of(&error) {
             // The first reason stays.
             drop(open.outage.set(outage));
         }
-        let error = call_error(&error);
+        let error = match error {
+            Failure::TimedOut => CallError::Unknown(open.activity.silence()),
+            other => call_error(&other),
+        };
         if !matches!(error, CallError::Unknown(_)) || !open.pipeline.has_ended() {
             return error;
         }

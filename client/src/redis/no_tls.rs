@@ -1,9 +1,9 @@
 //! Replaces `tls` in builds without the feature: requests for encryption fail with an error.
 
-use fred::prelude::Error;
 use fred::types::config::Config;
 use tokio::net::TcpStream;
 
+use super::failure::Failure;
 use super::pipeline::Socket;
 use crate::config::Tls;
 use crate::error::ConfigError;
@@ -26,7 +26,7 @@ impl Encryption {
         match *self {}
     }
 
-    pub(super) async fn connect(&self, _: TcpStream, _: &str) -> Result<Box<dyn Socket>, Error> {
+    pub(super) async fn connect(&self, _: TcpStream, _: &str) -> Result<Box<dyn Socket>, Failure> {
         match *self {}
     }
 

@@ -22,6 +22,8 @@ use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 use super::connection::CommandConnection;
+use super::failure::Failure;
+use super::redial::Pace;
 use super::reply::trouble;
 use super::side_connection::SideConnection;
 
@@ -68,11 +70,12 @@ struct Subscriber {
 
 impl Subscriber {
     async fn run(&self) {
-        let mut was_refused = false;
+        let (pace, mut was_refused) = (Pace::new(), false);
         let mut command_connection = self.command_connection.clone();
         // While the server is down, leave reconnecting to the other connection.
         while let Ok(open) = command_connection.wait_for(Option::is_some).await.map(|open| open.clone()) {
             let Some(open) = open else { continue };
+            pace.until_allowed().await;
             let mut is_heard = false;
             let subscribed = tokio::select! {
                 // First, so that no message is passed on once commands go elsewhere.
@@ -104,7 +107,7 @@ impl Subscriber {
             // A shard channel spares the other nodes. Older libraries, and users without its rights, need the usual one.
             drop(client.ssubscribe(self.channel.as_str()).await);
         }
-        client.subscribe(self.channel.as_str()).await.map_err(|error| trouble(&error))?;
+        client.subscribe(self.channel.as_str()).await.map_err(|error| trouble(&error.into()))?;
         check(open, &client, &self.channel).await?;
         *is_heard = true;
         self.tell(Notification::Connected).await;
@@ -152,8 +155,8 @@ async fn check(open: &CommandConnection, subscriber: &Client, channel: &str) -> 
     let mut messages = subscriber.message_rx();
     for _ in 0..MESSAGES_MAX {
         match open.call(&["PUBLISH", channel, ""]).await {
-            Err(error) if error.details().starts_with("NOPERM") => {
-                return Err(Trouble::new(error.details(), "allow the channel"));
+            Err(Failure::Server(text)) if text.starts_with("NOPERM") => {
+                return Err(Trouble::new(text, "allow the channel"));
             }
             Err(error) => return Err(trouble(&error)),
             // A replica, or another node of a cluster, gets the message too. But the server would skip its waiters.
@@ -173,7 +176,7 @@ pub(super) async fn find_trouble(open: &CommandConnection, space: &Space) -> Opt
     let channel = space.wake_channel(ClientId::new(rand::random()));
     let subscribe = async {
         let opened = SideConnection::open_at(&open.dialer, &open.address).await?;
-        opened.client.subscribe(channel.as_str()).await.map_err(|error| trouble(&error))?;
+        opened.client.subscribe(channel.as_str()).await.map_err(|error| trouble(&error.into()))?;
         check(open, &opened.client, &channel).await
     };
     let Trouble { problem, .. } = subscribe.await.err()?;

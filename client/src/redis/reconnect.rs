@@ -4,16 +4,17 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fred::prelude::ErrorKind;
 use futures::FutureExt as _;
 use leasehold_proto::engine::Silence;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::activity::Activity;
 use super::connection::CommandConnection;
 use super::dial::Dialer;
+use super::failure::Failure;
 use super::finder::Finder;
-use super::redial::{Dialled, Redial, panicked, until_silence};
+use super::redial::{Dialled, Pace, Redial, panicked, until_silence};
 use crate::endpoint::Connection;
 
 /// How often to ping, so that an idle connection is checked too.
@@ -43,10 +44,13 @@ pub(super) async fn keep_connected(
     command_connection: watch::Sender<Option<Arc<CommandConnection>>>,
     state: watch::Sender<Connection>,
 ) {
-    let mut redial = Redial::new(&dialer, silence.clone(), finder);
+    let pace = Pace::new();
+    let mut redial = Redial::new(&dialer, &pace, silence.clone(), finder);
     // When a connection last ended that had lasted for longer than any stay.
     let mut served_at = Instant::now();
     let mut successor = None;
+    // How many connections were replaced for their silence since the last admission.
+    let mut replaced = 0_u32;
     // The epoch tells the engine that this may be another server.
     for epoch in 1.. {
         let Dialled { mut connection, mut finder } = match successor.take() {
@@ -54,12 +58,13 @@ pub(super) async fn keep_connected(
             None => redial.until_open(|trouble| drop(state.send_replace(Connection::Down(trouble)))).await,
         };
         connection.epoch = epoch;
+        connection.activity = Activity::new(replaced);
         let (current, opened_at) = (Arc::new(connection), Instant::now());
         command_connection.send_replace(Some(Arc::clone(&current)));
         state.send_replace(Connection::Up { epoch });
         // An address usually follows its failover within moments.
         let stay = served_at.elapsed().clamp(STAY_MIN, LASTING);
-        let beside = Redial::new(&dialer, silence.clone(), finder.fork());
+        let beside = Redial::new(&dialer, &pace, silence.clone(), finder.fork());
         // A logger may panic.
         let ended = AssertUnwindSafe(until_ended(&current, &mut finder, beside, stay)).catch_unwind().await;
         let lasted = opened_at.elapsed();
@@ -69,6 +74,11 @@ pub(super) async fn keep_connected(
         redial.handle_end(finder, lasted >= LASTING);
         let next = if ended.is_ok() { Connection::Connecting } else { Connection::Down(panicked()) };
         successor = ended.ok().flatten();
+        replaced = if current.activity.is_admitted() {
+            0
+        } else {
+            replaced.saturating_add(successor.is_some().into())
+        };
         if successor.is_none() {
             command_connection.send_replace(None);
             state.send_replace(next);
@@ -127,12 +137,20 @@ async fn until_replaced(current: &CommandConnection, mut beside: Redial<'_>) -> 
                 until_silence(&mut silence, |silence| silence == Silence::Over).await;
             }
         };
+        let dial = async {
+            sleep_until(current.activity.patience_ends()).await;
+            beside.until_open(|trouble| current.activity.set_failed_dial(Some(trouble))).await
+        };
         tokio::select! {
             biased;
-            () = answered => beside.handle_answer(),
-            successor = beside.until_open(drop) => return Some(successor),
+            () = answered => {}
+            // An admission may take several calls, and the engine hears only of the last.
+            () = current.activity.until_answer() => {}
+            successor = dial => return Some(successor),
             () = sleep(SILENCE_MAX) => return None,
         }
+        beside.handle_answer();
+        current.activity.set_failed_dial(None);
     }
 }
 
@@ -163,5 +181,5 @@ async fn until_silent(current: &CommandConnection) {
 }
 
 async fn is_ping_unanswered(current: &CommandConnection) -> bool {
-    current.call(&["PING"]).await.is_err_and(|error| *error.kind() == ErrorKind::Timeout)
+    current.call(&["PING"]).await == Err(Failure::TimedOut)
 }

@@ -5,13 +5,14 @@
 
 use std::future::pending;
 use std::panic::AssertUnwindSafe;
+use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use leasehold_proto::engine::Silence;
-use leasehold_proto::reconnect_delay::{DIALS_MAX, beside_delay_ns, delay_ns, login_delay_ns};
+use leasehold_proto::reconnect_delay::{DIALS_MAX, DialBudget, beside_delay_ns, delay_ns, login_delay_ns};
 use leasehold_proto::trouble::{Kind, Trouble};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -19,6 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use super::connection::CommandConnection;
 use super::dial::Dialer;
 use super::finder::Finder;
+use crate::system::sync::lock;
 
 /// A connection that has carried no request yet, and the finder that knows where it leads.
 pub(super) struct Dialled {
@@ -26,9 +28,30 @@ pub(super) struct Dialled {
     pub(super) finder: Finder,
 }
 
-/// The dials to one endpoint, and the pauses between them.
+/// The budget that all dials to one endpoint share, and when the last one began.
+pub(super) struct Pace(Mutex<(DialBudget, Instant)>);
+
+impl Pace {
+    pub(super) fn new() -> Self {
+        Self(Mutex::new((DialBudget::default(), Instant::now())))
+    }
+
+    /// Waits until a dial may begin, and counts it.
+    pub(super) async fn until_allowed(&self) {
+        let (mut budget, last) = *lock(&self.0);
+        let allowed_at = last + Duration::from_nanos(budget.gap_ns());
+        if allowed_at > Instant::now() {
+            sleep_until(allowed_at).await;
+        }
+        budget.handle_dial(u64::try_from(last.elapsed().as_nanos()).unwrap_or(u64::MAX));
+        *lock(&self.0) = (budget, Instant::now());
+    }
+}
+
+/// The dials for one connection, and the pauses between them.
 pub(super) struct Redial<'a> {
     dialer: &'a Dialer,
+    pace: &'a Pace,
     silence: watch::Receiver<Silence>,
     /// The finder for the next dial.
     finder: Finder,
@@ -42,9 +65,23 @@ pub(super) struct Redial<'a> {
 }
 
 impl<'a> Redial<'a> {
-    pub(super) fn new(dialer: &'a Dialer, silence: watch::Receiver<Silence>, finder: Finder) -> Self {
+    pub(super) fn new(
+        dialer: &'a Dialer,
+        pace: &'a Pace,
+        silence: watch::Receiver<Silence>,
+        finder: Finder,
+    ) -> Self {
         let now = Instant::now();
-        Self { dialer, silence, finder, failures: 0, away_since: now, retry_at: now, was_refused: false }
+        Self {
+            dialer,
+            pace,
+            silence,
+            finder,
+            failures: 0,
+            away_since: now,
+            retry_at: now,
+            was_refused: false,
+        }
     }
 
     pub(super) fn silence(&self) -> watch::Receiver<Silence> {
@@ -54,7 +91,7 @@ impl<'a> Redial<'a> {
     /// Handles the end of a connection. One that has lasted is no failed attempt, so the next dial begins at once.
     pub(super) fn handle_end(&mut self, finder: Finder, has_lasted: bool) {
         if has_lasted {
-            *self = Self::new(self.dialer, self.silence(), finder);
+            *self = Self::new(self.dialer, self.pace, self.silence(), finder);
         } else {
             self.finder = finder;
             self.pause(0);
@@ -75,7 +112,8 @@ impl<'a> Redial<'a> {
         let mut beside_at = Instant::now();
         let mut refused_before = self.refusals();
         loop {
-            let (running, retry_at, silence) = (dials.len(), self.retry_at, &mut self.silence);
+            let (running, retry_at, pace, silence) =
+                (dials.len(), self.retry_at, self.pace, &mut self.silence);
             let is_due = async move {
                 if running > 0 {
                     sleep_until(beside_at).await;
@@ -84,6 +122,7 @@ impl<'a> Redial<'a> {
                 if retry_at > Instant::now() {
                     sleep_until(retry_at).await;
                 }
+                pace.until_allowed().await;
             };
             tokio::select! {
                 biased;

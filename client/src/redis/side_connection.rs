@@ -15,6 +15,7 @@ use leasehold_proto::trouble::Trouble;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::dial::{Dialer, ServerAddress, keepalive};
+use super::failure::Failure;
 use super::pipeline::Reply;
 use crate::config::Location;
 
@@ -51,14 +52,14 @@ impl SideConnection {
         let mut set_up = client.reconnect_rx();
         let mut task = AbortOnDropHandle::new(client.connect());
         dialer.conclude(tokio::select! {
-            ended = &mut task => Err(ended.ok().and_then(Result::err).unwrap_or_else(Error::new_canceled)),
+            ended = &mut task => Err(ended.ok().and_then(Result::err).map_or(Failure::Closed, Failure::from)),
             _ = set_up.recv() => Ok(Self { client, task }),
         })
     }
 
     pub(super) async fn call(&self, command: &'static str, arguments: &[&str]) -> Reply {
         let command = CustomCommand::new_static(command, ClusterHash::FirstKey, false);
-        self.client.custom(command, arguments.to_vec()).await
+        Ok(self.client.custom(command, arguments.to_vec()).await?)
     }
 }
 

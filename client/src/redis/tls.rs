@@ -1,9 +1,9 @@
 //! Converts certificates and keys for rustls.
 
+use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use fred::prelude::{Error, ErrorKind};
 use fred::rustls_native_certs::load_native_certs;
 use fred::types::config::{Config, ServerConfig};
 use rustls::client::{ClientConfig, WantsClientCert};
@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::failure::Failure;
 use super::pipeline::Socket;
 use super::verifier::{Trust, Verifier, public_key};
 use crate::config::Tls;
@@ -91,9 +92,9 @@ impl Encryption {
     }
 
     /// Encrypts a connection to `host`.
-    pub(super) async fn connect(&self, stream: TcpStream, host: &str) -> Result<Box<dyn Socket>, Error> {
+    pub(super) async fn connect(&self, stream: TcpStream, host: &str) -> Result<Box<dyn Socket>, Failure> {
         let name = ServerName::try_from(self.server_name(host).to_owned())
-            .map_err(|_| Error::new(ErrorKind::Tls, "TLS: no certificate can have its name"))?;
+            .map_err(|_| io::Error::other("TLS: no certificate can have its name"))?;
         let handshake = lock(&self.0.connector).connect(name, stream);
         Ok(Box::new(handshake.await?))
     }

@@ -16,7 +16,7 @@ use x509_cert::Certificate;
 use x509_cert::der::{Decode as _, Encode as _};
 use x509_cert::ext::pkix::SubjectAltName;
 
-use super::reply::{NO_NAMES, WRONG_KEY};
+use super::failure::{NO_NAMES, WRONG_KEY};
 
 /// Checks a server's certificate, and that the server has its key.
 #[derive(Debug)]

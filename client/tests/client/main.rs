@@ -50,8 +50,10 @@ mod endings {
 /// Addresses, TLS and passwords.
 mod connections {
     mod addresses;
+    mod command_proxy;
     mod connecting;
     mod connects_given_up;
+    mod faulty_admissions;
     mod first_calls;
     mod idle_connections;
     #[cfg(target_os = "linux")]

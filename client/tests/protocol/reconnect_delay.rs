@@ -1,6 +1,6 @@
 //! Tests when a client connects to a server again.
 
-use leasehold_proto::reconnect_delay::{DIALS_MAX, beside_delay_ns, delay_ns};
+use leasehold_proto::reconnect_delay::{DIALS_MAX, DialBudget, beside_delay_ns, delay_ns};
 
 const NS_PER_MS: u64 = 1_000_000;
 
@@ -28,6 +28,18 @@ fn a_silent_dial_is_followed_after_100_to_250_ms() {
     for earlier in 0..=DIALS_MAX {
         for random in [0, 7_654_321, 12_500_000, 27_500_000, u64::MAX] {
             assert!((100_000_000..=250_000_000).contains(&beside_delay_ns(earlier, random)));
+        }
+    }
+}
+
+#[test]
+fn after_ten_dials_at_once_one_follows_every_100_ms() {
+    let mut budget = DialBudget::default();
+    for idle_ns in [0, u64::MAX] {
+        budget.handle_dial(idle_ns);
+        for number in 2..=50 {
+            assert_eq!(budget.gap_ns(), if number <= 10 { 0 } else { 100 * NS_PER_MS }, "dial {number}");
+            budget.handle_dial(budget.gap_ns());
         }
     }
 }

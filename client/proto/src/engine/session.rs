@@ -284,22 +284,21 @@ impl Session {
     }
 
     /// Handles a batch without a reply. Returns the reply for each of its requests. An endpoint that can no
-    /// longer vote must be admitted again.
+    /// longer vote must be admitted again. So must one with an unknown error, which shows when that is over.
     pub(super) fn handle_failure(
         &mut self,
         now: Moment,
         error: &CallError,
         membership: &mut Membership,
     ) -> Reply {
-        if matches!(self.failed(error), SessionState::Refused(_)) {
+        if matches!(self.failed(error), SessionState::Refused(_)) || error.trouble().kind == Kind::Unexpected
+        {
+            self.unanswered = None;
             self.handle_change(now, membership);
         } else {
             self.unanswered = Some(error.trouble());
         }
-        match error {
-            CallError::Unknown(_) => Reply::Unknown(self.silence()),
-            _ => error.reply(),
-        }
+        if error.is_silence() { Reply::Unknown(self.silence()) } else { error.reply() }
     }
 
     /// Decides whose clock is off, if this endpoint's seems to be. If too few other endpoints answer, nobody

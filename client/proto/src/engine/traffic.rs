@@ -17,7 +17,8 @@ use crate::wire::call::{CallError, Connection};
 use crate::wire::operation::{Action, Operation, Reply, Request};
 use crate::wire::{BATCH_LEN_MAX, BatchReply};
 
-/// How many times to send a request to an endpoint whose voter text keeps changing.
+/// How many times to send a request to an endpoint whose voter text keeps changing, and to repeat a release whose
+/// connection keeps closing.
 const REFUSALS_MAX: u8 = 2;
 /// The most requests in a batch to a silent endpoint. If it is overloaded, a full one would time out again.
 const PROBE_LEN_MAX: usize = 8;
@@ -304,9 +305,10 @@ impl Engine {
         }
     }
 
-    /// Passes an endpoint's reply on. A release that it has refused is kept too.
+    /// Passes an endpoint's reply on. A release that it has refused, or answered with an unknown error, is kept too.
     fn deliver(&mut self, now: Moment, endpoint: EndpointId, request: QueuedRequest, reply: Reply) {
-        let (action, is_refused) = (request.operation.action, matches!(reply, Reply::Refused(_)));
+        let (action, is_refused) =
+            (request.operation.action, matches!(reply, Reply::Refused(_) | Reply::Unknown(_)));
         let lacks_right =
             matches!(&reply, Reply::Refused(text) if CallError::refusal(text).trouble().kind.is_denial());
         self.deliveries.push_back(request.answer(endpoint, reply));
@@ -378,7 +380,7 @@ impl Engine {
         // The result of a call over an earlier connection says nothing about this one.
         let Some((_, sent)) = link.join.take_if(|(current, _)| *current == call) else { return };
         match &answer {
-            Err(CallError::Unknown(_)) => link.handle_silence(sent),
+            Err(error) if error.is_silence() => link.handle_silence(sent),
             _ => link.handle_reply(now, sent),
         }
         link.clock = answer.as_ref().ok().map(|reply| (sent, reply.server_time_us));
@@ -406,7 +408,7 @@ impl Engine {
         let Some(place) = link.flights.iter().position(|flight| flight.call == call) else { return };
         let Some(flight) = link.flights.remove(place) else { return };
         let is_current = flight.epoch == link.session.epoch();
-        if is_current && !matches!(answer, Err(CallError::Unknown(_))) {
+        if is_current && !answer.as_ref().is_err_and(CallError::is_silence) {
             link.handle_reply(now, flight.sent);
         }
         match answer {
@@ -445,16 +447,26 @@ impl Engine {
                 } else {
                     error.reply()
                 };
-                let is_unknown = matches!(error, CallError::Unknown(_));
-                if is_current && is_unknown {
+                let is_silence = error.is_silence();
+                if is_current && is_silence {
                     link.handle_silence(flight.sent);
                 }
                 let dial_ends = link.dial_ends;
                 for request in flight.requests {
                     match request.reply_to {
-                        _ if !is_unknown => self.deliver(now, endpoint, request, reply.clone()),
+                        _ if !is_silence => self.deliver(now, endpoint, request, reply.clone()),
                         ReplyTo::Validation(id) if dial_ends > now && request.refusals == 0 => {
                             self.ask_again(endpoint, id, request, dial_ends);
+                        }
+                        _ if dial_ends > now
+                            && request.operation.action == Action::Release
+                            && request.refusals < REFUSALS_MAX =>
+                        {
+                            // A process does not wait at its exit for a release that is only kept.
+                            self.put_back(
+                                endpoint,
+                                QueuedRequest { refusals: request.refusals + 1, ..request },
+                            );
                         }
                         _ => self.give_up(now, endpoint, request, reply.clone()),
                     }
@@ -472,7 +484,10 @@ impl Engine {
         dial_ends: Moment,
     ) {
         self.extend_validation(id, dial_ends.plus_ms(request.timeout_ms.into()));
-        let request = QueuedRequest { refusals: 1, expires: dial_ends, ..request };
+        self.put_back(endpoint, QueuedRequest { refusals: 1, expires: dial_ends, ..request });
+    }
+
+    fn put_back(&mut self, endpoint: EndpointId, request: QueuedRequest) {
         let displaced = self.links[endpoint.index()].queue.put_back(request);
         self.answer_displaced(endpoint, displaced);
     }
@@ -495,8 +510,7 @@ impl Engine {
             if request.refusals >= REFUSALS_MAX {
                 self.give_up(now, endpoint, request, why.clone());
             } else {
-                let displaced = self.links[endpoint.index()].queue.put_back(request);
-                self.answer_displaced(endpoint, displaced);
+                self.put_back(endpoint, request);
             }
         }
     }

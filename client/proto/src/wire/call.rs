@@ -124,6 +124,12 @@ impl CallError {
         Some(Self::Refused(Trouble::new(text, advice)))
     }
 
+    /// Whether no reply has arrived. After any other error the connection works, and a new one would not help.
+    #[must_use]
+    pub fn is_silence(&self) -> bool {
+        matches!(self, Self::Unknown(trouble) if trouble.kind != Kind::Unexpected)
+    }
+
     /// The reply that each operation in the call gets.
     #[must_use]
     pub fn reply(&self) -> Reply {

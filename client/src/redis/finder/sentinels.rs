@@ -22,6 +22,7 @@ use super::{PLAIN, at, location};
 use crate::config::Location;
 use crate::redis::connection::CommandConnection;
 use crate::redis::dial::Dialer;
+use crate::redis::failure::Failure;
 use crate::redis::reply::trouble;
 use crate::redis::side_connection::SideConnection;
 
@@ -175,8 +176,8 @@ async fn primary(
     sentinel: &Location,
 ) -> Result<Location, Trouble> {
     let reply = connection.call("SENTINEL", &["get-master-addr-by-name", service]).await;
-    let reply = reply.map_err(|error| match error.details() {
-        text if text.contains("unknown command") => Trouble::new("it is no Sentinel", PLAIN),
+    let reply = reply.map_err(|error| match &error {
+        Failure::Server(text) if text.contains("unknown command") => Trouble::new("it is no Sentinel", PLAIN),
         _ => trouble(&error),
     })?;
     let unknown = || Trouble::new(format!("it monitors no service {service}"), "correct sentinelServiceName");

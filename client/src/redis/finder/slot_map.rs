@@ -9,6 +9,7 @@ use leasehold_proto::trouble::Trouble;
 use super::{PLAIN, location};
 use crate::config::Location;
 use crate::redis::connection::CommandConnection;
+use crate::redis::failure::Failure;
 use crate::redis::pipeline::Reply;
 use crate::redis::reply::trouble;
 use crate::redis::side_connection::SideConnection;
@@ -35,8 +36,8 @@ impl SlotMap {
     }
 
     fn parse(reply: Reply, source: &Location) -> Result<Self, Trouble> {
-        let reply = reply.map_err(|error| match error.details() {
-            text if text.contains("cluster support disabled") => {
+        let reply = reply.map_err(|error| match &error {
+            Failure::Server(text) if text.contains("cluster support disabled") => {
                 Trouble::new("it is not in a cluster", PLAIN)
             }
             _ => trouble(&error),

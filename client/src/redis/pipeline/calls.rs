@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 
-use fred::prelude::{Error, ErrorKind};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::resp::{Command, Reply, unreadable};
+use crate::redis::failure::Failure;
 
 /// The most calls without a reply. The engine has 33 in flight, but those that timed out keep their places.
 const CALLS_MAX: usize = 16_384;
@@ -54,7 +54,7 @@ impl Calls {
     pub(super) fn push(&mut self, commands: &[Command<'_>], end: Instant, caller: oneshot::Sender<Reply>) {
         let start = self.output.len();
         if self.begun.len() + self.unwritten.len() >= CALLS_MAX || start >= UNWRITTEN_BYTES_MAX {
-            return drop(caller.send(Err(Error::new(ErrorKind::Backpressure, "too many calls"))));
+            return drop(caller.send(Err(Failure::Backlog)));
         }
         commands.iter().for_each(|command| command.encode(&mut self.output));
         self.unwritten.push_back(Call {
@@ -86,7 +86,7 @@ impl Calls {
     }
 
     /// Passes a reply to the oldest call, unless that has timed out. `Err` if no call has begun.
-    pub(super) fn handle_reply(&mut self, reply: Reply) -> Result<(), Error> {
+    pub(super) fn handle_reply(&mut self, reply: Reply) -> Result<(), Failure> {
         let Some(call) = self.begun.front_mut() else {
             // A server that refuses a connection says why at once.
             return Err(reply.err().unwrap_or_else(|| unreadable("it replies without being asked")));
@@ -110,7 +110,7 @@ impl Calls {
         self.drop_late(now);
         let mut is_any = false;
         for call in self.begun.iter_mut().filter(|call| call.end <= now && call.caller.is_some()) {
-            call.answer(Err(timed_out()));
+            call.answer(Err(Failure::TimedOut));
             is_any = true;
         }
         let waiting = self.begun.iter().chain(&self.unwritten).filter(|call| call.caller.is_some());
@@ -129,7 +129,7 @@ impl Calls {
                 self.output.copy_within(start..start + call.len, kept_len);
                 kept_len += call.len;
             } else {
-                call.answer(Err(timed_out()));
+                call.answer(Err(Failure::TimedOut));
             }
             start += call.len;
             call.end > now
@@ -148,11 +148,7 @@ impl Calls {
     }
 
     /// Fails all calls.
-    pub(super) fn fail(self, error: &Error) {
+    pub(super) fn fail(self, error: &Failure) {
         self.begun.into_iter().chain(self.unwritten).for_each(|mut call| call.answer(Err(error.clone())));
     }
-}
-
-pub(in crate::redis) fn timed_out() -> Error {
-    Error::new(ErrorKind::Timeout, "timed out")
 }

@@ -20,15 +20,14 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use bytes::BytesMut;
-use fred::prelude::Error;
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::{SetOnce, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::calls::Calls;
-pub(super) use self::calls::timed_out;
 pub(super) use self::resp::{Command, Reader, Reply};
 pub(super) use self::socket::Socket;
+use super::failure::Failure;
 use crate::endpoint::READING_TIME;
 use crate::system::sync::lock;
 
@@ -44,7 +43,7 @@ pub(super) struct Pending(oneshot::Receiver<Reply>);
 /// What callers share with the task.
 struct Shared {
     /// The open connection, or why it has ended.
-    open: Mutex<Result<Open, Error>>,
+    open: Mutex<Result<Open, Failure>>,
     has_ended: SetOnce<()>,
 }
 
@@ -124,7 +123,7 @@ impl Pipeline {
 
     /// Closes the socket before it returns, and fails all calls.
     pub(super) fn close(&self) {
-        self.end(Error::new_canceled());
+        self.end(Failure::Closed);
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -135,7 +134,7 @@ impl Pipeline {
         self.0.has_ended.wait().await;
     }
 
-    fn end(&self, error: Error) {
+    fn end(&self, error: Failure) {
         let mut state = lock(&self.0.open);
         // The first reason stays.
         if state.is_ok()
@@ -153,7 +152,7 @@ impl Future for Pending {
     type Output = Reply;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Reply> {
-        Pin::new(&mut self.0).poll(context).map(|reply| reply.unwrap_or_else(|_| Err(Error::new_canceled())))
+        Pin::new(&mut self.0).poll(context).map(|reply| reply.unwrap_or(Err(Failure::Closed)))
     }
 }
 
@@ -165,7 +164,7 @@ impl Drop for Pipeline {
 
 impl Open {
     /// Does all that is possible without waiting. `Err` ends the connection.
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<(), Error> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Result<(), Failure> {
         self.task.get_or_insert_with(|| context.waker().clone());
         self.write(context);
         // A peer that has hung up may have said why.
@@ -176,7 +175,7 @@ impl Open {
         let has_timed_out = self.time_out(context);
         if has_timed_out && self.calls.is_full() {
             // Refusals would hide from the engine that the server is silent.
-            return Err(timed_out());
+            return Err(Failure::TimedOut);
         }
         // The process may exit after a timeout, and then nothing closes the connection but the kernel.
         self.set_reset(self.resets || has_timed_out);
@@ -204,7 +203,7 @@ impl Open {
     }
 
     /// The runtime's budget for a task bounds this loop.
-    fn read(&mut self, context: &mut Context<'_>) -> Result<(), Error> {
+    fn read(&mut self, context: &mut Context<'_>) -> Result<(), Failure> {
         loop {
             self.input.reserve(READ_LEN_MIN);
             match pin!(self.socket.read_buf(&mut self.input)).poll(context) {
@@ -214,7 +213,7 @@ impl Open {
                 Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
                     return Err(error.into());
                 }
-                Poll::Ready(_) => return Err(Error::new_canceled()),
+                Poll::Ready(_) => return Err(Failure::Closed),
             }
             while !self.input.is_empty()
                 && let Some(reply) = self.reader.read(&mut self.input)?

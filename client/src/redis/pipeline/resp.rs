@@ -1,10 +1,12 @@
 //! RESP2: encodes commands, and reads replies that arrive in any parts.
 //!
-//! Replies become fred's values and errors, so that one classification serves both kinds of connection.
+//! Replies become fred's values, so that one decoder serves both kinds of connection.
 
 use bytes::{Buf as _, BytesMut};
-use fred::prelude::{Error, ErrorKind, Value};
+use fred::prelude::Value;
 use leasehold_proto::wire::Arguments;
+
+use crate::redis::failure::Failure;
 
 /// The most memory for one reply. `CLUSTER SLOTS` needs nearly that if every slot is a range of its own.
 const REPLY_BYTES_MAX: usize = 32 << 20;
@@ -14,7 +16,7 @@ const LINE_BYTES_MAX: usize = 16 << 10;
 const DEPTH_MAX: usize = 8;
 
 /// A server's reply. An error inside an array stands for the whole array.
-pub(in crate::redis) type Reply = Result<Value, Error>;
+pub(in crate::redis) type Reply = Result<Value, Failure>;
 
 /// A command and its arguments. It has no `Debug`, because it may hold a password.
 #[derive(Clone, Copy)]
@@ -74,13 +76,13 @@ pub(in crate::redis) struct Reader {
     /// The memory that the reply needs so far, in bytes.
     size: usize,
     /// The first error in the reply.
-    error: Option<Error>,
+    error: Option<Failure>,
 }
 
 impl Reader {
     /// Takes the next reply from the start of `input`, or as much of it as has arrived. `Err` if the stream cannot be
     /// read any further. That error quotes nothing, because the peer may echo a password.
-    pub(in crate::redis) fn read(&mut self, input: &mut BytesMut) -> Result<Option<Reply>, Error> {
+    pub(in crate::redis) fn read(&mut self, input: &mut BytesMut) -> Result<Option<Reply>, Failure> {
         while let Some(line_len) = line_len(input)? {
             let text = &input[1..line_len - 2];
             let mut len = line_len;
@@ -89,7 +91,7 @@ impl Reader {
                 (b'$' | b'*', b"-1") => Some(Value::Null),
                 (b'+', _) => Some(self.text(text)?),
                 (b'-', _) => {
-                    self.error.get_or_insert_with(|| server_error(text));
+                    self.error.get_or_insert_with(|| Failure::of_server(&String::from_utf8_lossy(text)));
                     Some(Value::Null)
                 }
                 (b'$', _) => {
@@ -110,18 +112,18 @@ impl Reader {
     }
 
     /// Returns `bytes` if the reply may still grow by them.
-    fn check_room(&self, bytes: usize) -> Result<usize, Error> {
+    fn check_room(&self, bytes: usize) -> Result<usize, Failure> {
         let fits = bytes <= REPLY_BYTES_MAX - self.size;
         fits.then_some(bytes).ok_or_else(|| unreadable("its reply needs more than 32 MiB"))
     }
 
-    fn text(&mut self, bytes: &[u8]) -> Result<Value, Error> {
+    fn text(&mut self, bytes: &[u8]) -> Result<Value, Failure> {
         self.size += self.check_room(bytes.len())?;
         Ok(str::from_utf8(bytes).map_or_else(|_| Value::Bytes(bytes.to_vec().into()), Value::from))
     }
 
     /// Returns the array if it is complete, because it is empty.
-    fn begin_array(&mut self, len: usize) -> Result<Option<Value>, Error> {
+    fn begin_array(&mut self, len: usize) -> Result<Option<Value>, Failure> {
         if self.arrays.len() == DEPTH_MAX {
             return Err(unreadable("its reply has more than 8 arrays inside each other"));
         }
@@ -147,7 +149,7 @@ impl Reader {
 }
 
 /// The length of the first line, with its type and its end. `None` until all of it has arrived.
-fn line_len(input: &[u8]) -> Result<Option<usize>, Error> {
+fn line_len(input: &[u8]) -> Result<Option<usize>, Failure> {
     if input.first().is_some_and(|kind| !matches!(kind, b'+' | b'-' | b':' | b'$' | b'*')) {
         return Err(not_resp());
     }
@@ -159,20 +161,14 @@ fn line_len(input: &[u8]) -> Result<Option<usize>, Error> {
     }
 }
 
-fn number<T: std::str::FromStr>(text: &[u8]) -> Result<T, Error> {
+fn number<T: std::str::FromStr>(text: &[u8]) -> Result<T, Failure> {
     str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or_else(not_resp)
 }
 
-fn server_error(text: &[u8]) -> Error {
-    let is_login = text.starts_with(b"WRONGPASS") || text.starts_with(b"NOAUTH");
-    let kind = if is_login { ErrorKind::Auth } else { ErrorKind::Unknown };
-    Error::new(kind, String::from_utf8_lossy(text).into_owned())
-}
-
-fn not_resp() -> Error {
+fn not_resp() -> Failure {
     unreadable("its reply is not in the Redis protocol")
 }
 
-pub(super) fn unreadable(problem: &'static str) -> Error {
-    Error::new(ErrorKind::Protocol, problem)
+pub(super) fn unreadable(problem: &'static str) -> Failure {
+    Failure::Unreadable(problem.into())
 }

@@ -120,3 +120,14 @@ async fn a_new_connection_is_admitted_before_it_carries_a_vote() {
     let calls = calls(&server);
     assert!(calls.len() >= 3 && calls.values().all(|functions| functions[0] == "lh_join"), "{calls:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_error_tells_why_the_dial_beside_a_silent_connection_fails() {
+    let (server, link, client) = connect().await;
+    link.begin(LinkDirection::Both, LinkFault::HalfOpen);
+    server.command(&["CONFIG", "SET", "requirepass", "other"]).unwrap();
+    client.lease("job").try_acquire().await.unwrap_err();
+    common::eventually("the state has the reason", || format!("{client:?}").contains("NOAUTH")).await;
+    let error = client.lease("job").try_acquire().await.unwrap_err().to_string();
+    assert!(error.contains("no answer in time, and a new connection failed: NOAUTH"), "{error}");
+}
