@@ -8,7 +8,7 @@ use leasehold::ClientBuilder;
 use leasehold::admin::{self, AdminError, EndpointReport};
 
 use crate::endpoints::Endpoints;
-use crate::text::say;
+use crate::text::{log, say};
 
 /// The subcommands of `leasehold members`.
 #[derive(Debug, Subcommand)]
@@ -102,9 +102,11 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
             let members = reports.iter().map(|report| report.members.len()).max().unwrap_or_default();
             let votes = reports.iter().filter(|report| report.votes).count();
             let has_majority = members > 0 && votes > members / 2;
-            match (members, list_problem(&reports)) {
-                (_, Some(problem)) => say!("{problem}"),
-                (0, None) => say!("no reachable endpoint belongs to a set"),
+            let problem = list_problem(&reports).inspect(|problem| say!("{problem}"));
+            match members {
+                0 => say!("no reachable endpoint belongs to a set"),
+                // "A majority" would pass for one of the list.
+                _ if problem.is_some() && members < reports.len() => {}
                 _ => say!(
                     "{votes} of {members} members vote: {}",
                     if has_majority {
@@ -149,13 +151,33 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
         }
         MembersCommand::Move { old, ttl, to, gone } => {
             let old = old.builder()?.max_ttl(ttl.get());
+            if gone.is_empty()
+                && admin::members(&old)
+                    .await?
+                    .iter()
+                    .all(|report| report.answers && report.members.is_empty())
+            {
+                log!(
+                    "warning: the old endpoints have no set. If yours is on other servers, it keeps granting the same leases: \
+                     run this again at once, with those in --endpoints"
+                );
+            }
             let pause = admin::move_set(&old, &old.clone().endpoints(&to), &gone).await?;
             say!("moved to the new endpoints; they grant leases in {} s", pause.as_secs() + 2);
             say!("the longest TTL is {} s", ttl.max_ttl);
             Ok(ExitCode::SUCCESS)
         }
         MembersCommand::Forget(args) => {
-            admin::forget(&args.builder()?).await?;
+            let builder = args.builder()?;
+            let reports = admin::members(&builder).await?;
+            admin::forget(&builder).await?;
+            if let Some(report) = reports.iter().find(|report| report.members.len() > reports.len()) {
+                log!(
+                    "warning: their set has more members ({}). While those run, a client that lists only these endpoints makes a \
+                     second set, which gives two holders",
+                    report.members.join(", ")
+                );
+            }
             say!("the endpoints forgot their set; the next client adds them to one");
             say!(
                 "a new set waits 31 s, gets that client's longest TTL, and is made for failovers only with its consent"

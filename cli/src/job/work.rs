@@ -98,13 +98,14 @@ pub(crate) async fn work(
         Err(error) => return Ok(Work::not_started(cannot_run(&program, &error))),
     };
     let acquired = request.clean_up_when_revoked().wait(plan.wait).acquire();
-    let lease = match patiently(client, plan.name, TELL, acquired, signals).await {
-        Ok(outcome) => outcome?,
+    let outcome = match patiently(client, plan.name, TELL, acquired, signals).await {
+        Ok(outcome) => outcome,
         Err(signal) => return Ok(Work::not_started(status_of(signal))),
     };
     // The servers have answered that question by now. `elect` comes here again for each term.
     static WARNED: Once = Once::new();
     WARNED.call_once(|| client.warnings().iter().for_each(|warning| log!("warning: {warning}")));
+    let lease = outcome?;
     let mut work = run_under(client, &lease, &words, plan.output, signals).await;
     if plan.is_scheduled {
         lease.record_exit(work.status).await;
@@ -206,6 +207,9 @@ async fn run_under(
             let name = lease.name();
             match lease.revocation() {
                 Some(reason) => log!("lease {name:?} was revoked by an operator ({reason}), {STOPPED}"),
+                None if lease.state() == LeaseState::Over(LossReason::RivalSet) => {
+                    log!("lease {name:?} may have a second holder, {STOPPED}{}", why(client, lease));
+                }
                 None => log!("lease {name:?} could not be renewed, {STOPPED}{}", why(client, lease)),
             }
             (exit::LOST, ending.is_asked)

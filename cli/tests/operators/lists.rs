@@ -88,6 +88,56 @@ fn the_advised_command_has_unlisted_members_the_database_and_the_namespace_but_n
     assert!(run("members new", &urls[..3]).0 && run("members new", &urls[3..]).0);
     let (_, told) = run("members show", &urls[1..]);
     assert!(!told.contains("hunter2") && told.contains("LEASEHOLD_PASSWORD"), "{told}");
+    let (_, denied) = self::run(&advised(&told)["leasehold".len()..].replace('\'', ""), "");
+    assert!(denied.contains("NOAUTH") && !denied.contains("does not answer"), "{denied}");
     paste(advised(&told), &[("LEASEHOLD_PASSWORD", "hunter2")]);
     assert!(run("members show", &urls[1..]).1.contains("of 3 members vote"));
+}
+
+#[test]
+fn a_member_that_was_replaced_only_in_the_list_is_named_in_the_advised_command() {
+    let servers = [(); 4].map(|()| Server::start(ServerOptions::default()).unwrap());
+    let urls = servers.each_ref().map(Server::url);
+    let (old, new) = (urls[..3].join(","), urls[1..].join(","));
+    assert!(run("members new", &old).0);
+    let (has_moved, told) = run(&format!("members move --to {new}"), &new);
+    assert!(!has_moved && told.contains("name it in --endpoints"), "{told}");
+    let (has_majority, shown) = run("members show", &new);
+    assert!(
+        has_majority && shown.contains("2 of 3 members vote") && !shown.contains("quarantine"),
+        "{shown}"
+    );
+    assert_eq!(advised(&run("doctor", &new).1), advised(&shown));
+    paste(advised(&shown), &[]);
+    assert!(!run("members show", &new).1.contains("members move"));
+}
+
+#[test]
+fn the_minority_of_another_set_is_shown_without_a_vote() {
+    let sets = [(); 2].map(|()| RedisServers::start().unwrap());
+    let [own, other] = sets.each_ref().map(RedisServers::urls);
+    assert!(run("members new", &own.join(",")).0 && run("members new", &other.join(",")).0);
+    let (has_majority, shown) = run("members show", &[&*other[0], &own[0], &own[1]].join(","));
+    assert!(has_majority && shown.contains("2 of 3 members vote"), "{shown}");
+}
+
+#[test]
+fn an_even_list_is_not_declared_new_and_gets_no_move_that_changes_nothing() {
+    let servers = RedisServers::start().unwrap();
+    let (one, two) = (&servers.urls()[0], servers.urls()[..2].join(","));
+    assert!(!run("members new", &two).0);
+    assert!(run("run job --nonblock -- true", one).1.contains("in quarantine"));
+    let (_, shown) = run("members show", &two);
+    assert!(shown.contains("an odd number") && !shown.contains("--to"), "{shown}");
+}
+
+#[test]
+fn commands_warn_if_they_leave_members_out() {
+    let servers = RedisServers::start().unwrap();
+    let list = servers.urls().join(",");
+    let move_all = format!("members move --to {list}");
+    assert!(run(&move_all, &list).1.contains("warning: the old endpoints have no set"));
+    assert!(!run(&move_all, &list).1.contains("warning"));
+    assert!(run("members forget", &servers.urls()[0]).1.contains("warning: their set has more members"));
+    assert!(!run("members forget", &list).1.contains("warning"));
 }

@@ -250,7 +250,7 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
                 findings.push(Finding::fault(
                     checkup,
                     "it belongs to no set yet",
-                    "check LEASEHOLD_NAMESPACE. If the servers are new, start all and run `leasehold members new` once; else the first client makes the set, which then waits 31 s",
+                    "check LEASEHOLD_NAMESPACE and the database. If the servers are new, start all and run `leasehold members new` once, with all of them and this namespace; else the first client makes the set, which then waits 31 s",
                 ));
                 continue;
             }
@@ -262,10 +262,7 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
                 findings.push(Finding::of(checkup, &error.trouble()));
             }
             // Only the list's remedy helps, however long the endpoint's quarantine lasts.
-            NextStep::Blocked(
-                _,
-                error @ (MembershipError::OtherSet { .. } | MembershipError::NotAMember { .. }),
-            ) => {
+            NextStep::Blocked(_, error) if error.is_about_list() => {
                 findings.push(Finding::of(checkup, &membership.explain(&error).trouble()));
                 continue;
             }

@@ -29,10 +29,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use leasehold_proto::NameError;
 use leasehold_proto::membership::address::{is_found, is_same};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetId};
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
+use leasehold_proto::{NameError, Quorum};
 
 pub use self::diagnosis::{Finding, diagnose};
 pub use self::leases::{LeaseReport, LeaseStanding, Status, status};
@@ -180,7 +180,9 @@ impl EndpointReport {
                 };
             }
         };
-        let quarantine = reply.quarantine.as_ref();
+        // Without a set, the end of a precaution changes nothing.
+        let quarantine =
+            reply.quarantine.as_ref().filter(|found| reply.record.is_some() || !found.is_precaution);
         let quarantine = quarantine
             .map(|found| format!("in quarantine for {} s: {}", found.left_ms.div_ceil(1_000), found.reason));
         let failovers = reply.record.as_ref().is_some_and(|record| record.failovers);
@@ -253,9 +255,7 @@ pub async fn force_new(builder: ClientBuilder) -> Result<Duration, AdminError> {
     let servers = Servers::connect(&builder)?;
     let mut ttl_ms = servers.ttl_ms_max;
     let replies = servers.tell_all(&JoinRequest::Look).await?;
-    if let Some(trouble) = servers.membership_after(replies.iter().map(Some)).list_trouble() {
-        return Err(AdminError::ListDiffers { problem: trouble.to_string() });
-    }
+    servers.check_list(&replies)?;
     for (endpoint, reply) in servers.endpoints.iter().zip(replies) {
         if let Some(trace) =
             servers.find_trace(endpoint, &reply).await.map_err(|error| failed(endpoint, &error))?
@@ -280,19 +280,26 @@ impl Servers {
     fn reports(&self, replies: &[Result<JoinReply, CallError>]) -> Vec<EndpointReport> {
         let membership = self.membership_after(replies.iter().map(|reply| reply.as_ref().ok()));
         let list_problem = membership.list_trouble().map(|trouble| trouble.to_string());
-        let report = |(endpoint, reply)| {
+        let report = |(id, (endpoint, reply))| {
             let mut report =
                 EndpointReport { list_problem: list_problem.clone(), ..EndpointReport::new(endpoint, reply) };
-            if report.votes && membership.has_rival() {
+            if report.votes && membership.is_stranger(id) {
                 report.votes = false;
                 report.reason = Some("another set is listed too".to_owned());
             }
             report
         };
-        self.endpoints.iter().zip(replies).map(report).collect()
+        membership.quorum().ids().zip(self.endpoints.iter().zip(replies)).map(report).collect()
     }
 
-    /// Checks that every endpoint answers, and belongs to no set.
+    /// Checks that the endpoints with these replies have one set, or none.
+    fn check_list(&self, replies: &[JoinReply]) -> Result<(), AdminError> {
+        let trouble = self.membership_after(replies.iter().map(Some)).list_trouble();
+        trouble.map_or(Ok(()), |trouble| Err(AdminError::ListDiffers { problem: trouble.to_string() }))
+    }
+
+    /// Checks that every endpoint answers and belongs to no set, and that they can form one. A declaration would outlast
+    /// the failure.
     async fn check_blank(&self) -> Result<(), AdminError> {
         for (endpoint, reply) in self.endpoints.iter().zip(self.tell_all(&JoinRequest::Look).await?) {
             if reply.record.is_some() {
@@ -300,6 +307,7 @@ impl Servers {
                 return Err(AdminError::NotNew { endpoint: endpoint.label().to_owned(), members });
             }
         }
+        Quorum::new(self.endpoints.len()).map_err(ConfigError::from)?;
         Ok(())
     }
 
@@ -411,6 +419,7 @@ pub async fn set_failovers(builder: &ClientBuilder, failovers: bool) -> Result<O
         return Ok(Some(Duration::from_millis(left_ms.unwrap_or_default())));
     };
     if record.members.len() != replies.len() {
+        servers.check_list(&replies)?;
         let members = addresses(Some(record)).join(", ");
         return Err(refuse(&format!("list exactly the members of its set: {members}")));
     }
@@ -432,13 +441,18 @@ async fn run_move(servers: &Servers, members: usize, mut command: SetMove) -> Re
         match command.poll_step() {
             Step::Ask(calls) => {
                 let calls = calls.into_iter().map(async |(place, request)| {
-                    (place, servers.ask(&servers.endpoints[place], &request).await.ok())
+                    (place, servers.ask(&servers.endpoints[place], &request).await)
                 });
                 let mut replies = vec![None; servers.endpoints.len()];
+                let mut denials = Vec::new();
                 for (place, reply) in join_all(calls).await {
-                    replies[place] = reply;
+                    if let Some(error) = reply.as_ref().err().filter(|error| error.trouble().kind.is_denial())
+                    {
+                        denials.push((servers.endpoints[place].label(), error.to_string()));
+                    }
+                    replies[place] = reply.ok();
                 }
-                command.handle_replies(replies)?;
+                command.handle_replies(replies).map_err(|error| with_denial(error, &denials))?;
             }
             Step::Save(places) => {
                 for place in places {
@@ -463,6 +477,16 @@ async fn run_move(servers: &Servers, members: usize, mut command: SetMove) -> Re
             }
         }
     }
+}
+
+/// Corrects an error that calls an endpoint silent, although it has refused a password, a right or a certificate.
+fn with_denial(error: MoveError, denials: &[(&str, String)]) -> MoveError {
+    if let MoveError::Missing { endpoint, .. } | MoveError::Silent { endpoint } = &error
+        && let Some((_, reason)) = denials.iter().find(|(label, _)| is_same(label, endpoint))
+    {
+        return MoveError::Missing { endpoint: Arc::clone(endpoint), reason: Some(reason.as_str().into()) };
+    }
+    error
 }
 
 /// Makes these endpoints forget their set, so that they can form a new one. Use this when a majority of

@@ -5,7 +5,11 @@
 ///
 /// No advice skips a quarantine outside of tests. A server that has lost its data looks new, and a web service meets that far more often.
 const TERMS: [(&str, &str); 6] = [
-    (" (if the servers really are new, run `leasehold members new --force`)", ""),
+    (
+        " (if the servers really are new, run `leasehold members new --force` with the same endpoints and \
+         namespace; after a loss of data, that can give two holders)",
+        "",
+    ),
     (", or on new servers `leasehold members new --failovers`", ""),
     ("run `leasehold members failovers on`", "call allow_failovers() once"),
     (

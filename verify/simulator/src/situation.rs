@@ -47,6 +47,8 @@ pub enum Situation {
     WaitersTie,
     /// A client holds a lease in a small set, and then hears of another set.
     RivalEndsLease,
+    /// A move that unites several sets has not reached a small one, so an operator runs it again, as the error says.
+    UnionInterrupted,
 }
 
 impl Situation {
@@ -55,7 +57,7 @@ impl Situation {
         match self {
             Self::SecondSet | Self::TwoSetsVote => Some(Bias::SharedServerEmptied),
             Self::WaitersTie => Some(Bias::QueuesDiffer),
-            Self::RivalEndsLease => Some(Bias::SetUpApart),
+            Self::RivalEndsLease | Self::UnionInterrupted => Some(Bias::SetUpApart),
             _ => None,
         }
     }

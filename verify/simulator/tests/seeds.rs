@@ -64,6 +64,14 @@ fn a_request_waits_for_the_replies_that_admit_its_endpoint() {
     assert!(violations.is_empty(), "{violations:?}");
 }
 
+/// A move unites two sets of one, and reaches the one that was in use first.
+#[test]
+fn the_last_of_several_sets_to_be_moved_grants_nothing_meanwhile() {
+    let plan = Plan::draw_from(Some(Bias::SetUpApart), 2_448);
+    assert!(plan.sets.len() == 2 && plan.servers.len() == 3, "this seed draws another plan");
+    assert_eq!(simulate(&plan, Options::default()).violations, []);
+}
+
 /// That gives two holders, as `docs/guarantees.md` says.
 #[test]
 fn no_plan_lets_the_only_member_of_a_set_have_two_primaries() {

@@ -8,6 +8,7 @@
 //! * The wait ends a connect timeout after the set's majority has answered, whatever the others do. They may be off,
 //!   before or after a move. Counted from the client's start, it could be over before any server runs.
 //! * The wait begins again when a rival is no longer heard: a new connection forgets what the last one has told.
+//! * A rival that a move has already taken still counts, until the move has reached this set too.
 
 use crate::membership::Membership;
 use crate::time::Moment;
@@ -71,7 +72,7 @@ impl RollCall {
         self.enter(match self.state {
             State::Large => State::Large,
             _ if membership.is_set_large() => State::Large,
-            _ if membership.has_rival() => State::Contested,
+            _ if membership.has_rival() || membership.pending_union().is_some() => State::Contested,
             State::Unknown | State::Contested if !membership.has_heard_majority() => State::Unknown,
             _ if membership.has_heard_all() => State::Small,
             State::Unknown | State::Contested => State::Waiting { since: now, is_repeated: false },

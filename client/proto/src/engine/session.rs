@@ -131,6 +131,8 @@ impl Session {
             (None, Connection::Down(trouble), _) => SessionState::Unreachable(trouble.clone()),
             (None, _, NextStep::Blocked(_, MembershipError::Unknown)) => SessionState::Connecting,
             (None, _, NextStep::Blocked(_, error)) => SessionState::Blocked(membership.explain(error)),
+            // It is only being asked again.
+            (None, _, NextStep::Join(_)) if membership.is_stranger(self.endpoint) => SessionState::Connecting,
             // A roster that names its process is on its way.
             _ if membership.roster_error(self.endpoint).is_some() => SessionState::Connecting,
             // So is the reason for its quarantine.

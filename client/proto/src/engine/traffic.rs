@@ -352,11 +352,11 @@ impl Engine {
 
     pub(super) fn follow_roll_call(&mut self, now: Moment, finding: Option<Finding>) {
         match finding {
-            Some(Finding::Trusted) => {
-                self.events.extend(self.membership.list_trouble().map(Event::ListDiffers))
+            Some(Finding::Trusted) if self.membership.is_list_longer() => {
+                self.events.extend(self.membership.list_trouble().map(Event::ListDiffers));
             }
             Some(Finding::Rival) => self.invalidate(now, HeldLease::handle_rival_set),
-            None => {}
+            Some(Finding::Trusted) | None => {}
         }
     }
 

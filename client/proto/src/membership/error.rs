@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use crate::trouble::Trouble;
 
+const MOVE: &str =
+    "list those, or move their set: `leasehold members move --endpoints OLD_URLS --to NEW_URLS`";
+
 /// Why an endpoint does not vote for this client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipError {
@@ -129,7 +132,7 @@ impl MembershipError {
             }
             Self::OtherSet { members } => (
                 format!("it belongs to another set than the other endpoints, whose members are {members}"),
-                "correct this client's list, or move the set with `leasehold members move`".to_owned(),
+                MOVE.to_owned(),
             ),
             Self::TwoRecords => (
                 "the members name different sets, as when replicas that have missed a new set are promoted".to_owned(),
@@ -142,7 +145,7 @@ impl MembershipError {
             ),
             Self::NotAMember { members } => (
                 format!("it does not belong to the other endpoints' set, whose members are {members}"),
-                "correct this client's list, or move the set with `leasehold members move`".to_owned(),
+                MOVE.to_owned(),
             ),
             Self::PlaceTaken { place } => (
                 format!("it lost its data, and endpoint {place} took over its place with a copy"),
@@ -200,6 +203,12 @@ impl MembershipError {
             ),
         };
         Trouble::new(problem, remedy)
+    }
+
+    /// Whether the client's list has an endpoint outside its set, or leads to several sets.
+    #[must_use]
+    pub const fn is_about_list(&self) -> bool {
+        matches!(self, Self::OtherSet { .. } | Self::NotAMember { .. })
     }
 
     /// Whether the problem may resolve itself.

@@ -1,7 +1,9 @@
 //! Compares a client's list with the sets that it leads to, and words the command that makes them agree.
 
 use super::join::{Member, SetRecord};
+use super::set_move::UNKNOWN_SET;
 use super::{Membership, MembershipError, addresses, is_in};
+use crate::quorum::EndpointId;
 use crate::trouble::Trouble;
 use crate::validity::TTL_MS_MAX;
 
@@ -58,13 +60,25 @@ impl Membership {
         self.replies().count() == self.addresses.len()
     }
 
+    /// The set into which a move is uniting the small set whose votes count with others. Those may have left a moment
+    /// earlier, and still have valid leases.
+    pub(crate) fn pending_union(&self) -> Option<&SetRecord> {
+        let set = self.set.as_ref()?.set;
+        let mut records = self.replies().filter_map(|(_, reply)| reply.record.as_ref());
+        records
+            .find(|record| {
+                record.from.contains(&set)
+                    && record.from.iter().any(|from| ![set, UNKNOWN_SET].contains(from))
+            })
+            .filter(|_| !self.is_set_large())
+    }
+
     /// Whether the list leads to the majority of another set too. No vote counts then.
-    #[must_use]
-    pub fn has_rival(&self) -> bool {
+    pub(crate) fn has_rival(&self) -> bool {
         self.set.as_ref().is_some_and(|set| self.rival_of(set).is_some())
     }
 
-    /// The problem if the list leads to rival sets, or is longer than its set.
+    /// The problem if the list leads to rival sets, or has endpoints that are no members.
     #[must_use]
     pub fn list_trouble(&self) -> Option<Trouble> {
         let (set, listed) = (self.set.as_ref()?, self.addresses.len());
@@ -79,25 +93,55 @@ impl Membership {
                 format!("correct the list, or make them one set with {}", self.move_command()),
             ));
         }
-        (set.members.len() < listed).then(|| {
-            Trouble::new(
-                format!(
-                    "{listed} endpoints are listed, but only the set of {} votes",
-                    addresses(&set.members)
-                ),
-                format!("list only its members, or add the others to it with {}", self.move_command()),
+        let members = addresses(&set.members);
+        let problem = if self.is_list_longer() {
+            format!("{listed} endpoints are listed, but only the set of {members} votes")
+        } else {
+            let is_outside =
+                |&endpoint: &EndpointId| self.error(endpoint).is_some_and(|error| error.is_about_list());
+            let stranger = self.quorum().ids().find(is_outside)?;
+            let address = &self.addresses[stranger.index()];
+            format!("{address} does not belong to the other endpoints' set, whose members are {members}")
+        };
+        let remedy = if listed.is_multiple_of(2) {
+            "list only its members, or an odd number of endpoints for `leasehold members move`".to_owned()
+        } else {
+            format!(
+                "list only its members, or make the listed endpoints its members with {}",
+                self.move_command()
             )
-        })
+        };
+        Some(Trouble::new(problem, remedy))
+    }
+
+    /// Whether the list has more endpoints than the set whose votes count.
+    pub(crate) fn is_list_longer(&self) -> bool {
+        self.set.as_ref().is_some_and(|set| set.members.len() < self.addresses.len())
+    }
+
+    /// Whether the endpoint's votes do not count because it is outside the set, or the list leads to several.
+    #[must_use]
+    pub fn is_stranger(&self, endpoint: EndpointId) -> bool {
+        self.error(endpoint)
+            .is_some_and(|error| error.is_about_list() || matches!(error, MembershipError::Unfinished { .. }))
+    }
+
+    /// Why the endpoint did not vote when it last answered.
+    fn error(&self, endpoint: EndpointId) -> Option<MembershipError> {
+        self.next(self.known(endpoint).answered_at, endpoint).err()
     }
 
     /// Replaces an endpoint's error with the [problem of the list](Self::list_trouble), if that is its cause.
     #[must_use]
     pub fn explain(&self, error: &MembershipError) -> MembershipError {
-        let trouble = match error {
-            MembershipError::OtherSet { .. } | MembershipError::NotAMember { .. } => self.list_trouble(),
-            _ => None,
+        let Some(mut trouble) = error.is_about_list().then(|| self.list_trouble()).flatten() else {
+            return error.clone();
         };
-        trouble.map_or_else(|| error.clone(), MembershipError::Trouble)
+        if !self.has_rival() && !self.is_list_longer() {
+            // That problem names only the first such endpoint.
+            trouble.problem = error.trouble().problem;
+        }
+        MembershipError::Trouble(trouble)
     }
 
     /// Each set in which an endpoint votes, with the first such endpoint.
@@ -134,7 +178,7 @@ impl Membership {
         let options: String =
             words.iter().map(|(name, value)| format!(" {name} {}", quoted(value))).collect();
         let secrets = if *has_secrets {
-            " (set LEASEHOLD_USER, LEASEHOLD_PASSWORD and your TLS variables first)"
+            " (it needs your TLS settings, and passwords in the URLs or in LEASEHOLD_PASSWORD)"
         } else {
             ""
         };

@@ -91,7 +91,8 @@ const QUARANTINE_NEWS_NS: u64 = 1_000_000_000;
 const CLOCK_AGE_MS_MAX: u64 = 5_000;
 
 /// How to end the quarantine of servers that nobody has declared new.
-const IF_NEW: &str = "if the servers really are new, run `leasehold members new --force`";
+const IF_NEW: &str = "if the servers really are new, run `leasehold members new --force` with the same \
+     endpoints and namespace; after a loss of data, that can give two holders";
 
 /// What to do before an endpoint votes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -499,14 +500,19 @@ impl Membership {
             return Err(MembershipError::NotAMember { members: addresses(&record.members) });
         }
         let rival = reply.record.as_ref().and_then(|record| self.rival_of(record));
+        if let Some(union) = self.pending_union().filter(|_| reply.voter.is_some() && rival.is_none()) {
+            return Err(MembershipError::Unfinished { members: addresses(&union.members) });
+        }
+        let is_short = |record: &SetRecord| self.addresses.len() <= record.members.len() / 2;
         match (&reply.record, &reply.voter, rival) {
             (Some(own), Some(_), Some(rival)) if rival.failovers && own.has_addresses_of(rival) => {
                 Err(MembershipError::TwoRecords)
             }
-            (Some(_), Some(_), Some(rival)) => {
+            // A set that has outgrown this client's list is no stranger.
+            (Some(own), Some(_), Some(rival)) if !(own.from.contains(&rival.set) && is_short(own)) => {
                 Err(MembershipError::OtherSet { members: addresses(&rival.members) })
             }
-            (Some(record), Some(_), _) if self.addresses.len() <= record.members.len() / 2 => {
+            (Some(record), Some(_), _) if is_short(record) => {
                 let listed = self.addresses.len();
                 let members = addresses(&record.members);
                 Err(MembershipError::ShortList { listed, members })

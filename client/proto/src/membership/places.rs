@@ -183,6 +183,9 @@ impl Membership {
                 return Err(MembershipError::FirstSet { missing: place + 1 });
             };
             if let Some(twin) = members.iter().position(|member| member.id == reply.id) {
+                if ![place, twin].contains(&endpoint.index()) {
+                    return Err(MembershipError::FirstSet { missing: place + 1 });
+                }
                 let place = if place == endpoint.index() { twin } else { place } + 1;
                 return Err(MembershipError::DuplicateServer { place, has_left: false });
             }

@@ -12,7 +12,7 @@ use super::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
 use crate::validity::TTL_MS_MAX;
 
 /// Stands for a replaced set of which no endpoint may have told.
-const UNKNOWN_SET: SetId = SetId::new(0);
+pub(super) const UNKNOWN_SET: SetId = SetId::new(0);
 
 /// The next step of the command. Endpoints are given by their index in [`SetMove::new`]. Ask them all at
 /// once.
@@ -77,8 +77,9 @@ impl fmt::Display for MoveError {
             }
             Self::Silent { endpoint } => write!(
                 f,
-                "endpoint {endpoint} belongs to the old set and does not answer. Start it; or, if it is gone for good, name it with \
-                 --gone {endpoint}, and delete its data before it is switched on again"
+                "endpoint {endpoint} belongs to the old set, and does not answer or is not listed. Start it, and name it in \
+                 --endpoints. Only if it is off for good, add --gone {endpoint}, and delete its data before it is switched on \
+                 again: while it runs, that can give two holders"
             ),
             Self::Changed { endpoint } => {
                 write!(

@@ -131,3 +131,12 @@ async fn one_client_follows_the_set_from_one_server_to_three_and_back() {
         assert_eq!(client.metrics().endpoints_needed(), needed);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_whose_only_server_has_joined_two_others_is_told_to_list_them() {
+    let (servers, _links, three) = used_alone(&[0]).await;
+    let client = common::builder(&servers).endpoints([&servers.urls()[0]]).connect().await.unwrap();
+    admin::move_set(&three, &three, &[]).await.unwrap();
+    let error = client.lease("job").try_acquire().await.unwrap_err().to_string();
+    assert!(error.contains("name more of them"), "{error}");
+}

@@ -252,6 +252,8 @@ impl World<'_> {
             LossReason::ClockSuspect if !faults.iter().any(|fault| is_about_clocks(fault.kind)) => {
                 "its clock is suspected, but all clocks are correct"
             }
+            // An operator also moves servers that have failed to form a set for some seconds.
+            LossReason::SetReplaced if self.operator.changed_at > At(0) => return,
             LossReason::SetReplaced if !faults.iter().any(|fault| fault.kind.may_replace_set()) => {
                 "its set is said to be replaced, but nothing happened to any endpoint"
             }

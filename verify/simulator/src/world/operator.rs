@@ -195,7 +195,10 @@ impl World<'_> {
             self.queue.plan(self.now.plus_ms(CHECK_MS), Event::Operator(OperatorEvent::Check));
         }
         self.servers.iter_mut().for_each(|server| server.slew(self.now));
-        let (is_lost, undecidable) = (self.voting_set().is_none(), self.undecidable_records());
+        let is_lost = self.voting_set().is_none();
+        let undecidable = self
+            .undecidable_records()
+            .or_else(|| self.is_union_interrupted().then_some(Situation::UnionInterrupted));
         let is_calm =
             self.servers.iter().all(crate::server::Server::is_well) && self.operator.runs.is_empty();
         let is_stuck = is_calm && (is_lost || undecidable.is_some());

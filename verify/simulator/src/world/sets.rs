@@ -4,7 +4,7 @@ use leasehold_proto::engine::{Answer, Ask};
 use leasehold_proto::{JoinRequest, Member, SetId, SetRecord};
 
 use super::World;
-use super::host::address;
+use super::host::{Host, address};
 use crate::checker::Rule;
 use crate::mutation::SimMutation;
 use crate::server::Server;
@@ -92,6 +92,20 @@ impl World<'_> {
             }
             let is_unknown = !voting.from.contains(&own.set);
             (is_unknown && server.is_confirmed(self.now)).then_some(Situation::OldPrimaryOfUnknownSet)
+        })
+    }
+
+    /// Whether a host's list has a small set, and a server that a move has taken out of its rival.
+    pub(super) fn is_union_interrupted(&self) -> bool {
+        self.hosts.iter().enumerate().any(|(host, Host { list, .. })| {
+            let is_small = |set: &&SetRecord| (1..=list.len() / 2).contains(&self.listed_in(host, set.set));
+            let unites = |record: &SetRecord| {
+                record.from.len() > 1
+                    && self.voting_sets().filter(is_small).any(|set| record.from.contains(&set.set))
+            };
+            list.iter()
+                .filter_map(|&server| self.servers[server].membership())
+                .any(|(record, _)| unites(record))
         })
     }
 
