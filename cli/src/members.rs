@@ -193,8 +193,8 @@ async fn declare_new(builder: &ClientBuilder, failovers: bool) -> Result<(), Adm
     } else {
         admin::declare_new(builder.clone()).await
     };
-    // That error advises --force, which makes no set larger.
-    if matches!(outcome, Err(AdminError::NotNew { .. }))
+    // That error advises --force, which makes no set larger. And somebody with a shorter list may have been faster.
+    if matches!(outcome, Ok(()) | Err(AdminError::NotNew { .. }))
         && let Some(problem) = list_problem(&admin::members(builder).await?)
     {
         return Err(AdminError::ListDiffers { problem: problem.to_owned() });

@@ -141,3 +141,15 @@ fn commands_warn_if_they_leave_members_out() {
     assert!(run("members forget", &servers.urls()[0]).1.contains("warning: their set has more members"));
     assert!(!run("members forget", &list).1.contains("warning"));
 }
+
+#[test]
+fn of_two_declarations_at_once_the_longer_list_succeeds_only_with_its_whole_set() {
+    let servers = RedisServers::start().unwrap();
+    let (one, list) = (&servers.urls()[2], servers.urls().join(","));
+    let (has_succeeded, told) = std::thread::scope(|scope| {
+        scope.spawn(|| run("members new", one));
+        run("members new", &list)
+    });
+    let (_, shown) = run("members show", &list);
+    assert_eq!(has_succeeded, shown.contains("3 of 3 members vote"), "{told}{shown}");
+}

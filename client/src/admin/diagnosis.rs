@@ -22,6 +22,8 @@ const MEMORY_PERCENT_MAX: u64 = 90;
 
 /// The first version of the function library that shortens no wait by a record that may be out of date.
 const RECORDS_DOUBTED_SINCE: u32 = 10;
+/// The first in which a blank server waits from when it gets a set.
+const SPARES_WAIT_SINCE: u32 = 12;
 
 /// A problem with a set, or a risk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -326,9 +328,14 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
     let Ok(reply) = &checkup.reply else { return };
     let failovers = reply.record.as_ref().is_some_and(|record| record.failovers);
     if reply.library_version < LIBRARY_VERSION {
-        let risk = match reply.library_version < RECORDS_DOUBTED_SINCE {
-            true => "; with it, a loss of data or a failover can give one lease to two holders",
-            false => "",
+        let risk = match reply.library_version {
+            ..RECORDS_DOUBTED_SINCE => {
+                "; with it, a loss of data or a failover can give one lease to two holders"
+            }
+            RECORDS_DOUBTED_SINCE..SPARES_WAIT_SINCE => {
+                "; with it, a spare that takes a server's address can give one lease to two holders"
+            }
+            _ => "",
         };
         findings.push(Finding::advice(
             checkup,
