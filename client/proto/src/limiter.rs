@@ -16,7 +16,7 @@
 //!   planned only for waiting renewals, its rate would rise too late, and exceed the peak without a bucket.
 //! * A round counts as at most the request timeout. A longer one shows an outage, and planning for it would
 //!   multiply the renewals afterwards. However slow rounds are, a lease renews about five times in a TTL at most.
-//! * A renewal starts only if a majority of links would send it with their next batch (`engine/renewals.rs`). So
+//! * A renewal starts only if a majority of links would send it with their next batch (`engine/leases/`). So
 //!   the links bound the peak, and during an outage renewals take nothing from the bucket.
 //! * If a client holds more than 4,000 leases of 10 s, renewals wait up to 10 ms to share batches.
 
@@ -40,7 +40,7 @@ const STEP_NS: u64 = 10 * NS_PER_MS;
 const GATHER_MS: u64 = 10;
 /// Renewals wait only if at least this many are expected in that time. Once a full batch is waiting, it goes
 /// at once.
-const COMPANY_MIN: u64 = 8;
+const COALESCE_MIN: u64 = 8;
 
 /// What one lease will ask of the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -235,8 +235,8 @@ impl<W: Copy + Ord> Limiter<W> {
         if self.waiting.len() >= BATCH_LEN_MAX {
             *together_at = now.min(*together_at);
         }
-        let expects_company = self.own_rate / COST * GATHER_MS / 1_000 >= COMPANY_MIN;
-        (expects_company && now < *together_at).then_some(*together_at)
+        let may_coalesce = self.own_rate / COST * GATHER_MS / 1_000 >= COALESCE_MIN;
+        (may_coalesce && now < *together_at).then_some(*together_at)
     }
 
     /// When the bucket will have a token. `None` if it has one.

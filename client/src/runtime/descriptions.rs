@@ -21,7 +21,7 @@ pub(crate) struct Descriptions {
 
 /// A description to write to an endpoint.
 pub(crate) struct Description {
-    pub(crate) place: usize,
+    pub(crate) index: usize,
     pub(crate) key: String,
     pub(crate) text: String,
     pub(crate) ttl_ms: u64,
@@ -39,20 +39,20 @@ impl Descriptions {
         if now < self.earliest {
             return Vec::new();
         }
-        let due = (0..self.due_at.len()).filter(|&place| self.due_at[place] <= now).collect::<Vec<_>>();
+        let due = (0..self.due_at.len()).filter(|&index| self.due_at[index] <= now).collect::<Vec<_>>();
         let text = self.identity.text();
-        for &place in &due {
-            self.due_at[place] = now.plus_ms(REFRESH_MS);
+        for &index in &due {
+            self.due_at[index] = now.plus_ms(REFRESH_MS);
         }
         self.earliest = self.due_at.iter().copied().min().unwrap_or_default();
         let describe =
-            |place| Description { place, key: self.key.clone(), text: text.clone(), ttl_ms: TTL_MS };
+            |index| Description { index, key: self.key.clone(), text: text.clone(), ttl_ms: TTL_MS };
         due.into_iter().map(describe).collect()
     }
 
     /// Handles an endpoint that may have lost the description.
-    pub(crate) fn forget(&mut self, place: usize) {
-        self.due_at[place] = Moment::default();
+    pub(crate) fn forget(&mut self, index: usize) {
+        self.due_at[index] = Moment::default();
         self.earliest = Moment::default();
     }
 }

@@ -122,7 +122,7 @@ impl Driver {
         }
     }
 
-    fn take_messages(&mut self, context: &Context<'_>) {
+    fn drain_inbox(&mut self, context: &Context<'_>) {
         let mut inputs = std::mem::take(&mut self.inputs);
         self.inbox.drain(context, &mut inputs);
         if !inputs.is_empty() {
@@ -130,32 +130,32 @@ impl Driver {
             self.engine.handle_random(self.random.bits());
         }
         for input in inputs.drain(..) {
-            self.take_input(input);
+            self.handle_input(input);
         }
         self.inputs = inputs;
     }
 
     /// Polls the calls in flight. Returns whether any has ended.
-    fn take_answers(&mut self, context: &mut Context<'_>) -> bool {
+    fn poll_answers(&mut self, context: &mut Context<'_>) -> bool {
         let mut is_any = false;
-        for place in 0..self.batches.len() {
-            while let Some((batch, reply)) = self.batches[place].1.poll_answer(context) {
-                self.take_answer(self.batches[place].0, batch.id, batch.asked, Answer::Run(reply));
+        for index in 0..self.batches.len() {
+            while let Some((batch, reply)) = self.batches[index].1.poll_answer(context) {
+                self.handle_answer(self.batches[index].0, batch.id, batch.asked, Answer::Run(reply));
                 is_any = true;
             }
         }
         while !self.calls.is_empty()
             && let Poll::Ready(Some((endpoint, call, asked, answer))) = self.calls.poll_next_unpin(context)
         {
-            self.take_answer(endpoint, call, asked, answer);
+            self.handle_answer(endpoint, call, asked, answer);
             is_any = true;
         }
         is_any
     }
 
-    fn take_answer(&mut self, endpoint: EndpointId, call: CallId, asked: Moment, answer: Answer) {
+    fn handle_answer(&mut self, endpoint: EndpointId, call: CallId, asked: Moment, answer: Answer) {
         let now = self.clock.now();
-        self.reports.figures.count_request(endpoint.index(), now.ns_since(asked));
+        self.reports.counters.count_request(endpoint.index(), now.ns_since(asked));
         if answer.is_unknown() {
             // A connection that ends also ends its calls. The engine must learn of the connection first, or
             // it takes a healthy endpoint for one that does not answer.
@@ -166,7 +166,7 @@ impl Driver {
     }
 
     /// Handles the engine's timeout if it is due, and sets the timer otherwise. Returns whether the time has come.
-    fn take_timeout(&mut self, context: &mut Context<'_>) -> bool {
+    fn poll_timeout(&mut self, context: &mut Context<'_>) -> bool {
         let now = self.clock.now();
         let latest = self.clock.timer_end();
         let due = self.engine.poll_timeout().map_or(latest, |at| at.min(latest));
@@ -191,7 +191,7 @@ impl Driver {
         reading.as_mut().poll(context).is_ready()
     }
 
-    fn take_input(&mut self, input: Input) {
+    fn handle_input(&mut self, input: Input) {
         let now = self.clock.now();
         match input {
             Input::Command(command) => self.engine.handle_command(now, command),
@@ -229,12 +229,12 @@ impl Driver {
     }
 
     /// Carries out the engine's outputs. Returns whether there were any calls.
-    fn give_outputs(&mut self) -> bool {
+    fn flush_outputs(&mut self) -> bool {
         let mut has_called = false;
         loop {
             let now = self.clock.now();
             let Some(call) = self.engine.poll_call(now) else { break };
-            self.make(call, now);
+            self.send_call(call, now);
             has_called = true;
         }
         if has_called {
@@ -243,9 +243,9 @@ impl Driver {
         while let Some(event) = self.engine.poll_event() {
             // A logger of the `log` crate may panic. This costs one line: holders are notified before
             // anything is logged.
-            drop(catch_unwind(AssertUnwindSafe(|| self.tell(event))));
+            drop(catch_unwind(AssertUnwindSafe(|| self.dispatch_event(event))));
         }
-        self.reports.copy_figures(&self.engine);
+        self.reports.copy_counters(&self.engine);
         if !self.connecting.is_empty()
             && let Some(is_connected) = self.engine.is_connected()
         {
@@ -264,7 +264,7 @@ impl Driver {
         has_called
     }
 
-    fn make(&mut self, Call { id, endpoint, epoch, timeout_ms, ask }: Call, asked: Moment) {
+    fn send_call(&mut self, Call { id, endpoint, epoch, timeout_ms, ask }: Call, asked: Moment) {
         let ask = match (ask, self.batches.iter_mut().find(|(id, _)| *id == endpoint)) {
             (Ask::Run { voter, operations }, Some((_, batches))) => {
                 return batches.send(Batch { id, asked, epoch, voter, operations, timeout_ms });
@@ -284,7 +284,7 @@ impl Driver {
         self.calls.push(call.boxed());
     }
 
-    fn tell(&mut self, event: Event) {
+    fn dispatch_event(&mut self, event: Event) {
         match event {
             Event::Granted { lease, fence, status, handed_over } => {
                 if let Some(state) = self.leases.get(lease) {
@@ -313,7 +313,7 @@ impl Driver {
                         .changed(&state, &status, |endpoint| self.endpoints[endpoint.index()].label());
                 }
             }
-            Event::Lease(lease, event) => self.tell_of_lease(lease, event),
+            Event::Lease(lease, event) => self.dispatch_lease_event(lease, event),
             Event::ShouldBeTaken(lease) => {
                 if let Some(state) = self.leases.get(lease)
                     && state.end_untaken(self.clock.now())
@@ -336,7 +336,7 @@ impl Driver {
                 self.reports.copy_denial(&self.engine);
                 self.reports.attempted(&summary);
             }
-            Event::Session { endpoint, state } => self.tell_session(endpoint, state),
+            Event::Session { endpoint, state } => self.publish_session(endpoint, state),
             Event::Listen => self.listen(),
             Event::Silence(endpoint, silence) => self.endpoints[endpoint.index()].handle_silence(silence),
             Event::ClockFault(endpoint) => {
@@ -349,8 +349,11 @@ impl Driver {
                 );
             }
             Event::ListDiffers(trouble) => {
-                self.reports.figures.list_warning.get_or_init(|| trouble.to_string());
+                self.reports.counters.list_warning.get_or_init(|| trouble.to_string());
                 tracing::warn!("{trouble}");
+            }
+            Event::MissingState(at) => {
+                tracing::error!(%at, "leasehold has a defect, and skipped a step; please report this line");
             }
             Event::SetReplaced { old_ttl_ms, new_ttl_ms } => {
                 tracing::warn!(
@@ -367,15 +370,15 @@ impl Driver {
         }
     }
 
-    fn tell_of_lease(&mut self, lease: LeaseId, event: LeaseEvent) {
+    fn dispatch_lease_event(&mut self, lease: LeaseId, event: LeaseEvent) {
         match event {
             // The engine starts the renewal.
             LeaseEvent::RenewalDue => {}
             LeaseEvent::Renewed { t0, old_deadline, grace } => {
-                self.tell_renewal(lease, t0, Some((old_deadline, grace)));
+                self.record_renewal(lease, t0, Some((old_deadline, grace)));
                 self.describe_client();
             }
-            LeaseEvent::RenewalFailed { t0 } => self.tell_renewal(lease, t0, None),
+            LeaseEvent::RenewalFailed { t0 } => self.record_renewal(lease, t0, None),
             LeaseEvent::ExpiringSoon => {
                 if let Some(state) = self.leases.get(lease) {
                     self.note_quarantines(&state);
@@ -397,7 +400,7 @@ impl Driver {
 
     /// Records the end of a renewal round. `confirmed` has the old deadline, and whether grace locks were
     /// used.
-    fn tell_renewal(&mut self, lease: LeaseId, t0: Moment, confirmed: Option<(Moment, bool)>) {
+    fn record_renewal(&mut self, lease: LeaseId, t0: Moment, confirmed: Option<(Moment, bool)>) {
         let Some(state) = self.leases.get(lease) else { return };
         state.note_renewal(t0, confirmed.is_some());
         if confirmed.is_none() {
@@ -428,8 +431,8 @@ impl Driver {
 
     /// Tells endpoints who holds leases there, if they may not know.
     fn describe_client(&mut self) {
-        for Description { place, key, text, ttl_ms } in self.descriptions.poll(self.clock.now()) {
-            let endpoint = Arc::clone(&self.endpoints[place]);
+        for Description { index, key, text, ttl_ms } in self.descriptions.poll(self.clock.now()) {
+            let endpoint = Arc::clone(&self.endpoints[index]);
             tokio::spawn(async move {
                 if let Err(error) = endpoint.write(key, text, ttl_ms, DESCRIPTION_TIMEOUT_MS).await {
                     tracing::debug!(
@@ -442,10 +445,10 @@ impl Driver {
         }
     }
 
-    fn tell_session(&mut self, endpoint: EndpointId, session: SessionState) {
+    fn publish_session(&mut self, endpoint: EndpointId, session: SessionState) {
         self.reports.copy_denial(&self.engine);
         // Whoever reads the new state compares it with the majority.
-        self.reports.copy_figures(&self.engine);
+        self.reports.copy_counters(&self.engine);
         self.descriptions.forget(endpoint.index());
         let label = self.endpoints[endpoint.index()].label();
         let state = EndpointState::new(&session, self.clock.now());
@@ -502,15 +505,15 @@ impl Future for Driver {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let this = self.get_mut();
         for _ in 0..PASSES_MAX {
-            this.take_messages(context);
-            this.take_answers(context);
-            let has_called = this.give_outputs();
+            this.drain_inbox(context);
+            this.poll_answers(context);
+            let has_called = this.flush_outputs();
             if this.is_ending && this.engine.is_idle() {
                 return Poll::Ready(());
             }
             // A new call must be polled before this future may wait.
-            let has_answers = has_called && this.take_answers(context);
-            let has_timed_out = this.take_timeout(context);
+            let has_answers = has_called && this.poll_answers(context);
+            let has_timed_out = this.poll_timeout(context);
             if !has_answers && !has_timed_out {
                 return Poll::Pending;
             }

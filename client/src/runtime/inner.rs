@@ -24,7 +24,7 @@ use crate::error::{self, ConnectError, EndpointReason, EndpointReasons};
 use crate::observer::Observer;
 use crate::runtime::driver::Driver;
 use crate::runtime::inbox::{Inbox, Input, Validated};
-use crate::runtime::metrics::{Figures, Metrics};
+use crate::runtime::metrics::{Counters, Metrics};
 use crate::runtime::observer_queue::ObserverQueue;
 use crate::runtime::registry::Registry;
 use crate::runtime::reports::Reports;
@@ -49,7 +49,7 @@ pub(crate) struct ClientInner {
     endpoints: Vec<EndpointHandle>,
     inbox: Arc<Inbox>,
     leases: Arc<Registry>,
-    figures: Arc<Figures>,
+    counters: Arc<Counters>,
     pub(crate) observer: ObserverQueue,
     /// The runtime for calls to endpoints.
     tasks: Handle,
@@ -146,7 +146,7 @@ impl ClientInner {
             let (server, timeout_ms) = (Arc::downgrade(server), limits.request_timeout_ms);
             runtimes.tasks.spawn(eviction::check(server, session.clone(), timeout_ms, Arc::clone(eviction)));
         }
-        let figures = Arc::new(Figures::new(endpoints.len()));
+        let counters = Arc::new(Counters::new(endpoints.len()));
         let observer = ObserverQueue::start(observer, clock, &runtimes.callbacks);
         let driver = {
             // The driver's timer belongs to its runtime.
@@ -158,7 +158,7 @@ impl ClientInner {
                 Arc::clone(&leases),
                 watchdog,
                 endpoints.into_iter().zip(senders).collect(),
-                Reports::new(Arc::clone(&figures), observer.clone()),
+                Reports::new(Arc::clone(&counters), observer.clone()),
             )
         };
         runtimes.tasks.spawn(driver);
@@ -170,7 +170,7 @@ impl ClientInner {
             endpoints: handles,
             inbox,
             leases,
-            figures,
+            counters,
             observer,
             tasks: runtimes.tasks.clone(),
             process: Process::current(),
@@ -352,12 +352,12 @@ impl ClientInner {
     }
 
     pub(crate) fn is_denied(&self) -> bool {
-        !self.is_forked() && self.figures.is_denied.load(Ordering::Relaxed)
+        !self.is_forked() && self.counters.is_denied.load(Ordering::Relaxed)
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {
         let evictions = self.endpoints.iter().filter_map(|endpoint| endpoint.eviction.get());
-        evictions.chain(self.figures.list_warning.get()).cloned().collect()
+        evictions.chain(self.counters.list_warning.get()).cloned().collect()
     }
 
     /// The endpoints in certain states, with their states as reasons.
@@ -403,7 +403,7 @@ impl ClientInner {
         let servers: Vec<String> = connected.filter_map(|endpoint| endpoint.server.server()).collect();
         let is_shared = |server: &&String| servers.iter().filter(|other| other == server).count() > 1;
         let sharing = servers.iter().filter(is_shared).count() as u64;
-        Metrics { figures: Arc::clone(&self.figures), endpoints: self.status(), sharing }
+        Metrics { counters: Arc::clone(&self.counters), endpoints: self.status(), sharing }
     }
 
     /// Authenticates all connections again. Returns the endpoints where this failed.

@@ -12,7 +12,7 @@ use leasehold_proto::{AttemptFailure, EndpointId, LossReason, Moment, validity};
 
 use crate::loss_text;
 use crate::observer::{AttemptOutcome, AttemptReport, LossReport, RenewalReport};
-use crate::runtime::metrics::{Figures, Outcome, RenewalOutcome};
+use crate::runtime::metrics::{Counters, Outcome, RenewalOutcome};
 use crate::runtime::observer_queue::{ObserverQueue, Report};
 use crate::runtime::shared_lease::{SharedLease, View};
 use crate::system::identity;
@@ -39,7 +39,7 @@ macro_rules! log {
 
 /// Sends events to the metrics, the observer and the log.
 pub(crate) struct Reports {
-    pub(crate) figures: Arc<Figures>,
+    pub(crate) counters: Arc<Counters>,
     /// Leases that depend on grace locks.
     degraded: BTreeSet<LeaseId>,
     /// Leases that a voting endpoint keeps refusing.
@@ -53,9 +53,9 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
-    pub(crate) fn new(figures: Arc<Figures>, observer: ObserverQueue) -> Self {
+    pub(crate) fn new(counters: Arc<Counters>, observer: ObserverQueue) -> Self {
         Self {
-            figures,
+            counters,
             degraded: BTreeSet::new(),
             short: BTreeSet::new(),
             observer,
@@ -83,7 +83,7 @@ impl Reports {
 
     /// An attempt has ended, or is waiting in the queue.
     pub(crate) fn attempted(&self, summary: &AttemptSummary) {
-        self.figures.count_attempt(summary.failure, summary.handed_over, summary.took_ns);
+        self.counters.count_attempt(summary.failure, summary.handed_over, summary.took_ns);
         self.observer.send(|| Report::Attempt(summary.into()));
     }
 
@@ -91,7 +91,7 @@ impl Reports {
     pub(crate) fn granted(&self, now: Moment, wall_us: u64, lease: &SharedLease, handed_over: bool) {
         let waited_ns = now.ns_since(lease.since());
         lease.set_granted(now, wall_us);
-        self.figures.count_grant(waited_ns);
+        self.counters.count_grant(waited_ns);
         if handed_over {
             log!(debug, self, lease, waited_ms = waited_ns / 1_000_000, "lease was handed over");
         } else {
@@ -101,7 +101,7 @@ impl Reports {
 
     /// An acquisition was refused or cancelled.
     pub(crate) fn refused(&self, outcome: Outcome) {
-        self.figures.count_refusal(outcome);
+        self.counters.count_refusal(outcome);
     }
 
     /// The status of a lease has changed. `label` names an endpoint.
@@ -147,13 +147,13 @@ impl Reports {
         let slack_ns = old_end.ns_since(now);
         let outcome = match confirmed {
             Some((_, false)) => {
-                self.figures.record_slack(slack_ns, end.ns_since(t0));
+                self.counters.record_slack(slack_ns, end.ns_since(t0));
                 RenewalOutcome::Confirmed
             }
             Some((_, true)) => RenewalOutcome::Grace,
             None => RenewalOutcome::Failed,
         };
-        self.figures.count_renewal(outcome, took_ns);
+        self.counters.count_renewal(outcome, took_ns);
         self.observer.send(|| {
             Report::Renewal(RenewalReport {
                 name: lease.name.to_string(),
@@ -209,7 +209,7 @@ impl Reports {
         let first_reason = lease.end(now, LossReason::Released);
         self.ended(lease, first_reason);
         if !confirmed {
-            self.figures.count_unconfirmed_release();
+            self.counters.count_unconfirmed_release();
         }
         lease.conclude_release(Ok(confirmed));
         log!(debug, self, lease, confirmed, "lease released");
@@ -227,16 +227,16 @@ impl Reports {
         self.degraded.remove(&lease.id);
         self.short.remove(&lease.id);
         let end = lease.read(View::ends_at);
-        self.figures.count_end(reason, end.ns_since(lease.since()));
+        self.counters.count_end(reason, end.ns_since(lease.since()));
     }
 
     pub(crate) fn copy_denial(&self, engine: &Engine) {
-        self.figures.is_denied.store(engine.is_denied(), Ordering::Relaxed);
+        self.counters.is_denied.store(engine.is_denied(), Ordering::Relaxed);
     }
 
     /// Copies the engine's counts, and those of leases in danger, to the metrics.
-    pub(crate) fn copy_figures(&self, engine: &Engine) {
-        self.figures.copy(engine, self.degraded.len(), self.short.len());
+    pub(crate) fn copy_counters(&self, engine: &Engine) {
+        self.counters.copy(engine, self.degraded.len(), self.short.len());
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::panic::Location;
 use std::sync::Arc;
 
 use crate::attempt::AttemptFailure;
@@ -309,6 +310,8 @@ pub enum Event {
         /// That of the new set.
         new_ttl_ms: u32,
     },
+    /// The engine has a defect: it lacked state that it relies on at this line, and has skipped a step. Log it.
+    MissingState(&'static Location<'static>),
 }
 
 /// Whether an endpoint should be dialled, because it does not answer.

@@ -25,197 +25,107 @@
 //!
 //! | topic | rule | in `engine/` |
 //! |---|---|---|
-//! | batches | Up to 64 requests share a call, and up to 32 calls are in flight over a connection. A silent endpoint gets one at a time. | `link.rs` |
-//! | order | Renewals go first, earliest deadline first, and a retry takes the place of the request that it repeats. Releases and validations follow, then acquisitions. Every fourth place goes to the oldest request that is no renewal. So acquisitions never starve, and never overtake a release. | `request_queue.rs` |
-//! | timeouts | Each request has its own timeout, after which its vote counts as unknown. | `traffic.rs` |
-//! | overload | At most 4,096 attempts run at once, and fewer if the links are full or attempts time out. The client queues the other callers, and serves the oldest and the newest by turns. This limit never holds a renewal or release back. | `congestion.rs` |
-//! | cancellation | The client undoes a dropped acquisition, and releases a granted lease that its caller never picks up. | `leases.rs` |
-//! | connecting | Callers wait for the first dial, and for the first after a working connection has closed, for the connect timeout at most. A caller whose connection closes makes one more attempt. All dials together delay it by two connect timeouts at most. | `dials.rs` |
-//! | silence | The client dials beside a silent connection once a call has timed out, or a renewal has waited for a third of its lease's remaining time. Whichever connection answers first stays. | `silence.rs` |
-//! | refusals | While one of its preferred endpoints refuses requests, the client asks all of them. It repeats a refused release every 0.1 s, for up to the set's longest TTL. | `choice.rs`, `link.rs` |
+//! | batches | Up to 64 requests share a call, and up to 32 calls are in flight over a connection. A silent endpoint gets one at a time. | `links/calls.rs` |
+//! | order | Renewals go first, earliest deadline first, and a retry takes the place of the request that it repeats. Releases and validations follow, then acquisitions. Every fourth place goes to the oldest request that is no renewal. So acquisitions never starve, and never overtake a release. | `links/request_queue.rs` |
+//! | timeouts | Each request has its own timeout, after which its vote counts as unknown. | `timing.rs` |
+//! | overload | At most 4,096 attempts run at once, and fewer if the links are full or attempts time out. The client queues the other callers, and serves the oldest and the newest by turns. This limit never holds a renewal or release back. | `acquisitions/congestion.rs` |
+//! | cancellation | The client undoes a dropped acquisition, and releases a granted lease that its caller never picks up. | `leases/` |
+//! | connecting | Callers wait for the first dial, and for the first after a working connection has closed, for the connect timeout at most. A caller whose connection closes makes one more attempt. All dials together delay it by two connect timeouts at most. | `links/dials.rs` |
+//! | silence | The client dials beside a silent connection once a call has timed out, or a renewal has waited for a third of its lease's remaining time. Whichever connection answers first stays. | `links/link.rs` |
+//! | refusals | While one of its preferred endpoints refuses requests, the client asks all of them. It repeats a refused release every 0.1 s, for up to the set's longest TTL. | `links/distances.rs`, `links/link.rs` |
 //!
-//! # Layout
+//! # Parts
 //!
-//! * `messages`: inputs and outputs.
-//! * `acquisition`: callers that want a lease. `attempts`: the requests for them. `wait_queue`: callers that
-//!   wait for the same name.
-//! * `choice`: which endpoints an attempt asks first. `congestion`: the limit on concurrent attempts.
-//!   `dials`: callers that wait for a connection. `roll_call`: whether a small set may grant leases.
-//! * `leases`: held leases and validations. `renewals`: when their renewals start.
-//! * `link`: an endpoint's batches in flight. `request_queue`: the order of its requests. `round_trip`: how long its
-//!   replies take. `session`: whether the endpoint may be asked. `silence`: when it is dialled again.
-//! * `time_of_day`: proposals and tickets.
-//! * `traffic`: passes requests from the state machines to the links, and replies back. `timers`: their
-//!   timeouts.
-//! * `expected`: marks state that must exist.
+//! [`Engine`] routes each input (`messages`) to the part that owns the state. A part uses only those below it, and
+//! returns what concerns those above. The last four, which the others use, are the `context`.
+//!
+//! | part | owns | changes, through their methods |
+//! |---|---|---|
+//! | `acquisitions` | callers, their queues and attempts, the limit on attempts | sends on `links`, records in `timing`, draws `stamps` |
+//! | `leases` | held leases, the token bucket | the same |
+//! | `validations` | questions about a lease or a name | sends on `links`, draws `stamps` |
+//! | `links` | membership, sessions, queued requests, calls in flight, round trips, awaited dials | |
+//! | `timing` | times of rounds, the hedge delay, pauses of this process; it derives every timeout | |
+//! | `stamps` | the time of day, random bits | |
+//! | `timers`, `events` | what is due, and what the driver must be told; parts add their own | |
 
-mod acquisition;
-mod attempts;
-mod choice;
-mod congestion;
-mod dials;
-mod expected;
+mod acquisitions;
+mod context;
+mod events;
 mod leases;
-mod link;
+mod links;
 mod messages;
-mod renewals;
-mod request_queue;
-mod roll_call;
-mod round_trip;
-mod session;
-mod silence;
-mod time_of_day;
+mod stamps;
+#[cfg(test)]
+mod testing;
 mod timers;
-mod traffic;
-mod wait_queue;
+mod timing;
+mod validations;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-
-use self::acquisition::Acquisition;
-use self::attempts::{ANSWER_NS_MIN, ActiveAttempt};
-pub use self::choice::Patience;
-use self::congestion::Congestion;
-use self::dials::Dials;
-use self::leases::{ActiveLease, PendingValidation};
-use self::link::{Delivery, Link};
+use self::acquisitions::Acquisitions;
+use self::context::Context;
+use self::leases::Leases;
+use self::links::{Joined, ReplyTo, Requesters};
 pub use self::messages::{
     Answer, Ask, AttemptSummary, Call, CallId, Command, EngineParams, Event, LeaseId, LeaseStatus,
     LeaseTerms, Notification, Refusal, SessionState, Silence, Smoothing, ValidationId,
 };
-use self::roll_call::RollCall;
-use self::silence::Unconfirmed;
-use self::timers::{Timer, Timers};
-use super::clocks::ClockAlarm;
+use self::timers::{Timer, earlier};
+use self::validations::Validations;
 use super::fence::{ClientId, OwnerId};
-use super::hash::hash;
 use super::lease::HeldLease;
-use super::limiter::{Delays, Limiter};
-use super::membership::{CommandLine, Membership};
-use super::name::LeaseName;
-use super::quorum::{EndpointId, EndpointSet, Quorum};
-use super::round_times::RoundTimes;
+use super::limiter::Delays;
+use super::membership::CommandLine;
+use super::quorum::{EndpointId, Quorum};
 use super::time::Moment;
 use super::validation::Question;
 use super::wire::call::Connection;
+use super::wire::operation::{Action, Round};
 
 /// The state machine of one client. See the [module](self) for how to drive it.
 #[derive(Debug)]
 pub struct Engine {
-    params: EngineParams,
-    /// A reading of the wall clock, and when it was taken.
-    wall: (Moment, u64),
-    /// The last time of day that was used. Each is larger than the one before.
-    last_wall_us: u64,
-    /// How many random numbers have been drawn from the seed.
-    draws: u64,
-    calls: u64,
-    links: Vec<Link>,
-    membership: Membership,
-    roll_call: RollCall,
-    clock_alarm: ClockAlarm,
-    /// When the engine last got an input.
-    ran_at: Moment,
-    /// When this process last went on after a pause.
-    resumed_at: Moment,
-    /// How many times all leases and requests became invalid at once.
-    invalidations: u64,
-    /// The endpoints that were responsive at the last check.
-    were_responsive: EndpointSet,
-    acquisitions: BTreeMap<LeaseId, Acquisition>,
-    /// Keyed by the lower half of the owner id.
-    attempts: BTreeMap<u64, Box<ActiveAttempt>>,
-    /// Callers waiting for the same name, first come, first served.
-    queues: BTreeMap<LeaseName, BTreeSet<(u64, LeaseId)>>,
-    patience: Patience,
-    congestion: Congestion,
-    dials: Dials,
-    /// Callers waiting for an attempt, because the limit is reached.
-    held_back: BTreeSet<LeaseId>,
-    /// Whether the client listens for hand-overs. It starts when it first finds a lock held, so others pay
-    /// nothing for it.
-    is_listening: bool,
-    /// Endpoints whose hand-overs reach this client.
-    heard: EndpointSet,
-    leases: BTreeMap<LeaseId, Box<ActiveLease>>,
-    unconfirmed: Unconfirmed,
-    validations: BTreeMap<ValidationId, PendingValidation>,
-    limiter: Limiter<LeaseId>,
-    rounds: RoundTimes,
-    timers: Timers,
-    /// Replies that have not reached their state machines yet.
-    deliveries: VecDeque<Delivery>,
-    events: VecDeque<Event>,
-    is_closed: bool,
+    work: Work,
+    cx: Context,
 }
 
-/// The lease that requests are for.
-#[derive(Clone, Debug)]
-struct Subject {
-    name: LeaseName,
-    owner: OwnerId,
-    ttl_ms: u32,
-    /// The timeout for each reply.
-    timeout_ms: u32,
+/// The parts that make requests.
+#[derive(Debug)]
+struct Work {
+    acquisitions: Acquisitions,
+    leases: Leases,
+    validations: Validations,
 }
 
 impl Engine {
     /// An engine without connections. `wall_us` is the wall clock, in microseconds since 1970.
     #[must_use]
     pub fn new(now: Moment, wall_us: u64, params: EngineParams) -> Self {
-        let endpoints = params.endpoints.clone();
-        let quorum = Quorum::of(endpoints.len(), endpoints.len());
-        let dial_ends = now.plus_ms(params.connect_timeout_ms.into());
-        Self {
-            links: quorum.ids().map(|id| Link::new(id, dial_ends)).collect(),
-            membership: Membership::new(endpoints, params.ttl_ms_max).for_failovers(params.failovers),
-            roll_call: RollCall::new(params.connect_timeout_ms),
-            clock_alarm: ClockAlarm::default(),
-            params,
-            wall: (now, wall_us),
-            last_wall_us: 0,
-            draws: 0,
-            calls: 0,
-            ran_at: now,
-            resumed_at: Moment::default(),
-            invalidations: 0,
-            were_responsive: EndpointSet::EMPTY,
-            acquisitions: BTreeMap::new(),
-            attempts: BTreeMap::new(),
-            queues: BTreeMap::new(),
-            patience: Patience::default(),
-            congestion: Congestion::new(),
-            dials: Dials::new(quorum.all()),
-            held_back: BTreeSet::new(),
-            is_listening: false,
-            heard: EndpointSet::EMPTY,
-            leases: BTreeMap::new(),
-            unconfirmed: Unconfirmed::new(),
-            validations: BTreeMap::new(),
-            limiter: Limiter::new(now),
-            rounds: RoundTimes::new(now),
-            timers: Timers::default(),
-            deliveries: VecDeque::new(),
-            events: VecDeque::new(),
-            is_closed: false,
-        }
+        let work = Work {
+            acquisitions: Acquisitions::new(),
+            leases: Leases::new(now),
+            validations: Validations::default(),
+        };
+        Self { work, cx: Context::new(now, wall_us, params) }
     }
 
     /// Sets how remedies name the endpoints.
     #[must_use]
-    pub fn with_command_line(self, command_line: CommandLine) -> Self {
-        Self { membership: self.membership.with_command_line(command_line), ..self }
+    pub fn with_command_line(mut self, command_line: CommandLine) -> Self {
+        self.cx.links = self.cx.links.with_command_line(command_line);
+        self
     }
 
     /// The endpoints that vote now, and how many make a majority.
     #[must_use]
     pub fn quorum(&self) -> Quorum {
-        self.membership.quorum()
+        self.cx.links.quorum()
     }
 
     /// The client's id.
     #[must_use]
     pub const fn client(&self) -> ClientId {
-        self.params.client
+        self.cx.params.client
     }
 
     /// The state of an endpoint.
@@ -224,86 +134,69 @@ impl Engine {
     /// If the set has no such endpoint.
     #[must_use]
     pub fn session(&self, endpoint: EndpointId) -> SessionState {
-        self.links[endpoint.index()].session.state(&self.membership)
+        self.cx.links.session(endpoint)
     }
 
     /// The state machine of a lease that is held or being released, for checkers.
     #[must_use]
     pub fn lease(&self, id: LeaseId) -> Option<&HeldLease> {
-        self.leases.get(&id).map(|held| &held.machine)
+        self.work.leases.get(id)
     }
 
     /// The owner of a lease's locks, for checkers.
     #[must_use]
     pub fn owner(&self, id: LeaseId) -> Option<OwnerId> {
-        self.leases.get(&id).map(|held| held.subject.owner)
+        self.work.leases.subject(id).map(|subject| subject.owner)
     }
 
     /// The number of leases that are held or being released.
     #[must_use]
     pub fn held_count(&self) -> usize {
-        self.leases.len()
+        self.work.leases.len()
     }
 
     /// The number of callers waiting for a lease.
     #[must_use]
     pub fn waiting_count(&self) -> usize {
-        self.acquisitions.len()
+        self.work.acquisitions.len()
     }
 
     /// The number of renewals that are due, and wait for the rate limit, a batch, a link or the end of an outage.
     #[must_use]
     pub fn due_renewal_count(&self) -> usize {
-        self.limiter.waiting()
+        self.work.leases.limiter().waiting()
     }
 
     /// How much the rate limit has delayed renewals.
     #[must_use]
     pub const fn renewal_delays(&self) -> Delays {
-        self.limiter.delays()
+        self.work.leases.limiter().delays()
     }
 
     /// Whether a majority of members votes, or will vote after a quarantine. `None` while this is undecided.
     #[must_use]
     pub fn is_connected(&self) -> Option<bool> {
-        let mut members = 0;
-        let mut refused = 0;
-        for link in &self.links {
-            match link.session.state(&self.membership) {
-                SessionState::Member { .. } => members += 1,
-                state if state.is_unfit() => refused += 1,
-                _ => {}
-            }
-        }
-        let quorum = self.quorum();
-        if members >= quorum.majority() {
-            return self.roll_call.is_trusted().then_some(true);
-        }
-        (refused > quorum.spare() && !self.may_find_set()).then_some(false)
+        self.cx.links.is_connected()
     }
 
     /// Whether so many endpoints refuse this client's password, rights, certificate or database that no majority is left.
     #[must_use]
     pub fn is_denied(&self) -> bool {
-        let is_denied = |link: &&Link| {
-            link.lacks_right && link.session.is_up()
-                || link.published.as_ref().is_some_and(SessionState::is_denied)
-        };
-        self.links.iter().filter(is_denied).count() > self.quorum().spare() as usize
+        self.cx.links.is_denied()
     }
 
     /// Whether there is no acquisition, no held lease, and no request that is queued or in flight. Releases kept for an
     /// endpoint that is down do not count.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.acquisitions.is_empty() && self.leases.is_empty() && self.links.iter().all(Link::is_idle)
+        self.waiting_count() == 0 && self.held_count() == 0 && self.cx.links.is_idle()
     }
 
     /// Whether a release is queued or in flight, to an endpoint that is neither down nor known to be silent. That includes
     /// the undoing of a cancelled attempt.
     #[must_use]
     pub fn is_releasing(&self) -> bool {
-        self.links.iter().any(|link| !link.is_silent() && link.has_release())
+        self.cx.links.is_releasing()
     }
 
     /// Updates the wall clock, in microseconds since 1970. Token proposals come from it; no expiry depends on
@@ -311,8 +204,8 @@ impl Engine {
     ///
     /// Call this from time to time, because the clock may be set, or run at a different rate.
     pub const fn handle_wall_clock(&mut self, now: Moment, wall_us: u64) {
-        self.wall = (now, wall_us);
-        self.membership.handle_wall_clock(now, wall_us);
+        self.cx.stamps.set_wall_clock(now, wall_us);
+        self.cx.links.handle_wall_clock(now, wall_us);
     }
 
     /// Replaces the random bits with new ones from the operating system.
@@ -320,84 +213,100 @@ impl Engine {
     /// Call this before each command. Otherwise, a process that was forked or restored from a snapshot would
     /// draw the same owner ids as its twin, and both would hold the same lease.
     pub const fn handle_random(&mut self, bits: u64) {
-        self.params.seed = bits;
-        self.draws = 0;
+        self.cx.stamps.reseed(bits);
     }
 
     /// Handles a command from a user's handle.
     pub fn handle_command(&mut self, now: Moment, command: Command) {
-        self.note_pause(now);
+        self.advance(now);
+        let Self { work: Work { acquisitions, leases, validations }, cx } = self;
         match command {
-            Command::Acquire(id, terms) => self.acquire(now, id, terms),
-            Command::Cancel(id) => {
-                if self.cancel_acquisition(now, id) {
-                    self.events.push_back(Event::Cancelled(id));
-                } else {
-                    self.drive_lease(now, id, HeldLease::handle_release);
-                }
+            Command::Acquire(id, terms) => acquisitions.start(cx, id, terms),
+            Command::Cancel(id) if acquisitions.contains(id) => acquisitions.cancel(cx, id),
+            Command::Cancel(id) => leases.drive(cx, id, HeldLease::handle_release),
+            Command::Release(id) => leases.release(cx, id),
+            Command::Abandon(id) => leases.drive(cx, id, |machine, _| machine.handle_abandon()),
+            Command::Renew(id) => leases.renew(cx, id),
+            Command::Heartbeat(id) => leases.drive(cx, id, |machine, _| machine.handle_work()),
+            Command::Expire(id) => leases.drive(cx, id, |machine, _| machine.handle_expiry()),
+            Command::Validate(lease, id) => {
+                validations.ask_about_lease(cx, leases.subject(lease), id, Question::IsHeld);
             }
-            Command::Release(id) => self.release(now, id),
-            Command::Abandon(id) => self.drive_lease(now, id, |machine, _| machine.handle_abandon()),
-            Command::Renew(id) => self.renew(now, id),
-            Command::Heartbeat(id) => self.drive_lease(now, id, |machine, _| machine.handle_work()),
-            Command::Expire(id) => self.drive_lease(now, id, |machine, _| machine.handle_expiry()),
-            Command::Validate(lease, id) => self.ask_about_lease(now, lease, id, Question::IsHeld),
             Command::RecordStart(lease, id, period_ms) => {
-                self.ask_about_lease(now, lease, id, Question::RecordStart { period_ms });
+                let question = Question::RecordStart { period_ms };
+                validations.ask_about_lease(cx, leases.subject(lease), id, question);
             }
-            Command::IsFree(name, id) => self.ask_about_name(now, name, id, Question::IsFree),
+            Command::IsFree(name, id) => validations.ask_about_name(cx, name, id, Question::IsFree),
             Command::LastStart(name, id, period_ms) => {
-                self.ask_about_name(now, name, id, Question::MayStart { period_ms });
+                validations.ask_about_name(cx, name, id, Question::MayStart { period_ms });
             }
-            Command::Close => self.close(now),
-            Command::ReleaseAll(at_work) => self.release_all(now, &at_work),
+            Command::Close => acquisitions.close(cx),
+            Command::ReleaseAll(at_work) => leases.release_all(cx, &at_work),
         }
     }
 
     /// Handles a change of the connection to an endpoint.
     pub fn handle_connection(&mut self, now: Moment, endpoint: EndpointId, connection: Connection) {
-        self.note_pause(now);
-        self.connect(now, endpoint, connection);
-        self.settle(now);
+        self.advance(now);
+        if self.cx.links.handle_connection(now, &self.cx.timing, endpoint, connection) {
+            self.follow_membership();
+        }
+        self.cx.links.publish_state(endpoint, &mut self.cx.events);
+        self.settle();
     }
 
     /// Handles the result of a call. Read `now` after the reply has arrived.
     pub fn handle_answer(&mut self, now: Moment, endpoint: EndpointId, call: CallId, answer: Answer) {
-        self.note_pause(now);
-        self.take_answer(now, endpoint, call, answer);
-        self.settle(now);
+        self.advance(now);
+        match answer {
+            Answer::Join(answer) => {
+                if let Some(joined) = self.cx.links.handle_join(now, endpoint, call, answer) {
+                    self.follow_join(endpoint, joined);
+                }
+            }
+            Answer::Run(answer) => {
+                for (id, until) in self.cx.links.handle_batch(now, &self.work, endpoint, call, answer) {
+                    self.work.validations.drive(&mut self.cx, id, |validation| validation.extend(until));
+                }
+            }
+        }
+        self.cx.links.publish_state(endpoint, &mut self.cx.events);
+        self.settle();
     }
 
     /// Handles a notification from an endpoint.
     pub fn handle_notification(&mut self, now: Moment, endpoint: EndpointId, notification: Notification) {
-        self.note_pause(now);
-        self.notify(now, endpoint, notification);
-        self.settle(now);
+        self.advance(now);
+        self.work.acquisitions.handle_notification(&mut self.cx, &self.work.leases, endpoint, &notification);
+        self.hold_grants();
+        self.settle();
     }
 
     /// Handles the timeout.
     pub fn handle_timeout(&mut self, now: Moment) {
-        self.note_pause(now);
-        let finding = self.roll_call.handle_timeout(now, self.resumed_at);
-        self.follow_roll_call(now, finding);
-        while let Some(timer) = self.timers.pop(now) {
+        self.advance(now);
+        self.cx.links.time_out_roll_call(now, &self.cx.timing, &mut self.cx.events);
+        while let Some(timer) = self.cx.timers.pop(now) {
+            let Self { work: Work { acquisitions, leases, validations }, cx } = self;
             match timer {
-                Timer::Acquisition(id) => self.handle_acquisition_timeout(now, id),
-                Timer::Lease(id) => self.handle_lease_timeout(now, id),
-                Timer::Validation(id) => self.handle_validation_timeout(now, id),
+                Timer::Acquisition(id) => acquisitions.handle_timeout(cx, leases, id),
+                Timer::Lease(id) => leases.handle_timeout(cx, id),
+                Timer::Validation(id) => validations.handle_timeout(cx, id),
             }
+            self.hold_grants();
         }
-        self.time_out_requests(now);
-        self.settle(now);
-        self.publish_silences(now, true);
+        self.cx.links.time_out_requests(now);
+        self.settle();
+        self.publish_silences(true);
     }
 
     /// The next call to send, if any.
     pub fn poll_call(&mut self, now: Moment) -> Option<Call> {
+        self.cx.now = now;
         loop {
-            self.settle(now);
-            let call = self.next_call(now);
-            if call.is_some() || self.deliveries.is_empty() {
+            self.settle();
+            let call = self.cx.links.poll_call(now, &self.work);
+            if call.is_some() || !self.cx.links.has_deliveries() {
                 return call;
             }
         }
@@ -405,66 +314,145 @@ impl Engine {
 
     /// The next event, if any.
     pub fn poll_event(&mut self) -> Option<Event> {
-        self.events.pop_front()
+        let event = self.cx.events.pop_front();
+        // So that every test and the simulator look for it.
+        debug_assert!(!matches!(event, Some(Event::MissingState(_))), "{event:?}");
+        event
     }
 
     /// When to call [`handle_timeout`](Self::handle_timeout), after sending all calls.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Moment> {
-        let links = self.links.iter().filter_map(Link::poll_timeout).min();
-        let idle = self.links.iter().filter_map(|link| self.idle_check_at(link)).min();
-        [
-            self.timers.next(),
-            self.limiter.poll_timeout(),
-            links,
-            self.next_urgent_at(),
-            idle,
-            self.dial_timeout(),
-            self.roll_call.poll_timeout(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        let Self { work: Work { acquisitions, leases, .. }, cx } = self;
+        let own = earlier(cx.timers.next(), leases.limiter().poll_timeout());
+        let links =
+            earlier(cx.links.call_timeout(), cx.links.silence_timeout(&cx.timing, leases.redial_at()));
+        let dial = if acquisitions.awaits_dial() { cx.links.dial_timeout() } else { None };
+        earlier(earlier(own, links), dial)
     }
 
-    /// Notes a pause of this process, which a late timer shows. Endpoints had no time to answer meanwhile. A timer that
-    /// was set to a past moment is late only from the input that set it.
-    fn note_pause(&mut self, now: Moment) {
-        let is_late = |due: Moment| now.ns_since(due) >= ANSWER_NS_MIN;
-        if is_late(self.ran_at)
-            && [self.next_urgent_at(), self.timers.next(), self.roll_call.poll_timeout()]
-                .into_iter()
-                .flatten()
-                .any(is_late)
-        {
-            self.resumed_at = now;
+    /// Notes the moment of an input.
+    fn advance(&mut self, now: Moment) {
+        let Context { links, timing, timers, .. } = &mut self.cx;
+        timing.record_input(now, |timing| {
+            earlier(timers.next(), links.silence_timeout(timing, self.work.leases.redial_at()))
+        });
+        self.cx.now = now;
+    }
+
+    /// Passes replies to their state machines, and handles what changes as a result.
+    fn settle(&mut self) {
+        loop {
+            if self.cx.links.has_deliveries() {
+                self.deliver_replies();
+            }
+            let Work { acquisitions, leases, .. } = &self.work;
+            if leases.limiter().is_idle() && acquisitions.is_calm() && self.cx.links.is_calm() {
+                return;
+            }
+            self.start_waiting_work();
+            if !self.cx.links.has_deliveries() {
+                return self.publish_silences(false);
+            }
         }
-        self.ran_at = now;
+    }
+
+    // Apart, so that the many calls of `settle` without a reply stay cheap.
+    #[inline(never)]
+    fn deliver_replies(&mut self) {
+        while let Some(delivery) = self.cx.links.poll_delivery() {
+            let Self { work: Work { acquisitions, leases, validations }, cx } = self;
+            match delivery.reply_to {
+                ReplyTo::Attempt(id) => acquisitions.handle_reply(cx, leases, id, delivery),
+                ReplyTo::Lease(id) => leases.handle_reply(cx, id, &delivery),
+                ReplyTo::Validation(id) => {
+                    validations.drive(cx, id, |one| one.handle_reply(delivery.endpoint, delivery.reply));
+                }
+                ReplyTo::Nobody => {}
+            }
+            self.hold_grants();
+        }
+    }
+
+    fn hold_grants(&mut self) {
+        while let Some(lease) = self.work.acquisitions.poll_grant() {
+            self.work.leases.hold(&mut self.cx, lease);
+        }
+    }
+
+    /// Starts what has waited for a verdict on clocks, an endpoint, the token bucket or room on the links. Renewals go first.
+    fn start_waiting_work(&mut self) {
+        while let Some(fault) = self.cx.links.poll_clock_fault(self.cx.now) {
+            let is_own = fault == Event::OwnClockFault;
+            self.cx.events.push_back(fault);
+            if is_own {
+                self.invalidate(HeldLease::handle_clock_fault);
+            }
+        }
+        let Self { work: Work { acquisitions, leases, .. }, cx } = self;
+        // Each endpoint that returns may complete a lease's majority.
+        if cx.links.poll_recovery() {
+            leases.resume(cx);
+            acquisitions.resume(cx);
+        }
+        leases.start_renewals(cx);
+        cx.links.settle_dials(cx.now);
+        acquisitions.admit(cx, leases);
+    }
+
+    fn publish_silences(&mut self, is_timeout: bool) {
+        let Context { now, links, timing, events, .. } = &mut self.cx;
+        links.publish_silences(*now, timing, self.work.leases.redial_at(), is_timeout, events);
+    }
+
+    fn follow_join(&mut self, endpoint: EndpointId, Joined { contradicted, replaced_ttl_ms }: Joined) {
+        let Self { work, cx } = self;
+        // This endpoint's votes must not count together with those of processes that it contradicts. An attempt
+        // continues without their grants. Rounds of a lease do without this endpoint, and are repeated anyway.
+        if !contradicted.is_empty() {
+            work.acquisitions.handle_contradiction(endpoint, contradicted);
+            work.leases.drive_all(cx, HeldLease::handle_contradiction);
+            cx.links.handle_contradiction(cx.now, work, endpoint);
+        }
+        if let Some(old_ttl_ms) = replaced_ttl_ms {
+            cx.events.push_back(Event::SetReplaced { old_ttl_ms, new_ttl_ms: cx.links.ttl_ms_longest() });
+            self.invalidate(HeldLease::handle_set_replaced);
+        }
+        self.follow_membership();
+    }
+
+    fn follow_membership(&mut self) {
+        let has_rival = self.cx.links.follow_membership(self.cx.now, &mut self.cx.events);
+        if has_rival {
+            self.invalidate(HeldLease::handle_rival_set);
+        }
     }
 
     /// Invalidates all votes so far: no current attempt can win, and every lease is told why.
-    fn invalidate(&mut self, now: Moment, tell: impl Fn(&mut HeldLease)) {
-        self.invalidations += 1;
-        let held: Vec<LeaseId> = self.leases.keys().copied().collect();
-        held.into_iter().for_each(|id| self.drive_lease(now, id, |machine, _| tell(machine)));
+    fn invalidate(&mut self, notify: fn(&mut HeldLease)) {
+        self.work.acquisitions.invalidate();
+        self.work.leases.drive_all(&mut self.cx, notify);
+    }
+}
+
+impl Requesters for Work {
+    fn wants(&self, reply_to: ReplyTo, endpoint: EndpointId, round: Round, action: Action) -> bool {
+        let is_release = action == Action::Release;
+        match reply_to {
+            ReplyTo::Attempt(id) => {
+                self.acquisitions.attempt(id).map_or(is_release, |one| one.wants(endpoint, round, action))
+            }
+            ReplyTo::Lease(id) => self.leases.get(id).map_or(is_release, |lease| lease.wants(round, action)),
+            ReplyTo::Validation(id) => self.validations.contains(id),
+            ReplyTo::Nobody => true,
+        }
     }
 
-    /// The longest TTL that the set allows, as far as the client knows.
-    fn ttl_ms_longest(&self) -> u32 {
-        self.membership.set().map_or(self.params.ttl_ms_max, |set| set.ttl_ms)
+    fn has_attempts(&self) -> bool {
+        self.acquisitions.has_attempts()
     }
 
-    /// Random bits, different in each call.
-    const fn next_random(&mut self) -> u64 {
-        self.draws += 1;
-        hash(self.params.seed, self.draws)
-    }
-
-    fn responsive(&self) -> EndpointSet {
-        self.links.iter().filter(|link| link.is_responsive()).map(|link| link.id).collect()
-    }
-
-    fn majority_is_responsive(&self) -> bool {
-        self.responsive().len() >= self.quorum().majority()
+    fn is_listening(&self) -> bool {
+        self.acquisitions.is_listening()
     }
 }

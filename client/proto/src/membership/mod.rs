@@ -19,7 +19,7 @@
 //! * Votes count only within one recorded set, and each member counts once, whatever its addresses. Owner ids are
 //!   unique, even after a fork.
 //! * A client that reaches majorities of two sets uses neither. So that it cannot miss one, it does not trust a small
-//!   set before it has heard the rest of its list (`engine/roll_call.rs`).
+//!   set before it has heard the rest of its list (`engine/links/roll_call.rs`).
 //! * A new set starts to vote when all its members have accepted it, and the longest of their quarantines is over.
 //!   Clients ask the members in one order, so two clients cannot each recruit some members for a different set.
 //! * An endpoint that lost all its data rejoins its set if a majority of that set still votes. It also rejoins if

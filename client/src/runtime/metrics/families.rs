@@ -3,14 +3,14 @@
 use std::fmt;
 
 use super::text::{self, Kind, Samples};
-use super::{Figures, Loss, Outcome, RenewalOutcome, read};
+use super::{Counters, Loss, Outcome, RenewalOutcome, read};
 use crate::status::{EndpointState, EndpointStatus};
 
 /// The metrics of one client.
 pub(super) struct Source<'a> {
     /// The value of the label `client`, if there are several.
     pub(super) client: Option<&'a str>,
-    pub(super) figures: &'a Figures,
+    pub(super) counters: &'a Counters,
     pub(super) endpoints: &'a [EndpointStatus],
     /// How many of them are on the same server as another.
     pub(super) sharing: u64,
@@ -28,79 +28,79 @@ const FAMILIES: &[Family] = &[
         kind: Kind::Counter,
         name: "acquisitions_total",
         help: "Lease acquisitions by outcome.",
-        write: |out, of| out.counts("outcome", Outcome::VALUES, &of.figures.acquisitions),
+        write: |out, of| out.counts("outcome", Outcome::VALUES, &of.counters.acquisitions),
     },
     Family {
         kind: Kind::Counter,
         name: "attempts_total",
         help: "Rounds of requests for a lease, by how they ended; a call may need several.",
-        write: |out, of| out.counts("outcome", Outcome::VALUES, &of.figures.attempts),
+        write: |out, of| out.counts("outcome", Outcome::VALUES, &of.counters.attempts),
     },
     Family {
         kind: Kind::Counter,
         name: "hand_overs_total",
         help: "Leases that came from their previous holder, without another request.",
-        write: |out, of| out.number(read(&of.figures.hand_overs)),
+        write: |out, of| out.number(read(&of.counters.hand_overs)),
     },
     Family {
         kind: Kind::Counter,
         name: "renewals_total",
         help: "Rounds of renewal, by how they ended: confirmed by a majority, by grace locks only, or failed.",
-        write: |out, of| out.counts("outcome", RenewalOutcome::VALUES, &of.figures.renewals),
+        write: |out, of| out.counts("outcome", RenewalOutcome::VALUES, &of.counters.renewals),
     },
     Family {
         kind: Kind::Counter,
         name: "renewals_delayed_total",
         help: "Renewals that had to wait for the token bucket.",
-        write: |out, of| out.number(read(&of.figures.renewals_delayed)),
+        write: |out, of| out.number(read(&of.counters.renewals_delayed)),
     },
     Family {
         kind: Kind::Counter,
         name: "renewal_delay_seconds_total",
         help: "How long renewals waited for the token bucket, added up.",
-        write: |out, of| out.number(read(&of.figures.renewal_delay_ns) as f64 / 1e9),
+        write: |out, of| out.number(read(&of.counters.renewal_delay_ns) as f64 / 1e9),
     },
     Family {
         kind: Kind::Counter,
         name: "lost_total",
         help: "Leases that ended before their holder released them.",
-        write: |out, of| out.counts("reason", Loss::VALUES, &of.figures.losses),
+        write: |out, of| out.counts("reason", Loss::VALUES, &of.counters.losses),
     },
     Family {
         kind: Kind::Counter,
         name: "unconfirmed_releases_total",
         help: "Releases that no majority confirmed in time: their locks end with the TTL.",
-        write: |out, of| out.number(read(&of.figures.unconfirmed_releases)),
+        write: |out, of| out.number(read(&of.counters.unconfirmed_releases)),
     },
     Family {
         kind: Kind::Histogram,
         name: "acquire_duration_seconds",
         help: "From the first request to a majority's votes, without leases that were handed over.",
-        write: |out, of| out.histogram(None, &of.figures.acquire_ns),
+        write: |out, of| out.histogram(None, &of.counters.acquire_ns),
     },
     Family {
         kind: Kind::Histogram,
         name: "wait_duration_seconds",
         help: "From the call to the lease, with the wait for other holders.",
-        write: |out, of| out.histogram(None, &of.figures.wait_ns),
+        write: |out, of| out.histogram(None, &of.counters.wait_ns),
     },
     Family {
         kind: Kind::Histogram,
         name: "hold_duration_seconds",
         help: "From the grant of a lease to its end.",
-        write: |out, of| out.histogram(None, &of.figures.hold_ns),
+        write: |out, of| out.histogram(None, &of.counters.hold_ns),
     },
     Family {
         kind: Kind::Histogram,
         name: "renewal_duration_seconds",
         help: "One round of renewal.",
-        write: |out, of| out.histogram(None, &of.figures.renewal_ns),
+        write: |out, of| out.histogram(None, &of.counters.renewal_ns),
     },
     Family {
         kind: Kind::Histogram,
         name: "renewal_slack_ratio",
         help: "Part of the TTL that was left when a renewal was confirmed.",
-        write: |out, of| out.histogram(None, &of.figures.renewal_slack),
+        write: |out, of| out.histogram(None, &of.counters.renewal_slack),
     },
     Family {
         kind: Kind::Histogram,
@@ -112,37 +112,37 @@ const FAMILIES: &[Family] = &[
         kind: Kind::Gauge,
         name: "leases_held",
         help: "Leases that this client holds.",
-        write: |out, of| out.number(read(&of.figures.held)),
+        write: |out, of| out.number(read(&of.counters.held)),
     },
     Family {
         kind: Kind::Gauge,
         name: "leases_degraded",
         help: "Held leases that depend on grace locks because renewals get no replies.",
-        write: |out, of| out.number(read(&of.figures.degraded)),
+        write: |out, of| out.number(read(&of.counters.degraded)),
     },
     Family {
         kind: Kind::Gauge,
         name: "leases_short",
         help: "Held leases whose lock a voting endpoint has refused for more than one renewal.",
-        write: |out, of| out.number(read(&of.figures.short)),
+        write: |out, of| out.number(read(&of.counters.short)),
     },
     Family {
         kind: Kind::Gauge,
         name: "waiters",
         help: "Callers that wait for a lease.",
-        write: |out, of| out.number(read(&of.figures.waiters)),
+        write: |out, of| out.number(read(&of.counters.waiters)),
     },
     Family {
         kind: Kind::Gauge,
         name: "renewals_due",
         help: "Renewals that wait for the token bucket, for their batch, for a link, or for the end of an outage.",
-        write: |out, of| out.number(read(&of.figures.renewals_due)),
+        write: |out, of| out.number(read(&of.counters.renewals_due)),
     },
     Family {
         kind: Kind::Gauge,
         name: "endpoints_needed",
         help: "Endpoints that must vote to grant or renew a lease: a majority.",
-        write: |out, of| out.number(read(&of.figures.majority)),
+        write: |out, of| out.number(read(&of.counters.majority)),
     },
     Family {
         kind: Kind::Gauge,
@@ -181,7 +181,7 @@ pub(super) fn voting(endpoints: &[EndpointStatus]) -> u64 {
 }
 
 fn request_durations(out: &mut Samples<'_, '_>, of: &Source<'_>) -> fmt::Result {
-    for (endpoint, histogram) in of.endpoints.iter().zip(&of.figures.request_ns) {
+    for (endpoint, histogram) in of.endpoints.iter().zip(&of.counters.request_ns) {
         out.histogram(Some(("endpoint", &endpoint.label)), histogram)?;
     }
     Ok(())

@@ -71,7 +71,7 @@ type Counts<const N: usize> = [AtomicU64; N];
 
 /// The metrics of one client since it was created.
 #[derive(Debug)]
-pub(crate) struct Figures {
+pub(crate) struct Counters {
     acquisitions: Counts<{ Outcome::VALUES.len() }>,
     attempts: Counts<{ Outcome::VALUES.len() }>,
     hand_overs: AtomicU64,
@@ -107,7 +107,7 @@ fn read(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
-impl Figures {
+impl Counters {
     pub(crate) fn new(endpoints: usize) -> Self {
         let times = || Histogram::new(&TIME_BOUNDS_NS, 1e9);
         Self {

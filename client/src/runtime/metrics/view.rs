@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::families::{self, Source};
-use super::{Figures, Outcome, RenewalOutcome, read};
+use super::{Counters, Outcome, RenewalOutcome, read};
 use crate::status::EndpointStatus;
 
 /// The metrics of one client since it was created. `Display` writes them in the text format of Prometheus,
@@ -31,7 +31,7 @@ use crate::status::EndpointStatus;
 /// long time. `deploy/prometheus` has alerts for these metrics.
 #[derive(Clone, Debug)]
 pub struct Metrics {
-    pub(crate) figures: Arc<Figures>,
+    pub(crate) counters: Arc<Counters>,
     pub(crate) endpoints: Vec<EndpointStatus>,
     pub(crate) sharing: u64,
 }
@@ -70,91 +70,91 @@ impl Metrics {
     /// Leases that this client holds, or is releasing. A lease on several names counts once for each.
     #[must_use]
     pub fn leases_held(&self) -> u64 {
-        read(&self.figures.held)
+        read(&self.counters.held)
     }
 
     /// Held leases that depend on grace locks, because their renewals get no replies.
     #[must_use]
     pub fn leases_degraded(&self) -> u64 {
-        read(&self.figures.degraded)
+        read(&self.counters.degraded)
     }
 
     /// Held leases whose lock a voting endpoint has refused for more than one renewal. One more fault may end them.
     #[must_use]
     pub fn leases_short(&self) -> u64 {
-        read(&self.figures.short)
+        read(&self.counters.short)
     }
 
     /// Leases granted so far.
     #[must_use]
     pub fn leases_granted(&self) -> u64 {
-        read(&self.figures.acquisitions[Outcome::Granted as usize])
+        read(&self.counters.acquisitions[Outcome::Granted as usize])
     }
 
     /// Leases so far that ended before their holder released them, for any reason.
     #[must_use]
     pub fn leases_lost(&self) -> u64 {
-        self.figures.losses.iter().map(read).sum()
+        self.counters.losses.iter().map(read).sum()
     }
 
     /// Callers that wait for a lease.
     #[must_use]
     pub fn waiters(&self) -> u64 {
-        read(&self.figures.waiters)
+        read(&self.counters.waiters)
     }
 
     /// Leases so far that came from their previous holder, without another request.
     #[must_use]
     pub fn hand_overs(&self) -> u64 {
-        read(&self.figures.hand_overs)
+        read(&self.counters.hand_overs)
     }
 
     /// Rounds of renewal so far that a majority confirmed.
     #[must_use]
     pub fn renewals_confirmed(&self) -> u64 {
-        read(&self.figures.renewals[RenewalOutcome::Confirmed as usize])
+        read(&self.counters.renewals[RenewalOutcome::Confirmed as usize])
     }
 
     /// Rounds of renewal so far that kept their lease by grace locks only.
     #[must_use]
     pub fn renewals_by_grace(&self) -> u64 {
-        read(&self.figures.renewals[RenewalOutcome::Grace as usize])
+        read(&self.counters.renewals[RenewalOutcome::Grace as usize])
     }
 
     /// Rounds of renewal so far that no majority confirmed. Another round may have saved the lease.
     #[must_use]
     pub fn renewals_failed(&self) -> u64 {
-        read(&self.figures.renewals[RenewalOutcome::Failed as usize])
+        read(&self.counters.renewals[RenewalOutcome::Failed as usize])
     }
 
     /// Renewals that wait for the token bucket, for their batch, for room on a link, or for the end of an outage.
     #[must_use]
     pub fn renewals_due(&self) -> u64 {
-        read(&self.figures.renewals_due)
+        read(&self.counters.renewals_due)
     }
 
     /// Renewals so far that had to wait for the token bucket.
     #[must_use]
     pub fn renewals_delayed(&self) -> u64 {
-        read(&self.figures.renewals_delayed)
+        read(&self.counters.renewals_delayed)
     }
 
     /// How long renewals have waited for the token bucket, added up.
     #[must_use]
     pub fn renewal_delay(&self) -> Duration {
-        Duration::from_nanos(read(&self.figures.renewal_delay_ns))
+        Duration::from_nanos(read(&self.counters.renewal_delay_ns))
     }
 
     /// Releases so far that no majority confirmed in time. Their locks end with the TTL.
     #[must_use]
     pub fn unconfirmed_releases(&self) -> u64 {
-        read(&self.figures.unconfirmed_releases)
+        read(&self.counters.unconfirmed_releases)
     }
 
     /// Endpoints that must vote to grant or renew a lease: a majority.
     #[must_use]
     pub fn endpoints_needed(&self) -> u64 {
-        read(&self.figures.majority)
+        read(&self.counters.majority)
     }
 
     /// Endpoints that voted when this value was made.
@@ -171,7 +171,7 @@ impl Metrics {
     }
 
     fn source<'a>(&'a self, client: Option<&'a str>) -> Source<'a> {
-        Source { client, figures: &self.figures, endpoints: &self.endpoints, sharing: self.sharing }
+        Source { client, counters: &self.counters, endpoints: &self.endpoints, sharing: self.sharing }
     }
 }
 

@@ -7,8 +7,7 @@ mod small_sets;
 use std::sync::Arc;
 
 use leasehold_proto::engine::{
-    Answer, Ask, Call, Command, Engine, EngineParams, Event, LeaseId, LeaseTerms, Patience, Refusal,
-    Smoothing,
+    Answer, Ask, Call, Command, Engine, EngineParams, Event, LeaseId, LeaseTerms, Refusal, Smoothing,
 };
 use leasehold_proto::membership::join::{JoinReply, Member, MemberId, Quarantine, SetId, SetRecord};
 use leasehold_proto::round_times::Ttl;
@@ -475,19 +474,6 @@ fn a_lease_that_its_caller_never_took_is_not_kept() {
     world.command(acquire_to_keep(60_000));
     world.command(Command::Cancel(LEASE));
     assert!(world.voters().into_iter().all(|endpoint| world.has_released(endpoint)), "{:?}", world.run);
-}
-
-#[test]
-fn late_replies_double_the_time_until_one_is_in_time() {
-    let mut patience = Patience::default();
-    assert_eq!(patience.wait_ns(100), 300, "three round trips before the first reply");
-    patience.handle_decision(1_000);
-    assert_eq!(patience.wait_ns(100), 3_000);
-    patience.handle_overdue();
-    patience.handle_overdue();
-    assert_eq!(patience.wait_ns(100), 12_000);
-    patience.handle_decision(1_000);
-    assert_eq!(patience.wait_ns(100), 2_500, "and steady replies shorten it");
 }
 
 /// A call over a broken connection may end only with its timeout, which a short lease does not outlast.

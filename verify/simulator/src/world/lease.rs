@@ -149,6 +149,7 @@ impl World<'_> {
                 self.note(|_| format!("host {host}: {told:?}"));
             }
             Told::Cancelled(_) => {}
+            Told::MissingState(at) => panic!("the engine lacks state that it relies on at {at}"),
         }
     }
 

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use super::messages::SessionState;
 use crate::clocks::ClockAlarm;
 use crate::clocks::{ClockWatch, Pace};
+use crate::engine::messages::SessionState;
 use crate::membership::join::{JoinReply, JoinRequest};
 use crate::membership::{Membership, MembershipError, NextStep};
 use crate::quorum::EndpointId;

@@ -9,10 +9,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::messages::{LeaseId, ValidationId};
+use super::request::{Lane, QueuedRequest, ReplyTo};
+use crate::engine::messages::LeaseId;
 use crate::time::Moment;
 use crate::wire::BATCH_LEN_MAX;
-use crate::wire::operation::{Action, Operation, Round};
+use crate::wire::operation::Action;
 
 /// The most requests in each lane. Further ones are answered with "not sent".
 const LANE_LEN_MAX: usize = 65_536;
@@ -20,53 +21,6 @@ const LANE_LEN_MAX: usize = 65_536;
 const LATE_LEN_MAX: usize = 4_096;
 /// One of this many places goes to the oldest request that is no renewal.
 const SHARE: u64 = 4;
-
-/// The state machine that gets the reply to a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ReplyTo {
-    /// An attempt to acquire, by its number.
-    Attempt(u64),
-    Lease(LeaseId),
-    Validation(ValidationId),
-    /// The request repeats a release that has been answered.
-    Nobody,
-}
-
-/// Where a request waits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lane {
-    /// It keeps a lease that ends at this moment.
-    Renewal(Moment),
-    /// It releases or validates a lease.
-    Holder,
-    /// It is for somebody who holds nothing.
-    Acquisition,
-}
-
-/// A request in the queue or in flight.
-#[derive(Debug)]
-pub(super) struct QueuedRequest {
-    pub(super) reply_to: ReplyTo,
-    pub(super) lane: Lane,
-    pub(super) round: Round,
-    pub(super) operation: Operation,
-    /// The timeout for the reply.
-    pub(super) timeout_ms: u32,
-    /// The request must be sent before this moment. Later its lock has expired anyway.
-    pub(super) expires: Moment,
-    /// How many times it was sent in vain.
-    pub(super) refusals: u8,
-    /// How many requests were queued before it.
-    pub(super) number: u64,
-}
-
-impl QueuedRequest {
-    /// Whether the request is too late to be useful. A release never is: a grace lock, or a lock extended by
-    /// an earlier request, may last longer.
-    pub(super) fn is_outlived(&self, now: Moment) -> bool {
-        self.expires <= now && self.operation.action != Action::Release
-    }
-}
 
 /// A request that will not be sent.
 #[derive(Debug)]
@@ -115,10 +69,9 @@ impl RequestQueue {
             Lane::Holder => &mut self.holders,
             Lane::Acquisition => &mut self.acquisitions,
             Lane::Renewal(deadline) => {
-                let place = (deadline, request.reply_to);
-                let is_repeated =
-                    self.renewals.get(&place).is_some_and(|other| other.number > request.number);
-                let older = if is_repeated { Some(request) } else { self.renewals.insert(place, request) };
+                let key = (deadline, request.reply_to);
+                let is_repeated = self.renewals.get(&key).is_some_and(|other| other.number > request.number);
+                let older = if is_repeated { Some(request) } else { self.renewals.insert(key, request) };
                 return older.map(Displaced::Replaced);
             }
         };
@@ -155,7 +108,7 @@ impl RequestQueue {
     fn pop_renewal(&mut self, now: Moment) -> Option<QueuedRequest> {
         let first = self.renewals.first_entry()?;
         match self.late.iter().position(|release| release.operation.name == first.get().operation.name) {
-            Some(place) if self.late_from <= now => self.late.remove(place),
+            Some(index) if self.late_from <= now => self.late.remove(index),
             _ => Some(first.remove()),
         }
     }
@@ -227,6 +180,7 @@ mod tests {
     use super::*;
     use crate::fence::{ClientId, OwnerId};
     use crate::name::LeaseName;
+    use crate::wire::operation::{Operation, Round};
 
     const NOW: Moment = Moment::from_nanos(0);
 
@@ -253,7 +207,7 @@ mod tests {
         }
     }
 
-    /// A queue with a request for each lane. Its owner is its place in the list.
+    /// A queue with a request for each lane. Its owner is its index in the list.
     fn queue_of(lanes: impl IntoIterator<Item = Lane>) -> RequestQueue {
         let mut queue = RequestQueue::default();
         (0..).zip(lanes).for_each(|(owner, lane)| assert!(queue.push(request(owner, lane)).is_none()));

@@ -1,0 +1,64 @@
+use super::*;
+use crate::engine::context::Context;
+use crate::engine::testing::{GRANTED, T0, Wanting, answer_all, connect, connected, subject};
+use crate::wire::operation::Round;
+
+const ACQUIRE: Action = Action::Acquire { ttl_ms: 10_000, proposal: 1 };
+
+fn send_to_all(cx: &mut Context, round: u32, action: Action) {
+    let request = Request { endpoints: cx.links.quorum().all(), round: Round(round), action };
+    cx.links.send(cx.now, ReplyTo::Nobody, Lane::Acquisition, &subject(), request);
+}
+
+fn disconnect(cx: &mut Context, connection: &Connection) {
+    for endpoint in cx.links.quorum().ids() {
+        cx.links.handle_connection(cx.now, &cx.timing, endpoint, connection.clone());
+    }
+    cx.links.settle_dials(cx.now);
+}
+
+#[test]
+fn a_request_that_nobody_wants_is_answered_without_a_call() {
+    let mut cx = connected();
+    send_to_all(&mut cx, 0, ACQUIRE);
+    assert!(cx.links.poll_call(T0, &Wanting(false)).is_none());
+    assert!(matches!(
+        cx.links.poll_delivery(),
+        Some(Delivery { reply: Reply::Dropped(_), is_last: true, .. })
+    ));
+}
+
+#[test]
+fn a_request_that_times_out_counts_as_unknown_and_may_still_be_answered() {
+    let mut cx = connected();
+    send_to_all(&mut cx, 0, ACQUIRE);
+    while cx.links.poll_call(T0, &Wanting(true)).is_some() {}
+    assert_eq!(cx.links.call_timeout(), Some(T0.plus_ms(500)));
+    cx.links.time_out_requests(T0.plus_ms(500));
+    assert!(matches!(
+        cx.links.poll_delivery(),
+        Some(Delivery { reply: Reply::Unknown(_), is_last: false, .. })
+    ));
+}
+
+#[test]
+fn only_releases_are_kept_for_an_endpoint_that_is_down() {
+    let mut cx = connected();
+    disconnect(&mut cx, &Connection::Down("refused".into()));
+    send_to_all(&mut cx, 1, ACQUIRE);
+    send_to_all(&mut cx, 2, Action::Release);
+    let refused = answer_all(&mut cx, &GRANTED);
+    assert_eq!(refused.iter().filter(|one| matches!(one.reply, Reply::NotSent(_))).count(), 6);
+    let rounds: Vec<_> = connect(&mut cx, 2).iter().map(|delivery| delivery.round).collect();
+    assert_eq!(rounds, [Round(2); 3]);
+}
+
+#[test]
+fn only_the_first_dial_after_a_working_connection_is_awaited() {
+    let mut cx = connected();
+    disconnect(&mut cx, &Connection::Connecting);
+    assert_eq!(cx.links.needs_dials_until(T0), Some(T0.plus_ms(2_000)));
+    disconnect(&mut cx, &Connection::Down("refused".into()));
+    disconnect(&mut cx, &Connection::Connecting);
+    assert_eq!(cx.links.needs_dials_until(T0), None);
+}

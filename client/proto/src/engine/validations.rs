@@ -1,0 +1,117 @@
+//! Questions to all endpoints, about a lease or a name. They take no lock.
+
+use std::collections::BTreeMap;
+
+use super::context::Context;
+use super::events::Expected as _;
+use super::links::{Lane, ReplyTo, Subject};
+use super::messages::{Event, ValidationId};
+use super::timers::Timer;
+use super::timing;
+use crate::fence::OwnerId;
+use crate::name::LeaseName;
+use crate::time::Moment;
+use crate::validation::{Question, Validation};
+
+/// The undecided questions, each with its timer.
+#[derive(Debug, Default)]
+pub(super) struct Validations {
+    pending: BTreeMap<ValidationId, (Validation, Option<Moment>)>,
+}
+
+impl Validations {
+    pub(super) fn contains(&self, id: ValidationId) -> bool {
+        self.pending.contains_key(&id)
+    }
+
+    /// Asks as the owner of a lease. The answer is no if that has ended.
+    pub(super) fn ask_about_lease(
+        &mut self,
+        cx: &mut Context,
+        lease: Option<&Subject>,
+        id: ValidationId,
+        question: Question,
+    ) {
+        match lease {
+            Some(subject) => self.ask(cx, Lane::Holder, subject, id, question),
+            None => cx.events.push_back(Event::Validated { validation: id, outcome: Err(Vec::new()) }),
+        }
+    }
+
+    /// Asks as an owner that holds nothing.
+    pub(super) fn ask_about_name(
+        &mut self,
+        cx: &mut Context,
+        name: LeaseName,
+        id: ValidationId,
+        question: Question,
+    ) {
+        let owner = OwnerId::of(cx.params.client, cx.stamps.next_random());
+        let timeout_ms = cx.params.request_timeout_ms;
+        self.ask(
+            cx,
+            Lane::Acquisition,
+            &Subject { name, owner, ttl_ms: timeout_ms, timeout_ms },
+            id,
+            question,
+        );
+    }
+
+    fn ask(&mut self, cx: &mut Context, lane: Lane, subject: &Subject, id: ValidationId, question: Question) {
+        let timeout_ms = timing::vote_timeout_ms(subject.timeout_ms);
+        let sent_by = cx.links.needs_dials_until(cx.now).unwrap_or(cx.now);
+        let mut machine = Validation::new(cx.links.quorum(), sent_by, timeout_ms, question);
+        if let Some(request) = machine.poll_request() {
+            cx.links.send(sent_by, ReplyTo::Validation(id), lane, subject, request);
+        }
+        self.pending.insert(id, (machine, None));
+        self.drive(cx, id, |_| {});
+    }
+
+    pub(super) fn handle_timeout(&mut self, cx: &mut Context, id: ValidationId) {
+        let Some((machine, timer)) = self.pending.get_mut(&id).expected(&mut cx.events) else { return };
+        *timer = None;
+        machine.handle_timeout(cx.now);
+        self.drive(cx, id, |_| {});
+    }
+
+    /// Passes an input to a question's state machine, and reports its outcome.
+    pub(super) fn drive(&mut self, cx: &mut Context, id: ValidationId, input: impl FnOnce(&mut Validation)) {
+        // A majority may have decided it.
+        let Some((machine, timer)) = self.pending.get_mut(&id) else { return };
+        input(machine);
+        cx.timers.set(Timer::Validation(id), timer, machine.poll_timeout());
+        let outcome = match machine.outcome() {
+            None => return,
+            Some(true) => Ok(()),
+            Some(false) => {
+                let (replies, is_timed_out) = (machine.replies(), machine.is_timed_out());
+                Err(cx.links.explain(ReplyTo::Validation(id), replies, Moment::default(), is_timed_out))
+            }
+        };
+        cx.events.push_back(Event::Validated { validation: id, outcome });
+        self.pending.remove(&id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::testing::{T0, connected, dialling, subject};
+
+    #[test]
+    fn a_question_that_nobody_answers_ends_with_a_reason_for_each_endpoint() {
+        for (mut cx, ends_ms) in [(connected(), 1_000), (dialling(), 3_000)] {
+            let (mut validations, id) = (Validations::default(), ValidationId(1));
+            validations.ask_about_name(&mut cx, subject().name, id, Question::IsFree);
+            cx.now = T0.plus_ms(ends_ms);
+            assert_eq!(cx.timers.next(), Some(cx.now));
+            validations.handle_timeout(&mut cx, id);
+            let Some(Event::Validated { outcome: Err(replies), .. }) = cx.events.pop_front() else {
+                panic!("no refusal")
+            };
+            assert_eq!(replies.iter().flatten().count(), 3);
+            assert!(!validations.contains(id));
+        }
+    }
+}
