@@ -5,8 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// What goes into the program, seen from this folder. A change there may change the answers below.
-const SOURCES: [&str; 5] =
-    ["..", "../../client", "../../verify/test-servers", "../../Cargo.toml", "../../Cargo.lock"];
+const SOURCES: [&str; 5] = ["..", "../../client", "../../testbed", "../../Cargo.toml", "../../Cargo.lock"];
 
 fn main() {
     for source in SOURCES.into_iter().filter(|source| Path::new(source).exists()) {

@@ -50,7 +50,7 @@
 //! # Limits
 //!
 //! * Each pair of processes has its own proxy, to which a preloaded library leads them
-//!   (`verify/test-servers/src/network.rs`). A cut holds data back until it heals, as TCP does. Unlike with dropped
+//!   (`testbed/servers/src/network.rs`). A cut holds data back until it heals, as TCP does. Unlike with dropped
 //!   packets, `connect` succeeds during a cut, and a reset gets through.
 //! * An overloaded machine can cause a second failover during a split, which is beyond the promise. Check the logs
 //!   for that if a split gives two holders.
