@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use leasehold::admin::{self, AdminError, Finding};
+use leasehold::terminal::{log, print_json, say};
 use serde_json::json;
 
 use crate::endpoints::Endpoints;
-use crate::text::{log, print_json, say};
 
 /// The pause between checks.
 const LOOK: Duration = Duration::from_secs(1);

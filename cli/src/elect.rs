@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::ConnectError;
+use leasehold::terminal::log;
 use tokio::time;
 
 use crate::endpoints::Endpoints;
 use crate::job::{OUTAGE_MAX, Output, Plan, Signals, Task, connect, status_of, work};
-use crate::text::log;
 use crate::{duration, exit, other_lease};
 
 /// How long this machine waits before it competes again. The pause doubles each time, and is reset when the

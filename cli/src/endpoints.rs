@@ -4,9 +4,8 @@ use std::time::Duration;
 use std::{env, fs};
 
 use clap::Args;
+use leasehold::terminal::log;
 use leasehold::{ClientBuilder, ConfigError, settings};
-
-use crate::text::log;
 
 /// The endpoints that a command uses.
 #[derive(Debug, Args)]

@@ -3,9 +3,8 @@
 use std::error::Error;
 use std::process::ExitCode;
 
+use leasehold::terminal::log;
 use nix::libc::SIGINT;
-
-use crate::text::log;
 
 /// Another process holds the lease.
 pub(crate) const HELD: u8 = 122;

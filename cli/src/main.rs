@@ -14,7 +14,6 @@ mod other_lease;
 mod revoke;
 mod run;
 mod status;
-mod text;
 mod textfile;
 
 use std::convert::Infallible;
@@ -24,9 +23,8 @@ use std::sync::Arc;
 
 use clap::{CommandFactory as _, Parser};
 use clap_complete::Shell;
+use leasehold::terminal::{log, print};
 use nix::libc::SIGCHLD;
-
-use self::text::{log, print};
 
 /// Distributed leases over independent Redis servers
 #[derive(Debug, Parser)]

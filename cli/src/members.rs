@@ -6,9 +6,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use leasehold::ClientBuilder;
 use leasehold::admin::{self, AdminError, EndpointReport};
+use leasehold::terminal::{log, say};
 
 use crate::endpoints::Endpoints;
-use crate::text::{log, say};
 
 /// The subcommands of `leasehold members`.
 #[derive(Debug, Subcommand)]

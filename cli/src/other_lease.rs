@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use leasehold::terminal::log;
 use leasehold::{ClientBuilder, admin};
 use tokio::time;
 
 use crate::endpoints::Endpoints;
 use crate::holder::{holder, is_held};
-use crate::text::log;
 
 /// How long to look at first: a server that is down must not delay a command for longer.
 const LOOK_MAX: Duration = Duration::from_secs(2);

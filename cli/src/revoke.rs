@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::admin::{self, AdminError, LeaseReport, LeaseStanding};
+use leasehold::terminal::{log, say, span};
 
 use crate::endpoints::Endpoints;
 use crate::holder::holder;
-use crate::text::{log, say, span};
 use crate::{other_lease, status};
 
 /// How often to check whether a revoked lease is over, and the number of checks. A lease may last 30 s, and

@@ -7,11 +7,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use leasehold::terminal::{log, print_error};
 use leasehold::{AcquireError, Client, LeaseRequest, OnUnknown, admin};
 
 use crate::endpoints::Endpoints;
 use crate::job::{OUTAGE_MAX, Output, Plan, Signals, Task, connect, own_lease, status_of, work};
-use crate::text::{log, print_error};
 use crate::{duration, exit, other_lease, status, textfile};
 
 /// How long a scheduled job waits for endpoints: it should outlast an outage, and somebody must hear of a wrong

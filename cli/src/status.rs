@@ -7,13 +7,13 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use leasehold::ClientBuilder;
 use leasehold::admin::{self, AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Status};
+use leasehold::terminal::{print_json, print_line, print_table, say, span};
 use serde_json::{Value, json};
 
 use crate::endpoints::Endpoints;
 use crate::holder::{holder, is_held};
 use crate::members::list_problem;
 use crate::other_lease;
-use crate::text::{print_json, print_line, print_table, say, span};
 
 /// The exit status for a free lease, like that of `systemctl is-active`.
 const FREE: u8 = 3;

@@ -68,7 +68,7 @@
 //! * `config`: settings.
 //! * [`memory`]: endpoints in this process, for tests. `observer`: reports to the user.
 //! * `endpoint`: what the client requires of an endpoint. `error`, `status`: errors, and the states of endpoints.
-//!   `system`: clocks, threads and forks.
+//!   `system`: clocks, threads and forks. `terminal`: the output of the commands.
 
 mod acquirer;
 pub mod admin;
@@ -90,6 +90,9 @@ mod request;
 mod runtime;
 mod status;
 mod system;
+#[cfg(feature = "terminal")]
+#[doc(hidden)]
+pub mod terminal;
 mod work;
 
 pub use client::Client;
@@ -103,15 +106,15 @@ pub use error::{
     ReauthenticateError, ReleaseError, RenewError, ValidateError,
 };
 pub use lease::{Lease, LeaseHandle, LeaseState};
-pub use recipes::election::Election;
-// Paths that released versions had. They promise no stability.
 pub use lease_holder::LeaseHolder;
+/// Paths that released versions had. They promise no stability.
 #[doc(hidden)]
 pub use leasehold_proto::{self as protocol, server::library as functions};
 pub use leasehold_proto::{FencingToken, LeaseName, LossReason, NameError, Quorum, QuorumError, Renewal};
 pub use observer::{
     AcquisitionOutcome, AcquisitionReport, AttemptOutcome, AttemptReport, LossReport, Observer, RenewalReport,
 };
+pub use recipes::election::Election;
 pub use recipes::schedule::OnUnknown;
 pub use request::LeaseRequest;
 pub use runtime::metrics::Metrics;

@@ -23,6 +23,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use leasehold::LeaseHandle;
+use leasehold::terminal::log;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use rustix::io::{FdFlags, fcntl_setfd};
@@ -37,7 +38,6 @@ use self::terminal::Terminal;
 use self::watchdog::Watchdogs;
 pub(crate) use self::work::{OUTAGE_MAX, Plan, connect, own_lease, work};
 use crate::exit;
-use crate::text::log;
 
 /// When to look for processes that outlive the command, how long they may keep running, and how long they may
 /// take to stop.

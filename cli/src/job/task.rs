@@ -4,9 +4,8 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use clap::Args;
+use leasehold::terminal::log;
 use leasehold::{LeaseName, NameError};
-
-use crate::text::log;
 
 /// A command with its arguments, or a shell script.
 #[derive(Debug, Args)]

@@ -19,13 +19,13 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use leasehold::LeaseHandle;
+use leasehold::terminal::log;
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{Pid, getpgrp, getpid, setpgid};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::processes::{self, Run, VARIABLE, WATCHDOG};
 use super::signals::FORWARDED;
-use crate::text::log;
 
 /// How often to read the clock at least, because timers do not count the time in suspend.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind, IsTerminal as _};
 use std::sync::Once;
 use std::time::Duration;
 
+use leasehold::terminal::log;
 use leasehold::{
     AcquireError, Client, ConnectError, EndpointState, EndpointStatus, Lease, LeaseRequest, LeaseState,
     LossReason,
@@ -14,7 +15,6 @@ use tokio::time;
 
 use super::{Output, Signals, Task, processes, program, run, status_of};
 use crate::exit;
-use crate::text::log;
 
 /// How long to wait for endpoints when the command starts, if nothing else is asked for. Not longer, because an
 /// address may be wrong.

@@ -4,12 +4,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use leasehold::terminal::{log, say};
 use leasehold_once::OnceDb;
 use leasehold_once::admin::{Admin, Decided, RequestState};
 use sqlx::Pool;
 
 use crate::requests::RequestName;
-use crate::text::{log, say};
 use crate::{Outcome, Subcommand};
 
 /// The interval for checking whether an instance has finished the request, and the number of checks.

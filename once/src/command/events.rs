@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use leasehold::terminal::{log, print_json, print_table, say, span};
 use leasehold_once::OnceDb;
 use leasehold_once::admin::{Admin, EventReport, EventSearch};
 use serde::ser::SerializeMap as _;
@@ -12,7 +13,6 @@ use sqlx::Pool;
 
 use crate::json::{millis, raw};
 use crate::requests::shortened;
-use crate::text::{log, print_json, print_table, say, span};
 use crate::{Outcome, Subcommand};
 
 /// Which events are listed.

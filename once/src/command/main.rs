@@ -1,24 +1,22 @@
 //! The command `leasehold-once`, for people on call and for scripts.
 //!
-//! `database`: connects to the database. `requests`, `decide`, `events`: the subcommands. `text`: formats the
-//! output. `json`: converts stored data for `--json`.
+//! `database`: connects to the database. `requests`, `decide`, `events`: the subcommands.
 
 mod database;
 mod decide;
 mod events;
 mod json;
 mod requests;
-mod text;
 
 use std::error::Error;
 use std::process::ExitCode;
 
 use clap::{Args, Parser};
+use leasehold::terminal::{log, say};
 use leasehold_once::{OnceDb, create_tables};
 use sqlx::Pool;
 
 use self::database::Database;
-use self::text::{log, say};
 
 /// Inspect the requests and events of leasehold-once, and decide those that are stuck
 #[derive(Debug, Parser)]
@@ -100,6 +98,7 @@ impl<T: Subcommand> Task<T> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
+    leasehold::terminal::set_program(env!("CARGO_BIN_NAME"));
     let outcome = match Command::parse() {
         Command::List(task) => task.run().await,
         Command::Show(task) => task.run().await,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::Timestamp;
+use leasehold::terminal::{log, print_json, print_table, say, span};
 use leasehold_once::admin::{Admin, RequestDetails, RequestReport, RequestSearch};
 use leasehold_once::{Key, OnceDb};
 use serde::ser::SerializeMap;
@@ -13,7 +14,6 @@ use serde_json::to_string_pretty;
 use sqlx::Pool;
 
 use crate::json::{millis, raw};
-use crate::text::{log, print_json, print_table, say, span};
 use crate::{Outcome, Subcommand};
 
 /// The length at which a table cuts a problem.

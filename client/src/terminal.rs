@@ -1,36 +1,49 @@
 //! Text for people: lines, tables and durations. What others wrote, such as the names of applications and the
 //! reasons of operators, cannot control the terminal.
 //!
-//! The command `leasehold` uses this file too.
+//! For the commands `leasehold` and `leasehold-once`. No promise of stability.
 
 use std::fmt::{Arguments, Write as _};
 use std::io::{self, ErrorKind, Write as _};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Prints a line. `println!` would panic if a pager has closed the pipe.
-macro_rules! say {
-    ($($text:tt)+) => { $crate::text::print_line(format_args!($($text)+)) };
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __say {
+    ($($text:tt)+) => { $crate::terminal::print_line(format_args!($($text)+)) };
 }
 
 /// Prints a line to standard error. `eprintln!` would panic if writing fails, and end the work under a lease.
-macro_rules! log {
-    ($($text:tt)+) => { $crate::text::print_error(format_args!($($text)+)) };
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __log {
+    ($($text:tt)+) => { $crate::terminal::print_error(format_args!($($text)+)) };
 }
 
-pub(crate) use {log, say};
+pub use {__log as log, __say as say};
 
-pub(crate) fn print_line(line: Arguments<'_>) {
+static PROGRAM: OnceLock<&str> = OnceLock::new();
+
+/// Sets the name that begins each line on standard error, in place of `leasehold`.
+pub fn set_program(name: &'static str) {
+    PROGRAM.get_or_init(|| name);
+}
+
+pub fn print_line(line: Arguments<'_>) {
     print(&escaped(&line.to_string()));
 }
 
-pub(crate) fn print_error(line: Arguments<'_>) {
+pub fn print_error(line: Arguments<'_>) {
+    let program = PROGRAM.get().unwrap_or(&"leasehold");
     // If the line cannot be printed, the exit status still reports the failure.
-    let _ = writeln!(io::stderr(), "{}: {}", env!("CARGO_BIN_NAME"), escaped(&line.to_string()));
+    let _ = writeln!(io::stderr(), "{}: {}", program, escaped(&line.to_string()));
 }
 
 /// Prints lines of this program's own text. Ignores a closed pipe, because the reader has seen enough. Any
 /// other error ends this process.
-pub(crate) fn print(lines: &str) {
+pub fn print(lines: &str) {
     if let Err(error) = writeln!(io::stdout(), "{lines}")
         && error.kind() != ErrorKind::BrokenPipe
     {
@@ -40,7 +53,7 @@ pub(crate) fn print(lines: &str) {
 }
 
 /// Prints JSON. It has its own escapes for characters that a terminal would obey, and parsers undo them.
-pub(crate) fn print_json(json: &str) {
+pub fn print_json(json: &str) {
     let mut text = String::with_capacity(json.len());
     for character in json.chars() {
         if character == '\n' || is_syntax(character) || character.escape_debug().len() == 1 {
@@ -56,7 +69,7 @@ pub(crate) fn print_json(json: &str) {
 }
 
 /// Prints a table with a heading. The last column is not padded.
-pub(crate) fn print_table<const COLUMNS: usize>(
+pub fn print_table<const COLUMNS: usize>(
     head: [&str; COLUMNS],
     rows: impl IntoIterator<Item = [String; COLUMNS]>,
 ) {
@@ -72,7 +85,7 @@ pub(crate) fn print_table<const COLUMNS: usize>(
 }
 
 /// Formats a duration in the largest unit of which it has at least two.
-pub(crate) fn span(time: Duration) -> String {
+pub fn span(time: Duration) -> String {
     let seconds = time.as_secs();
     match seconds {
         0..10 => format!("{:.1} s", time.as_secs_f64()),

@@ -1,1 +1,0 @@
-../../once/src/command/text.rs
