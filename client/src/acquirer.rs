@@ -64,7 +64,7 @@ impl Acquirer {
     }
 
     /// Acquires `name`. The caller has already waited for `seniority`, which counts for its place in the queue.
-    pub(crate) async fn acquire(
+    pub(crate) async fn take_name(
         &self,
         name: &LeaseName,
         wait: Duration,
@@ -74,7 +74,7 @@ impl Acquirer {
         let mut waited = Duration::ZERO;
         loop {
             let terms = self.terms(name, wait.saturating_sub(waited), seniority + waited)?;
-            let lease = self.client.acquire(terms);
+            let lease = self.client.submit(terms);
             let cancel = CancelOnDrop { client: &self.client, lease: lease.id };
             let outcome = poll_fn(|context| lease.poll_outcome(context)).await;
             // Nothing is left to cancel: from here on, the lease releases itself when dropped.

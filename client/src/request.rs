@@ -9,9 +9,9 @@ use leasehold_proto::{LeaseName, LossReason, NameError, Renewal};
 use crate::acquirer::Acquirer;
 use crate::error::AcquireError;
 use crate::lease::{Lease, LeaseHandle};
-use crate::recipes::holders;
-use crate::recipes::schedule::{OnUnknown, Schedule};
-use crate::recipes::several_names::Names;
+use crate::recipes::holders::take_slot;
+use crate::recipes::schedule::{OnUnknown, Schedule, StartGate, take_to_start};
+use crate::recipes::several_names::{Names, take_all};
 use crate::runtime::inner::ClientInner;
 use crate::work::{RunOutcome, WorkKind, run_under};
 
@@ -213,7 +213,18 @@ impl LeaseRequest {
         let acquire = || async {
             let names = Names { first: self.name.clone()?, others: self.others };
             let schedule = self.once_per.map(|period| Schedule { period, on_unknown: self.on_unknown });
-            holders::acquire(&self.acquirer, &names, schedule, self.holders, self.wait).await
+            let (acquirer, wait) = (&self.acquirer, self.wait);
+            // The futures of the recipes are large, and few requests need them.
+            match schedule {
+                _ if self.holders > 1 => {
+                    Box::pin(take_slot(acquirer, &names, schedule, self.holders, wait)).await
+                }
+                Some(schedule) => {
+                    Box::pin(take_to_start(acquirer, &names, schedule, wait, &StartGate::default())).await
+                }
+                None if !names.others.is_empty() => Box::pin(take_all(acquirer, &names, wait)).await,
+                None => acquirer.take_name(&names.first, wait, Duration::ZERO).await,
+            }
         };
         self.acquirer.observed(self.name.as_ref().map_or("", LeaseName::as_str), acquire).await
     }

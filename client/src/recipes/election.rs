@@ -57,7 +57,7 @@ impl Election {
         loop {
             let acquire = || async {
                 self.acquirer
-                    .acquire(&LeaseName::from_text(&self.name)?, WAIT, standing_since.elapsed())
+                    .take_name(&LeaseName::from_text(&self.name)?, WAIT, standing_since.elapsed())
                     .await
             };
             let term = async {

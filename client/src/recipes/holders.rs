@@ -12,7 +12,7 @@ use leasehold_proto::engine::Command;
 use leasehold_proto::{LeaseName, NameError};
 
 use super::schedule::{self, Schedule, StartGate};
-use super::several_names::Names;
+use super::several_names::{self, Names};
 use crate::acquirer::Acquirer;
 use crate::error::AcquireError;
 use crate::lease::Lease;
@@ -28,7 +28,7 @@ struct Caller<'a> {
 }
 
 /// Acquires the lease as one of `count` possible holders.
-pub(crate) async fn acquire(
+pub(crate) async fn take_slot(
     acquirer: &Acquirer,
     names: &Names,
     schedule: Option<Schedule>,
@@ -36,13 +36,8 @@ pub(crate) async fn acquire(
     wait: Duration,
 ) -> Result<Lease, AcquireError> {
     let caller = Caller { acquirer, schedule, gate: StartGate::default() };
-    if count <= 1 {
-        return schedule::acquire(acquirer, names, schedule, wait, &caller.gate).await;
-    }
     let slots = caller.slots(names, count)?;
-    // This future is large, and few requests need it.
-    let outcome = Box::pin(caller.take_any(&slots, wait)).await;
-    outcome.map_err(|error| error.for_all_slots(&names.first, slots.len()))
+    caller.take_any(&slots, wait).await.map_err(|error| error.for_all_slots(&names.first, slots.len()))
 }
 
 impl Caller<'_> {
@@ -111,7 +106,10 @@ impl Caller<'_> {
     }
 
     async fn take(&self, slot: &Names, wait: Duration) -> Result<Lease, AcquireError> {
-        schedule::acquire(self.acquirer, slot, self.schedule, wait, &self.gate).await
+        match self.schedule {
+            Some(schedule) => schedule::take_to_start(self.acquirer, slot, schedule, wait, &self.gate).await,
+            None => several_names::take_all(self.acquirer, slot, wait).await,
+        }
     }
 
     /// Whether an acquisition would succeed at this moment, as far as a read can tell.

@@ -1,7 +1,7 @@
 //! What is built from leases on single names. The engine knows none of it.
 //!
-//! A request passes through `holders`, `schedule` and `several_names`, in this order. Each passes on what is not for
-//! it. `election` takes one name again and again.
+//! A plain request uses none of them. `holders` builds on `schedule`, and both on `several_names`.
+//! `election` takes one name again and again.
 
 pub(crate) mod election;
 pub(crate) mod holders;

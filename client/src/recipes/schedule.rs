@@ -87,7 +87,7 @@ enum Record {
 /// Lets one caller record one start, although it may get several slots at once. Contains the error of a start that may
 /// have been recorded.
 #[derive(Default)]
-pub(super) struct StartGate(Mutex<Option<AcquireError>>);
+pub(crate) struct StartGate(Mutex<Option<AcquireError>>);
 
 /// One request to start a job.
 struct StartRequest {
@@ -96,20 +96,6 @@ struct StartRequest {
     period_ms: u32,
     on_unknown: OnUnknown,
     begun: Moment,
-}
-
-/// Acquires the lease. With a schedule, it does so only if the job may start, and records the start. All slots of one
-/// caller share the `gate`.
-pub(super) async fn acquire(
-    acquirer: &Acquirer,
-    names: &Names,
-    schedule: Option<Schedule>,
-    wait: Duration,
-    gate: &StartGate,
-) -> Result<Lease, AcquireError> {
-    let Some(schedule) = schedule else { return several_names::acquire(acquirer, names, wait).await };
-    // This future is large, and few requests need it.
-    Box::pin(acquire_to_start(acquirer, names, schedule, wait, gate)).await
 }
 
 /// Whether the job has started in this period, as far as a read can tell.
@@ -124,7 +110,8 @@ pub(super) async fn has_started(
     }
 }
 
-async fn acquire_to_start(
+/// Acquires the lease if the job may start, and records the start. All slots of one caller share the `gate`.
+pub(crate) async fn take_to_start(
     acquirer: &Acquirer,
     names: &Names,
     schedule: Schedule,
@@ -136,7 +123,7 @@ async fn acquire_to_start(
         // Check before waiting for the lease: the job may run for a long time on another machine.
         start.check().await?;
         let left = wait.saturating_sub(start.waited());
-        let lease = match several_names::acquire(acquirer, names, left.min(START_WAIT)).await {
+        let lease = match several_names::take_all(acquirer, names, left.min(START_WAIT)).await {
             Ok(lease) => Untaken::new(lease),
             Err(error) if error.is_retryable() && left > START_WAIT => {
                 sleep(RETRY_EVERY).await;

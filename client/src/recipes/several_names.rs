@@ -38,23 +38,22 @@ impl Names {
 }
 
 /// Acquires all names as one lease.
-pub(super) async fn acquire(
+pub(crate) async fn take_all(
     acquirer: &Acquirer,
     names: &Names,
     wait: Duration,
 ) -> Result<Lease, AcquireError> {
     if names.others.is_empty() {
-        return acquirer.acquire(&names.first, wait, Duration::ZERO).await;
+        return acquirer.take_name(&names.first, wait, Duration::ZERO).await;
     }
     let mut sorted: Vec<_> = names.iter().collect();
     sorted.sort_unstable();
     sorted.dedup();
-    // This future is large, and few requests need it.
-    Ok(Lease::joined(Box::pin(acquire_each(acquirer, &sorted, wait)).await?, &names.first))
+    Ok(Lease::joined(take_each(acquirer, &sorted, wait).await?, &names.first))
 }
 
 /// Acquires a lease on each name. They are sorted, and each occurs once.
-async fn acquire_each(
+async fn take_each(
     acquirer: &Acquirer,
     names: &[&LeaseName],
     wait: Duration,
@@ -72,7 +71,7 @@ async fn acquire_each(
         let rest = names.iter().enumerate().filter(|&(place, _)| Some(place) != has);
         let rest = rest.map(|(place, &name)| async move {
             let patience = if Some(place) < has { earlier } else { later };
-            let lease = acquirer.acquire(name, patience.min(longest), seniority).await;
+            let lease = acquirer.take_name(name, patience.min(longest), seniority).await;
             lease.map(|lease| (place, Untaken::new(lease))).map_err(|error| (place, error))
         });
         let (place, refusal) = match try_join_all(rest).await {
@@ -95,7 +94,7 @@ async fn acquire_each(
         later = later.clamp(PATIENCE_MIN, PATIENCE_MAX);
         // If nobody holds the name, the endpoints are slow, and need more time for all names.
         earlier = if refusal.is_held() { Duration::ZERO } else { later };
-        let lease = acquirer.acquire(names[place], left(), begun.elapsed()).await?;
+        let lease = acquirer.take_name(names[place], left(), begun.elapsed()).await?;
         first = Some((place, Untaken::new(lease)));
     }
 }

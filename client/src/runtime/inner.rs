@@ -185,7 +185,7 @@ impl ClientInner {
     }
 
     /// Requests a lease. The returned state will contain the outcome.
-    pub(crate) fn acquire(&self, terms: LeaseTerms) -> Arc<SharedLease> {
+    pub(crate) fn submit(&self, terms: LeaseTerms) -> Arc<SharedLease> {
         let id = LeaseId(self.next_serial());
         let lease = Arc::new(SharedLease::new(id, terms.name.clone(), self.clock.now()));
         self.leases.insert(Arc::clone(&lease));
