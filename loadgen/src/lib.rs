@@ -3,7 +3,9 @@
 //! This crate has the `commands`. Each has `engine/` make runs, which are kept as a `record/`, and has `report/` show
 //! them. The engine and the reports know only the record, and not each other.
 
-// Its `println!` and `eprintln!` do not panic.
+// They panic if the output is closed. Use `say!` and `log!`.
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 #[macro_use]
 extern crate loadgen_engine;
 
@@ -21,7 +23,7 @@ use loadgen_record::Exit;
 pub fn execute(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let exit = match Cli::read(arguments) {
         Ok(cli) => cli.command.execute().unwrap_or_else(|error| {
-            eprintln!("loadgen: {error}");
+            log!("loadgen: {error}");
             if error.is::<Interrupted>() { Exit::Undecided } else { Exit::Usage }
         }),
         Err(error) => {
@@ -30,7 +32,7 @@ pub fn execute(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
     };
     if let Some(error) = output_error() {
-        eprintln!("loadgen: cannot write to standard output: {error}");
+        log!("loadgen: cannot write to standard output: {error}");
         return Exit::Usage.into();
     }
     exit.into()

@@ -10,6 +10,8 @@
 //! Modules import in one direction, which `tests/loadgen/modules.rs` checks.
 
 #![allow(missing_docs, missing_debug_implementations, reason = "only loadgen uses this crate")]
+// They panic if the output is closed. Use `say!` and `log!`.
+#![warn(clippy::print_stderr, clippy::print_stdout)]
 // Some builds have features disabled, and do not use all code.
 #![cfg_attr(not(all(feature = "metrics", feature = "peers")), allow(dead_code, unused_imports))]
 

@@ -64,7 +64,7 @@ fn write_shipped(folder: &Path) -> Result<(), Error> {
     for (path, text) in files {
         let written = fs::create_dir_all(folder).and_then(|()| fs::write(&path, text));
         written.map_err(|error| format!("cannot write {}: {error}; name another folder", path.display()))?;
-        println!("{}", path.display());
+        say!("{}", path.display());
     }
     Ok(())
 }

@@ -256,20 +256,20 @@ impl CompareArgs {
             (missed.chain(unmerged).collect(), doubts.collect());
         if self.json {
             let missed: Vec<String> = missed.iter().map(Missed::to_string).collect();
-            println!("{:#}", json(sides, metrics, &[notes, &doubts].concat(), &missed));
+            say!("{:#}", json(sides, metrics, &[notes, &doubts].concat(), &missed));
         } else if self.csv {
-            println!("{}", csv(sides, metrics));
+            say!("{}", csv(sides, metrics));
         } else {
-            println!("{text}");
+            say!("{text}");
         }
         Findings { missed, doubts }
     }
 
     /// Ends with what the rules found.
     fn conclude(&self, Findings { missed, doubts }: Findings) -> Exit {
-        self.html.iter().for_each(|html| eprintln!("charts: {}", html.display()));
+        self.html.iter().for_each(|html| log!("charts: {}", html.display()));
         for sentence in doubts.into_iter().chain(missed.iter().map(Missed::to_string)) {
-            eprintln!("{}", Layout::of(&stderr()).line(&sentence));
+            log!("{}", Layout::of(&stderr()).line(&sentence));
         }
         // A rule that has failed is certain, whatever is unknown about the others.
         match missed.iter().min() {

@@ -51,19 +51,19 @@ pub(crate) fn run(args: &DemoArgs) -> Result<Exit, Error> {
     runtime.block_on(async {
         let mut stage = Stage { watch, interrupts: Interrupts::new()?, seed: args.seed };
         let interrupted = || {
-            eprintln!("interrupted before the end; what was measured is in\n{}", folder.display());
+            log!("interrupted before the end; what was measured is in\n{}", folder.display());
             Ok(Exit::Undecided)
         };
         let Some(first) = stage.play(&PAUSES, args.duration, &folder).await? else { return interrupted() };
         let (length, below) = (args.duration.min(HOT_NAME_LENGTH), folder.join(SECOND_ACT));
         let Some(second) = stage.play(&HOT_NAME, length, &below).await? else { return interrupted() };
         if let Some(why) = second.runs.iter().find_map(why_times_may_be_off) {
-            println!("{}", wrapped(&format!("A time with {DOUBT} {MAY_BE_OFF}: {why}."), 0));
+            say!("{}", wrapped(&format!("A time with {DOUBT} {MAY_BE_OFF}: {why}."), 0));
         }
         let (pauses, hot_name, page) = (first.act(), second.act(), folder.join(DEMO_PAGE));
         write_demo(&pauses, &hot_name, &page)?;
-        println!("{}{}", wrapped(&pauses.conclusion, 0), wrapped(&hot_name.conclusion, 0));
-        println!("For a browser:\n{}", page.display());
+        say!("{}{}", wrapped(&pauses.conclusion, 0), wrapped(&hot_name.conclusion, 0));
+        say!("For a browser:\n{}", page.display());
         // A busy machine affects latencies, but not whether leasehold is safe.
         let is_safe = [&first, &second].iter().all(|played| Exit::of(&played.runs[1]) != Exit::Unsafe);
         Ok(if is_safe { Exit::Fine } else { Exit::Unsafe })
@@ -166,8 +166,8 @@ impl Stage {
         let (load, servers) = (LoadArgs { duration: Some(length), ..(script.load)() }, ServerArgs::default());
         let plan = load.plan(&servers, LEASEHOLD, self.seed)?;
         let story = (script.story)(&plan);
-        println!("{}\n", script.title);
-        story.iter().for_each(|paragraph| println!("{}", wrapped(paragraph, 0)));
+        say!("{}\n", script.title);
+        story.iter().for_each(|paragraph| say!("{}", wrapped(paragraph, 0)));
         fs::create_dir_all(folder)?;
         let (turn, start) = (turn_of(&plan, &LOCKS, 0), |plan: &Plan| servers.start(plan));
         let (runs, folders, outcome) =
@@ -175,7 +175,7 @@ impl Stage {
         was_interrupted(outcome)?;
         let runs = <[Run; 2]>::try_from(runs).ok().filter(|runs| runs.iter().all(|run| run.complete));
         let played = runs.map(|runs| Played { script, story, runs, folders });
-        Ok(played.inspect(|played| println!("\n{}", played.table())))
+        Ok(played.inspect(|played| say!("\n{}", played.table())))
     }
 }
 

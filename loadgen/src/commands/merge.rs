@@ -94,9 +94,9 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, Error> {
     let violations = Violations { started_ns, ..findings.violations };
     let extra = ExtraFiles::default();
     let mut record = Record { run, started, timeline, perfect_queue, faults, violations, extra };
-    println!("{}", summary(&record.run));
+    say!("{}", summary(&record.run));
     let folder = save_run(&mut record, &args.out)?;
-    eprintln!("results: {}", folder.display());
+    log!("results: {}", folder.display());
     Ok(Exit::of(&record.run))
 }
 

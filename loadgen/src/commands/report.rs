@@ -68,14 +68,14 @@ pub(super) fn run(args: &ReportArgs) -> Result<Exit, Error> {
         return Err("--html is for HDR files; the page of a run is report.html in its folder".into());
     }
     for run in &runs {
-        println!("{}", write_report(run)?.display());
+        say!("{}", write_report(run)?.display());
     }
     let Some(first) = paths.first() else { return Ok(Exit::Fine) };
     let [files, _] = args.files.read(&paths, paths.len())?;
     let groups = FileGroup::by_tag(&files.chunks(1).collect::<Vec<_>>());
     let table = percentile_table(&groups, false);
     let notes = file_notes(&files, &table);
-    println!("{table}\n{}", notes.iter().map(|note| format!("{note}\n")).collect::<String>());
+    say!("{table}\n{}", notes.iter().map(|note| format!("{note}\n")).collect::<String>());
     let beside = || {
         let mut name = first.components().as_path().as_os_str().to_owned();
         name.push(".html");
@@ -84,6 +84,6 @@ pub(super) fn run(args: &ReportArgs) -> Result<Exit, Error> {
     let page = args.html.clone().unwrap_or_else(beside);
     write_percentiles(&groups, &table, &notes, &page)
         .map_err(|error| format!("{error}; name another file with --html"))?;
-    println!("{}", page.display());
+    say!("{}", page.display());
     Ok(Exit::Fine)
 }

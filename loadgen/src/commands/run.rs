@@ -75,11 +75,11 @@ pub(crate) fn run(args: &RunArgs) -> Result<Exit, Error> {
     let exit = Exit::of(&record.run);
     // Print the results before saving them, so that a full disk does not lose them.
     if args.json {
-        println!("{}", serde_json::to_string_pretty(&record.run)?);
+        say!("{}", serde_json::to_string_pretty(&record.run)?);
     } else {
-        println!("{}", loadgen_report::summary(&record.run));
+        say!("{}", loadgen_report::summary(&record.run));
     }
     let folder = save_run(&mut record, out)?;
-    eprintln!("results: {0}\nreport:  {0}/report.html", folder.display());
+    log!("results: {0}\nreport:  {0}/report.html", folder.display());
     Ok(exit)
 }

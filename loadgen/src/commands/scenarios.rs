@@ -17,13 +17,13 @@ pub(crate) struct ScenariosArgs {
 pub(crate) fn run(args: &ScenariosArgs) -> Result<Exit, Error> {
     if let Some(name) = args.name.as_deref() {
         let found = BUILTIN.iter().find(|builtin| builtin.name == name);
-        println!("{}", found.ok_or_else(|| ScenarioError::unknown(name))?.text.trim_end());
+        say!("{}", found.ok_or_else(|| ScenarioError::unknown(name))?.text.trim_end());
         return Ok(Exit::Fine);
     }
     for builtin in BUILTIN {
-        println!("{:<16} {}", builtin.name, builtin.scenario()?.about);
+        say!("{:<16} {}", builtin.name, builtin.scenario()?.about);
     }
-    println!(
+    say!(
         "\n`loadgen scenarios NAME > mine.toml` writes one to start from; `loadgen run --scenario mine.toml` runs it."
     );
     Ok(Exit::Fine)

@@ -81,9 +81,9 @@ fn up(port: Option<u16>) -> Result<Exit, Error> {
     let answer = answer.transpose()?.unwrap_or_default();
     match answer.trim_end().split_once(' ') {
         Some(("up", urls)) => {
-            println!("{urls}");
-            eprintln!("three servers run until `loadgen servers down`:");
-            eprintln!("  loadgen run --endpoints {urls}");
+            say!("{urls}");
+            log!("three servers run until `loadgen servers down`:");
+            log!("  loadgen run --endpoints {urls}");
             Ok(Exit::Fine)
         }
         Some(("failed", reason)) => Err(reason.replace('\u{1f}', "\n").into()),
@@ -123,7 +123,7 @@ fn own(port: Option<u16>) -> Result<Exit, Error> {
 
 fn down() -> Result<Exit, Error> {
     let Some(state) = running()? else {
-        println!("no servers are running");
+        say!("no servers are running");
         return Ok(Exit::Fine);
     };
     let pid = Pid::from_raw(state.owner).ok_or("the state file names no process")?;
@@ -140,14 +140,14 @@ fn down() -> Result<Exit, Error> {
         }
         std::thread::sleep(Duration::from_millis(10));
     }
-    println!("stopped {}", state.urls.join(","));
+    say!("stopped {}", state.urls.join(","));
     Ok(Exit::Fine)
 }
 
 fn status() -> Result<Exit, Error> {
     match running()? {
-        Some(state) => println!("{}", state.urls.join(",")),
-        None => println!("no servers are running"),
+        Some(state) => say!("{}", state.urls.join(",")),
+        None => say!("no servers are running"),
     }
     Ok(Exit::Fine)
 }

@@ -129,13 +129,13 @@ pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
         let first = layout.line(&format!("The first run: {workload}"));
         format!("{}\n{first}\n\n{}", compare(&groups, layout), layout.lines(mutation_summary(&mutated)))
     };
-    println!("{}", text(Layout::of(&stdout())));
+    say!("{}", text(Layout::of(&stdout())));
     fs::write(folder.join("suite.txt"), text(Layout::File))?;
     let page = folder.join("suite.html");
     write_comparison(&folders, &groups, &page)?;
-    eprintln!("results: {}\nreport:  {}", folder.display(), page.display());
+    log!("results: {}\nreport:  {}", folder.display(), page.display());
     for chart in write_charts(&folders, &groups, &folder)? {
-        eprintln!("chart:   {}", chart.display());
+        log!("chart:   {}", chart.display());
     }
     let interrupted = was_interrupted(outcome)?.then_some(Exit::Undecided);
     let missed = mutated.iter().any(|(_, found)| found.is_empty()).then_some(Exit::Undecided);
@@ -178,7 +178,7 @@ fn exit_of(run: &Run) -> Exit {
 fn can_start() -> bool {
     let can_start = ServerProgram::find().is_ok();
     if !can_start {
-        eprintln!("skipping leasehold with broken rules: no redis-server is installed");
+        log!("skipping leasehold with broken rules: no redis-server is installed");
     }
     can_start
 }

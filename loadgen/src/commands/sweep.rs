@@ -86,12 +86,12 @@ impl SweepArgs {
         }
         let sweep = Sweep::new(axis, &runs);
         let text = text(&sweep, &runs);
-        println!("{text}");
+        say!("{text}");
         let chart = folder.join(format!("{name}.svg"));
         fs::write(folder.join(format!("{name}.txt")), &text)?;
         fs::write(&chart, sweep.svg())?;
-        eprintln!("results: {}\nchart:   {}", folder.display(), chart.display());
-        let gap = sweep.gap().inspect(|gap| eprintln!("{gap}"));
+        log!("results: {}\nchart:   {}", folder.display(), chart.display());
+        let gap = sweep.gap().inspect(|gap| log!("{gap}"));
         let interrupted = was_interrupted(outcome)? || runs.iter().any(|run| !run.complete);
         let grants_nothing = |lock: &Driver| runs.iter().all(|run| run.lock != lock.id || run.granted == 0);
         // Loads that are too high are what the chart is for, so they are no failure.

@@ -184,7 +184,7 @@ impl Coordinator {
         drop(self.workers);
         let mut recorder = self.recorder.into_inner();
         if let Some(reason) = self.failure.send_replace(None) {
-            eprintln!("loadgen: {reason}");
+            log!("loadgen: {reason}");
             recorder.interrupt();
             // The last words may name private files, so the results have only the first line.
             recorder.trouble(reason.lines().next().unwrap_or_default().to_owned());
@@ -226,7 +226,7 @@ impl Coordinator {
         if interrupted {
             self.recorder.borrow_mut().interrupt();
             if failure.borrow().is_none() {
-                eprintln!("interrupted: writing what was measured; press ctrl-C again to stop waiting");
+                log!("interrupted: writing what was measured; press ctrl-C again to stop waiting");
             }
             for order in orders {
                 // A worker that has ended needs no order.

@@ -121,7 +121,7 @@ impl Drop for Workers {
     fn drop(&mut self) {
         for worker in &mut self.all {
             if let Err(error) = worker.end() {
-                eprintln!("loadgen: the worker of nodes {:?}: {error}", worker.nodes);
+                log!("loadgen: the worker of nodes {:?}: {error}", worker.nodes);
             }
         }
     }

@@ -59,7 +59,7 @@ impl Watch {
     /// Prints a line, unless `--quiet` is given. Not for warnings.
     pub fn tell(&self, text: Arguments<'_>) {
         if !self.quiet {
-            eprintln!("{}", Layout::of(&stderr()).line(&text.to_string()));
+            log!("{}", Layout::of(&stderr()).line(&text.to_string()));
         }
     }
 }
@@ -110,7 +110,7 @@ impl<'p> ProgressDisplay<'p> {
                 let line =
                     format!("{left_s:>4} s left | {}", self.lines(&recorder, since_ns, per_s).join(" | "));
                 // A full pipe must not delay the run.
-                drop(tokio::task::spawn_blocking(move || eprintln!("{line}")));
+                drop(tokio::task::spawn_blocking(move || log!("{line}")));
             }
             if let Some(metrics) = self.metrics {
                 metrics.show(page(self.plan, &recorder, self.plan.offered_per_s(since_ns), left_ns));

@@ -51,7 +51,7 @@ impl UsageMeter {
             let warning = format!(
                 "warning: other programs use {share} of the processor time; if they go on, times {MAY_BE_OFF}"
             );
-            eprintln!("{}", Layout::of(&stderr()).line(&warning));
+            log!("{}", Layout::of(&stderr()).line(&warning));
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) fn enough<T>(setup: &Setup, outcomes: Vec<Result<T, ConnectError>>) -
         )));
     }
     for reason in missing {
-        eprintln!("warning: an endpoint is down, going on without it: {reason}");
+        log!("warning: an endpoint is down, going on without it: {reason}");
     }
     Ok(())
 }

@@ -81,10 +81,10 @@ pub fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
         let pipes = if plan.lock.program.is_some() { 3 } else { 0 };
         allow_open_files(u64::from(nodes) * (u64::from(endpoints) * to_each + pipes) + OTHER_FILES)?;
     }
-    plan.load_cut_off().inspect(|what| eprintln!("warning: {what}"));
+    plan.load_cut_off().inspect(|what| log!("warning: {what}"));
     let dropped = dropped(&plan.load, endpoints, &plan.faults, plan.seed);
     if dropped > 0 {
-        eprintln!(
+        log!(
             "warning: {dropped} of the scenario's faults never happen; run longer, or with more nodes or endpoints"
         );
     }

@@ -242,14 +242,12 @@ fn post(_: &str, _: &str, _: &Value) -> io::Result<Value> {
 /// One call of a member's JSON gateway.
 #[cfg(feature = "peers")]
 fn post(url: &str, path: &str, body: &Value) -> io::Result<Value> {
-    let request = ureq::post(format!("{}/v3/{path}", url.trim_end_matches('/')))
-        .config()
-        .proxy(None)
-        .timeout_global(Some(ANSWER_WITHIN))
-        // The body contains the reason for a refusal.
-        .http_status_as_error(false)
-        .build();
-    let mut answer = request.send_json(body).map_err(io::Error::other)?;
-    let text = answer.body_mut().read_to_string().map_err(io::Error::other)?;
-    if answer.status().is_success() { Ok(serde_json::from_str(&text)?) } else { Err(io::Error::other(text)) }
+    let api = super::etcd_api::Api::new(&[url.to_owned()], 0);
+    let call = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(api.call_within(ANSWER_WITHIN, path, body)).map_err(io::Error::other)
+    };
+    // The caller's thread may belong to a runtime, where no other can run.
+    std::thread::scope(|scope| scope.spawn(call).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -1,12 +1,14 @@
 //! The servers of a run: started for the run, already running, or in memory.
 //!
 //! - `redis`, `postgres`, `etcd`, `replicated`, `compose`: servers that this program starts and breaks.
-//! - `url`: reads and shows URLs. `connection`: a plain connection to a Redis server.
+//! - `url`: reads and shows URLs. `connection`: a plain connection to a Redis server. `etcd_api`: calls to etcd.
 //! - `processor_time`: what the servers have used.
 
 mod compose;
 pub(crate) mod connection;
 mod etcd;
+#[cfg(feature = "peers")]
+pub(crate) mod etcd_api;
 mod postgres;
 mod processor_time;
 mod redis;
@@ -241,7 +243,7 @@ impl Servers {
         let containers = compose::Containers::start()
             .map_err(|error| format!("{missing}\n  Docker would do too, but {error}"))?;
         TELL.call_once(|| {
-            eprintln!("no suitable redis-server is installed, so loadgen uses {}", containers.describe());
+            log!("no suitable redis-server is installed, so loadgen uses {}", containers.describe());
         });
         Ok(Self::Own(Backend::Redis, Arc::new(containers)))
     }

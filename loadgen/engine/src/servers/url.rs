@@ -84,7 +84,7 @@ pub(super) fn warn_if_unverified(urls: &[String]) {
     urls.retain(|url| url.starts_with("rediss"));
     let unverified = settings::unverified(&leasehold::Client::builder().endpoints(urls).tls(tls));
     if !unverified.is_empty() {
-        WARNED.call_once(|| eprintln!("warning: {}: {}", unverified.join(", "), settings::UNVERIFIED));
+        WARNED.call_once(|| log!("warning: {}: {}", unverified.join(", "), settings::UNVERIFIED));
     }
 }
 

@@ -4,22 +4,17 @@ use std::fmt::Arguments;
 use std::io::{self, ErrorKind, Write as _};
 use std::sync::OnceLock;
 
-/// `println!` that does not panic. `main` reports a failure.
+/// Prints a line. Unlike `println!`, it does not panic: `main` reports a failure.
 #[macro_export]
-macro_rules! println {
-    ($($text:tt)*) => {
-        $crate::system::output::print(format_args!("{}\n", format_args!($($text)*)))
-    };
+macro_rules! say {
+    ($($text:tt)+) => { $crate::system::output::print(format_args!("{}\n", format_args!($($text)+))) };
 }
 
-/// `eprintln!` that ignores a closed pipe.
+/// Prints a line to standard error. Unlike `eprintln!`, it ignores a closed pipe.
 #[macro_export]
-macro_rules! eprintln {
-    () => {
-        eprintln!("")
-    };
-    ($($text:tt)*) => {
-        std::io::Write::write_fmt(&mut std::io::stderr().lock(), format_args!("{}\n", format_args!($($text)*)))
+macro_rules! log {
+    ($($text:tt)+) => {
+        std::io::Write::write_fmt(&mut std::io::stderr().lock(), format_args!("{}\n", format_args!($($text)+)))
             .unwrap_or_default()
     };
 }

@@ -62,7 +62,7 @@ pub fn main(threads: NonZero<usize>) -> io::Result<()> {
         follow_orders(frames(link)?, None, real_time).await
     });
     if let Err(error) = outcome {
-        // Nobody may be left to read this, and `eprintln!` would then panic.
+        // Nobody may be left to read this, and `log!` would then panic.
         drop(writeln!(io::stderr(), "loadgen: a worker, started by `loadgen run`: {error}"));
     }
     // The coordinator may have gone. An ordinary exit could then come before `end_with_coordinator` acts, and would

@@ -93,10 +93,10 @@ pub(crate) fn run(args: &CapacityArgs) -> Result<Exit, Error> {
         return outcome.map(|()| Exit::Usage);
     }
     let (search, chart) = (Search::of(&runs), folder.join("capacity.svg"));
-    println!("{}", answer::text(&search, Layout::of(&stdout())));
+    say!("{}", answer::text(&search, Layout::of(&stdout())));
     fs::write(folder.join("capacity.txt"), answer::text(&search, Layout::File))?;
     fs::write(&chart, Sweep::new(Axis::Rate, &runs).svg_under(&answer::capacity(&search)))?;
-    eprintln!("results: {}\nchart:   {}", folder.display(), chart.display());
+    log!("results: {}\nchart:   {}", folder.display(), chart.display());
     // The search is expected to find rates that are too high, so they are not an error.
     let is_undecided = was_interrupted(outcome)? || !search.has_answer();
     Ok(Exit::about_safety(&runs).unwrap_or(if is_undecided { Exit::Undecided } else { Exit::Fine }))

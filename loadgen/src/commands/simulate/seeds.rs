@@ -45,14 +45,14 @@ fn run_seeds(draw: &(dyn Fn(u64) -> Plan + Sync), args: &SimulateArgs, threads: 
     let report = swarm.play();
     print_report(&report, args.seed);
     if draw(args.seed).assumptions == Assumptions::Broken && args.scenario.is_some() {
-        println!(
+        say!(
             "this scenario breaks what exclusion assumes about clocks, so only tokens and the fenced resource were checked"
         );
     }
     // List all of them: a seed without progress must not hide a later one with two holders.
     for Failure { seed, violations } in &report.failures {
         let rules: BTreeSet<String> = violations.iter().map(|found| format!("{:?}", found.rule)).collect();
-        println!("  {seed}: {}", Vec::from_iter(rules).join(", "));
+        say!("  {seed}: {}", Vec::from_iter(rules).join(", "));
     }
     for failure in report.failures.iter().take(SHOWN_MAX) {
         show(failure, &draw(failure.seed));
@@ -65,9 +65,9 @@ fn run_one(plan: &Plan, options: Options) -> Exit {
     let outcome = simulate(plan, options);
     print!("{plan}{}", outcome.trace);
     for violation in &outcome.violations {
-        println!("violation: {violation}");
+        say!("violation: {violation}");
     }
-    println!("{} grants, {} violations", outcome.counts.grants, outcome.violations.len());
+    say!("{} grants, {} violations", outcome.counts.grants, outcome.violations.len());
     if outcome.violations.is_empty() { Exit::Fine } else { Exit::Unsafe }
 }
 
@@ -109,19 +109,19 @@ fn run_mutations(chosen: &[SimMutation], args: &SimulateArgs, threads: usize) ->
         unsound.extend(detection.unsound.iter().map(|&seed| (mutation, seed)));
         let (name, seeds) = (format!("{mutation:?}"), detection.seeds.to_string());
         let corner = mutation.bias().map_or_else(|| "everywhere".to_owned(), |bias| format!("{bias:?}"));
-        eprintln!("{name}: {rule}, {seeds} seeds, {:.1} s", detection.took.as_secs_f64());
+        log!("{name}: {rule}, {seeds} seeds, {:.1} s", detection.took.as_secs_f64());
         table.add_row([name, corner, rule, seeds, seeds_max.to_string(), seed]);
     }
-    println!("{table}");
+    say!("{table}");
     if missed.is_empty() && unsound.is_empty() {
-        println!("all {} mutations were found", chosen.len());
+        say!("all {} mutations were found", chosen.len());
         return Exit::Fine;
     }
     if !missed.is_empty() {
-        println!("NOT FOUND: {missed:?}; what the checker misses here, it would also miss in the client");
+        say!("NOT FOUND: {missed:?}; what the checker misses here, it would also miss in the client");
     }
     if !unsound.is_empty() {
-        println!("VIOLATIONS WITHOUT A MUTATION, in seeds drawn for one: {unsound:?}");
+        say!("VIOLATIONS WITHOUT A MUTATION, in seeds drawn for one: {unsound:?}");
     }
     Exit::Unsafe
 }
@@ -129,7 +129,7 @@ fn run_mutations(chosen: &[SimMutation], args: &SimulateArgs, threads: usize) ->
 fn print_report(report: &Report, first: u64) {
     let Report { seeds, counts, failed, took, .. } = report;
     let per_minute = |count: u64| count as f64 * 60.0 / took.as_secs_f64().max(0.001);
-    println!(
+    say!(
         "{seeds} seeds from {first}, {:.0} s of virtual time, in {:.1} s: {:.0} seeds and {:.0} grants per minute",
         counts.virtual_ms as f64 / 1_000.0,
         took.as_secs_f64(),
@@ -137,25 +137,30 @@ fn print_report(report: &Report, first: u64) {
         per_minute(counts.grants),
     );
     print_counts(counts);
-    println!(
+    say!(
         "seeds that failed: {failed} (95 % upper bound of a seed's chance to fail: {})",
         bound(*failed, *seeds)
     );
 }
 
 fn print_counts(counts: &Counts) {
-    println!(
+    say!(
         "{} seeds had a set for failovers, with {} grants; {} had a copy of an endpoint; {} had a client with many leases",
-        counts.failover_runs, counts.failover_grants, counts.copy_runs, counts.crowd_runs
+        counts.failover_runs,
+        counts.failover_grants,
+        counts.copy_runs,
+        counts.crowd_runs
     );
-    println!(
+    say!(
         "{} attempts, {} grants, of which {} met a fault:",
-        counts.attempts, counts.grants, counts.exposed_any
+        counts.attempts,
+        counts.grants,
+        counts.exposed_any
     );
     for (kind, count) in KINDS.iter().zip(counts.exposed) {
-        println!("  {kind:<26}{count}");
+        say!("  {kind:<26}{count}");
     }
-    println!(
+    say!(
         "{} renewals ({} by grace locks), {} leases lost, {} writes, {} of them after the end of the lease, {} stale and refused, {} stale-holder overlaps",
         counts.renewals,
         counts.grace_renewals,
@@ -165,7 +170,7 @@ fn print_counts(counts: &Counts) {
         counts.stale_writes,
         counts.stale_holder_overlaps,
     );
-    println!(
+    say!(
         "checked: {} free locks that had to be granted, {} callers on unequal links, {} losses, {} expiries for time to renew, {} leftover keys",
         counts.due_grants,
         counts.callers_judged,
@@ -173,7 +178,7 @@ fn print_counts(counts: &Counts) {
         counts.expiries_judged,
         counts.remains_judged
     );
-    println!(
+    say!(
         "{} acquisitions waited, {} locks were handed over on an endpoint, {} of them without a notification; {} checks of a free lock with waiters, free for {} ms at most",
         counts.waited,
         counts.hand_overs,
@@ -181,11 +186,14 @@ fn print_counts(counts: &Counts) {
         counts.queues_judged,
         counts.starved_us_max / 1_000,
     );
-    println!(
+    say!(
         "{} listeners stayed at an old primary; {} connections were reset; {} calls ran after their connection was given up, and took {} locks for nobody",
-        counts.stranded, counts.resets, counts.late_calls, counts.late_locks,
+        counts.stranded,
+        counts.resets,
+        counts.late_calls,
+        counts.late_locks,
     );
-    println!(
+    say!(
         "in {} seeds, a client whose servers were all empty founded a second set; later grants are not judged",
         counts.second_set_runs
     );
@@ -194,9 +202,7 @@ fn print_counts(counts: &Counts) {
         ("token regressions and accepted stale writes", counts.judged_for_fencing),
     ] {
         let bound = bound(0, judged);
-        println!(
-            "{violations}: {judged} grants judged, 95 % upper bound {bound} per grant unless listed below"
-        );
+        say!("{violations}: {judged} grants judged, 95 % upper bound {bound} per grant unless listed below");
     }
 }
 
@@ -208,15 +214,15 @@ fn bound(found: u64, of: u64) -> String {
 /// Shrinks a failing seed, and prints its plan and trace.
 fn show(failure: &Failure, plan: &Plan) {
     let Failure { seed, violations } = failure;
-    println!("\nseed {seed} failed:");
+    say!("\nseed {seed} failed:");
     for violation in violations {
-        println!("  {violation}");
+        say!("  {violation}");
     }
     let Some(first) = violations.first() else {
         return;
     };
     let least = shrink(plan, first.rule, Options::default());
-    println!("the smallest plan that still fails in this way:\n{least}");
+    say!("the smallest plan that still fails in this way:\n{least}");
     let outcome = simulate(&least, Options { trace: true, mutation: None });
     let lines: Vec<&str> = outcome.trace.lines().collect();
     // Print only the events that led to the violation. `--only SEED --trace` prints all.
@@ -226,9 +232,9 @@ fn show(failure: &Failure, plan: &Plan) {
         .rposition(|line| end.as_ref().is_some_and(|end| line.trim_start().starts_with(end.as_str())));
     let until = until.map_or(lines.len(), |last| last + 1);
     for line in &lines[until.saturating_sub(80)..until] {
-        println!("  {line}");
+        say!("  {line}");
     }
     for violation in &outcome.violations {
-        println!("  violation: {violation}");
+        say!("  violation: {violation}");
     }
 }

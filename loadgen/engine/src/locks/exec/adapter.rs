@@ -96,5 +96,5 @@ async fn serve(client: &dyn Client, id: u64, job: &Job) -> Answer {
 }
 
 fn print(answer: &Answer) {
-    println!("{}", serde_json::json!(answer));
+    say!("{}", serde_json::json!(answer));
 }

@@ -57,12 +57,12 @@ fn announce(endpoints: &[EndpointStatus]) {
     for EndpointStatus { label, state } in endpoints {
         match state {
             EndpointState::Ready => {}
-            EndpointState::Quarantined { .. } => eprintln!("endpoint {label} is {state}"),
-            _ => eprintln!("warning: endpoint {label} is {state}; going on without it"),
+            EndpointState::Quarantined { .. } => log!("endpoint {label} is {state}"),
+            _ => log!("warning: endpoint {label} is {state}; going on without it"),
         }
     }
     if quarantine_left(endpoints).is_some() {
-        eprintln!(
+        log!(
             "waiting until it is over. Only if the servers have never granted a lease: leasehold members new --force \
              --endpoints URL,URL,URL. After a loss of data, that command can give a lease to two holders"
         );
@@ -86,7 +86,7 @@ async fn count_down(client: &Client) {
         }
     }
     if terminal {
-        eprintln!();
+        log!("");
     }
 }
 

@@ -73,7 +73,7 @@ impl Project {
 impl Drop for Project {
     fn drop(&mut self) {
         if let Err(error) = self.remove(|owner| owner == self.owner) {
-            eprintln!("warning: this run's containers remain until the next run on containers: {error}");
+            log!("warning: this run's containers remain until the next run on containers: {error}");
         }
     }
 }

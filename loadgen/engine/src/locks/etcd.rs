@@ -2,10 +2,6 @@
 //!
 //! Each node has a session: an etcd lease that it renews at a third of its TTL. A lock is a key under the
 //! name, bound to the session. The oldest key has the lock, and its revision is the fencing token.
-//!
-//! - `api`: etcd's JSON API.
-
-mod api;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -20,9 +16,9 @@ use tokio::time::{sleep, timeout};
 use super::poll::Poller;
 use super::{Driver, Failure, Held, Job, Lock, Needs, NotGranted, Setup, preflight};
 use crate::probe::Probe;
+use crate::servers::etcd_api::{Api, ApiError, EtcdLease};
 use crate::servers::{Backend, ConnectError};
 use crate::system::clock::{duration_ns, now_ns, time_until};
-use api::{Api, ApiError, EtcdLease};
 
 pub(super) const ETCD: Driver = Driver {
     id: "etcd",

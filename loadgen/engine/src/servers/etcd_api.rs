@@ -23,7 +23,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const LINE_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum ApiError {
+pub(crate) enum ApiError {
     /// The call may have run.
     #[error("no answer: {0}")]
     NoAnswer(String),
@@ -33,19 +33,19 @@ pub(super) enum ApiError {
 
 /// A lease, with the TTL that the servers chose.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct EtcdLease {
-    pub(super) id: String,
-    pub(super) ttl: Duration,
+pub(crate) struct EtcdLease {
+    pub(crate) id: String,
+    pub(crate) ttl: Duration,
 }
 
 /// A key, and the revision at which it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct SeenKey {
-    pub(super) key: String,
-    pub(super) seen_revision: u64,
+pub(crate) struct SeenKey {
+    pub(crate) key: String,
+    pub(crate) seen_revision: u64,
 }
 
-pub(super) struct Api {
+pub(crate) struct Api {
     urls: Vec<String>,
     /// The member for the next call.
     current: AtomicUsize,
@@ -54,7 +54,7 @@ pub(super) struct Api {
 
 impl Api {
     /// Different nodes begin with different members, to distribute the load.
-    pub(super) fn new(urls: &[String], first: usize) -> Self {
+    pub(crate) fn new(urls: &[String], first: usize) -> Self {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
         connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
@@ -64,18 +64,18 @@ impl Api {
     }
 
     /// The number of the member whose call failed last.
-    pub(super) fn last_failed(&self) -> u32 {
+    pub(crate) fn last_failed(&self) -> u32 {
         let member = self.current.load(Ordering::Relaxed).saturating_sub(1) % self.urls.len().max(1);
         u32::try_from(member).unwrap_or(u32::MAX)
     }
 
     /// Checks that a majority answers through this member.
-    pub(super) async fn look(&self) -> Result<(), ApiError> {
+    pub(crate) async fn look(&self) -> Result<(), ApiError> {
         self.call("kv/range", &json!({ "key": encoded("leasehold") })).await.map(drop)
     }
 
     /// Creates a lease of whole seconds, at least this long. The servers may choose a longer TTL.
-    pub(super) async fn grant(&self, ttl: Duration) -> Result<EtcdLease, ApiError> {
+    pub(crate) async fn grant(&self, ttl: Duration) -> Result<EtcdLease, ApiError> {
         let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
         let reply = self.call("lease/grant", &json!({ "TTL": seconds.to_string() })).await?;
         let id = reply["ID"].as_str().ok_or_else(|| invalid(&reply))?.to_owned();
@@ -83,23 +83,23 @@ impl Api {
     }
 
     /// Renews a lease. Returns `false` if it no longer exists.
-    pub(super) async fn keep_alive(&self, lease: &str, within: Duration) -> Result<bool, ApiError> {
+    pub(crate) async fn keep_alive(&self, lease: &str, within: Duration) -> Result<bool, ApiError> {
         let reply = self.call_within(within, "lease/keepalive", &json!({ "ID": lease })).await?;
         Ok(number(&reply["result"]["TTL"]).is_some_and(|ttl| ttl > 0))
     }
 
-    pub(super) async fn revoke(&self, lease: &str) -> Result<(), ApiError> {
+    pub(crate) async fn revoke(&self, lease: &str) -> Result<(), ApiError> {
         self.call("lease/revoke", &json!({ "ID": lease })).await.map(drop)
     }
 
     /// Creates a key that is bound to a lease, and returns its revision.
-    pub(super) async fn put(&self, key: &str, lease: &str) -> Result<u64, ApiError> {
+    pub(crate) async fn put(&self, key: &str, lease: &str) -> Result<u64, ApiError> {
         let reply = self.call("kv/put", &json!({ "key": encoded(key), "lease": lease })).await?;
         revision(&reply)
     }
 
     /// The latest key under a name that is older than `revision`.
-    pub(super) async fn last_before(&self, name: &str, revision: u64) -> Result<Option<SeenKey>, ApiError> {
+    pub(crate) async fn last_before(&self, name: &str, revision: u64) -> Result<Option<SeenKey>, ApiError> {
         // The name ends with a slash, and the range with the character after it.
         let (from, to) = (encoded(&format!("{name}/")), encoded(&format!("{name}0")));
         let asked = json!({
@@ -112,13 +112,13 @@ impl Api {
         Ok(Some(SeenKey { key: key.ok_or_else(|| invalid(&reply))?, seen_revision: self::revision(&reply)? }))
     }
 
-    pub(super) async fn exists(&self, key: &str) -> Result<bool, ApiError> {
+    pub(crate) async fn exists(&self, key: &str) -> Result<bool, ApiError> {
         let reply = self.call("kv/range", &json!({ "key": encoded(key), "count_only": true })).await?;
         Ok(number(&reply["count"]).is_some_and(|count| count > 0))
     }
 
     /// Deletes a key. This is the only call that may run twice, so it tries every member.
-    pub(super) async fn delete(&self, key: &str) -> Result<(), ApiError> {
+    pub(crate) async fn delete(&self, key: &str) -> Result<(), ApiError> {
         let mut deleted = Err(ApiError::Refused("there is no member".to_owned()));
         for _ in &self.urls {
             deleted = self.call("kv/deleterange", &json!({ "key": encoded(key) })).await;
@@ -130,7 +130,7 @@ impl Api {
     }
 
     /// Waits until a key has been deleted at `revision` or later. The caller sets the timeout.
-    pub(super) async fn deleted(&self, key: &str, revision: u64) -> Result<(), ApiError> {
+    pub(crate) async fn deleted(&self, key: &str, revision: u64) -> Result<(), ApiError> {
         let asked = json!({ "create_request": {
             "key": encoded(key), "start_revision": revision.to_string(), "filters": ["NOPUT"],
         } });
@@ -160,7 +160,12 @@ impl Api {
         self.call_within(CALL_TIMEOUT, path, body).await
     }
 
-    async fn call_within(&self, within: Duration, path: &str, body: &Value) -> Result<Value, ApiError> {
+    pub(super) async fn call_within(
+        &self,
+        within: Duration,
+        path: &str,
+        body: &Value,
+    ) -> Result<Value, ApiError> {
         let answered = async {
             let response = self.send(path, body).await?;
             let status = response.status();
