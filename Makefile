@@ -1,7 +1,7 @@
 # What there is to do here. The work is in scripts/, so that it can be run without make as well.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo payments crashes check test trials long released providers python rollout semver prove fuzz bench results alerts renewals chaos splits doc fmt lint package
+.PHONY: help demo payments crashes check test test-docs test-failovers test-once test-simulator test-suites trials long released providers python rollout semver prove fuzz bench results alerts renewals chaos splits doc fmt lint package
 
 # With it, `cd` prints the folder into the output of scripts.
 unexport CDPATH
@@ -17,25 +17,39 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 WITH := exec scripts/with-tools
 
 help: ## Show this list
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 demo: ## SET NX PX and leasehold under pauses and on a hot name, in 80 s: what was booked twice, contention, p99
 	@test -x "$(TARGET)/demo/loadgen" || echo "==> building loadgen, once: about two minutes on two cores. The demo then takes 80 s."
 	@cargo build --profile demo --locked -p loadgen --no-default-features
 	@$(WITH) --optional redis -- "$(TARGET)/demo/loadgen" demo
 
-check: ## Run what a change to the client needs: its tests, and the simulator
-	@cargo fmt --all --check
-	@$(WITH) redis redis-cli prometheus -- scripts/run-tests --test protocol --test functions --test client --test seeds
+check: ## Run what a change to the client needs: its tests, and the simulator's seeds
+	@$(WITH) redis redis-cli -- scripts/test $@
 
-test: ## Run everything that must hold: tests on real servers, examples, commands of the documentation
-	@$(WITH) all -- scripts/test
+test: ## Test the client, loadgen, the command, `once` on SQLite and the README's steps; needs only Redis
+	@$(WITH) redis redis-cli -- scripts/test $@
 
-trials: ## Run the longer tests: loadgen under each fault, splits, payments, model, mutations, the data of released versions
-	@$(WITH) all -- scripts/test --trials
+test-docs: ## Run the commands of the manual, the examples, and the tests of the alert rules
+	@$(WITH) redis redis-cli prometheus procps -- scripts/test $@
+
+test-failovers: ## Test the client on Redis Cluster, Sentinel and replicas
+	@$(WITH) redis redis-cli -- scripts/test $@
+
+test-once: ## Test `once` on PostgreSQL and PgBouncer
+	@$(WITH) redis postgresql pgbouncer prometheus -- scripts/test $@
+
+test-simulator: ## Run the simulator's seeds, saved plans and mutations, and the model; needs no server
+	@exec scripts/test $@
+
+test-suites: ## Check that every test belongs to one of these targets; needs cargo-nextest
+	@exec scripts/test $@
+
+trials: test-simulator ## Run the longer tests: simulator, loadgen under each fault, splits, payments, the data of released versions
+	@$(WITH) all -- scripts/test $@
 
 long: ## Run the tests that take longer: hours of outage, millions of rows
-	@$(WITH) all -- scripts/long
+	@$(WITH) all -- scripts/test $@
 
 released: ## Build and run the programs that were written for released versions, with today's crates
 	@$(WITH) all -- scripts/released
@@ -113,6 +127,7 @@ fmt: ## Format the code
 
 lint: ## Run the linter, with warnings as errors
 	@cargo clippy --locked --workspace --all-targets -- -D warnings
+	@cargo clippy --locked --workspace --test failovers -- -D warnings
 	@# Users build the crate without the features that other crates in this workspace enable.
 	@cargo check --locked -p leasehold --lib
 

@@ -12,7 +12,7 @@ jobs:
   all:
     name: every check
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
         with:
@@ -54,7 +54,7 @@ jobs:
       - run: cargo build --locked -p leasehold -p leasehold-cli --all-features
       - run: cargo check --locked --workspace --all-targets
         if: matrix.rust == 'stable'
-      - run: cargo test --locked -p leasehold --test protocol
+      - run: cargo test --locked -p leasehold-proto
       - run: scripts/with-tools redis -- cargo test --locked -p leasehold-cli --test run exclusion
 
   wheels:

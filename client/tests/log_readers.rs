@@ -5,12 +5,12 @@
 mod common;
 
 use std::io::{self, BufRead as _, BufReader, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{env, thread};
 
 use leasehold::{AcquireError, ClientBuilder, LossReason, RunOutcome};
-use leasehold_test_servers::RedisServers;
+use leasehold_test_servers::{RedisServers, isolated};
 use tokio::sync::mpsc;
 
 const TTL: Duration = Duration::from_secs(2);
@@ -67,8 +67,8 @@ impl Holder {
     /// Starts the process, and waits until it holds the lease.
     async fn start(servers: &RedisServers, log: &str) -> Self {
         let (reader, mut writer) = io::pipe().unwrap();
-        let process = Command::new(env::current_exe().unwrap())
-            .args(["--exact", "holder", "--ignored", "--nocapture"])
+        let process = isolated(env::current_exe().unwrap())
+            .args(["--exact", "holds_and_logs", "--ignored", "--nocapture"])
             .env("LEASEHOLD_TEST_LOG", log)
             .env("LEASEHOLD_ENDPOINTS", servers.urls().join(","))
             .stdout(Stdio::piped())
@@ -115,8 +115,8 @@ impl Drop for Holder {
 
 /// The other process. It does nothing unless a [`Holder`] starts it.
 #[test]
-#[ignore = "a process that the other tests start"]
-fn holder() {
+#[ignore = "helper: other tests start it"]
+fn holds_and_logs() {
     let Ok(log) = env::var("LEASEHOLD_TEST_LOG") else { return };
     match log.as_str() {
         "subscriber blocks" => tracing_subscriber::fmt().with_writer(io::stderr).init(),

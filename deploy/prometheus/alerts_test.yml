@@ -1,4 +1,4 @@
-# `make test` runs this with `promtool test rules deploy/prometheus/alerts_test.yml`. `make alerts` checks
+# `make test-docs` runs this with `promtool test rules deploy/prometheus/alerts_test.yml`. `make alerts` checks
 # that the alerts fire on real servers.
 rule_files: [alerts.yml]
 evaluation_interval: 5s

@@ -1,16 +1,16 @@
 //! `loadgen demo`, the first command that a new user runs.
 //!
-//! This is a test program of its own, which `scripts/run-tests` runs alone. Without optimisation, the demo's 40
+//! This is a test program of its own, so that it runs alone. Without optimisation, the demo's 40
 //! nodes need most of a processor. With less, requests pile up, and the table no longer compares the locks.
 #![allow(clippy::unwrap_used, reason = "these are tests, helpers included")]
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 /// Runs `loadgen` with these arguments, and a path as the last one. It must succeed. Returns what it printed.
 fn loadgen(args: &str, path: &Path) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_loadgen"));
+    let mut command = leasehold_test_servers::isolated(env!("CARGO_BIN_EXE_loadgen"));
     command.args(args.split_whitespace()).arg(path).stdin(Stdio::null());
     let output = command.output().unwrap();
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));

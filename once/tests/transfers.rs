@@ -54,7 +54,7 @@ async fn transfer(pool: &PgPool, lease: &Lease, stops: bool) {
 
 /// Not a test, but the process that the test below starts. It moves money until its input ends.
 #[tokio::test]
-#[ignore = "started by the test below"]
+#[ignore = "helper: other tests start it"]
 async fn moves_money() {
     let (Ok(redis), Ok(postgres)) = (env::var(REDIS), env::var(POSTGRES)) else { return };
     let connect = Client::builder().endpoints(redis.split(',')).connect_timeout(Duration::from_secs(20));
@@ -114,6 +114,7 @@ impl Mover {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn no_money_is_lost_and_a_dead_process_keeps_its_accounts_for_a_ttl_at_most() {
     let Some(_) = Tool::Postgres.or_skip() else { return };
     let postgres = PostgresServer::start().unwrap();

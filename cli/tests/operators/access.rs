@@ -12,7 +12,8 @@ use crate::text;
 /// Runs the command with only these environment variables.
 fn leasehold(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
-    command.args(arguments).env_clear().envs(variables.iter().copied()).output().unwrap()
+    command.env_clear().env("LEASEHOLD_CONFIG", "/dev/null");
+    command.args(arguments).envs(variables.iter().copied()).output().unwrap()
 }
 
 fn write(folder: &Path, name: &str, text: &str) -> PathBuf {

@@ -1,11 +1,10 @@
 //! The commands for a person on call: who holds a lease, how to revoke it, and what is wrong with the
 //! endpoints.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use leasehold::{Client, LossReason, admin};
-use leasehold_test_servers::{Data, Delay, LinkDirection, LinkFault, Proxy, RedisServers};
+use leasehold_test_servers::{Data, Delay, LinkDirection, LinkFault, Proxy, RedisServers, isolated};
 
 use crate::{leasehold, text};
 
@@ -159,7 +158,7 @@ fn output_that_cannot_be_written_is_no_crash() {
     assert!(leasehold(&["members", "new"], &urls).status.success());
     let run = |arguments: &str| {
         let script = format!("set -o pipefail; {} {arguments}", env!("CARGO_BIN_EXE_leasehold"));
-        Command::new("bash").args(["-c", &script]).env("LEASEHOLD_ENDPOINTS", &urls).output().unwrap()
+        isolated("bash").args(["-c", &script]).env("LEASEHOLD_ENDPOINTS", &urls).output().unwrap()
     };
     for command in ["status", "doctor", "members show"] {
         // `true` ends before the first line is printed.

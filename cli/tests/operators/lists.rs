@@ -24,7 +24,8 @@ fn advised(told: &str) -> &str {
 fn paste(command: &str, settings: &[(&str, &str)]) {
     let folder = Path::new(env!("CARGO_BIN_EXE_leasehold")).parent().unwrap();
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", command]).env_clear().env("PATH", folder).envs(settings.iter().copied());
+    shell.args(["-c", command]).env_clear().env("LEASEHOLD_CONFIG", "/dev/null");
+    shell.env("PATH", folder).envs(settings.iter().copied());
     let output = shell.output().unwrap();
     assert!(output.status.success(), "{command}: {}", text(&output));
 }

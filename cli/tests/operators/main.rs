@@ -8,11 +8,15 @@ mod lists;
 mod members;
 mod names;
 
-use std::process::{Command, Output};
+use std::process::Output;
 
 fn leasehold(arguments: &[&str], endpoints: &str) -> Output {
     let program = env!("CARGO_BIN_EXE_leasehold");
-    Command::new(program).args(arguments).env("LEASEHOLD_ENDPOINTS", endpoints).output().unwrap()
+    leasehold_test_servers::isolated(program)
+        .args(arguments)
+        .env("LEASEHOLD_ENDPOINTS", endpoints)
+        .output()
+        .unwrap()
 }
 
 fn text(output: &Output) -> String {

@@ -1,9 +1,8 @@
 //! `leasehold members`, as used by operators.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions};
+use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions, isolated};
 
 use crate::{leasehold, text};
 
@@ -41,7 +40,7 @@ fn a_job_makes_a_set_for_failovers_of_an_empty_primary_only_if_the_variable_cons
     let [primary, replica] = [(); 2].map(|()| Server::start(options.clone()).unwrap());
     replica.follow(&primary).unwrap();
     let set_after_a_job_with = |consent: &str| {
-        let mut job = Command::new(env!("CARGO_BIN_EXE_leasehold"));
+        let mut job = isolated(env!("CARGO_BIN_EXE_leasehold"));
         job.args(["run", "job", "--wait", "1s", "--endpoints", &primary.url(), "--", "true"]);
         let job = job.env("LEASEHOLD_FAILOVERS", consent).output().unwrap();
         assert!(!job.status.success(), "an empty set waits: {}", text(&job));

@@ -71,6 +71,7 @@ fn a_watchdog_that_acts_after_the_lease_does_not_wake_a_stopped_command() {
 }
 
 #[test]
+#[ignore = "needs procps: make trials"]
 fn who_kills_all_that_is_called_leasehold_leaves_the_watchdogs() {
     let Some(_) = Tool::Pgrep.or_skip() else { return };
     let scene = Scene::new();
@@ -80,6 +81,7 @@ fn who_kills_all_that_is_called_leasehold_leaves_the_watchdogs() {
 }
 
 #[test]
+#[ignore = "needs procps: make trials"]
 fn a_command_without_watchdogs_is_stopped_and_people_are_told() {
     let Some(_) = Tool::Pgrep.or_skip() else { return };
     let scene = Scene::new();
@@ -100,6 +102,7 @@ fn a_command_that_ignores_sigterm_is_killed_when_its_lease_cannot_be_renewed() {
 }
 
 #[test]
+#[ignore = "needs procps: make trials"]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs the tools of Linux")]
 fn a_command_that_was_stopped_for_longer_than_the_ttl_goes_on_if_its_lease_was_renewed() {
     let Some(_) = Tool::Pgrep.or_skip() else { return };

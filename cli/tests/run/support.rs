@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 
-use leasehold_test_servers::RedisServers;
+use leasehold_test_servers::{RedisServers, isolated};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpgid};
 
@@ -35,7 +35,7 @@ impl Scene {
     pub(crate) fn shell(&self, script: &str) -> Command {
         let bin = Path::new(env!("CARGO_BIN_EXE_leasehold")).parent().unwrap();
         let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
-        let mut shell = Command::new("env");
+        let mut shell = isolated("env");
         if cfg!(target_os = "linux") {
             // If the tests run in the background, some signals are ignored, and child processes inherit this.
             shell.arg("--default-signal");

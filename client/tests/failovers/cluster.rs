@@ -1,12 +1,11 @@
 //! Tests a set in a Redis Cluster: failovers, moving slots, and the operators' commands.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use leasehold::{Client, Credentials, EndpointState, LeaseHandle, admin};
-use leasehold_test_servers::RedisCluster;
+use leasehold_test_servers::{RedisCluster, isolated};
 
 use crate::support::{Contest, await_state, await_successor, builder, command, start_cluster};
 use crate::{common, library};
@@ -134,12 +133,12 @@ async fn rebalancing_to_four_primaries_and_back_succeeds_under_load() {
         for options in [vec!["--cluster-use-empty-masters"], vec!["--cluster-weight", &format!("{spare}=0")]]
         {
             // Nodes must agree on the slots first.
-            let check = || Command::new("redis-cli").args(["--cluster", "check", &first]).output().unwrap();
+            let check = || isolated("redis-cli").args(["--cluster", "check", &first]).output().unwrap();
             let begun = Instant::now();
             while !check().status.success() {
                 assert!(begun.elapsed() < Duration::from_secs(30), "{:?}", check());
             }
-            let output = Command::new("redis-cli")
+            let output = isolated("redis-cli")
                 .args(["--cluster", "rebalance", &first])
                 .args(options)
                 .output()

@@ -1,10 +1,9 @@
 //! Tests that primaries can be replaced one after the other, and the probe that paces such a rollout.
 
-use std::process::Command;
 use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, EndpointState, admin};
-use leasehold_test_servers::{Proxy, RedisServers, Server};
+use leasehold_test_servers::{Proxy, RedisServers, Server, isolated};
 
 use crate::support::{self, PATIENCE, TTL, builder, command, replica_of, start_cluster};
 use crate::{common, library};
@@ -74,7 +73,7 @@ async fn an_idle_client_finds_the_successor_of_a_primary_that_keeps_its_connecti
 
 /// Runs `deploy/ready.sh`. `Err` is what it says.
 fn probe(server: &Server) -> Result<(), String> {
-    let mut probe = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/ready.sh"));
+    let mut probe = isolated(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/ready.sh"));
     let output = probe.args(["-p", &server.port().to_string()]).output().unwrap();
     output.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }

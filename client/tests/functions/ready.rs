@@ -1,16 +1,16 @@
 //! Tests `lh_ready` with redis-cli and `deploy/ready.sh`, as health checks and operators use it.
 
 use std::io::{Seek as _, Write as _};
-use std::process::{Command, Output};
+use std::process::Output;
 
 use leasehold::{Client, admin};
-use leasehold_test_servers::{Server, ServerOptions};
+use leasehold_test_servers::{Server, ServerOptions, isolated};
 
 use crate::member::VotingServer;
 
 fn ready(server: &Server) -> Output {
     let port = server.port().to_string();
-    Command::new("redis-cli").args(["-e", "-p", &port, "FCALL", "lh_ready", "0"]).output().unwrap()
+    isolated("redis-cli").args(["-e", "-p", &port, "FCALL", "lh_ready", "0"]).output().unwrap()
 }
 
 #[test]
@@ -45,9 +45,8 @@ fn probe(options: &str, variable: Option<&str>, input: &str) -> (bool, String) {
     let mut input_file = tempfile::tempfile().unwrap();
     input_file.write_all(input.as_bytes()).unwrap();
     input_file.rewind().unwrap();
-    let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/ready.sh"))
+    let output = isolated(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/ready.sh"))
         .args(options.split(' '))
-        .env_remove("REDISCLI_AUTH")
         .envs(variable.map(|password| ("REDISCLI_AUTH", password)))
         .stdin(input_file)
         .output()

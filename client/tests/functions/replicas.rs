@@ -1,10 +1,8 @@
 //! Tests that a copy of an endpoint does not vote, because the same vote would count twice. A backup is not
 //! such a copy.
 
-use std::process::Command;
-
 use leasehold_proto::{JoinRequest, Reply};
-use leasehold_test_servers::{Server, ServerOptions};
+use leasehold_test_servers::{Server, ServerOptions, isolated};
 
 use crate::library;
 use crate::member::{VotingServer, acquire, eventually, follow, promote, release};
@@ -15,7 +13,7 @@ fn a_backup_changes_nothing() {
     subject.take("job");
     let backup = subject.server.dir().join("backup.rdb");
     for number in 0..3 {
-        let mut backing_up = Command::new("redis-cli")
+        let mut backing_up = isolated("redis-cli")
             .args(["-p", &subject.server.port().to_string(), "--rdb"])
             .arg(&backup)
             .stdout(std::process::Stdio::null())

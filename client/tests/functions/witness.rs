@@ -2,7 +2,7 @@
 //! replaces or restores data must cause a quarantine, and no other may.
 
 use leasehold_proto::JoinRequest;
-use leasehold_test_servers::{Data, Fsync, Persistence, Server, ServerOptions};
+use leasehold_test_servers::{Data, Fsync, Persistence, Server, ServerOptions, isolated};
 
 use crate::member::{VotingServer, follow, promote};
 
@@ -156,7 +156,7 @@ fn a_batch_notices_too_and_nothing_of_it_runs() {
 fn a_call_in_another_database_reaches_its_space() {
     let subject = VotingServer::start();
     let client = format!("redis-cli -p {} -n 3 FCALL lh_ready 0 lh@0", subject.server.port());
-    let output = std::process::Command::new("sh").args(["-c", &client]).output().unwrap();
+    let output = isolated("sh").args(["-c", &client]).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), "ready");
     assert_eq!(
         subject.command(&["INFO", "keyspace"]).matches("db").count(),

@@ -316,6 +316,7 @@ fn the_published_lease_has_two_holders_when_one_is_paused() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL: make trials"]
 fn advisory_locks_outlive_a_pause_and_end_with_their_server() {
     let scenario = r#"
         fault = [
@@ -331,6 +332,7 @@ fn advisory_locks_outlive_a_pause_and_end_with_their_server() {
 }
 
 #[test]
+#[ignore = "needs etcd: make trials"]
 fn etcd_is_safe_and_a_session_paused_past_its_ttl_is_over() {
     // Longer than the shortest session, because etcd counts in whole seconds.
     let scenario = r#"

@@ -1,6 +1,6 @@
 //! Tests the built program `loadgen` and its results.
 //!
-//! `make test` has one real run for each subcommand and lock. All other runs are marked for `make trials`.
+//! `make test` has one real run for each subcommand, and for each lock on Redis. All other runs are marked for `make trials`.
 #![allow(clippy::unwrap_used, reason = "these are tests, helpers included")]
 
 mod containers;
@@ -19,6 +19,7 @@ mod programs;
 mod runs;
 mod servers;
 mod shards;
+mod simulation;
 mod usage;
 
 use std::path::PathBuf;
@@ -39,7 +40,7 @@ fn loadgen(args: &str) -> Output {
 
 /// Like `loadgen`, but does not start the command yet.
 fn command(args: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_loadgen"));
+    let mut command = leasehold_test_servers::isolated(env!("CARGO_BIN_EXE_loadgen"));
     command.args(args.split_whitespace()).stdin(Stdio::null());
     // A log that panics would otherwise keep its thread busy with backtraces.
     command.env("RUST_BACKTRACE", "0");
@@ -47,6 +48,7 @@ fn command(args: &str) -> Command {
 }
 
 /// Waits until at most one other test drives a load. More of them would disturb each other on two cores.
+/// Under nextest, each test is a process, and the group `load` does this.
 fn machine() -> MutexGuard<'static, ()> {
     static CORES: [Mutex<()>; 2] = [const { Mutex::new(()) }; 2];
     static TURNS: AtomicUsize = AtomicUsize::new(0);

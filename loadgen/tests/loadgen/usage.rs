@@ -1,10 +1,8 @@
 //! With invalid input or missing servers, `loadgen` prints one sentence, exits with status 1, and leaves
 //! nothing behind.
 
-use std::process::Command;
-
 use crate::{PAUSES, command, loadgen, text};
-use leasehold_test_servers::ReservedPort;
+use leasehold_test_servers::{ReservedPort, isolated};
 
 /// Checks that the command fails with this reason, before it writes anything.
 #[track_caller]
@@ -112,8 +110,7 @@ fn many_nodes_raise_the_limit_of_open_files() {
     let results = tempfile::tempdir().unwrap();
     let load = "run --lock setnx --nodes 40 --rate 40 --warm-up 0s --duration 1s --cool-down 0s";
     let limited = format!("ulimit -S -n 100 && exec {} {load}", env!("CARGO_BIN_EXE_loadgen"));
-    let run =
-        Command::new("sh").args(["-c", &format!("{limited} --out \"$0\"")]).arg(results.path()).output();
+    let run = isolated("sh").args(["-c", &format!("{limited} --out \"$0\"")]).arg(results.path()).output();
     let run = run.unwrap();
     assert!(matches!(run.status.code(), Some(0 | 4)), "{}", text(&run.stderr));
 }

@@ -78,6 +78,7 @@ async fn lose_commit<W: Work<Postgres, Request = i64>>(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn what_a_pooler_does_not_know_is_read_from_the_record() {
     let Some(_) = Tool::Postgres.or_skip().and_then(|_| Tool::PgBouncer.or_skip()) else { return };
     let servers = tokio::task::spawn_blocking(|| {

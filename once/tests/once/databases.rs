@@ -32,6 +32,7 @@ macro_rules! on_both_databases {
             type Db = sqlx::Postgres;
             $(
                 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+                #[ignore = "needs PostgreSQL: make test-once"]
                 async fn $name() {
                     let Some((_kept, $pool)) = $crate::databases::postgres().await else { return };
                     $body

@@ -10,6 +10,7 @@ use crate::databases::postgres;
 use crate::payments::{Bank, Mood, Payments, order};
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn connections_without_an_answer_do_not_fill_the_pool() {
     let Some((server, direct)) = postgres().await else { return };
     let proxy = Proxy::start(server.port()).unwrap();

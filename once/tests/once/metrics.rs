@@ -17,6 +17,7 @@ fn status(work: &'static str) -> Status {
 }
 
 #[tokio::test]
+#[ignore = "needs Prometheus: make test-once"]
 async fn two_kinds_of_work_and_the_leases_share_a_page() {
     let endpoints = MemoryEndpoints::new(3).unwrap();
     let locks = Client::builder().memory(&endpoints).connect().await.unwrap();

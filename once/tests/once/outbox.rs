@@ -139,6 +139,7 @@ where
 /// PostgreSQL assigns an event's number before the commit, so a later event can become visible before an
 /// earlier one. This cannot happen if the transactions lock a common row, as changes to one order do.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn events_of_transactions_that_lock_a_row_in_common_keep_their_order() {
     const KEYS: usize = 4;
     const CHANGES: usize = 40;
@@ -181,6 +182,7 @@ async fn events_of_transactions_that_lock_a_row_in_common_keep_their_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn open_and_prepared_transactions_keep_no_event_waiting() {
     let Some((_kept, pool)) = crate::databases::postgres().await else { return };
     // This needs its own server, because the setting requires a restart.
@@ -214,6 +216,7 @@ async fn open_and_prepared_transactions_keep_no_event_waiting() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn an_idle_outbox_searches_as_often_as_it_is_told() {
     let Some((_kept, pool)) = crate::databases::postgres().await else { return };
     let broker = Broker::new(|_| Answer::Confirms);
@@ -231,6 +234,7 @@ async fn an_idle_outbox_searches_as_often_as_it_is_told() {
 
 /// Delivered events are kept for a day, so there may be millions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn neither_relay_nor_metrics_read_what_was_delivered() {
     const DELIVERED: i64 = 50_000;
     let Some((_kept, pool)) = crate::databases::postgres().await else { return };

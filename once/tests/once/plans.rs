@@ -29,6 +29,7 @@ pub(crate) async fn connection_alone(pool: Pool<Postgres>) -> PgConnection {
 
 /// Until the next vacuum, the index of unfinished records has dead entries of finished ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn a_request_searches_no_record_but_its_own() {
     let Some((_kept, pool)) = crate::databases::postgres().await else { return };
     sqlx::query(OLD).execute(&pool).await.unwrap();
@@ -50,6 +51,7 @@ async fn a_request_searches_no_record_but_its_own() {
 
 /// Delivered events are kept, so there may be millions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn metrics_read_no_event_that_was_delivered() {
     let Some((_kept, pool)) = crate::databases::postgres().await else { return };
     let events = "INSERT INTO leasehold_outbox (topic, key, payload, created_at_ms, sent_at_ms, dead_at_ms)

@@ -43,6 +43,7 @@ async fn start(server: &Arc<PostgresServer>, mode: PoolMode, sessions: u32) -> P
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn in_transaction_mode_statements_are_not_kept() {
     let Some(_) = Tool::PgBouncer.or_skip() else { return };
     let Some((server, direct)) = postgres().await else { return };
@@ -53,6 +54,7 @@ async fn in_transaction_mode_statements_are_not_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn in_transaction_mode_kept_statements_are_refused_by_the_first_call() {
     let Some(_) = Tool::PgBouncer.or_skip() else { return };
     let Some((server, direct)) = postgres().await else { return };
@@ -69,6 +71,7 @@ async fn in_transaction_mode_kept_statements_are_refused_by_the_first_call() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn in_session_mode_nothing_changes() {
     let Some(_) = Tool::PgBouncer.or_skip() else { return };
     let Some((server, direct)) = postgres().await else { return };

@@ -126,6 +126,7 @@ on_both_databases! {
 
 /// Somebody builds an index, for example.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn requests_that_wait_for_a_locked_table_leave_connections_to_others() {
     let Some((_kept, pool)) = crate::databases::postgres().await else { return };
     type Db = sqlx::Postgres;

@@ -43,6 +43,7 @@ fn instances(pool: &Pool<Postgres>) -> Vec<Once<Postgres, Payments>> {
 
 /// Two instances that each wait for a row of the other would deadlock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn nobody_waits_for_a_row_that_another_one_removes() {
     let Some((_kept, pool)) = postgres().await else { return };
     write_expired(&pool, 2_000).await;

@@ -91,6 +91,7 @@ on_both_databases! {
 
 /// An upgrade may switch to a logical replica, which has the rows but no sequences.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn the_numbers_of_events_continue_on_a_logical_replica() {
     let Some((_kept, pool)) = crate::databases::postgres().await else { return };
     let event = async || write(&pool, "orders", "a", "tea").await;
@@ -106,6 +107,7 @@ async fn the_numbers_of_events_continue_on_a_logical_replica() {
 
 /// On another server, transaction ids start again, and a copy continues from the moment of the backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn a_restored_copy_delivers_everything_and_repeats_nothing_under_another_key() {
     let Some((server, pool)) = crate::databases::postgres().await else { return };
     let broker = Broker::new(|_| Answer::Confirms);
@@ -149,6 +151,7 @@ async fn a_restored_copy_delivers_everything_and_repeats_nothing_under_another_k
 /// The address leads to a standby for a while, as when a failover goes wrong. Connections opened during that
 /// time must not stay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn events_go_on_after_the_address_has_led_to_a_standby() {
     let Some((_kept, pool)) = crate::databases::postgres().await else { return };
     drop(pool);

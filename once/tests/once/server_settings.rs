@@ -22,6 +22,7 @@ async fn with(pool: &Pool<Postgres>, setting: &str) -> Pool<Postgres> {
 
 /// The server does not flush its log on its own. Commits that nobody waited for are lost when it is killed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn what_was_answered_is_on_disk_also_with_asynchronous_commits() {
     let Some((_kept, _)) = postgres().await else { return };
     let mut server = tokio::task::spawn_blocking(PostgresServer::start).await.unwrap().unwrap();
@@ -47,6 +48,7 @@ async fn what_was_answered_is_on_disk_also_with_asynchronous_commits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn serializable_transactions_that_are_stopped_begin_again_at_once() {
     let Some((_kept, direct)) = postgres().await else { return };
     let pool = with(&direct, "default_transaction_isolation = 'serializable'").await;
@@ -71,6 +73,7 @@ async fn serializable_transactions_that_are_stopped_begin_again_at_once() {
 
 /// Other work in it may take as long as a step.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn a_commit_may_wait_between_two_statements() {
     let Some((_kept, pool)) = postgres().await else { return };
     let limit =
@@ -84,6 +87,7 @@ async fn a_commit_may_wait_between_two_statements() {
 
 /// While the database's address leads to a standby, the pool fills with connections that can never write.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn connections_that_only_read_leave_the_pool() {
     let Some((_kept, direct)) = postgres().await else { return };
     let pool = with(&direct, "default_transaction_read_only = on").await;

@@ -31,6 +31,7 @@ async fn a_pool_that_is_too_small_is_named() {
 
 /// Many services run like this, with a user that may only read and write rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn a_user_without_rights_is_told_which_ones_are_missing() {
     let Some((server, pool)) = crate::databases::postgres().await else { return };
     let database = pool.connect_options().get_database().unwrap().to_owned();

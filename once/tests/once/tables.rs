@@ -100,6 +100,7 @@ on_both_databases! {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn on_postgres_the_script_of_all_tables_migrates_old_ones() {
     let Some((_kept, pool)) = crate::databases::postgres().await else { return };
     pool.execute(sqlx::raw_sql(DROP)).await.unwrap();
@@ -110,6 +111,7 @@ async fn on_postgres_the_script_of_all_tables_migrates_old_ones() {
 
 /// Running payments lock their record and then write an event. Other transactions write the event first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn the_migration_and_running_payments_do_not_wait_for_each_other() {
     const RECORD: &str = "UPDATE leasehold_once SET token = token + 1";
     const EVENT: &str =
@@ -135,6 +137,7 @@ async fn the_migration_and_running_payments_do_not_wait_for_each_other() {
 
 /// A backup or a long report, for example.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn payments_go_on_while_the_migration_waits_for_a_long_transaction() {
     let Some((_kept, pool)) = crate::databases::postgres().await else { return };
     for script in [DROP, Postgres::TABLES, ROWS] {

@@ -191,6 +191,7 @@ on_both_databases! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
 async fn what_postgres_cannot_store_is_named_and_can_be_mended() {
     let Some((_kept, pool)) = crate::databases::postgres().await else { return };
     let charges = Arc::new(AtomicU32::new(0));

@@ -38,7 +38,7 @@
 //! * `port`: reserves a loopback port, even while its server is down.
 //! * `spawner`: the thread that starts all processes, because the kernel ties a child to its parent *thread*.
 //! * `process`: starts, awaits, pauses and kills any program. `log`: the end of its log.
-//! * `tool`: finds other programs, and skips the tests that lack them.
+//! * `tool`: finds other programs, and skips the tests that lack them. `settings`: hides the user's own.
 //! * `server`: Redis servers, and the operations on them.
 //! * `replicas`: replication between them. `cluster`: a Redis Cluster. `sentinel`: a Sentinel.
 //!   `replicated`: a whole set of any of these kinds.
@@ -72,6 +72,7 @@ mod replicated;
 mod resp;
 mod sentinel;
 mod server;
+mod settings;
 mod spawner;
 mod standby;
 mod tool;
@@ -95,5 +96,6 @@ pub use resp::Reply;
 pub use rustix::process::Signal;
 pub use sentinel::Sentinel;
 pub use server::{Data, RedisServers, Server};
+pub use settings::isolated;
 pub use spawner::spawn;
 pub use tool::{Tool, skip};

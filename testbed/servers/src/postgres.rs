@@ -61,7 +61,7 @@ pub struct PostgresServer {
 }
 
 impl PostgresServer {
-    /// The server that all running tests of this process share.
+    /// The server that all running tests of this process share. Under nextest, that is one test.
     pub fn shared() -> Result<Arc<Self>, PostgresError> {
         static SHARED: Mutex<Weak<PostgresServer>> = Mutex::new(Weak::new());
         let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);

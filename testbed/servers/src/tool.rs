@@ -91,8 +91,14 @@ pub fn skip(reason: &str) {
     let is_allowed = env::var_os("LEASEHOLD_SKIP_NOTHING").is_none_or(|value| value.is_empty());
     assert!(is_allowed, "{reason}; LEASEHOLD_SKIP_NOTHING forbids skipping this test");
     let line = format!("SKIPPED {}: {reason}\n", thread::current().name().unwrap_or("a test"));
-    // Bypass the captured output, which is not shown for passing tests. One write keeps the line whole.
-    let _ = io::stderr().write_all(line.as_bytes());
+    // Bypass the captured output, which is not shown for passing tests. nextest captures standard error too. One write
+    // keeps the line whole.
+    let list =
+        env::var_os("LEASEHOLD_TEST_SKIPS").and_then(|path| fs::File::options().append(true).open(path).ok());
+    let _ = match list {
+        Some(mut list) => list.write_all(line.as_bytes()),
+        None => io::stderr().write_all(line.as_bytes()),
+    };
 }
 
 /// The server of the latest version that Debian's packages have installed, or the one in `$PATH`.

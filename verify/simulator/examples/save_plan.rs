@@ -1,6 +1,6 @@
 //! Finds a small plan in which a situation occurs, and saves it in `plans.jsonl` in place of the earlier one.
 //!
-//! Usage: `cargo run -p leasehold-sim --example save_plan SITUATION [FIRST_SEED]`
+//! Usage: `cargo run --profile sim -p leasehold-sim --example save_plan SITUATION [FIRST_SEED]`
 
 use std::error::Error;
 use std::fs;

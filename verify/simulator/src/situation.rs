@@ -1,7 +1,7 @@
 //! Rare situations in which the client or the checker has been wrong, and a saved plan for each.
 //!
 //! A seed plays another history whenever the way to draw plans changes. A saved plan does not, and a test asserts that its
-//! situation still occurs. If a change to the client ends that, `cargo run -p leasehold-sim --example save_plan SITUATION`
+//! situation still occurs. If a change to the client ends that, `cargo run --profile sim -p leasehold-sim --example save_plan SITUATION`
 //! finds and saves another.
 
 use serde::{Deserialize, Serialize};

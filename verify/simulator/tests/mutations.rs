@@ -12,7 +12,6 @@ use leasehold_sim::swarm::Swarm;
 use leasehold_sim::world::{Options, simulate};
 
 #[test]
-#[ignore = "trial: make trials"]
 fn mutations_that_need_few_seeds_are_found() {
     for mutation in [
         SimMutation::MajorityOfOne,
@@ -32,7 +31,6 @@ fn mutations_that_need_few_seeds_are_found() {
 }
 
 #[test]
-#[ignore = "trial: make trials"]
 fn mutations_that_matter_in_few_histories_are_found_with_their_bias() {
     for mutation in [
         SimMutation::NoDrift,

@@ -94,7 +94,7 @@ fn each_saved_plan_meets_its_situation_and_breaks_no_rule() {
         assert_eq!(outcome.violations, [], "{situation:?}");
         assert!(
             outcome.situations.contains(&situation),
-            "find another plan: cargo run -p leasehold-sim --example save_plan {situation:?}"
+            "find another plan: cargo run --profile sim -p leasehold-sim --example save_plan {situation:?}"
         );
     }
 }

@@ -46,7 +46,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Not a test, but a process in which a name has two addresses.
 #[tokio::test]
-#[ignore = "started by the tests below"]
+#[ignore = "helper: other tests start it"]
 async fn connects_by_a_name_with_two_addresses() {
     let Ok(url) = std::env::var(TWICE_URL) else { return };
     let begun = Instant::now();

@@ -1,8 +1,8 @@
 //! Tests backups with `redis-cli --rdb`, which make each server look like a master with a replica.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use leasehold_test_servers::{RedisServers, ServerOptions};
+use leasehold_test_servers::{RedisServers, ServerOptions, isolated};
 
 use crate::common;
 use crate::grants::Grants;
@@ -22,7 +22,7 @@ async fn of_all_servers_at_once_change_nothing() {
         let port = server.port().to_string();
         let file = server.dir().join("backup.rdb");
         let command =
-            Command::new("redis-cli").args(["-p", &port, "--rdb"]).arg(file).stdout(Stdio::null()).spawn();
+            isolated("redis-cli").args(["-p", &port, "--rdb"]).arg(file).stdout(Stdio::null()).spawn();
         command.unwrap()
     };
     for mut backup in servers.servers().each_ref().map(back_up) {

@@ -26,7 +26,7 @@ const HELPER_URLS: &str = "LEASEHOLD_TEST_HOLDER_URLS";
 /// Not a test, but the process that the tests below pause and kill. It acquires a lease and reports it, waits
 /// for a line of input, and then reports the state of the lease.
 #[tokio::test]
-#[ignore = "started by the tests below"]
+#[ignore = "helper: other tests start it"]
 async fn holds_a_lease_until_told() {
     let Ok(urls) = env::var(HELPER_URLS) else { return };
     let connect = Client::builder().endpoints(urls.split(',')).connect_timeout(Duration::from_secs(10));
@@ -46,7 +46,7 @@ async fn holds_a_lease_until_told() {
 
 /// Not a test. The process reports when it requests a lease, and the result of the first attempt.
 #[tokio::test]
-#[ignore = "started by a test below"]
+#[ignore = "helper: other tests start it"]
 async fn asks_once() {
     let Ok(urls) = env::var(HELPER_URLS) else { return };
     let connect = Client::builder()

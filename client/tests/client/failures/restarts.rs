@@ -1,11 +1,10 @@
 //! Tests how long no lease is granted after servers restart.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use leasehold::admin;
 use leasehold_proto::JoinRequest;
-use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions};
+use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions, isolated};
 
 use crate::grants::Grants;
 use crate::{common, library};
@@ -28,7 +27,7 @@ async fn until_ready(server: &Server) {
     let port = server.port().to_string();
     let begun = Instant::now();
     loop {
-        let check = Command::new("redis-cli").args(["-e", "-p", &port, "FCALL", "lh_ready", "0"]).output();
+        let check = isolated("redis-cli").args(["-e", "-p", &port, "FCALL", "lh_ready", "0"]).output();
         let output = check.unwrap();
         if output.status.success() {
             return;

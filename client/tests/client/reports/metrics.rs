@@ -184,6 +184,7 @@ async fn clients_that_serve_their_metrics_together_repeat_no_series() {
 }
 
 #[tokio::test]
+#[ignore = "needs Prometheus: make trials"]
 async fn promtool_finds_nothing_wrong() {
     let Some(promtool) = Tool::Promtool.or_skip() else { return };
     let client = client(&MemoryEndpoints::new(3).unwrap()).await;

@@ -3,7 +3,7 @@
 
 use std::process::{Command, Output};
 
-use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions};
+use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions, isolated};
 
 use crate::common;
 
@@ -19,7 +19,7 @@ fn script(above: &str) -> String {
 
 /// A shell with the variables that containers get from the file, without passwords.
 fn shell(arguments: &[&str]) -> Command {
-    let mut shell = Command::new("sh");
+    let mut shell = isolated("sh");
     shell.args(arguments).env("LEASEHOLD_USER", "default").env("REDISCLI_AUTH", "");
     shell
 }
@@ -98,7 +98,7 @@ fn the_steps_for_passwords_leave_a_file_that_a_server_loads() {
     let save = compose.lines().find(|line| line.contains("ACL LIST")).unwrap().trim_start_matches('#');
     let port = server.port().to_string();
     let script = format!("umask{create}{save}").replace(" 7002 7003", "").replace("7001", &port);
-    let mut shell = Command::new("sh");
+    let mut shell = isolated("sh");
     let output = shell.args(["-c", &script]).current_dir(&home).env("HOME", home.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 

@@ -37,6 +37,7 @@ fn drop_leaves_no_process_and_no_directory() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL: make trials"]
 #[cfg(target_os = "linux")]
 fn postgresql_leaves_no_shared_memory_even_if_it_was_paused() {
     use leasehold_test_servers::{PostgresServer, Tool};
@@ -72,7 +73,7 @@ const HELPER_MARK: &str = "LEASEHOLD_TEST_HOLDS_SERVERS";
 
 /// Not a test, but the parent process for the test below, which kills it.
 #[test]
-#[ignore = "started by the test below"]
+#[ignore = "helper: other tests start it"]
 fn hold_servers_until_killed() {
     if env::var_os(HELPER_MARK).is_none() {
         return;

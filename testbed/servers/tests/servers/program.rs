@@ -14,7 +14,7 @@ const HELPER: &str = "program::say_what_is_found";
 
 /// Not a test. Prints the result for the tests below.
 #[test]
-#[ignore = "started by the tests below"]
+#[ignore = "helper: other tests start it"]
 fn say_what_is_found() {
     match ServerProgram::find() {
         Ok(program) => eprintln!("{program} at {}", program.path().display()),

@@ -1,0 +1,12 @@
+//! A few seeds of the simulator. `make test-simulator` has many, in an optimised build.
+
+use crate::{loadgen, text};
+
+#[test]
+fn a_few_seeds_break_no_rule() {
+    let _machine = crate::machine();
+    let output = loadgen("simulate --seed 0 --seeds 8");
+    let report = text(&output.stdout);
+    assert!(output.status.success(), "{report}\n{}", text(&output.stderr));
+    assert!(report.starts_with("8 seeds from 0") && report.contains("seeds that failed: 0"), "{report}");
+}
