@@ -231,8 +231,9 @@ impl LeaseRequest {
 
     /// Tries once to acquire the lease, like [`wait`](Self::wait) with zero.
     ///
-    /// Endpoints get four of their usual round trips to reply, and at least 0.1 s. So this can fail just when the network
-    /// becomes much slower. Connecting does not count towards that time.
+    /// Endpoints get four of their usual round trips to reply, at least 0.1 s or a fifth of the request timeout, and at
+    /// most that timeout. So this can fail just when the network becomes much slower.
+    /// Connecting does not count towards that time.
     ///
     /// You can drop the future at any point: the client cancels the request in the background.
     ///

@@ -2,7 +2,7 @@
 //! holds no protocol state. A caller that has gone needs no reply, so failed sends are ignored.
 
 use std::collections::{BTreeSet, HashMap};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, Location, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -294,12 +294,16 @@ impl Driver {
                     }
                     self.describe_client();
                     self.reports.granted(self.clock.now(), self.clock.wall_us(), &state, handed_over);
+                } else {
+                    log_missing_state(Location::caller());
                 }
             }
             Event::NotGranted { lease, refusal } => {
                 if let Some(state) = self.leases.remove(lease) {
                     self.reports.refused((&refusal).into());
                     state.conclude(Err(refusal));
+                } else {
+                    log_missing_state(Location::caller());
                 }
             }
             Event::Cancelled(lease) => {
@@ -330,6 +334,8 @@ impl Driver {
             Event::Validated { validation, outcome } => {
                 if let Some(asker) = self.validations.remove(&validation) {
                     let _ = asker.send(outcome);
+                } else {
+                    log_missing_state(Location::caller());
                 }
             }
             Event::Attempted(summary) => {
@@ -352,9 +358,7 @@ impl Driver {
                 self.reports.counters.list_warning.get_or_init(|| trouble.to_string());
                 tracing::warn!("{trouble}");
             }
-            Event::MissingState(at) => {
-                tracing::error!(%at, "leasehold has a defect, and skipped a step; please report this line");
-            }
+            Event::MissingState(at) => log_missing_state(at),
             Event::SetReplaced { old_ttl_ms, new_ttl_ms } => {
                 tracing::warn!(
                     "the endpoints were moved to another set, or all lost their data: this client's leases end"
@@ -491,6 +495,10 @@ impl Driver {
         }
         has_fired
     }
+}
+
+fn log_missing_state(at: &Location<'_>) {
+    tracing::error!(%at, "leasehold has a defect, and skipped a step; please report this line");
 }
 
 /// Makes a call, and turns a panic into an unknown result: a call may log, and a logger may panic.

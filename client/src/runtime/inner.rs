@@ -126,8 +126,9 @@ impl ClientInner {
             let inbox = Arc::clone(&inbox);
             runtimes.tasks.spawn(async move {
                 loop {
-                    let now = connection.borrow_and_update().clone();
-                    if inbox.push(Input::Connection(id, now)).is_err() || connection.changed().await.is_err()
+                    let state = connection.borrow_and_update().clone();
+                    if inbox.push(Input::Connection(id, state)).is_err()
+                        || connection.changed().await.is_err()
                     {
                         return;
                     }

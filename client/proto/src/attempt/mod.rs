@@ -266,8 +266,8 @@ impl Attempt {
                 let leaves_nothing =
                     !matches!(reply, Reply::Granted { .. } | Reply::Unknown(_) | Reply::Waiting { .. });
                 if round == VOTE && self.newest().round == VOTE && leaves_nothing {
-                    // Every attempt has a new owner id, and requests are never repeated. So this endpoint
-                    // holds no lock of ours.
+                    // Every attempt has a new owner id, and a request that may have run is never repeated. So this
+                    // endpoint holds no lock of ours.
                     self.reached.remove(endpoint);
                 }
                 let asked = self.sent.iter().find(|asked| asked.round == round).copied();

@@ -8,7 +8,7 @@ use super::timers::Timers;
 use super::timing::Timing;
 use crate::time::Moment;
 
-/// The lower parts of the engine. They know no caller and no lease.
+/// The lower parts of the engine. They know callers and leases only by their ids.
 #[derive(Debug)]
 pub(super) struct Context {
     /// The moment of the input that is being handled.

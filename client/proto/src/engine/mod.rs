@@ -37,15 +37,15 @@
 //! # Parts
 //!
 //! [`Engine`] routes each input (`messages`) to the part that owns the state. A part uses only those below it, and
-//! returns what concerns those above. The last four, which the others use, are the `context`.
+//! returns what concerns those above. The last four rows are the `context` of the first three.
 //!
 //! | part | owns | changes, through their methods |
 //! |---|---|---|
-//! | `acquisitions` | callers, their queues and attempts, the limit on attempts | sends on `links`, records in `timing`, draws `stamps` |
+//! | `acquisitions` | callers, their queues and attempts, the limit on attempts | queues requests on `links`, records in `timing`, draws `stamps` |
 //! | `leases` | held leases, the token bucket | the same |
-//! | `validations` | questions about a lease or a name | sends on `links`, draws `stamps` |
+//! | `validations` | questions about a lease or a name | queues requests on `links`, draws `stamps` |
 //! | `links` | membership, sessions, queued requests, calls in flight, round trips, awaited dials | |
-//! | `timing` | times of rounds, the hedge delay, pauses of this process; it derives every timeout | |
+//! | `timing` | times of rounds, the hedge delay, pauses of this process; it computes the timeouts | |
 //! | `stamps` | the time of day, random bits | |
 //! | `timers`, `events` | what is due, and what the driver must be told; parts add their own | |
 

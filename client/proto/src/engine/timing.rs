@@ -1,5 +1,9 @@
-//! Every timeout that the engine derives from settings and measurements. Fixed intervals stand where they are used, and
-//! a lease's validity is in [`validity`].
+//! Every timeout that the engine computes from settings and measurements.
+//!
+//! Fixed intervals, and waits of just one request timeout or connect timeout, stand where they are used. Attempts and
+//! leases plan their own steps with the times that they get from here. A lease's validity is in [`validity`].
+//!
+//! The *request timeout* is the user's setting, and ends a call. A *reply timeout* is that, shortened for a short TTL.
 
 use super::messages::EngineParams;
 use crate::round_times::{RoundTimes, Ttl};
@@ -193,6 +197,11 @@ pub(super) fn hedge_delay_ns_max(left_ns: u64, reply_timeout_ms: u32) -> u64 {
 /// for its reply.
 pub(super) const fn vote_timeout_ms(reply_timeout_ms: u32) -> u32 {
     reply_timeout_ms.saturating_mul(2)
+}
+
+/// How long a validation waits that is asked again after a dial.
+pub(super) fn repeat_deadline(dial_deadline: Moment, reply_timeout_ms: u32) -> Moment {
+    dial_deadline.plus_ms(reply_timeout_ms.into())
 }
 
 /// After how long an attempt is slow.

@@ -62,7 +62,7 @@ impl Validations {
         let sent_by = cx.links.needs_dials_until(cx.now).unwrap_or(cx.now);
         let mut machine = Validation::new(cx.links.quorum(), sent_by, timeout_ms, question);
         if let Some(request) = machine.poll_request() {
-            cx.links.send(sent_by, ReplyTo::Validation(id), lane, subject, request);
+            cx.links.enqueue(sent_by, ReplyTo::Validation(id), lane, subject, request);
         }
         self.pending.insert(id, (machine, None));
         self.drive(cx, id, |_| {});

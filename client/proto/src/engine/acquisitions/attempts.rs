@@ -133,7 +133,7 @@ impl Attempts {
         input(&mut attempt.machine, cx.now);
         if let Some(request) = attempt.machine.poll_request() {
             attempt.pending += request.endpoints.len();
-            cx.links.send(cx.now, ReplyTo::Attempt(id), Lane::Acquisition, &attempt.subject, request);
+            cx.links.enqueue(cx.now, ReplyTo::Attempt(id), Lane::Acquisition, &attempt.subject, request);
         }
         // Raising a token needs particular endpoints. One lost reply would hold others back for a whole timeout.
         let is_settled = !attempt.machine.is_voting() || attempt.machine.is_queued();
@@ -177,7 +177,7 @@ impl Attempts {
     /// Lets a queued attempt ask again.
     pub(super) fn refresh(&mut self, cx: &mut Context, id: AttemptId, proposal: u64, ticket: u64) {
         // For metrics, each request of an attempt in the queue counts as an attempt.
-        self.report(cx, id, Some(AttemptFailure::Held { left_ms: 0 }));
+        self.record(cx, id, Some(AttemptFailure::Held { left_ms: 0 }));
         let Some(attempt) = self.active.get_mut(&id).expected(&mut cx.events) else { return };
         (attempt.asked, attempt.first_reply, attempt.last_reply) = (cx.now, None, cx.now);
         attempt.machine.update(ticket, timing::late_ns(cx.links.distances().slowest_ns()));
@@ -233,8 +233,8 @@ impl Attempts {
         }
     }
 
-    /// Measures and reports an attempt that has ended, or asks again.
-    pub(super) fn report(&self, cx: &mut Context, id: AttemptId, failure: Option<AttemptFailure>) {
+    /// Records an attempt that has ended, or asks again: for the timeouts of later ones, and for metrics.
+    pub(super) fn record(&self, cx: &mut Context, id: AttemptId, failure: Option<AttemptFailure>) {
         let Some(attempt) = self.get(id).expected(&mut cx.events) else { return };
         let ActiveAttempt { asked, first_reply, last_reply, ref machine, .. } = *attempt;
         let (took_ns, decided_ns) = (cx.now.ns_since(asked), last_reply.ns_since(asked));

@@ -213,7 +213,7 @@ impl Caller {
     /// Undoes the attempt of a caller that leaves.
     pub(super) fn cancel(&self, cx: &mut Context, common: &mut Common) {
         if let Some(id) = self.attempt() {
-            common.attempts.report(cx, id, Some(AttemptFailure::Cancelled));
+            common.attempts.record(cx, id, Some(AttemptFailure::Cancelled));
             common.attempts.cancel(cx, id);
         }
     }
@@ -351,7 +351,7 @@ impl Caller {
             Some(Ok(grant)) if !cx.links.may_grant(grant.voters) => AttemptFailure::NoQuorum,
             Some(Ok(grant)) => {
                 let (subject, handed_over) = (attempt.subject.clone(), machine.was_handed_over());
-                common.attempts.report(cx, id, None);
+                common.attempts.record(cx, id, None);
                 common.attempts.forget_if_over(id);
                 return Some(Outcome::Granted { subject, grant, handed_over });
             }
@@ -374,7 +374,7 @@ impl Caller {
         let has_turn = common.attempts.may_begin(cx) && !common.queues.is_throttling();
         let may_begin = has_turn && self.deadline() > cx.now && cx.links.needs_dials_until(cx.now).is_none();
         if may_begin {
-            common.attempts.report(cx, id, Some(failure));
+            common.attempts.record(cx, id, Some(failure));
             self.backoff.iter_mut().for_each(Waiting::handle_tie);
             self.ask(cx, common);
             common.attempts.cancel(cx, id);
@@ -390,7 +390,7 @@ impl Caller {
         failure: AttemptFailure,
     ) -> Option<Outcome> {
         self.enter(common, State::QueuedLocally);
-        common.attempts.report(cx, id, Some(failure));
+        common.attempts.record(cx, id, Some(failure));
         let attempt = common.attempts.get(id).expected(&mut cx.events)?;
         let (now, asked, machine) = (cx.now, attempt.asked, &attempt.machine);
         let is_held = matches!(failure, AttemptFailure::Held { .. });

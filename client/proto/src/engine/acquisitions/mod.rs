@@ -296,5 +296,5 @@ fn release_again(cx: &mut Context, endpoint: EndpointId, hand_over: &HandOver) {
     };
     let endpoints = EndpointSet::from(endpoint);
     let release = Request { endpoints, round: Round::default(), action: Action::Release };
-    cx.links.send(cx.now, ReplyTo::Nobody, Lane::Holder, &subject, release);
+    cx.links.enqueue(cx.now, ReplyTo::Nobody, Lane::Holder, &subject, release);
 }

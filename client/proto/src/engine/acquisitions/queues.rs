@@ -20,7 +20,8 @@ pub(super) enum State {
     AwaitingDial,
     /// It waits because too many attempts are under way.
     Throttled,
-    /// It waits behind other callers for its name or, as the first, for the end of its backoff.
+    /// It waits behind other callers for its name or, as the first, for the end of its backoff. A caller also
+    /// passes through this state within a step, when it leaves another.
     QueuedLocally,
     /// It has asked the endpoints, and may be queued there.
     Attempting(AttemptId),
@@ -42,7 +43,8 @@ pub(super) struct Queues {
 }
 
 impl Queues {
-    /// Changes a caller's state. Nothing else does, so the sets agree with it.
+    /// Changes a caller's state. Nothing else does, so the sets agree with it. A caller that is popped from one takes
+    /// its next step at once.
     pub(super) fn set_state(&mut self, id: LeaseId, state: &mut State, next: State) {
         if let Some(set) = self.set_of(std::mem::replace(state, next)) {
             set.remove(&id);

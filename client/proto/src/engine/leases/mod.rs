@@ -287,7 +287,7 @@ impl ActiveLease {
         if let Some(request) = self.machine.poll_request() {
             let is_release = request.action == Action::Release;
             let lane = if is_release { Lane::Holder } else { Lane::Renewal(self.machine.deadline()) };
-            cx.links.send(now, ReplyTo::Lease(id), lane, &self.subject, request);
+            cx.links.enqueue(now, ReplyTo::Lease(id), lane, &self.subject, request);
         }
         is_over
     }

@@ -19,7 +19,7 @@ use crate::clocks::ClockAlarm;
 use crate::engine::events::Events;
 use crate::engine::messages::{Ask, Call, CallId, Event, SessionState, Silence, ValidationId};
 use crate::engine::timers::earlier;
-use crate::engine::timing::Timing;
+use crate::engine::timing::{self, Timing};
 use crate::fence::OwnerId;
 use crate::membership::join::JoinReply;
 use crate::membership::{Membership, MembershipError};
@@ -255,7 +255,7 @@ impl Link {
         ControlFlow::Break(None)
     }
 
-    /// The next batch, if it may be sent. A probe may be empty.
+    /// The next batch, if it may be sent. A probe may be empty. An endpoint without a voter text gets none.
     pub(super) fn poll_batch(
         &mut self,
         now: Moment,
@@ -401,6 +401,7 @@ impl Link {
         call: CallId,
         answer: Result<BatchReply, CallError>,
     ) -> Option<(Vec<QueuedRequest>, Reply)> {
+        // A second result of one call does nothing.
         let Flight { sent, epoch, requests, .. } = self.calls.end_batch(call)?;
         let is_current = epoch == self.session.epoch();
         match &answer {
@@ -454,8 +455,8 @@ impl Link {
             self.session.handle_change(now, &mut common.membership);
         }
         for mut request in requests {
-            request.refusals += 1;
-            if request.refusals >= REFUSALS_MAX {
+            request.failed_sends += 1;
+            if request.failed_sends >= REFUSALS_MAX {
                 self.give_up(now, common, requesters, request, why_not_run.clone());
             } else {
                 self.put_back(common, request);
@@ -478,13 +479,16 @@ impl Link {
         for request in requests {
             let is_release = request.operation.action == Action::Release;
             match request.reply_to {
-                ReplyTo::Validation(id) if dial_ends > now && request.refusals == 0 => {
-                    extended.push((id, dial_ends.plus_ms(request.timeout_ms.into())));
-                    self.put_back(common, QueuedRequest { refusals: 1, expires: dial_ends, ..request });
+                ReplyTo::Validation(id) if dial_ends > now && request.failed_sends == 0 => {
+                    extended.push((id, timing::repeat_deadline(dial_ends, request.timeout_ms)));
+                    self.put_back(common, QueuedRequest { failed_sends: 1, expires: dial_ends, ..request });
                 }
                 // A process does not wait at its exit for a release that is only kept.
-                _ if dial_ends > now && is_release && request.refusals < RELEASE_REPEATS_MAX => {
-                    self.put_back(common, QueuedRequest { refusals: request.refusals + 1, ..request });
+                _ if dial_ends > now && is_release && request.failed_sends < RELEASE_REPEATS_MAX => {
+                    self.put_back(
+                        common,
+                        QueuedRequest { failed_sends: request.failed_sends + 1, ..request },
+                    );
                 }
                 _ => self.give_up(now, common, requesters, request, reply.clone()),
             }

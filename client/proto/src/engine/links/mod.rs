@@ -1,4 +1,4 @@
-//! The links to all endpoints: who votes, and the way of requests and replies. They know no caller and no lease.
+//! The links to all endpoints: who votes, and the way of requests and replies. They know requesters only by their ids.
 //!
 //! * `request`: what goes in and comes out.
 //! * `link`: one endpoint, with its `session` (whether it may be asked), its `request_queue` (in which order), and its
@@ -62,12 +62,12 @@ pub(super) struct Joined {
     pub(super) replaced_ttl_ms: Option<u32>,
 }
 
-/// What every part may use: `send`, and questions.
+/// What every part may use: `enqueue`, and questions.
 impl Links {
-    /// Queues a request for its endpoints.
-    pub(super) fn send(
+    /// Queues a request for its endpoints. It expires a TTL after `sent_by`.
+    pub(super) fn enqueue(
         &mut self,
-        now: Moment,
+        sent_by: Moment,
         reply_to: ReplyTo,
         lane: Lane,
         subject: &Subject,
@@ -83,8 +83,8 @@ impl Links {
                 round,
                 operation: Operation { name: subject.name.clone(), owner: subject.owner, action },
                 timeout_ms: subject.timeout_ms,
-                expires: now.plus_ms(lasts_ms.into()),
-                refusals: 0,
+                expires: sent_by.plus_ms(lasts_ms.into()),
+                failed_sends: 0,
                 number: 0,
             };
             self.links[endpoint.index()].enqueue(&mut self.common, queued);

@@ -64,7 +64,7 @@ pub(super) struct QueuedRequest {
     /// The request must be sent before this moment. Later its lock has expired anyway.
     pub(super) expires: Moment,
     /// How many times it was sent in vain.
-    pub(super) refusals: u8,
+    pub(super) failed_sends: u8,
     /// How many requests were queued before it.
     pub(super) number: u64,
 }
@@ -93,6 +93,7 @@ pub(crate) struct Delivery {
     pub(crate) reply_to: ReplyTo,
     pub(crate) round: Round,
     pub(crate) reply: Reply,
-    /// Whether this is the last reply to the request.
+    /// Whether the request has ended, rather than timed out. A release that is kept for later ends again when it is
+    /// repeated; it needs no state machine for that.
     pub(crate) is_last: bool,
 }

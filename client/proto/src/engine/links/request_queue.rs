@@ -202,7 +202,7 @@ mod tests {
             },
             timeout_ms: 500,
             expires: NOW.plus_ms(1_000),
-            refusals: 0,
+            failed_sends: 0,
             number: 0,
         }
     }

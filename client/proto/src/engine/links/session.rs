@@ -265,7 +265,7 @@ impl Session {
         sent: Moment,
         now: Moment,
         server_time_us: Option<u64>,
-        reply_timeout_ms: u32,
+        request_timeout_ms: u32,
         alarm: &mut ClockAlarm,
     ) -> bool {
         self.unanswered = None;
@@ -273,7 +273,7 @@ impl Session {
         let is_off = self.watch.handle_sample(sent, now, server_time_us) != Pace::Steady;
         alarm.handle_reading(now, self.endpoint, is_off);
         if is_off && self.doubt_until.is_none() {
-            self.doubt_until = Some(now.plus_ms(reply_timeout_ms.into()));
+            self.doubt_until = Some(now.plus_ms(request_timeout_ms.into()));
         }
         self.doubt_until.is_none()
     }

@@ -7,7 +7,7 @@ const ACQUIRE: Action = Action::Acquire { ttl_ms: 10_000, proposal: 1 };
 
 fn send_to_all(cx: &mut Context, round: u32, action: Action) {
     let request = Request { endpoints: cx.links.quorum().all(), round: Round(round), action };
-    cx.links.send(cx.now, ReplyTo::Nobody, Lane::Acquisition, &subject(), request);
+    cx.links.enqueue(cx.now, ReplyTo::Nobody, Lane::Acquisition, &subject(), request);
 }
 
 fn disconnect(cx: &mut Context, connection: &Connection) {
