@@ -452,7 +452,13 @@ impl EndpointHandle {
 
 impl Drop for ClientInner {
     fn drop(&mut self) {
-        if !self.is_forked() {
+        if self.is_forked() {
+            return;
+        }
+        if *self.serial.get_mut() == 0 {
+            // There is nothing to release. On a thread that is busy with dials, the driver's turn can take seconds.
+            self.disconnect();
+        } else {
             // The driver may have ended already.
             let _ = self.inbox.push(Input::End);
         }
