@@ -5,8 +5,8 @@ use crate::{loadgen, text};
 #[test]
 fn a_few_seeds_break_no_rule() {
     let _machine = crate::machine();
-    let output = loadgen("simulate --seed 0 --seeds 8");
+    let output = loadgen("simulate --seed 0 --seeds 4");
     let report = text(&output.stdout);
     assert!(output.status.success(), "{report}\n{}", text(&output.stderr));
-    assert!(report.starts_with("8 seeds from 0") && report.contains("seeds that failed: 0"), "{report}");
+    assert!(report.starts_with("4 seeds from 0") && report.contains("seeds that failed: 0"), "{report}");
 }

@@ -112,7 +112,8 @@ fn bytewise(port: u16) -> u16 {
         loop {
             server.read_exact(&mut byte)?;
             client.write_all(&byte)?;
-            thread::yield_now();
+            // Lets the client read. Yielding would cost a time slice of every busy process, for each byte.
+            thread::sleep(Duration::from_micros(50));
         }
     });
     own_port

@@ -144,11 +144,13 @@ async fn ten_thousand(seed: u64, lossy: bool) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "trial: make trials"]
 async fn ten_thousand_drops_leave_nothing_before_any_ttl_is_over() {
     ten_thousand(1, false).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "trial: make trials"]
 async fn ten_thousand_drops_on_a_lossy_network_leave_nothing_after_one_ttl() {
     ten_thousand(2, true).await;
 }

@@ -75,6 +75,7 @@ fn set_round_trip(endpoints: &MemoryEndpoints, time: Duration) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "trial: make trials"]
 async fn short_leases_do_not_starve_long_ones_after_slow_rounds() {
     let scene = Scene::new(ms(2)).await;
     let (_long, ()) = tokio::join!(scene.hold(1_000, 30 * SECOND, Renewal::Auto), scene.hang_two(ms(400)));
@@ -111,6 +112,7 @@ async fn heartbeats_that_come_late_and_together_keep_their_leases() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "trial: make trials"]
 async fn a_hang_of_a_third_of_the_ttl_costs_no_lease_whenever_it_begins() {
     for begin in (2..9).map(|seconds| seconds * SECOND + ms(600)) {
         let scene = Scene::new(ms(2)).await;
@@ -123,6 +125,7 @@ async fn a_hang_of_a_third_of_the_ttl_costs_no_lease_whenever_it_begins() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "trial: make trials"]
 async fn a_flood_of_acquisitions_delays_no_renewal_or_release() {
     let scene = Scene::new(Duration::ZERO).await;
     let mut leases = scene.hold(20, 2 * SECOND, Renewal::Auto).await;
@@ -150,6 +153,7 @@ async fn a_name_that_was_dropped_is_free_for_the_next_request_behind_any_backlog
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "trial: make trials"]
 async fn each_kind_of_smoothing_lowers_the_peak() {
     let mut peaks = Vec::new();
     for smoothing in [Smoothing::None, Smoothing::NoBucket, Smoothing::Full] {
@@ -184,6 +188,7 @@ async fn losses(leases: Vec<Lease>) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "trial: make trials"]
 async fn an_error_names_the_clients_own_queues_only_if_they_cost_the_lease() {
     let blames_queues = |text: &String| text.contains("this client's own queues") && !text.contains("paused");
     let scene = Scene::new(Duration::ZERO).await;
@@ -213,6 +218,7 @@ async fn an_error_names_a_backlog_that_follows_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "trial: make trials"]
 async fn hangs_raise_the_default_ttl_for_a_minute() {
     let scene = Scene::new(ms(2)).await;
     let request = |number| scene.client.lease(format!("job:{number}")).acquire();

@@ -123,6 +123,7 @@ async fn disturb(servers: &[MemoryServer], dice: &mut Dice) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "trial: make trials"]
 async fn every_combination_excludes_serves_all_callers_and_leaves_no_lock() {
     for seed in 0..SEEDS {
         let (mix, mut dice) = (Mix::of(seed), Dice::new(seed));
