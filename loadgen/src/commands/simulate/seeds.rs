@@ -12,6 +12,7 @@ use leasehold_sim::shrink::shrink;
 use leasehold_sim::swarm::{Failure, Report, Swarm};
 use leasehold_sim::world::{Options, simulate};
 use loadgen_engine::scenario::find;
+use loadgen_engine::system::output::print;
 use loadgen_record::{Count, Error, Exit};
 
 use super::SimulateArgs;
@@ -63,7 +64,7 @@ fn run_seeds(draw: &(dyn Fn(u64) -> Plan + Sync), args: &SimulateArgs, threads: 
 /// Runs a plan without shrinking it.
 fn run_one(plan: &Plan, options: Options) -> Exit {
     let outcome = simulate(plan, options);
-    print!("{plan}{}", outcome.trace);
+    print(format_args!("{plan}{}", outcome.trace));
     for violation in &outcome.violations {
         say!("violation: {violation}");
     }

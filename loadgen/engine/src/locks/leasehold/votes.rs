@@ -78,8 +78,8 @@ async fn count_down(client: &Client) {
         && Instant::now() < deadline
     {
         let (start, end) = if terminal { ("\r", "\x1b[K") } else { ("", "\n") };
-        eprint!("{start}quarantine: {:.0} s left{end}", left.as_secs_f64().ceil());
-        stderr().flush().unwrap_or_default();
+        write!(stderr(), "{start}quarantine: {:.0} s left{end}", left.as_secs_f64().ceil())
+            .unwrap_or_default();
         // An endpoint that is down for good must not hide the end of another one's quarantine.
         if client.wait_until_all_vote(left.clamp(SETTLE / 10, tell_every)).await.is_ok() {
             break;
