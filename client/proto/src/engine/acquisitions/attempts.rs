@@ -85,9 +85,9 @@ impl Attempts {
     /// Returns all endpoints whose hand-overs reach this client.
     pub(super) fn set_subscribed(&mut self, endpoint: EndpointId, is_subscribed: bool) -> EndpointSet {
         if is_subscribed {
-            self.subscribed.insert(endpoint)
+            self.subscribed.insert(endpoint);
         } else {
-            self.subscribed.remove(endpoint)
+            self.subscribed.remove(endpoint);
         }
         self.subscribed
     }
