@@ -276,6 +276,9 @@ impl Exit {
         let (is_bounded, fast) = (run.bounds.max_p99_us.is_some(), fast(run).passed);
         if !run.has_whole_load() {
             Self::Undecided
+        } else if is_bounded && run.was_served() && run.acquire_us(0.99).is_none() {
+            // The whole load is too small for a p99 on any machine.
+            Self::Missed
         } else if !run.was_served() || fast == Some(false) {
             // No machine is so busy that it grants nothing.
             let is_excused = run.has(Objection::BusyMachine) || (run.was_busy() && run.granted > 0);

@@ -63,6 +63,14 @@ fn a_run_and_a_rule_judge_a_bound_alike() {
 }
 
 #[test]
+fn a_busy_machine_is_not_blamed_for_too_few_samples() {
+    for mut run in [busy(1.0), crowded(1.0)] {
+        (run.latency_us.acquire.p99, run.latency_us.acquire_of_sent) = (None, None);
+        assert_eq!(Exit::of(&within_12_ms(run)), Exit::Missed);
+    }
+}
+
+#[test]
 fn an_undecided_run_is_undecided_everywhere() {
     let run = Run { granted: 30_000, ..crowded(1.0) }.judged();
     assert_eq!((run.valid, run.verdict.as_str()), (true, "undecided"));

@@ -106,8 +106,9 @@ fn a_bound_on_p99_needs_samples_and_granted_acquisitions() {
         let output =
             command(&format!("run {load} {rest}")).arg("--out").arg(results.path()).output().unwrap();
         let summary = text(&output.stdout);
-        // A busy machine may put a miss in doubt, but never a pass.
-        let is_close = status == 2 && summary.contains("\nfast   -    undecided: p99 ");
+        // A busy machine may put a miss in doubt, but never a pass or a lack of samples.
+        let miss = verdict.strip_prefix("NO   ").filter(|miss| !miss.starts_with("too few"));
+        let is_close = miss.is_some_and(|miss| summary.contains(&format!("\nfast   -    undecided: {miss}")));
         assert!(is_close || summary.contains(&format!("\nfast   {verdict}")), "{rest}: {summary}");
         let is_in_doubt = is_close || (status == 2 && summary.contains("(status 4)"));
         assert_eq!(output.status.code(), Some(if is_in_doubt { 4 } else { status }), "{summary}");
