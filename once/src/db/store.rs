@@ -5,6 +5,7 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, Pool};
 use tokio::runtime::Handle;
@@ -78,6 +79,17 @@ impl<D: OnceDb> Drop for PooledConnection<D> {
     }
 }
 
+/// Takes a connection from the pool. Boxed, because the compiler limits how deeply the futures of a service may be nested.
+pub(super) fn acquire<D: OnceDb>(
+    pool: &Pool<D>,
+) -> BoxFuture<'static, Result<PoolConnection<D>, sqlx::Error>> {
+    if D::NAME == "PostgreSQL" {
+        return pool.acquire().boxed();
+    }
+    // sqlx closes a connection if its caller leaves while it is tested, and a database in memory would end with it.
+    tokio::spawn(pool.acquire()).map(|acquired| acquired.unwrap_or(Err(sqlx::Error::WorkerCrashed))).boxed()
+}
+
 /// Where a statement runs.
 pub(crate) enum Place<'a, D: OnceDb> {
     /// In its own transaction.
@@ -127,8 +139,7 @@ impl<D: OnceDb> Store<D> {
     /// Acquires a connection, for a transaction that starts with [`OnceDb::BEGIN`].
     pub(crate) async fn connection(&self) -> Result<PooledConnection<D>, sqlx::Error> {
         self.sessions().await?;
-        // Boxed, because the compiler limits how deeply the futures of a service may be nested.
-        let acquired = tokio::time::timeout(ACQUIRE_TIMEOUT, self.pool.acquire().boxed()).await;
+        let acquired = tokio::time::timeout(ACQUIRE_TIMEOUT, acquire(&self.pool)).await;
         acquired.map(|acquired| acquired.map(PooledConnection::new)).unwrap_or_else(|_| {
             let max = self.pool.options().get_max_connections();
             let is_full = self.pool.size() >= max && self.pool.num_idle() == 0;

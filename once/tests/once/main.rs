@@ -12,6 +12,7 @@ mod databases;
 mod failovers;
 mod fencing;
 mod http;
+mod in_memory;
 mod late_effects;
 mod log;
 mod metrics;
