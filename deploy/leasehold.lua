@@ -10,7 +10,8 @@
 --   lh_run     runs a batch of operations on locks (batch.lua)
 --   lh_run_oom the same while the server is out of memory
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
---   lh_show    shows who holds which lock, for operators (show.lua)
+--   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
+--   lh_show, lh_copies   show who holds which lock, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)
 --
 -- The first argument of each function names the space: namespace and database, lh@0 by default. Keys of the space lh@0, in database 0:
@@ -36,6 +37,9 @@ local call, pcall_redis = redis.call, redis.pcall
 local sub, byte, find, match, gmatch, format = string.sub, string.byte, string.find, string.match, string.gmatch, string.format
 local concat = table.concat
 local max, min, floor = math.max, math.min, math.floor
+
+-- The functions that clients call. Lua allows 200 local names at a time, so each file that no other needs is a block of its own.
+local functions = {}
 
 local TTL_MS_MAX = 30000 -- the longest TTL that any set allows
 
@@ -137,6 +141,69 @@ local function introduce(id, process, address)
   end
 end
 
+-- A table of notes on keys, in this library's memory. A note is {end in us, value}, and expires like its key.
+--
+-- Lua rebuilds a whole table when it runs out of slots, which just below a power of two is at nearly every insertion. So the notes are
+-- spread over many small tables.
+
+local SHARDS = 256
+local SWEEP_US = 25000 -- each shard's part of a sweep, which takes 6.4 s
+
+local function new_notes()
+  return {len = 0, shards = {}, swept = 0}
+end
+
+-- Returns the name of a key's note. Spaces in different databases have the same keys.
+local function note_name(key)
+  return space.database == '0' and key or space.database .. ' ' .. key
+end
+
+local hashed_key, shard_name -- an operation asks for one key several times
+local function shard_of(notes, key)
+  if key ~= hashed_key then hashed_key, shard_name = key, sub(redis.sha1hex(key), 1, 2) end
+  local shard = notes.shards[shard_name]
+  if shard then return shard end
+  notes.shards[shard_name] = {}
+  return notes.shards[shard_name]
+end
+
+-- Returns the note on a key, unless it has expired.
+local function note_on(notes, key)
+  local note = notes.len > 0 and shard_of(notes, key)[note_name(key)]
+  return note and now_us <= note[1] and note or nil
+end
+
+-- Notes a value for ttl ms. Never shortens a note: an earlier, longer promise still counts.
+local function add_note(notes, key, value, ttl)
+  local shard, name, until_us = shard_of(notes, key), note_name(key), now_us + ttl * 1000
+  local note = shard[name]
+  if note then
+    note[1], note[2] = max(note[1], until_us), value
+  else
+    shard[name], notes.len = {until_us, value}, notes.len + 1
+  end
+end
+
+local function drop_note(notes, key)
+  if notes.len == 0 then return end
+  local shard, name = shard_of(notes, key), note_name(key)
+  if shard[name] then shard[name], notes.len = nil, notes.len - 1 end
+end
+
+-- Frees the expired notes of as many shards as are due after this time.
+local function sweep_notes(notes, elapsed_us)
+  if not next(notes.shards) then return end
+  for _ = 1, min(math.ceil(elapsed_us / SWEEP_US), SHARDS) do
+    notes.swept = (notes.swept + 1) % SHARDS
+    local number = format('%02x', notes.swept)
+    local shard = notes.shards[number] or {}
+    for name, note in pairs(shard) do
+      if note[1] < now_us then shard[name], notes.len = nil, notes.len - 1 end
+    end
+    if not next(shard) then notes.shards[number] = nil end -- an empty table keeps its slots
+  end
+end
+
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
 -- W is a random text, replaced whenever memory and data disagree. Memory is lost on a restart, and when another server's data replaces
@@ -156,6 +223,7 @@ end
 
 local spaces = {}
 local callers = {} -- the same spaces, by the CALLER argument of single.lua
+local has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
 
 local function new_space(name)
   local namespace, database = match(name, '^(.+)@(%d+)$')
@@ -187,7 +255,12 @@ local function new_space(name)
     roster = nil,             -- in such a set, which processes vote together: see roster.lua
     locks_until_us = 0,       -- in such a set, no lock of any kind that this process has written exists after this time
     is_founder = false,       -- whether this process accepted the set itself
-    expected = {}, swept_us = now_us, -- in a cluster, until when each key must exist: see migration.lua
+    expected = new_notes(),   -- in a cluster, until when each key must exist: see migration.lua
+    counters = {},            -- in a cluster or with copies, the last token written to each stripe: see copies.lua
+    copied_from_us = 0,       -- with copies, every vote that counts after this time has one
+    uncopied_job_us = 0,      -- with copies, no record of a job was written without one after this time
+    lost_job_us = 0,          -- the same, as of the last loss of keys
+    history = nil,            -- with copies, the server's replication id when the record was last compared
     eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not known yet
   }
 end
@@ -263,30 +336,87 @@ end
 -- Starts a quarantine that outlasts all leases granted for ttl_ms.
 local function start_quarantine(of, ttl_ms, reason, is_precaution)
   hold_votes(of, max(outlasting_ms(ttl_ms), QUARANTINE_MS_MIN), reason, is_precaution)
-  of.expected = {} -- the quarantine covers their loss too
+  of.expected = new_notes() -- the quarantine covers their loss too
 end
 
 local function quarantine_left_ms()
   return max(math.ceil((space.quarantine_until_us - now_us) / 1000), 0)
 end
 
+-- A server that may evict keys keeps a copy of each vote in this library's memory, which nothing evicts. An operation first puts back
+-- the keys that it reads. So neither an eviction nor a flush makes the server forget a vote, and it need not tell them apart.
+--
+-- Votes from before the first copy have none. Until they have ended, any loss of keys starts a quarantine.
+
+local COPIES_MAX = 150000 -- with this many copies, in all spaces together, the server grants no new lease
+local FULL = 'FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with maxmemory-policy noeviction'
+local EVICTED = 'keys were evicted, because its memory is full'
+
+local is_copying = false -- stays true whatever the policy becomes: a key that is gone exists only as its copy
+local copies = new_notes()     -- of locks, grace locks and revocations
+local job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
+
+-- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
+local function copy_of(key)
+  local copy = note_on(copies, key)
+  if copy then return copy[2], max((copy[1] - now_us) / 1000, 1) end
+end
+
+-- The copy also wins over another value: old data may have returned without its record.
+local function put_back(key)
+  local value, left_ms = copy_of(key)
+  if value and pcall_redis('GET', key) ~= value then call('SET', key, value, 'PX', left_ms) end
+end
+
+local function put_back_locks(name)
+  if now_us < space.grace_until_us then put_back(space.grace .. name) end
+  put_back(space.lock .. name)
+end
+
+-- Returns what a stripe's counter holds, given the reply to reading it. A key that holds no token stays an error.
+local function counter_of(fence, found)
+  local copy = space.counters[fence]
+  if not copy or copy == found then return found end
+  return (tonumber(found or 0) or math.huge) < tonumber(copy) and copy or found
+end
+
+-- Call this for each space that has existed without copies.
+local function begin_copies(of)
+  if not has_voted[of.name] then return end
+  of.uncopied_job_us = now_us
+  of.copied_from_us = now_us + max(outlasting_ms(of.ttl_ms), QUARANTINE_MS_MIN) * 1000
+end
+
+-- Handles a loss of keys, which matters only for those without a copy.
+local function handle_loss(of, reason)
+  of.lost_job_us = of.uncopied_job_us
+  if now_us < of.copied_from_us then hold_votes(of, (of.copied_from_us - now_us) / 1000, reason) end
+  if of.expected.len > 0 then of.expected = new_notes() end -- they predate the copies too
+end
+
+-- Gives up all votes, so that the next call of each space starts a quarantine.
+local function forget_spaces()
+  spaces, callers, copies, job_copies = {}, {}, new_notes(), new_notes()
+end
+
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
 -- change at any time, so INFO is read again once it is 0.1 s old.
 --
--- A server that may evict keys also reads its count of evicted keys in every call that can vote. Nothing is evicted during a call.
+-- While it may evict a vote that has no copy, it also reads its count of evicted keys in every call. Nothing is evicted during a call.
 
 local inspected_us = -1
 local replication = false -- why this server may vote only in a set that is made for failovers, and what to change
 local trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
 local is_promoted = false -- whether its data came from a replica, or may have
+local history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
 local is_cluster = false
 local CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
 local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
   .. 'or run `leasehold members failovers on`'
 local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
   .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
-local may_evict, evicted_keys = false, '0'
+local counts_evictions, evicted_keys = false, '0'
 local INSPECTION_US = 100000
 
 -- Returns the value of a field, or nil if it is missing. Finds it by plain search, because a pattern would take longer than INFO itself.
@@ -300,7 +430,7 @@ local function has_evicted()
 end
 
 local function is_inspection_due()
-  return now_us - inspected_us >= INSPECTION_US or now_us < inspected_us or may_evict and has_evicted()
+  return now_us - inspected_us >= INSPECTION_US or now_us < inspected_us or counts_evictions and has_evicted()
 end
 
 local function find_replication(info)
@@ -327,7 +457,7 @@ end
 -- Adjusts deadlines after the clock was set back, so that no wait gets longer. Lock keys do last longer.
 local function set_back(of, step_us)
   of.quarantine_until_us = max(0, of.quarantine_until_us - step_us)
-  of.voted_us = of.voted_us - step_us
+  of.voted_us, of.copied_from_us = of.voted_us - step_us, of.copied_from_us - step_us
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
@@ -370,18 +500,36 @@ local function read_info()
   error({err = 'NOTREADY ' .. problem .. ', so it cannot see whether it may vote: use another server, see "Managed services" in docs/operations.md'})
 end
 
+-- Begins to copy votes if the server may evict keys, or has evicted some.
+local function inspect_evictions(info)
+  -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
+  local evicted = info_field(info, 'evicted_keys')
+  local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or is_copying)
+  local may_evict = info_field(info, 'maxmemory') ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
+  evicted_keys, counts_evictions = evicted, false
+  if not (is_copying or has_lost or may_evict) then return end
+  for _, of in pairs(spaces) do
+    if not is_copying then begin_copies(of) end
+    if has_lost then handle_loss(of, EVICTED) end
+    counts_evictions = counts_evictions or now_us < of.copied_from_us
+  end
+  is_copying, history = true, info_field(info, 'master_replid')
+  sweep_notes(copies, now_us - inspected_us)
+  sweep_notes(job_copies, now_us - inspected_us)
+end
+
 local function inspect()
   local info = read_info()
   is_cluster = info_field(info, 'cluster_enabled') == '1'
   if not find(info, 'role:master', 1, true) then
-    spaces, callers = {}, {} -- another server votes with this data
+    forget_spaces() -- another server votes with this data
     error({err = 'READONLY it is a replica'})
   end
   -- A replica refuses these functions, so this server may have been one unnoticed, while another voted in its place. A first
   -- replica or a backup sets the field to zeros.
   local previous_id = info_field(info, 'master_replid2')
   is_promoted = match(previous_id or '', '[^0]') ~= nil
-  if previous_id ~= promotion and is_promoted then spaces, callers = {}, {} end
+  if previous_id ~= promotion and is_promoted then forget_spaces() end
   promotion = previous_id
   for _, of in pairs(spaces) do
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
@@ -391,38 +539,23 @@ local function inspect()
       of.queued, of.queued_len = {}, 0
     end
     update_plain(of)
+    sweep_notes(of.expected, now_us - inspected_us)
   end
-  -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
-  local evicted = info_field(info, 'evicted_keys')
-  if evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or may_evict) then
-    for _, of in pairs(spaces) do start_quarantine(of, max(of.ttl_ms, 1), 'keys were evicted, because its memory is full') end
-  end
-  evicted_keys = evicted
-  may_evict = info_field(info, 'maxmemory') ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
+  inspect_evictions(info)
   replication, inspected_us = find_replication(info), now_us
 end
 
 -- In a cluster, a slot may begin to migrate, lose some keys to the other node, and then stay here. The record may be among those that
 -- remain, and no counter in INFO tells one slot from another. So a member of a cluster remembers until when each key that it has
 -- written must exist. If one is missing earlier, the member has forgotten a vote, and goes into quarantine.
+-- A key that has a copy is put back instead (copies.lua), and counters always have one here.
 
-local SWEEP_US = 30000000 -- how often to drop the keys that have expired
-local CHECKS_MAX = 1000   -- how many keys a request about membership checks; a vote checks the keys that it depends on
-
--- Remembers that a key must exist for this many ms, or longer if that is known already.
-local function expect_key(key, ttl)
-  local expected = space.expected
-  expected[key] = max(expected[key] or 0, now_us + ttl * 1000)
-  if math.abs(now_us - space.swept_us) < SWEEP_US then return end
-  space.swept_us = now_us
-  for other, until_us in pairs(expected) do
-    if until_us <= now_us then expected[other] = nil end
-  end
-end
+local CHECKS_MAX = 1000 -- how many keys a request about membership checks; a vote checks the keys that it depends on
 
 -- While the slot migrates, EXISTS fails for a key that is missing.
 local function has_vanished(key)
-  return now_us < (space.expected[key] or 0) and pcall_redis('EXISTS', key) ~= 1
+  local note = note_on(space.expected, key)
+  return note and now_us < note[1] and pcall_redis('EXISTS', key) ~= 1
 end
 
 -- Starts a quarantine if the key has vanished. Returns whether it has.
@@ -436,9 +569,11 @@ end
 -- Lets health checks and operators see a loss before the next vote on that name finds it.
 local function check_some_keys()
   local left = CHECKS_MAX
-  for key in pairs(space.expected) do
-    left = left - 1
-    if check_key(key) or left == 0 then return end
+  for _, shard in pairs(space.expected.shards) do
+    for name in pairs(shard) do
+      left = left - 1
+      if check_key(sub(name, #note_name('') + 1)) or left == 0 then return end
+    end
   end
 end
 
@@ -467,13 +602,19 @@ local function settle(name)
   end
   -- A primary that is cut off from its cluster may still allow reads. This write changes nothing, and fails there.
   if is_cluster then call('PEXPIRE', space.member, '1', 'GT') end
-  if not found or found ~= space.record then
+  -- Copies make up for missing keys, but not for another process's votes. The missing record may have been that process's, if this
+  -- server was a replica meanwhile, or if its slot was elsewhere.
+  if not found and space.record and history and history == space.history and not is_cluster then
+    handle_loss(space, 'its data was deleted')
+    space.witness = random_id()
+    write_record()
+  elseif not found or found ~= space.record then
     -- In a set for failovers, another process may have written the record, and knows better.
     if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
     local is_precaution, is_successor, is_doubtful = not (space.record or found), false, false
     if space.record then
       -- The record in memory wins.
-      reason = found and 'older data returned' or 'its data was deleted'
+      reason = found and 'older data returned' or is_copying and 'its record was evicted or deleted' or 'its data was deleted'
     else
       reason = found and 'it restarted, or its data was replaced' or 'it has no record of earlier votes'
       read_record(found or '')
@@ -489,13 +630,14 @@ local function settle(name)
     -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
     if not is_successor then start_quarantine(space, ttl_ms, reason, is_precaution) end
     update_plain(space)
-    space.is_unknown, space.is_declared = space.set == '-', false
+    space.is_unknown, space.is_declared = space.set == '-' and not has_voted[name], false
     space.witness = random_id()
     write_record()
     spaces[name] = space
   elseif math.abs(clock_by_record() - now_us) >= INSPECTION_US then
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
+  space.history = history
   if is_cluster then check_slot() end
   return reason
 end
@@ -557,61 +699,85 @@ local function grace_of(name, owner)
   return false, left_ms == -1 and ttl_ms_max or left_ms
 end
 
+local function raise_stripe(fence, token)
+  call('SET', fence, token)
+  if is_copying or is_cluster then space.counters[fence] = token end
+end
+
 -- Returns the largest token drawn from a stripe.
 local function drawn_from(fence)
-  local text = call('GET', fence)
+  local found = call('GET', fence)
+  local text = counter_of(fence, found)
+  if text ~= found then raise_stripe(fence, text) end
   if not text then check_key(fence) end
   return tonumber(text or 0) or error({err = 'key ' .. fence .. NO_TOKEN})
 end
 
--- After the shortest quarantine, the clock has passed every token, so a stripe that is lost later does no harm.
-local function raise_stripe(fence, token)
-  call('SET', fence, token)
-  if is_cluster then expect_key(fence, QUARANTINE_MS_MIN) end
+-- Remembers a lock or a grace lock that was just written.
+local function note_lock(key, value, ttl)
+  has_voted[space.name] = true
+  if space.failovers then
+    ttl = ttl + 0 -- reading a number costs more than all the rest
+    space.locks_until_us = max(space.locks_until_us, now_us + ttl * 1000)
+  end
+  if is_copying then
+    add_note(copies, key, value, ttl)
+  elseif is_cluster then
+    add_note(space.expected, key, nil, ttl)
+  end
 end
 
--- Remembers a lock or a grace lock that was just written, in a set for failovers. Every set in a cluster is one.
-local function note_lock(key, ttl)
-  space.locks_until_us = max(space.locks_until_us, now_us + ttl * 1000)
-  if is_cluster then expect_key(key, ttl) end
+-- Call this for a yes that leaves the lock's expiry as it is. The lock may have come with a replica's data, and so without a copy.
+local function copy_lock(lock, held)
+  if is_copying then add_note(copies, lock, held, call('PTTL', lock)) end
 end
 
 -- Never shortens a lock: an earlier, longer promise still counts.
-local function prolong(lock, ttl)
+local function prolong(lock, held, ttl)
   call('PEXPIRE', lock, ttl, 'GT')
-  if space.failovers then note_lock(lock, ttl) end
+  note_lock(lock, held, ttl)
 end
 
 local function delete(key)
   call('DEL', key)
-  space.expected[key] = nil
+  if is_copying then drop_note(copies, key) end
+  if is_cluster then drop_note(space.expected, key) end
+end
+
+-- Undoes take_as, because no token follows what the counter held. Returns the reason.
+local function take_back(lock, fence, last)
+  delete(lock)
+  if last.err then return last.err end
+  call('SET', fence, last)
+  return 'key ' .. fence .. (tonumber(last) and ' has run out of tokens' or NO_TOKEN)
 end
 
 -- Acquires a lock, if it is free, for `holder`, which is OWNER:TOKEN. The token must be larger than all tokens drawn from
 -- the fence before. It nearly always is, so both keys are written with it first, and corrected if necessary. Returns the
--- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn.
+-- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn; or
+-- nothing if a quarantine has begun.
 local function take_as(lock, holder, fence, text, token, ttl)
+  if is_cluster and check_key(lock) then return end
   local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
   if held then return nil, held end
-  if space.failovers then
-    note_lock(lock, ttl)
-    if is_cluster then expect_key(fence, QUARANTINE_MS_MIN) end
+  local last, has_counters = pcall_redis('SET', fence, text, 'GET'), is_copying or is_cluster
+  if has_counters then
+    last = counter_of(fence, last)
+    -- Up to version 11, a counter was only expected.
+    if not last and check_key(fence) then return delete(lock) end
   end
-  local last = pcall_redis('SET', fence, text, 'GET')
   -- Numbers with equally many digits compare correctly as strings.
-  if not last or #last == #text and last < text then return token end
-  local drawn = tonumber(last)
-  if drawn and drawn < token then return token end
-  if drawn and drawn + 1 < TOKEN_END then
-    text = format('%.0f', drawn + 1)
-    call('SET', lock, sub(holder, 1, 33) .. text, 'KEEPTTL')
+  if last and not (#last == #text and last < text) and (tonumber(last) or token) >= token then
+    token = (tonumber(last) or TOKEN_END) + 1
+    if token >= TOKEN_END then return nil, false, take_back(lock, fence, last) end
+    text = format('%.0f', token)
+    holder = sub(holder, 1, 33) .. text
+    call('SET', lock, holder, 'KEEPTTL')
     call('SET', fence, text)
-    return drawn + 1
   end
-  delete(lock)
-  if last.err then return nil, false, last.err end
-  call('SET', fence, last)
-  return nil, false, 'key ' .. fence .. (drawn and ' has run out of tokens' or NO_TOKEN)
+  if has_counters then space.counters[fence] = text end
+  note_lock(lock, holder, ttl)
+  return token
 end
 
 -- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns,
@@ -619,7 +785,7 @@ end
 local function take(lock, owner, proposal, stripe, ttl)
   local ahead_us, text, fence = proposal - now_us, proposal, space.fence .. stripe
   -- Any check of a key may have started a quarantine since this call began.
-  if is_cluster and (quarantine_ms > 0 or check_key(lock) or check_key(fence)) then return nil end
+  if quarantine_ms > 0 then return nil end
   if ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US then
     ahead_us = ahead_us > 0 and PROPOSAL_SLACK_US or -PROPOSAL_SLACK_US
     text = format('%.0f', now_us + ahead_us)
@@ -636,7 +802,7 @@ end
 -- Refuses the operation if an operator has revoked the owner's lease. The lock stays until it expires or is released, so exclusion holds.
 local function unless_revoked(operation)
   return function(name, owner, ...)
-    local reason = read_text(space.revoked .. owner)
+    local reason = read_text(space.revoked .. owner) or is_copying and copy_of(space.revoked .. owner)
     if reason then return REFUSED, 'REVOKED ' .. reason end
     return operation(name, owner, ...)
   end
@@ -650,7 +816,7 @@ local function extend(name, owner, token, stripe, ttl)
   if not is_own then return held, value end
   -- A token in a lock was written to its stripe in the same step.
   local is_behind = held ~= owner .. ':' .. token and drawn_from(fence) < tonumber(token)
-  prolong(lock, ttl)
+  prolong(lock, held, ttl)
   if is_behind then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
@@ -660,13 +826,13 @@ local function restore(name, owner, token, stripe, ttl)
   if tonumber(ttl) > ttl_ms_max then return TTL_TOO_LONG, ttl_ms_max end
   local is_own_grace, left_ms = grace_of(name, owner)
   if is_own_grace == false then return HELD, left_ms end
-  local lock, fence = space.lock .. name, space.fence .. stripe
+  local lock, fence, holder = space.lock .. name, space.fence .. stripe, owner .. ':' .. token
   local drawn = drawn_from(fence)
   check_key(lock)
-  if not call('SET', lock, owner .. ':' .. token, 'NX', 'PX', ttl) then
+  if not call('SET', lock, holder, 'NX', 'PX', ttl) then
     return extend(name, owner, token, stripe, ttl)
   end
-  if space.failovers then note_lock(lock, ttl) end
+  note_lock(lock, holder, ttl)
   if drawn < tonumber(token) then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
@@ -680,6 +846,7 @@ local function advance_token(name, owner, token, stripe)
   if not is_own then return held, value end
   if token_of(lock, held) > tonumber(token) then return SUPERSEDED, 0 end -- the lock expired and was acquired again
   call('SET', lock, owner .. ':' .. token, 'KEEPTTL')
+  copy_lock(lock, owner .. ':' .. token)
   if drawn < tonumber(token) then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
@@ -695,7 +862,7 @@ local function grace(name, owner, ttl)
   local key = space.grace .. name
   ttl_ms = max(ttl_ms, call('PTTL', key))
   call('SET', key, owner, 'PX', ttl_ms)
-  if space.failovers then note_lock(key, ttl_ms) end
+  note_lock(key, owner, ttl_ms)
   space.grace_until_us = max(space.grace_until_us, now_us + (ttl_ms + 1000) * 1000)
   update_plain(space)
   return yes(0)
@@ -904,6 +1071,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
 
   if not left_ms then
     if not found then
+      if copies.len >= COPIES_MAX and call('EXISTS', lock) == 0 then return REFUSED, FULL end
       local token, refusal
       token, found, refusal = take(lock, owner, proposal, stripe, ttl)
       if token then return GRANTED, token end
@@ -913,7 +1081,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
     local is_own, held, value = judge(lock, found, owner)
     if is_own then
       -- A waiter counts its lease from this request, so the lock must last a full TTL from now.
-      if ticket then prolong(lock, ttl) end
+      if ticket then prolong(lock, held, ttl) else copy_lock(lock, held) end
       return GRANTED, token_of(lock, held)
     end
     if held ~= HELD then return held, value end
@@ -943,14 +1111,41 @@ local function release(name, owner)
 end
 
 -- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
+--
+-- After each start, a client writes the marks NAME@tick and NAME@open. It may also delete NAME@open after reading it. Clients before
+-- 0.1.7 do both by SET, which this library does not see. So a mark's copy ends wherever such a write may follow.
+
+local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
+
+-- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist.
+local function copy_job(key, value, ttl)
+  drop_note(job_copies, key)
+  if job_copies.len < JOB_COPIES_MAX then return add_note(job_copies, key, value, ttl) end
+  space.uncopied_job_us = now_us
+  if is_cluster then space.lost_job_us = now_us end -- nothing counts the keys that a migration takes
+end
 
 -- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
 local function last_start(name, _, period)
-  local left_ms = call('PTTL', space.last_start .. name)
+  local key = space.last_start .. name
+  local left_ms, copy = call('PTTL', key), note_on(job_copies, key)
+  if copy and copy[2] and left_ms <= 0 and now_us < copy[1] then
+    left_ms = (copy[1] - now_us) / 1000
+    call('SET', key, copy[2], 'PX', format('%.0f', left_ms))
+  end
   if left_ms > 0 then return HELD, left_ms end
-  check_key(space.last_start .. name)
-  if now_us - space.quarantine_until_us < tonumber(period) * 1000 then return QUARANTINED, 0 end
+  if space.lost_job_us < space.uncopied_job_us and has_evicted() then handle_loss(space, EVICTED) end
+  check_key(key)
+  local lost_us = max(space.quarantine_until_us, space.lost_job_us)
+  if copy and not copy[2] or now_us - lost_us < tonumber(period) * 1000 then return QUARANTINED, 0 end
   return GRANTED, 0
+end
+
+-- The same for a client that writes marks by SET.
+local function last_start_before_set(name, owner, period)
+  local code, value = last_start(name, owner, period)
+  if find(name, '@open$') then drop_note(job_copies, space.last_start .. name) end
+  return code, value
 end
 
 -- Records that the job starts now. Only the holder of the lock may do so.
@@ -958,8 +1153,17 @@ local function record_start(name, owner, period)
   local is_own, code, value = lock_of(space.lock .. name, owner)
   if is_own == nil then return MISSING, 0 end
   if not is_own then return code, value end
-  call('SET', space.last_start .. name, owner, 'PX', period)
-  if is_cluster then expect_key(space.last_start .. name, period) end
+  local key = space.last_start .. name
+  call('SET', key, owner, 'PX', period)
+  if is_copying then
+    copy_job(key, owner, period)
+    -- Without a tick, the next start would pass for the first, after which half a period is enough. A tick lasts 15 tenths of the
+    -- schedule's period, and a start 9.
+    copy_job(key .. '@tick', nil, floor(period * 15 / 9))
+    drop_note(job_copies, key .. '@open')
+  elseif is_cluster then
+    add_note(space.expected, key, nil, period)
+  end
   return yes(0)
 end
 
@@ -974,6 +1178,7 @@ end
 --   v NAME OWNER                              validate
 --   x NAME OWNER                              release
 --   l NAME OWNER PERIOD                       last start
+--   m NAME OWNER PERIOD                       the same, from a client that writes marks with lh_write
 --   t NAME OWNER PERIOD                       record start
 -- Returns {clock in us, code, value, code, value, ...}, or {-1, reason} if nothing ran: the caller must look at this server again with lh_join.
 
@@ -981,10 +1186,10 @@ local operations = {
   a = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl) end,
   w = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl, proposal) end,
   q = acquire, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
-  s = unless_revoked(grace), v = validate, x = release, l = last_start, t = record_start,
+  s = unless_revoked(grace), v = validate, x = release, l = last_start_before_set, m = last_start, t = record_start,
 }
 -- The number of arguments of each operation, including its letter.
-local LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, t = 4}
+local LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
 -- Operations that may use more memory: refused while the server is out of memory.
 local GROWS = {a = true, w = true, q = true, h = true, s = true, t = true}
 
@@ -1001,6 +1206,7 @@ local function run_on(arguments, reply, is_out_of_memory)
     local operation = operations[letter]
     if trouble and letter ~= 'x' then operation = refuse(trouble) end
     if is_out_of_memory and GROWS[letter] then operation = refuse('OOM the server is out of memory: raise maxmemory') end
+    if is_copying then put_back_locks(arguments[at + 1]) end
     reply[filled + 1], reply[filled + 2] = operation(arguments[at + 1], arguments[at + 2], arguments[at + 3],
       arguments[at + 4], arguments[at + 5], arguments[at + 6])
     at, filled = at + LENGTHS[letter], filled + 2
@@ -1039,6 +1245,9 @@ local function run(arguments, is_out_of_memory)
   return reply
 end
 
+function functions.lh_run(arguments) return run(arguments, false) end
+function functions.lh_run_oom(arguments) return run(arguments, true) end
+
 -- Most calls acquire or release one lock. These functions do it in two thirds of a batch's time, because callers pass complete
 -- keys and values:
 --   lh_acquire CALLER LOCK HOLDER FENCE TTL [TICKET]   acquire or wait; TICKET defaults to the proposal, and 0 means acquire only
@@ -1046,6 +1255,7 @@ end
 -- CALLER is SPACE and VOTER, separated by a space character. LOCK and FENCE are keys. HOLDER is OWNER:PROPOSAL.
 -- lh_acquire returns only the clock if it acquired the lock with the proposal as its token. lh_release returns 0 if it released the lock.
 -- Otherwise they do the same as lh_run, and return its reply.
+do
 
 -- Returns the space that a caller names, or nil if this server is not the voter that the caller expects. Later calls find it in `callers`.
 local function space_of(caller)
@@ -1056,12 +1266,17 @@ local function space_of(caller)
   return of
 end
 
+local function run_on_name(operation, name, ...)
+  if is_copying then put_back_locks(name) end
+  return operation(name, ...)
+end
+
 -- Runs an operation as a batch of one would, and returns that batch's reply.
 local function run_one(caller, operation, lock, ...)
   local of, refusal = callers[caller], nil
   if of then refusal = begin(of.name, of.voter) else refusal = begin(match(caller, '^(%S+) (.*)$')) end
   if refusal then return {-1, refusal} end
-  local is_done, code, value = pcall(operation, sub(lock, #space.lock + 1), ...)
+  local is_done, code, value = pcall(run_on_name, operation, sub(lock, #space.lock + 1), ...)
   if not is_done then return {now_us, REFUSED, reason_of(code)} end
   return {now_us, code, value}
 end
@@ -1076,14 +1291,15 @@ local function acquire_one(arguments)
   local caller, lock, holder, fence, ttl = arguments[1], arguments[2], arguments[3], arguments[4], arguments[5]
   local of, proposal = callers[caller] or space_of(caller), sub(holder, 34)
   if of and (of.queued_len == 0 or not of.queued[sub(lock, #of.lock + 1)])
-    and (not replication or of.failovers) and not (may_evict and has_evicted()) then
+    and (not replication or of.failovers) and not (counts_evictions and has_evicted()) then
     local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
     local ahead_us = proposal - time_us
     if time_us >= inspected_us and time_us < inspected_us + INSPECTION_US and time_us >= of.plain_from_us
       and ahead_us <= PROPOSAL_SLACK_US and ahead_us >= -PROPOSAL_SLACK_US and (ttl == of.fit_ttl or ttl - of.ttl_ms <= 0) then
       space, now_us, of.voted_us, of.fit_ttl = of, time_us, time_us, ttl
       local asked = time_us + ahead_us
-      local token = not (is_cluster and (has_vanished(lock) or has_vanished(fence))) and take_as(lock, holder, fence, proposal, asked, ttl)
+      local token = not (is_copying and (copies.len >= COPIES_MAX or note_on(copies, lock)))
+        and take_as(lock, holder, fence, proposal, asked, ttl)
       if token then return token == asked and time_us or {time_us, GRANTED, token} end
     end
   end
@@ -1096,14 +1312,30 @@ local function release_one(arguments)
   local of = callers[caller] or space_of(caller)
   if of and inspected_us >= of.plain_from_us and (of.queued_len == 0 or not of.queued[sub(lock, #of.lock + 1)]) then
     local held = pcall_redis('GET', lock)
-    if held and not held.err and find(held, owner, 1, true) == 1 then
-      call('DEL', lock)
-      if is_cluster then of.expected[lock] = nil end
+    space, now_us = of, inspected_us
+    if held and not held.err and find(held, owner, 1, true) == 1 and (is_copying and copy_of(lock) or held) == held then
+      delete(lock)
       return 0
     end
   end
   local reply = run_one(caller, release, lock, sub(owner, 1, 32))
   return reply[2] == RELEASED and 0 or reply
+end
+
+functions.lh_acquire, functions.lh_release = acquire_one, release_one
+end
+
+-- lh_write SPACE KEY VALUE MS: does the same as SET KEY VALUE PX MS. A revocation or a job's mark also gets a copy, if this server keeps any.
+
+function functions.lh_write(arguments)
+  local name, key, value, ttl = unpack(arguments)
+  begin(name) -- it is no vote, so any member may run it
+  call('SET', key, value, 'PX', ttl)
+  has_voted[name] = true -- its set has, and this key may predate the copies
+  if not is_copying then return 0 end
+  if find(key, space.revoked, 1, true) == 1 then add_note(copies, key, value, ttl) end
+  if find(key, space.last_start, 1, true) == 1 then copy_job(key, value, ttl) end
+  return 0
 end
 
 -- In a set that is made for failovers, a member's old primary may keep serving some clients after its replica was promoted. So each
@@ -1188,8 +1420,9 @@ end
 -- ID in `accept`, and NOW in `return`, must be this server's current id. A server that loses its data gets a new id, so late requests do
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
--- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1}. Strings may be empty.
--- The trouble does not apply in a set for failovers.
+-- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
+-- has voted and otherwise 0}. Strings may be empty. The trouble does not apply in a set for failovers.
+do
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
@@ -1274,7 +1507,7 @@ local requests = {
     local lasts_ms = tonumber(quarantine)
     if lasts_ms > 0 and space.from == '-' then
       -- If one member of a first set forgot votes, the others must not grant those locks either.
-      take_precaution(lasts_ms, 'a member of its set has no record of earlier votes')
+      take_precaution(lasts_ms, (space.is_declared and 'a member of its set' or 'it') .. ' has no record of earlier votes')
     elseif lasts_ms > 0 then
       start_quarantine(space, lasts_ms, 'its set took the place of another')
     end
@@ -1343,7 +1576,7 @@ local function join(arguments)
   local left_ms = quarantine_left_ms()
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication_text() or '', space.process, peers_text(true), roster_text(),
-    space.is_precaution and 1 or 0, votes_left_ms()}
+    space.is_precaution and 1 or 0, votes_left_ms(), has_voted[space.name] and 1 or 0}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -1363,18 +1596,36 @@ local function ready(arguments, is_new)
     return redis.error_reply('NOTREADY it belongs to no set; the next client gives it a place, or `leasehold doctor` says what is missing')
   end
   if left_ms == 0 then return redis.status_reply('ready') end
-  local remedy = space.is_unknown and ', or at once if you know that no member of its set has ever voted and say so: FCALL lh_new 0 ' .. name or ''
+  local remedy = space.is_unknown and not has_voted[name]
+    and ', or at once if you know that no member of its set has ever voted and say so: FCALL lh_new 0 ' .. name or ''
   -- A blank server waits again when it gets a set.
   local when = space.set == '-' and not space.is_declared and 'up to 32 s after a client has given it a set'
     or format('in %d s', math.ceil(left_ms / 1000))
   return redis.error_reply(format('NOTREADY %s; it votes %s%s', space.quarantine_reason, when, remedy))
 end
 
+function functions.lh_join(arguments)
+  local is_done, reply = pcall(join, arguments)
+  return is_done and reply or redis.error_reply(reason_of(reply, arguments[1]))
+end
+function functions.lh_ready(arguments) return ready(arguments, false) end
+function functions.lh_new(arguments) return ready(arguments, true) end
+end
+
 -- lh_show SPACE NAME...: returns the state of each name, for operators, and changes nothing. The
 -- reply is {clock in us, ...} with seven fields for each name: lock, its PTTL, grace lock, its
 -- PTTL, number of waiters, why the lease was revoked, and who the client is. Strings may be empty.
+do
 
 local NAMES_MAX = 256
+
+-- Returns a key's text and PTTL as they will be once it is put back.
+local function read_lock(key)
+  local left_ms = call('PTTL', key) -- fails for a user who may not read the key
+  local text, copy, copy_ms = read_text(key), copy_of(key)
+  if copy and copy ~= text then return copy, copy_ms end
+  return text or '', left_ms
+end
 
 local function show(arguments)
   read_clock()
@@ -1384,44 +1635,91 @@ local function show(arguments)
   local reply = {now_us}
   for at = 2, #arguments do
     local name = arguments[at]
-    local lock, grace = read_text(space.lock .. name) or '', read_text(space.grace .. name) or ''
+    local lock, lock_ms = read_lock(space.lock .. name)
+    local grace, grace_ms = read_lock(space.grace .. name)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
     local waiters = pcall_redis('ZCARD', space.queue .. name)
-    local parts = {lock, call('PTTL', space.lock .. name), grace, call('PTTL', space.grace .. name),
-      type(waiters) == 'number' and waiters or 0,
-      read_text(space.revoked .. owner) or '', read_text(space.client .. client_of(owner)) or ''}
+    local parts = {lock, lock_ms, grace, grace_ms, type(waiters) == 'number' and waiters or 0,
+      read_text(space.revoked .. owner) or copy_of(space.revoked .. owner) or '', read_text(space.client .. client_of(owner)) or ''}
     for _, part in ipairs(parts) do reply[#reply + 1] = part end
   end
   return reply
 end
 
+-- lh_copies SPACE CURSOR PREFIX: like SCAN, for the copies of this space's locks and grace locks. Their keys may have been evicted.
+
+local SCAN_LEN = 4096 -- a call ends with the shard in which it has read this many
+
+local function scan_copies(arguments)
+  read_clock()
+  space = spaces[arguments[1]] or new_space(arguments[1])
+  local cursor, prefix, keys, read = tonumber(arguments[2]), note_name(arguments[3]), {}, 0
+  repeat
+    for name, copy in pairs(copies.shards[format('%02x', cursor)] or {}) do
+      local key = now_us <= copy[1] and find(name, prefix, 1, true) == 1 and sub(name, #note_name('') + 1)
+      if key and redis.acl_check_cmd('GET', key) then keys[#keys + 1] = key end
+      read = read + 1
+    end
+    cursor = cursor + 1
+  until not (cursor > 0 and cursor < SHARDS and read < SCAN_LEN)
+  return {tostring(cursor < SHARDS and cursor or 0), keys}
+end
+
+functions.lh_show, functions.lh_copies = show, scan_copies
+end
+
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
 --   MULTI; FCALL lh_depart 0 SPACE NONCE; FUNCTION LOAD REPLACE ...; FCALL lh_arrive 0 SPACE NONCE; EXEC
 -- NONCE is random. Both functions return the number of spaces handed over.
+do
 
 local HANDOVER_MS = 10000
 
 -- The fields of a space that are handed over. Key names are not, because another version may use different ones.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
-  'roster', 'is_founder', 'is_precaution', 'expected', 'locks_until_us', 'is_declared'}
+  'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
+  'lost_job_us', 'history'}
 
 local function depart(arguments)
   read_clock()
   inspect()
-  local leaving = {version = LIBRARY_VERSION, nonce = arguments[2], spaces = {}}
+  local states, count = {}, 0
   -- This user may lack the right to read the keys of every space, so `settle` compares the records later.
   for name, of in pairs(spaces) do
-    leaving.spaces[name] = {}
-    for _, field in ipairs(HANDED_OVER) do leaving.spaces[name][field] = of[field] end
+    states[name], count = {expected = is_cluster and of.expected or nil}, count + 1
+    for _, field in ipairs(HANDED_OVER) do states[name][field] = of[field] end
   end
+  local leaving = {version = LIBRARY_VERSION, nonce = arguments[2], spaces = states, has_voted = has_voted}
+  -- Up to version 11, a library would ignore the notes. So it finds no spaces, and starts a quarantine.
+  if is_copying or is_cluster then leaving.spaces, leaving.noted_spaces = {}, states end
+  if is_copying then leaving.copies, leaving.job_copies = copies, job_copies end
   local to = new_space(arguments[1])
   call('SELECT', to.database)
   call('SET', to.handover, cmsgpack.pack(leaving), 'PX', HANDOVER_MS)
-  spaces, callers = {}, {} -- unless lh_arrive follows, the next batch starts a quarantine
-  local count = 0
-  for _ in pairs(leaving.spaces) do count = count + 1 end
+  forget_spaces() -- unless lh_arrive follows, the next batch starts a quarantine
   return count
+end
+
+-- Fills in what earlier versions do not hand over.
+local function complete_space(state, arriving)
+  space.process = space.process or random_id() -- version 4 had no process id
+  -- Up to version 8, nothing tells how long its locks last.
+  space.locks_until_us = state.locks_until_us or now_us + space.ttl_ms * 1000
+  -- Up to version 8, only the reason tells.
+  if state.is_precaution == nil then space.is_precaution = find(space.quarantine_reason, 'has no record of earlier votes$') ~= nil end
+  -- A replica may have missed the upgrade too. Up to version 9, it began a wait by its own record's TTL.
+  if is_promoted and now_us < space.quarantine_until_us and not arriving.version then
+    start_quarantine(space, TTL_MS_MAX, 'it is a new primary, and may have missed a later set')
+  end
+  -- Up to version 11, only a declaration leaves a server outside a started set without the end of any quarantine.
+  if state.is_declared == nil then space.is_declared = space.started == '0' and space.quarantine_until_us == 0 end
+  if arriving.has_voted then return end
+  -- Up to version 11, nothing tells whether a member has voted since its first wait, and `expected` is one table.
+  local is_first_wait = space.is_unknown and now_us < space.quarantine_until_us
+  has_voted[space.name] = (space.voter or space.from ~= '-') and not is_first_wait or nil
+  space.expected = new_notes()
+  for key, until_us in pairs(state.expected or {}) do add_note(space.expected, key, nil, (until_us - now_us) / 1000) end
 end
 
 local function arrive(arguments)
@@ -1433,47 +1731,32 @@ local function arrive(arguments)
   call('DEL', from.handover)
   local arriving = packed and cmsgpack.unpack(packed)
   if not arriving or arriving.nonce ~= arguments[2] then return 0 end
+  for name in pairs(arriving.has_voted or {}) do has_voted[name] = true end
+  if arriving.copies then
+    if next(spaces) then return 0 end -- outside a transaction, other calls may have made copies of their own
+    is_copying, copies, job_copies = true, arriving.copies, arriving.job_copies
+  end
   local count = 0
-  for name, state in pairs(arriving.spaces) do
+  for name, state in pairs(arriving.noted_spaces or arriving.spaces) do
     if not spaces[name] then
-      local of = new_space(name)
-      for field, value in pairs(state) do of[field] = value end
-      of.any_queued_until_us = of.queue_until_us
-      of.failovers = is_for_failovers(of.members)
-      update_plain(of)
-      of.process = of.process or random_id() -- version 4 had no process id
-      -- Up to version 8, nothing tells how long its locks last.
-      of.locks_until_us = state.locks_until_us or now_us + of.ttl_ms * 1000
-      -- Up to version 8, only the reason tells.
-      if state.is_precaution == nil then of.is_precaution = find(of.quarantine_reason, 'has no record of earlier votes$') ~= nil end
-      -- Up to version 11, only a declaration leaves a server outside a started set without the end of any quarantine.
-      if state.is_declared == nil then of.is_declared = of.started == '0' and of.quarantine_until_us == 0 end
-      -- A replica may have missed the upgrade too. Up to version 9, it began a wait by its own record's TTL.
-      if is_promoted and now_us < of.quarantine_until_us and not arriving.version then
-        start_quarantine(of, TTL_MS_MAX, 'it is a new primary, and may have missed a later set')
-      end
-      spaces[name] = of
-      count = count + 1
+      space = new_space(name)
+      for field, value in pairs(state) do space[field] = value end
+      space.any_queued_until_us = space.queue_until_us
+      space.failovers = is_for_failovers(space.members)
+      complete_space(state, arriving)
+      if is_copying and not arriving.copies then begin_copies(space) end
+      update_plain(space)
+      spaces[name], count = space, count + 1
     end
   end
+  counts_evictions = is_copying
   return count
 end
 
-return {
-  lh_run = function(arguments) return run(arguments, false) end,
-  lh_run_oom = function(arguments) return run(arguments, true) end,
-  lh_acquire = acquire_one,
-  lh_release = release_one,
-  lh_join = function(arguments)
-    local is_done, reply = pcall(join, arguments)
-    return is_done and reply or redis.error_reply(reason_of(reply, arguments[1]))
-  end,
-  lh_ready = function(arguments) return ready(arguments, false) end,
-  lh_new = function(arguments) return ready(arguments, true) end,
-  lh_show = show,
-  lh_depart = depart,
-  lh_arrive = arrive,
-}
+functions.lh_depart, functions.lh_arrive = depart, arrive
+end
+
+return functions
 end
 
 local library
@@ -1496,9 +1779,11 @@ register('lh_run', {})
 register('lh_acquire', {})
 register('lh_run_oom', {'allow-oom'})
 register('lh_release', {'allow-oom'})
+register('lh_write', {'allow-oom'})
 register('lh_join', {'allow-oom'})
 register('lh_ready', {'allow-oom'})
 register('lh_new', {'allow-oom'})
 register('lh_show', {'no-writes', 'allow-oom'})
+register('lh_copies', {'no-writes', 'allow-oom'})
 register('lh_depart', {'allow-oom'})
 register('lh_arrive', {'allow-oom'})

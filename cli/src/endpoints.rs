@@ -1,11 +1,20 @@
 //! The arguments that select the endpoints. Every command includes them.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 use std::{env, fs};
 
 use clap::Args;
 use leasehold::terminal::log;
 use leasehold::{ClientBuilder, ConfigError, settings};
+
+/// The settings of the command that is running.
+static IN_USE: OnceLock<ClientBuilder> = OnceLock::new();
+
+/// Adds this command's endpoints to the commands that `text` advises.
+pub(crate) fn complete(text: &str) -> String {
+    IN_USE.get().map_or_else(|| text.to_owned(), |builder| settings::complete(builder, text))
+}
 
 /// The endpoints that a command uses.
 #[derive(Debug, Args)]
@@ -59,6 +68,7 @@ impl Endpoints {
         for warning in settings::repeats(&builder) {
             log!("warning: {warning}");
         }
+        IN_USE.get_or_init(|| builder.clone());
         Ok(builder.connect_timeout(Duration::from_secs(5)))
     }
 

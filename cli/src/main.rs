@@ -83,7 +83,7 @@ fn main() -> ExitCode {
         Command::Members(command) => block_on(members::run(command)),
     };
     status.unwrap_or_else(|error| {
-        log!("{error}");
+        log!("{}", endpoints::complete(&error.to_string()));
         ExitCode::FAILURE
     })
 }

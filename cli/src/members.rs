@@ -8,7 +8,7 @@ use leasehold::ClientBuilder;
 use leasehold::admin::{self, AdminError, EndpointReport};
 use leasehold::terminal::{log, say};
 
-use crate::endpoints::Endpoints;
+use crate::endpoints::{Endpoints, complete};
 
 /// The subcommands of `leasehold members`.
 #[derive(Debug, Subcommand)]
@@ -110,9 +110,9 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
                 _ => say!(
                     "{votes} of {members} members vote: {}",
                     if has_majority {
-                        "a majority"
+                        "a majority".to_owned()
                     } else {
-                        "no majority; `leasehold doctor` says what to do"
+                        complete("no majority; `leasehold doctor` says what to do")
                     }
                 ),
             }
@@ -134,8 +134,9 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
             if admin::members(&builder).await?.iter().any(|report| report.votes) {
                 say!("the set is new, so clients can acquire leases at once");
             } else {
+                let doctor = complete("`leasehold doctor --wait`");
                 say!(
-                    "the set is made, but a server has voted before; `leasehold doctor --wait` returns when it grants leases"
+                    "the set is made, but a server has voted before; {doctor} returns when it grants leases"
                 );
             }
             Ok(ExitCode::SUCCESS)
@@ -193,13 +194,21 @@ async fn declare_new(builder: &ClientBuilder, failovers: bool) -> Result<(), Adm
     } else {
         admin::declare_new(builder.clone()).await
     };
-    // That error advises --force, which makes no set larger. And somebody with a shorter list may have been faster.
-    if matches!(outcome, Ok(()) | Err(AdminError::NotNew { .. }))
-        && let Some(problem) = list_problem(&admin::members(builder).await?)
-    {
+    if !matches!(outcome, Ok(()) | Err(AdminError::NotNew { .. })) {
+        return outcome;
+    }
+    let reports = admin::members(builder).await?;
+    // --force makes no set larger. And somebody with a shorter list may have been faster.
+    if let Some(problem) = list_problem(&reports) {
         return Err(AdminError::ListDiffers { problem: problem.to_owned() });
     }
-    outcome
+    let Err(AdminError::NotNew { endpoint, members }) = outcome else { return outcome };
+    // That reason offers --force only if the servers may be new.
+    let reason =
+        reports.into_iter().find(|report| report.endpoint == endpoint).and_then(|report| report.reason);
+    let state = reason
+        .map_or_else(|| "It needs no declaration".to_owned(), |reason| format!("It does not vote: {reason}"));
+    Err(AdminError::NotNew { endpoint, members: format!("{members}. {state}") })
 }
 
 /// What is wrong with the list of these endpoints, and what to do.

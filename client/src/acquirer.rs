@@ -10,7 +10,7 @@ use leasehold_proto::{AttemptFailure, LeaseName, Renewal};
 use tracing::Instrument as _;
 
 use crate::config;
-use crate::error::{AcquireError, EndpointReasons, HELD_HERE};
+use crate::error::{AcquireError, EndpointReasons, HELD_HERE, LEFT_HERE};
 use crate::lease::Lease;
 use crate::runtime::acquisition::Acquisition;
 use crate::runtime::inner::ClientInner;
@@ -139,7 +139,8 @@ impl Acquirer {
         };
         let endpoints = self.client.reasons(&replies);
         let key = self.client.space.lock_key(name);
-        let is_own = matches!(failure, AttemptFailure::Held { .. }) && self.client.holds(name);
+        let own =
+            matches!(failure, AttemptFailure::Held { .. }).then(|| self.client.blocking(name)).flatten();
         let name = name.to_string();
         match failure {
             AttemptFailure::Held { left_ms } => {
@@ -148,8 +149,9 @@ impl Acquirer {
                     |reply: &Option<Reply>| matches!(reply, Some(Reply::Held { .. } | Reply::Waiting { .. }));
                 let held = endpoints.0.into_iter().zip(&replies).filter(|(_, reply)| is_held(reply));
                 let mut endpoints = EndpointReasons(held.map(|(reason, _)| reason).collect());
-                if is_own {
-                    endpoints.0.iter_mut().for_each(|endpoint| HELD_HERE.clone_into(&mut endpoint.reason));
+                if let Some(lease) = own {
+                    let reason = if lease.is_abandoned() { LEFT_HERE } else { HELD_HERE };
+                    endpoints.0.iter_mut().for_each(|endpoint| reason.clone_into(&mut endpoint.reason));
                 }
                 AcquireError::Held { name, left: Duration::from_millis(left_ms), endpoints }
             }

@@ -21,6 +21,9 @@ use crate::runtime::metrics::Metrics;
 use crate::status::{EndpointState, EndpointStatus};
 use crate::system::log_thread;
 
+/// How often a caller that waits for a majority asks the endpoints.
+const READY_CHECK_EVERY: Duration = Duration::from_millis(200);
+
 /// A client of one set of endpoints. Clones are cheap. They share connections and tasks, which end when the
 /// last clone and everything made from it are dropped.
 ///
@@ -86,7 +89,29 @@ impl Client {
         Err(ConnectError::NoQuorum { after: begun.elapsed().min(within), endpoints })
     }
 
-    /// Waits until every endpoint votes. [`ClientBuilder::connect`] returns as soon as a majority does.
+    /// Waits until a majority of endpoints votes, so that leases can be granted. [`ClientBuilder::connect`] does not wait
+    /// for a quarantine, and new or restarted servers serve one of up to 31 s.
+    ///
+    /// # Errors
+    /// [`ConnectError::NoQuorum`] names the endpoints that do not vote `within` this time, and why. It comes earlier in
+    /// the same cases as from [`connected`](Self::connected), and after a shutdown.
+    pub async fn wait_until_ready(&self, within: Duration) -> Result<(), ConnectError> {
+        let begun = time::Instant::now();
+        loop {
+            self.connected(within.saturating_sub(begun.elapsed())).await?;
+            if !self.is_shut_down() && self.inner.has_voting_majority().await {
+                return Ok(());
+            }
+            let left = within.saturating_sub(begun.elapsed());
+            if left.is_zero() || self.is_shut_down() {
+                let endpoints = self.inner.endpoints_where(|state| *state != EndpointState::Ready);
+                return Err(ConnectError::NoQuorum { after: begun.elapsed().min(within), endpoints });
+            }
+            time::sleep(left.min(READY_CHECK_EVERY)).await;
+        }
+    }
+
+    /// Waits until every endpoint votes, and not only [a majority](Self::wait_until_ready).
     ///
     /// For tests, and for tools that change endpoints one at a time.
     ///

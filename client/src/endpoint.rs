@@ -89,12 +89,13 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     /// after the last part.
     fn scan(
         &self,
+        source: KeySource,
         prefix: &str,
         cursor: u64,
         timeout_ms: u32,
     ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>>;
 
-    /// Writes a text that expires, for information only: no vote depends on it.
+    /// Writes a text that expires. Exclusion never depends on it. A revocation or a job's mark outlasts an eviction.
     fn write(
         &self,
         key: String,
@@ -109,6 +110,11 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     /// What the server reports about itself. `None` for endpoints in memory.
     fn facts(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Option<ServerFacts>, CallError>>;
 
+    /// Whether the server's function library keeps copies of votes where keys may be evicted.
+    fn can_copy(&self) -> bool {
+        true
+    }
+
     /// The reply to `INFO memory`. `None` if there is none, as for endpoints in memory.
     fn memory_info(&self, _timeout_ms: u32) -> BoxFuture<'_, Option<String>> {
         Box::pin(async { None })
@@ -121,6 +127,14 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     /// Authenticates open connections again. `Err` is the reason for a failure; the connections then keep
     /// their old user.
     fn reauthenticate(&self) -> BoxFuture<'_, Result<(), Arc<str>>>;
+}
+
+/// Where a scan looks for keys.
+#[derive(Clone, Copy)]
+pub(crate) enum KeySource {
+    Data,
+    /// The function library's copies of locks and grace locks, whose keys may have been evicted.
+    Copies,
 }
 
 /// A driver's batches to one endpoint. A future for each would add 8 % to the client's work for a grant.

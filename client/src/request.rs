@@ -265,7 +265,8 @@ impl LeaseRequest {
     /// Like [`run`](Self::run), but runs the work in its own task on the caller's runtime. Once started, the
     /// work continues even if this future is dropped.
     ///
-    /// If the work panics, the panic resumes in the caller.
+    /// If the work panics, the panic resumes in the caller. Nobody knows how far the work got, so the lease is not
+    /// released: its name stays blocked until its TTL has passed, also for this client.
     ///
     /// # Errors
     /// [`AcquireError`] if the lease was not acquired. The work has not started then.

@@ -5,12 +5,25 @@ use std::time::Duration;
 
 use leasehold_proto::Moment;
 use leasehold_proto::engine::SessionState;
+use leasehold_proto::membership::address::SLOT;
 
 use crate::error::{EVICTED, IN_QUARANTINE, READY, WAITING};
 
 /// The remedy for a server that evicts keys.
 pub(crate) const STOP_EVICTING: &str =
     "give the locks a server of their own, or set its maxmemory-policy to noeviction";
+
+/// Says what it costs that the endpoint with this label may evict keys.
+pub(crate) fn cost_of_cache(policy: &str, can_copy: bool, label: &str) -> String {
+    let cost = if !can_copy {
+        "with its old function library, it grants no leases once its memory is full"
+    } else if label.starts_with(SLOT) {
+        "leases are safe there, but it serves a quarantine whenever it evicts its record"
+    } else {
+        "leases are safe there, but it holds at most 150,000, and waiters can lose their turn"
+    };
+    format!("it may evict keys (maxmemory-policy {policy}): {cost}")
+}
 
 /// One endpoint as a client sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +59,7 @@ pub enum EndpointState {
         /// The last error.
         reason: String,
     },
-    /// The endpoint cannot vote until an operator fixes the problem.
+    /// The endpoint cannot vote until an operator fixes the problem, such as a wrong password or certificate.
     Refused {
         /// The reason, and what to change.
         reason: String,
@@ -99,8 +112,12 @@ impl EndpointState {
                     },
                 },
             },
-            SessionState::Unreachable(reason) => Self::Unreachable { reason: reason.to_string() },
-            SessionState::Refused(reason) => Self::Refused { reason: reason.to_string() },
+            SessionState::Unreachable(reason) if !reason.kind.is_denial() => {
+                Self::Unreachable { reason: reason.to_string() }
+            }
+            SessionState::Unreachable(reason) | SessionState::Refused(reason) => {
+                Self::Refused { reason: reason.to_string() }
+            }
             SessionState::Blocked(error) if error.is_passing() => Self::Waiting { reason: error.to_string() },
             SessionState::Blocked(error) => Self::Refused { reason: error.to_string() },
         }

@@ -70,7 +70,7 @@ impl Drop for AtWork {
     fn drop(&mut self) {
         if let Some(lease) = self.lease.take() {
             lease.abandon(match self.kind {
-                WorkKind::Job => Work::None,
+                WorkKind::Job => Work::Dropped,
                 WorkKind::Term => Work::Resigned,
             });
         }

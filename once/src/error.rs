@@ -8,7 +8,7 @@ use crate::key::Key;
 
 /// Why [`Once::run`](crate::Once::run) returned no answer. You can always safely repeat the request with the
 /// same key.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {
     /// The key belongs to a request with different content. This request did nothing, but the other one may
@@ -174,6 +174,8 @@ pub enum RunError {
     )]
     EmptyKey,
 }
+
+leasehold::protocol::debug_as_display!(RunError);
 
 fn remedy(error: &sqlx::Error) -> &'static str {
     match error {

@@ -12,7 +12,7 @@ const FENCE: Statement = sql!(
 );
 
 /// Why a transaction must not continue. Roll it back.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum FenceError {
     /// A later holder has registered, so this lease is over. Nothing was written.
@@ -34,6 +34,8 @@ pub enum FenceError {
         source: sqlx::Error,
     },
 }
+
+leasehold::protocol::debug_as_display!(FenceError);
 
 /// Registers the fencing token of a lease in a transaction, and rejects it if a larger one was registered
 /// before.

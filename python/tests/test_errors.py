@@ -1,13 +1,14 @@
 """Errors begin with their cause, and their remedies are Python's."""
 
 import asyncio
+import math
 import re
 from pathlib import Path
 
 import pytest
-from conftest import PATIENCE_S, Launch, Server, Start, assert_free, eventually, finish, free_port
+from conftest import PATIENCE_S, Launch, Server, Start, assert_free, assert_held, eventually, finish, free_port
 
-from leasehold import Client, ConfigError, Error, Lost, NoQuorum
+from leasehold import AccessDenied, Client, ConfigError, Error, Lost, NoQuorum
 
 
 def refusal(locks: Client, wait: float = 0, kind: type[Error] = NoQuorum, ttl: float | None = None) -> str:
@@ -55,11 +56,30 @@ def test_clearing_a_cache_stops_grants_only_in_its_database(start: Start) -> Non
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-ttl"])
-def test_the_first_error_after_an_eviction_names_it(start: Start, policy: str) -> None:
+def test_a_full_cache_keeps_and_grants_leases(start: Start, policy: str) -> None:
     server = start("--maxmemory", "4mb", "--maxmemory-policy", policy)
     locks = declared(server, database=1)
+    with locks.lease("held"):
+        server.evict()
+        server.ask("FLUSHALL")
+        assert_held(locks, "held")
+        assert_free(locks, "job")
+
+
+def test_the_first_error_names_an_eviction_of_keys_that_predate_the_policy(start: Start) -> None:
+    server = start("--maxmemory", "4mb")
+    locks = declared(server, database=1)
+    server.ask("CONFIG SET maxmemory-policy allkeys-lru")
     server.evict()
+    eventually(lambda: "were evicted" in server.ask("FCALL lh_ready 0 lh@1"))
     assert re.search("keys were evicted.*noeviction", refusal(locks))
+
+
+def test_waiting_until_ready_names_what_it_waited_for(start: Start) -> None:
+    with pytest.raises(NoQuorum, match="it has no record of earlier votes; so"):
+        asyncio.run(Client(start().url).await_until_ready(3))
+    with pytest.raises(AccessDenied, match="refused: WRONGPASS"):
+        Client(start("--requirepass", "s3cret").url, password="wrong").wait_until_ready(math.inf)
 
 
 @pytest.mark.parametrize(
@@ -94,12 +114,13 @@ def test_a_loss_names_its_cause(start: Start, cause: str) -> None:
     async def hold() -> None:
         async with locks.lease("async", ttl=3, heartbeat=heartbeat):
             if "evicted" in cause:
+                server.ask("CONFIG SET maxmemory-policy volatile-ttl")
                 server.evict()
             elif "deleted" in cause:
                 server.ask("FLUSHALL")
             await asyncio.sleep(PATIENCE_S)
 
-    server = start("--maxmemory", "4mb", "--maxmemory-policy", "volatile-ttl")
+    server = start("--maxmemory", "4mb")
     locks, heartbeat = declared(server), "heartbeat" in cause
     with pytest.raises(Lost) as ended, locks.lease("plain", ttl=3, heartbeat=heartbeat) as lease:
         with pytest.raises(Lost) as cancelled:

@@ -48,6 +48,11 @@ def test_the_page_is_short() -> None:
     assert len(re.sub(r"```.*?```", "", PAGE, flags=re.DOTALL).split()) < 1400
 
 
+def test_the_first_program_needs_no_declaration(server: Server, capsys: pytest.CaptureFixture[str]) -> None:
+    exec(BLOCKS[0].replace("redis://localhost:6379", server.url), {})
+    assert re.match("waiting .*\nonly one process is here", capsys.readouterr().out)
+
+
 def test_interest_is_added_once(page: dict[str, Any]) -> None:
     db = Database()
     db.execute("CREATE TABLE accounts AS SELECT 7 AS id, 1000 AS cents, 2025 AS paid_year, 0 AS fence")

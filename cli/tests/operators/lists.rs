@@ -8,7 +8,7 @@ use leasehold_test_servers::{RedisServers, Server, ServerOptions};
 use crate::{leasehold, text};
 
 /// Runs `leasehold` with these words. Returns whether it succeeded, and its output.
-fn run(words: &str, endpoints: &str) -> (bool, String) {
+pub(crate) fn run(words: &str, endpoints: &str) -> (bool, String) {
     let output = leasehold(&Vec::from_iter(words.split_whitespace()), endpoints);
     (output.status.success(), text(&output))
 }
@@ -21,7 +21,7 @@ fn advised(told: &str) -> &str {
 }
 
 /// Runs a command in a shell that has only these settings.
-fn paste(command: &str, settings: &[(&str, &str)]) {
+pub(crate) fn paste(command: &str, settings: &[(&str, &str)]) {
     let folder = Path::new(env!("CARGO_BIN_EXE_leasehold")).parent().unwrap();
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", command]).env_clear().env("LEASEHOLD_CONFIG", "/dev/null");

@@ -7,6 +7,7 @@ mod leases;
 mod lists;
 mod members;
 mod names;
+mod remedies;
 
 use std::process::Output;
 

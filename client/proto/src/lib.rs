@@ -31,6 +31,7 @@
 pub mod attempt;
 pub mod clocks;
 pub mod engine;
+mod error_text;
 pub mod fence;
 mod hash;
 pub mod lease;

@@ -28,7 +28,7 @@ pub struct LeaseName {
 }
 
 /// Why a text is not a valid lease name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NameError {
     /// The text is empty.
@@ -49,6 +49,8 @@ pub enum NameError {
         at: usize,
     },
 }
+
+crate::debug_as_display!(NameError);
 
 impl fmt::Display for NameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

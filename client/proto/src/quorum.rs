@@ -31,11 +31,13 @@ pub struct Quorum {
 }
 
 /// An invalid number of endpoints: zero, even, or too large.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct QuorumError {
     /// The number of endpoints given.
     pub endpoints: usize,
 }
+
+crate::debug_as_display!(QuorumError);
 
 impl fmt::Display for QuorumError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

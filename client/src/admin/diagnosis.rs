@@ -15,6 +15,7 @@ use super::AdminError;
 use super::servers::Servers;
 use crate::config::{ClientBuilder, NAMESPACE, UNVERIFIED};
 use crate::endpoint::{CallError, Endpoint, ServerFacts, eviction_policy, field};
+use crate::status::cost_of_cache;
 use crate::system::clock;
 
 /// The highest acceptable memory usage, in percent.
@@ -57,6 +58,8 @@ pub(super) struct Checkup {
     facts: Option<ServerFacts>,
     /// Why this user cannot hold a lease on the endpoint, or none was tried, although the endpoint votes.
     refusal: Option<Trouble>,
+    /// Whether the trial lease was refused for lack of memory.
+    is_out_of_memory: bool,
 }
 
 /// Looks for problems that keep these endpoints from voting, or soon may. Checks connections, permissions,
@@ -83,6 +86,9 @@ pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminErro
     }
     servers.check_twins(&checkups, &mut findings);
     servers.check_keys(&checkups, &mut findings).await;
+    for finding in &mut findings {
+        finding.remedy = servers.command_line.complete(&finding.remedy);
+    }
     findings.sort_by_key(|finding| !finding.is_fault);
     Ok(findings)
 }
@@ -122,21 +128,30 @@ impl Servers {
         };
         let ahead_us = |reply: &JoinReply| reply.server_time_us.saturating_sub(clock::wall_us());
         let voting = reply.as_ref().ok().and_then(|reply| Some((reply, reply.voter.as_ref()?)));
+        let mut is_out_of_memory = false;
         let refusal = match voting {
             // A trial lease would leave a token from the future.
             Some((reply, _)) if ahead_us(reply) > CLOCK_AHEAD_US_MAX => Some(Trouble::new(
                 format!("its clock is {} s ahead of this machine's", ahead_us(reply) / 1_000_000),
                 "correct the one that is off",
             )),
-            Some((_, voter)) => self.try_lease(endpoint, voter).await,
+            Some((_, voter)) => match self.try_lease(endpoint, voter).await {
+                Some(
+                    CallError::Forbidden(trouble) | CallError::Unfit(trouble) | CallError::Refused(trouble),
+                ) => Some(trouble),
+                Some(CallError::OutOfMemory(_)) => {
+                    is_out_of_memory = true;
+                    None
+                }
+                Some(CallError::NoLibrary | CallError::Unknown(_)) | None => None,
+            },
             None => None,
         };
-        Checkup { endpoint: Arc::clone(endpoint), sent, received, reply, facts, refusal }
+        Checkup { endpoint: Arc::clone(endpoint), sent, received, reply, facts, refusal, is_out_of_memory }
     }
 
-    /// Performs every lock operation that clients use, on an unused name. Returns the refusal if this user
-    /// lacks a permission.
-    async fn try_lease(&self, endpoint: &Arc<dyn Endpoint>, voter: &str) -> Option<Trouble> {
+    /// Performs every lock operation that clients use, on an unused name. Returns the first error.
+    async fn try_lease(&self, endpoint: &Arc<dyn Endpoint>, voter: &str) -> Option<CallError> {
         let number: u64 = rand::random();
         let name = LeaseName::new(&format!("leasehold.doctor:{number}")).ok()?;
         let [holder, waiter] = [1, 2].map(|attempt| OwnerId::of(ClientId::new(number), attempt));
@@ -150,20 +165,13 @@ impl Servers {
             (waiter, Action::Release),
         ];
         let operations = actions.map(|(owner, action)| Operation { name: name.clone(), owner, action });
-        let error = match endpoint.run(voter, &operations, self.timeout_ms).await {
+        match endpoint.run(voter, &operations, self.timeout_ms).await {
             Ok(BatchReply::Done { replies, .. }) => replies.into_iter().find_map(|reply| match reply {
                 Reply::Refused(reason) => CallError::of_server(&reason),
                 _ => None,
             }),
             Ok(BatchReply::NotAdmitted(_)) => None,
             Err(error) => Some(error),
-        };
-        match error? {
-            CallError::Forbidden(trouble) | CallError::Unfit(trouble) | CallError::Refused(trouble) => {
-                Some(trouble)
-            }
-            // `check_server` reports a lack of memory.
-            CallError::OutOfMemory(_) | CallError::NoLibrary | CallError::Unknown(_) => None,
         }
     }
 
@@ -252,7 +260,11 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
                 findings.push(Finding::fault(
                     checkup,
                     "it belongs to no set yet",
-                    "check LEASEHOLD_NAMESPACE and the database. If the servers are new, start all and run `leasehold members new` once, with all of them and this namespace; else the first client makes the set, which then waits 31 s",
+                    format!(
+                        "check LEASEHOLD_NAMESPACE, the database, and that all servers are listed. The first client makes the \
+                         set, which then waits 31 s{}",
+                        membership.advice_if_new(id)
+                    ),
                 ));
                 continue;
             }
@@ -292,7 +304,10 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
             findings.push(Finding::fault(
                 checkup,
                 format!("it does not vote for {left_s} s: {}", quarantine.reason),
-                "wait: `leasehold doctor --wait` returns when all endpoints vote",
+                format!(
+                    "wait: `leasehold doctor --wait` returns when all endpoints vote{}",
+                    membership.advice_if_new(id)
+                ),
             ));
         }
     }
@@ -362,14 +377,14 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
     if let Some(policy) = eviction_policy(info) {
         findings.push(Finding::advice(
             checkup,
-            format!(
-                "it may evict keys (maxmemory-policy {policy}; {} so far), so its votes take longer, and each eviction starts a quarantine",
-                number("evicted_keys")
-            ),
-            format!("keep caches on other servers, and run {}", configure(checkup, "CONFIG SET maxmemory-policy noeviction")),
+            cost_of_cache(policy, checkup.endpoint.can_copy(), checkup.endpoint.label()),
+            "if you can, give the locks a server of their own, with maxmemory-policy noeviction; see \"Caches\" in docs/operations.md",
         ));
     }
-    if most > 0 && used >= most / 100 * MEMORY_PERCENT_MAX {
+    // A cache is meant to be full, as long as it finds keys to evict.
+    let makes_room =
+        eviction_policy(info).is_some() && checkup.endpoint.can_copy() && !checkup.is_out_of_memory;
+    if most > 0 && used >= most / 100 * MEMORY_PERCENT_MAX && !makes_room {
         findings.push(Finding::fault(
             checkup,
             format!(
@@ -422,7 +437,6 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
     }
 }
 
-/// A field of the reply to `INFO`.
 /// The server behind an endpoint.
 fn server(checkup: &Checkup) -> String {
     checkup.endpoint.server().unwrap_or_else(|| checkup.endpoint.label().to_owned())

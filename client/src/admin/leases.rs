@@ -1,6 +1,7 @@
 //! Shows which client holds which lease.
 
 use std::collections::BTreeSet;
+use std::iter::repeat;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -13,7 +14,7 @@ use leasehold_proto::wire::lock_record::{Lock, LockRecord, possible_holders};
 use super::servers::{Servers, failed};
 use super::{AdminError, EndpointReport, Holder, JobRun};
 use crate::config::ClientBuilder;
-use crate::endpoint::{CallError, Endpoint, NAMES_LEN_MAX};
+use crate::endpoint::{CallError, Endpoint, KeySource, NAMES_LEN_MAX};
 
 /// The most `SCAN` calls per endpoint. Each covers about a thousand keys, so this many take about a second.
 const SCANS_MAX: u32 = 2_000;
@@ -191,10 +192,12 @@ impl Servers {
         len_max: usize,
     ) -> Result<(BTreeSet<LeaseName>, bool), CallError> {
         let mut names = BTreeSet::new();
-        for prefix in prefixes {
+        // Copies first: a large cache has more keys than are read.
+        let sources = [KeySource::Copies, KeySource::Data];
+        for (&source, prefix) in sources.iter().flat_map(|source| repeat(source).zip(prefixes)) {
             let mut cursor = 0;
             for scans in 1.. {
-                let (next, keys) = endpoint.scan(prefix, cursor, self.timeout_ms).await?;
+                let (next, keys) = endpoint.scan(source, prefix, cursor, self.timeout_ms).await?;
                 let found = keys.iter().filter_map(|key| LeaseName::from_key(key.strip_prefix(prefix)?));
                 names.extend(found);
                 cursor = next;

@@ -46,7 +46,7 @@ pub use crate::system::identity::Holder;
 
 /// Why an operator's command failed. If a variant says that nothing was written, that holds for every
 /// endpoint.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
     /// A setting is invalid. Nothing has been written.
@@ -60,11 +60,9 @@ pub enum AdminError {
         /// What went wrong.
         reason: String,
     },
-    /// An endpoint has voted before. Nothing has been written.
-    #[error(
-        "endpoint {endpoint} is not new: it belongs to the set of {members}. If a client has just created that set on new \
-         servers, add --force; after a loss of data, that could give one lease to two holders"
-    )]
+    /// An endpoint belongs to a set. Nothing has been written. If a client has just created it on new servers, see
+    /// [`force_new`].
+    #[error("endpoint {endpoint} is not new: it belongs to the set of {members}")]
     NotNew {
         /// The endpoint's label.
         endpoint: String,
@@ -118,6 +116,8 @@ pub enum AdminError {
         problem: String,
     },
 }
+
+leasehold_proto::debug_as_display!(AdminError);
 
 /// An endpoint's state, as it reports it.
 #[derive(Clone, Debug)]
@@ -283,6 +283,8 @@ impl Servers {
         let report = |(id, (endpoint, reply))| {
             let mut report =
                 EndpointReport { list_problem: list_problem.clone(), ..EndpointReport::new(endpoint, reply) };
+            let advice = if report.members.is_empty() { String::new() } else { membership.advice_if_new(id) };
+            report.reason = report.reason.map(|reason| membership.complete(&reason) + &advice);
             if report.votes && membership.is_stranger(id) {
                 report.votes = false;
                 report.reason = Some("another set is listed too".to_owned());
@@ -334,13 +336,19 @@ impl Servers {
         if reply.record.as_ref().is_some_and(|record| !record.from.is_empty()) {
             return Ok(Some("its set took the place of another".to_owned()));
         }
+        // A cache evicts the keys that would tell.
+        if reply.has_voted {
+            return Ok(Some("it has been voting since it started".to_owned()));
+        }
         let space = &self.space;
         let prefixes =
             [space.fence_prefix(), space.lock_prefix(), space.grace_prefix(), space.started_prefix()];
         Ok(match self.names_on(endpoint, &prefixes, 0).await? {
             (names, _) if !names.is_empty() => Some("it has tokens or locks of earlier leases".to_owned()),
-            (_, true) => Some("it has too many keys to rule out earlier leases".to_owned()),
-            (_, false) => None,
+            (_, true) if !endpoint.can_copy() => {
+                Some("it has too many keys to rule out earlier leases".to_owned())
+            }
+            _ => None,
         })
     }
 }

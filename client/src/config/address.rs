@@ -10,6 +10,9 @@ use crate::error::ConfigError;
 
 pub(super) const DEFAULT_PORT: u16 = 6379;
 const PASSWORD: &str = "password=";
+/// For a URL that was written for redis-rs.
+pub(super) const INSECURE: &str =
+    "to encrypt without verifying the certificate, replace #insecure with the option ?ssl_cert_reqs=none";
 
 /// A server's address.
 #[derive(Clone)]
@@ -120,8 +123,10 @@ pub(super) fn tcp(text: &str, tls: bool, default_port: u16) -> Result<Address, S
         _ => return Err("it names no host".to_owned()),
     };
     let (options, login) = options(user, url.query().unwrap_or_default(), tls, text)?;
-    if url.fragment().is_some() {
-        return Err("a # in a password is written %23".to_owned());
+    match url.fragment() {
+        Some("insecure") => return Err(INSECURE.to_owned()),
+        Some(_) => return Err("a # in a password is written %23".to_owned()),
+        None => {}
     }
     let database = match url.path().trim_matches('/') {
         "" => 0,

@@ -95,6 +95,9 @@ struct Parts<'a> {
 
 fn parts(url: &str, tls: bool, port: u16) -> Result<Parts<'_>, String> {
     let (server, query) = url.split_once('?').unwrap_or((url, ""));
+    if query.ends_with("#insecure") {
+        return Err(super::address::INSECURE.to_owned());
+    }
     if query.contains(['@', '#']) {
         return Err("in passwords and options, ? is written %3F, @ is %40, and # is %23".to_owned());
     }

@@ -76,3 +76,9 @@ pub fn repeats(builder: &ClientBuilder) -> Vec<String> {
 pub fn space(builder: &ClientBuilder) -> Result<Space, ConfigError> {
     Ok(builder.check()?.space)
 }
+
+/// Adds the builder's endpoints to the commands that `text` advises.
+#[must_use]
+pub fn complete(builder: &ClientBuilder, text: &str) -> String {
+    builder.check().map_or_else(|_| text.to_owned(), |config| config.command_line().complete(text))
+}

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time;
 
 use super::server::{MemoryServer, Passage, ServerProcess};
-use crate::endpoint::{CallError, Connection, Endpoint, ServerFacts};
+use crate::endpoint::{CallError, Connection, Endpoint, KeySource, ServerFacts};
 use crate::system::sync::lock;
 
 pub(super) struct MemoryEndpoint {
@@ -183,14 +183,18 @@ impl Endpoint for MemoryEndpoint {
 
     fn scan(
         &self,
+        source: KeySource,
         prefix: &str,
         _: u64,
         timeout_ms: u32,
     ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>> {
         let prefix = prefix.to_owned();
         self.call(timeout_ms, move |process| {
-            let keys = process.store.iter(process.now_us()).map(|(key, _, _)| key.to_owned());
-            Ok((0, keys.filter(|key| key.starts_with(&prefix)).collect()))
+            let keys: Vec<&str> = match source {
+                KeySource::Data => process.store.iter(process.now_us()).map(|(key, _, _)| key).collect(),
+                KeySource::Copies => process.store.copied_keys(process.now_us()).collect(),
+            };
+            Ok((0, keys.into_iter().filter(|key| key.starts_with(&prefix)).map(str::to_owned).collect()))
         })
     }
 
@@ -201,8 +205,12 @@ impl Endpoint for MemoryEndpoint {
         ttl_ms: u64,
         timeout_ms: u32,
     ) -> BoxFuture<'_, Result<(), CallError>> {
+        let space = self.space.clone();
         self.call(timeout_ms, move |process| {
             let now_us = process.now_us();
+            if space.is_copied(&key) {
+                return process.store.write(&space, &key, &text, ttl_ms, now_us);
+            }
             process.store.set(&key, Value::Text(text), Some(ttl_ms), now_us);
             Ok(())
         })

@@ -127,8 +127,11 @@ impl ServerProcess {
         let incarnation = ((index as u64) << 48) + 1;
         let set_at = clock.now();
         let set_us = clock.wall_us();
+        let mut store = Store::new(incarnation);
+        // `evict` and `flush` promise a quarantine.
+        store.set_lacks_copies(true);
         Self {
-            store: Store::new(incarnation),
+            store,
             clock: ServerClock { clock: clock.clone(), set_at, set_us, rate_ppm: 0 },
             epoch: 0,
             incarnation,
@@ -419,7 +422,8 @@ impl MemoryServer {
         Snapshot(lock(&self.process).store.clone())
     }
 
-    /// `FLUSHALL`. The server forgets all votes and goes into quarantine before it votes again.
+    /// `FLUSHALL`. The server forgets all votes and goes into quarantine before it votes again, unless it
+    /// [keeps copies](Self::keep_copies).
     pub fn flush(&self) {
         let mut process = lock(&self.process);
         process.store.flush();
@@ -446,7 +450,18 @@ impl MemoryServer {
         lock(&self.process).store.set_may_evict(may_evict);
     }
 
-    /// Evicts a key, as a server with full memory does. If the key existed, the server goes into quarantine.
+    /// Makes the server a cache for good. Like a real server that may evict keys, it then keeps a copy of each vote, so
+    /// that [`evict`](Self::evict) and [`flush`](Self::flush) cost no quarantine.
+    ///
+    /// Call it before the first lease. Otherwise they still do, until the votes without a copy have ended.
+    pub fn keep_copies(&self) {
+        let store = &mut lock(&self.process).store;
+        store.set_lacks_copies(false);
+        store.set_may_evict(true);
+    }
+
+    /// Evicts a key, as a server with full memory does. If the key existed, the server goes into quarantine,
+    /// unless it [keeps copies](Self::keep_copies).
     pub fn evict(&self, key: &str) {
         let mut process = lock(&self.process);
         let now_us = process.now_us();

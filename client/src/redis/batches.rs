@@ -4,7 +4,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use fred::prelude::Value;
@@ -117,11 +116,7 @@ impl RedisEndpoint {
 
     /// Chooses the function for a batch, and replaces `arguments` with its arguments.
     fn encode(&self, voter: &str, operations: &[Operation], arguments: &mut Arguments) -> Function {
-        if self.has_single_functions.load(Ordering::Relaxed) {
-            return arguments.set_shortest(&self.space, voter, operations);
-        }
-        *arguments = Arguments::encode(&self.space, voter, operations);
-        Function::Run
+        arguments.set_shortest(self.library_version(), &self.space, voter, operations)
     }
 
     /// Handles the error of a batch that was due by `end`. A server that is out of memory still renews and releases

@@ -33,6 +33,11 @@ pub(super) struct Uploads {
 }
 
 impl RedisEndpoint {
+    /// The version of the server's library, as it last said. Zero until then.
+    pub(super) fn library_version(&self) -> u32 {
+        self.library_version.load(Ordering::Relaxed)
+    }
+
     /// Sends a request to join a set. Loads the function library if it is missing, or replaces an older
     /// version.
     pub(super) async fn join_set(
@@ -41,7 +46,7 @@ impl RedisEndpoint {
         timeout_ms: u32,
     ) -> Result<JoinReply, CallError> {
         let reply = self.join_with_library(request, timeout_ms).await?;
-        self.has_single_functions.store(reply.library_version >= wire::SINGLE_SINCE, Ordering::Relaxed);
+        self.library_version.store(reply.library_version, Ordering::Relaxed);
         let open = self.command_connection.borrow().clone();
         open.iter().for_each(|open| open.activity.handle_admission());
         let is_named = open.is_none_or(|open| open.is_named());
@@ -112,6 +117,28 @@ impl RedisEndpoint {
     ) -> Result<Vec<LockRecord>, CallError> {
         let reply = self.call_function("lh_show", &Arguments::encode_names(names), timeout_ms).await?;
         decode(&reply, |fields| wire::decode_lock_records(fields, names.len()))
+    }
+
+    /// Sets a stored key that expires. The library writes those that must outlast an eviction, if it can.
+    pub(super) async fn write_key(
+        &self,
+        key: &str,
+        text: &str,
+        ttl_ms: u64,
+        timeout_ms: u32,
+    ) -> Result<(), CallError> {
+        let ttl_ms = ttl_ms.to_string();
+        if self.space.is_copied(key) && self.library_version() >= wire::COPIES_SINCE {
+            match self
+                .call(&["FCALL", "lh_write", NO_KEYS, &self.space_text, key, text, &ttl_ms], timeout_ms)
+                .await
+            {
+                // The server has restarted, and so has no copies either.
+                Err(CallError::NoLibrary) => {}
+                reply => return reply.map(drop),
+            }
+        }
+        self.call(&["SET", key, text, "PX", &ttl_ms], timeout_ms).await.map(drop)
     }
 
     /// Calls a function whose first argument is the space.

@@ -51,7 +51,7 @@ mod tls;
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
 mod verifier;
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -62,8 +62,8 @@ use leasehold_proto::engine::{Notification, Silence};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::server::library::Library;
 use leasehold_proto::trouble::Trouble;
-use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation::Operation;
+use leasehold_proto::wire::{BatchReply, COPIES_SINCE};
 use leasehold_proto::{ClientId, LeaseName, LockRecord, Space};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
@@ -75,7 +75,7 @@ use self::credentials::Login;
 use self::dial::Dialer;
 use self::failure::Failure;
 use self::finder::{Cluster, Finder};
-use self::library::Uploads;
+use self::library::{NO_KEYS, Uploads};
 use self::pipeline::Command;
 use self::reconnect::{keep_authenticated, keep_connected};
 use self::reply::{call_error, closed, outage_of};
@@ -83,7 +83,7 @@ use self::tls::Encryption;
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
 pub(crate) use self::tls::to_rustls;
 use crate::config::{Address, Config, TlsParts, UNVERIFIED};
-use crate::endpoint::{Batches, CallError, Connection, Endpoint, READING_TIME, ServerFacts};
+use crate::endpoint::{Batches, CallError, Connection, Endpoint, KeySource, READING_TIME, ServerFacts};
 use crate::error::ConfigError;
 
 /// The number of keys that a server checks in one step of a scan. A step takes less than a millisecond.
@@ -109,8 +109,7 @@ pub(crate) struct RedisEndpoint {
     space_text: String,
     /// The library to load if the server has none, or an older one.
     library: Library,
-    /// Whether the server's library has functions for one operation, as it last said.
-    has_single_functions: AtomicBool,
+    library_version: AtomicU32,
     uploads: Mutex<Uploads>,
     dialer: Dialer,
     /// The open connection, if there is one.
@@ -186,7 +185,7 @@ impl<'a> Connector<'a> {
             namespace,
             space,
             library: self.config.library,
-            has_single_functions: AtomicBool::new(false),
+            library_version: AtomicU32::new(0),
             uploads: Mutex::default(),
             dialer,
             command_connection,
@@ -366,15 +365,20 @@ impl Endpoint for RedisEndpoint {
 
     fn scan(
         &self,
+        source: KeySource,
         prefix: &str,
         cursor: u64,
         timeout_ms: u32,
     ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>> {
-        let pattern = format!("{}*", self.stored_key(prefix));
+        let (prefix, cursor) = (self.stored_key(prefix), cursor.to_string());
         async move {
-            let page = self
-                .call(&["SCAN", &cursor.to_string(), "MATCH", &pattern, "COUNT", SCAN_LEN], timeout_ms)
-                .await?;
+            let pattern = format!("{prefix}*");
+            let words = match source {
+                KeySource::Data => ["SCAN", &cursor, "MATCH", &pattern, "COUNT", SCAN_LEN],
+                KeySource::Copies if !self.can_copy() => return Ok((0, Vec::new())),
+                KeySource::Copies => ["FCALL", "lh_copies", NO_KEYS, &self.space_text, &cursor, &prefix],
+            };
+            let page = self.call(&words, timeout_ms).await?;
             let unreadable = |_| CallError::Unknown("unexpected reply to SCAN".into());
             let (cursor, keys): (String, Vec<String>) = page.convert().map_err(unreadable)?;
             let key = |stored: &String| {
@@ -392,8 +396,7 @@ impl Endpoint for RedisEndpoint {
         ttl_ms: u64,
         timeout_ms: u32,
     ) -> BoxFuture<'_, Result<(), CallError>> {
-        let (key, ttl_ms) = (self.stored_key(&key), ttl_ms.to_string());
-        async move { self.call(&["SET", &key, &text, "PX", &ttl_ms], timeout_ms).await.map(drop) }.boxed()
+        async move { self.write_key(&self.stored_key(&key), &text, ttl_ms, timeout_ms).await }.boxed()
     }
 
     fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>> {
@@ -416,6 +419,10 @@ impl Endpoint for RedisEndpoint {
             }))
         }
         .boxed()
+    }
+
+    fn can_copy(&self) -> bool {
+        self.library_version() >= COPIES_SINCE
     }
 
     fn memory_info(&self, timeout_ms: u32) -> BoxFuture<'_, Option<String>> {

@@ -1,4 +1,4 @@
-//! Warns of a server that may evict keys. It votes until its memory is full, so no test shows the problem.
+//! Warns of a server that may evict keys. What that costs shows only once its memory is full, and so in no test.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -6,7 +6,7 @@ use leasehold_proto::engine::SessionState;
 use tokio::sync::watch;
 
 use crate::endpoint::{Endpoint, eviction_policy};
-use crate::status::STOP_EVICTING;
+use crate::status::{STOP_EVICTING, cost_of_cache};
 
 /// Asks an endpoint once, when it is first admitted. Logs the warning, and keeps it in `warning`.
 pub(super) async fn check(
@@ -19,12 +19,8 @@ pub(super) async fn check(
     let server = server.upgrade()?;
     let info = server.memory_info(timeout_ms).await?;
     let (label, policy) = (server.label(), eviction_policy(&info)?);
-    let warning = warning.get_or_init(|| {
-        format!(
-            "{label}: it evicts keys when its memory is full (maxmemory-policy {policy}), and then grants no leases; \
-             {STOP_EVICTING}"
-        )
-    });
+    let cost = cost_of_cache(policy, server.can_copy(), label);
+    let warning = warning.get_or_init(|| format!("{label}: {cost}; if you can, {STOP_EVICTING}"));
     tracing::warn!("{warning}");
     Some(())
 }

@@ -222,9 +222,9 @@ impl ClientInner {
         self.process.is_left()
     }
 
-    /// Whether this client holds a lease with this name, as far as a quick check can tell.
-    pub(crate) fn holds(&self, name: &LeaseName) -> bool {
-        self.leases.holds(name)
+    /// This client's lease that has the locks of this name, as far as a quick check can tell.
+    pub(crate) fn blocking(&self, name: &LeaseName) -> Option<Arc<SharedLease>> {
+        self.leases.blocking(name)
     }
 
     /// Writes a text that expires to every endpoint, in the background. The handle resolves when all have replied.
@@ -367,6 +367,14 @@ impl ClientInner {
         let reason =
             |EndpointStatus { label, state }| EndpointReason { endpoint: label, reason: state.to_string() };
         EndpointReasons(listed.map(reason).collect())
+    }
+
+    /// Asks whether a majority votes. An idle client would notice neither a flush nor a declaration.
+    pub(crate) async fn has_voting_majority(&self) -> bool {
+        // Outside a quarantine, a member says yes to the start of a job that nobody runs. That writes nothing.
+        let name = LeaseName::new("leasehold.ready").expect("a plain name is valid");
+        self.validate(|id| Command::LastStart(name, id, 0)).await.is_ok()
+            && self.endpoints_where(|state| *state == EndpointState::Ready).0.len() >= self.majority()
     }
 
     /// Waits until every endpoint votes.

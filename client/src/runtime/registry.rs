@@ -41,9 +41,11 @@ impl Registry {
         lock(&self.0).range((from, Bound::Unbounded)).take(len).map(|(_, lease)| Arc::clone(lease)).collect()
     }
 
-    /// Whether one of the latest leases has this name and is held. Checking more would cost more than a
+    /// The one of the latest leases that still has the locks of this name. Checking more would cost more than a
     /// better error message is worth.
-    pub(crate) fn holds(&self, name: &LeaseName) -> bool {
-        lock(&self.0).values().rev().take(SEARCH_LEN_MAX).any(|lease| lease.name == *name && lease.is_held())
+    pub(crate) fn blocking(&self, name: &LeaseName) -> Option<Arc<SharedLease>> {
+        let blocks =
+            |lease: &&Arc<SharedLease>| lease.name == *name && (lease.is_held() || lease.is_abandoned());
+        lock(&self.0).values().rev().take(SEARCH_LEN_MAX).find(blocks).cloned()
     }
 }

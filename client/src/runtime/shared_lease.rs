@@ -66,8 +66,10 @@ pub(crate) struct View {
 /// The work that the client has started under a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
-    /// There is none, or it has ended, or it was dropped.
+    /// There is none, or it has ended.
     None,
+    /// It has panicked, or was dropped.
+    Dropped,
     /// It is running, and may block its thread.
     Running,
     /// It was a leader's term, and its election was dropped.
@@ -336,6 +338,11 @@ impl SharedLease {
     /// Whether this was the lease of an election that has been dropped.
     pub(crate) fn has_resigned(&self) -> bool {
         self.read(|view| view.work == Work::Resigned)
+    }
+
+    /// Whether the locks are left to expire, because nobody knows how far the work got.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.read(|view| matches!(view.work, Work::Dropped | Work::Resigned))
     }
 
     /// Whether work started by the client is running under the lease.

@@ -98,6 +98,7 @@ mod failures {
 /// How operators make, change and upgrade a set.
 mod sets {
     mod admission;
+    mod caches;
     mod compose;
     mod released_libraries;
     mod set_moves;
@@ -114,6 +115,7 @@ mod sets {
 mod reports {
     mod acquisitions;
     mod causes;
+    mod first_errors;
     mod logs;
     mod messages;
     mod metrics;

@@ -21,7 +21,7 @@ async fn failovers_are_switched_on_for_a_set_with_a_replica_and_off_without() {
     let client = common::connect(builder.clone()).await;
     let replica = replica_of(&servers.servers()[0]);
     let names_command =
-        |state: &EndpointState| state.to_string().contains("`leasehold members failovers on`");
+        |state: &EndpointState| state.to_string().contains("`leasehold members failovers on --endpoints ");
     let newcomer = builder.clone().connect().await.unwrap();
     await_state(&newcomer, 0, names_command).await;
 

@@ -15,6 +15,7 @@ const TAG: &str = "{41402}";
 const OWNER: &str = "0000000000000001000000000000000a";
 const RIVAL: &str = "0000000000000002000000000000000b";
 const GRANTED: i64 = 1;
+const HELD: i64 = 3;
 const QUARANTINED: i64 = 7;
 
 /// Moves one key from the first node to the last, and then calls the migration off.
@@ -87,7 +88,6 @@ async fn a_member_that_has_lost_any_key_of_a_vote_goes_into_quarantine() {
         (vec![format!("h job {OWNER} 1 7 30000")], "lock:job", format!("h job {RIVAL} 2 7 30000")),
         (vec![acquire.clone()], "lock:job", format!("s job {RIVAL} 30000")),
         (vec![format!("s job {OWNER} 30000")], "grace:job", format!("A job {RIVAL}")),
-        (vec![acquire.clone()], "fence:7", format!("A other {RIVAL}")),
         (vec![acquire, format!("t job {OWNER} 60000")], "started:job", format!("l job {RIVAL} 1")),
     ];
     for (number, (before, key, after)) in cases.iter().enumerate() {
@@ -138,4 +138,52 @@ async fn a_member_keeps_voting_while_locks_end_and_other_slots_migrate() {
     kept.renew().await.unwrap();
     let reports = admin::members(&builder).await.unwrap();
     assert!(reports.iter().all(|report| report.votes), "{reports:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_grow_after_a_member_has_lost_a_counter() {
+    let cluster = start_cluster(1, false, 1);
+    let member = Member::new(&cluster, "lh").await;
+    assert_eq!(member.run(&format!("h job {OWNER} 4102444800000000 7 30000")), GRANTED);
+    lose(&cluster, SLOT, &format!("{}:fence:7", member.prefix));
+    assert_eq!(member.run(&format!("A other {RIVAL}")), GRANTED);
+    assert_eq!(
+        command(member.node, &format!("GET {}:lock:other", member.prefix)),
+        format!("{RIVAL}:4102444800000001")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_still_expects_the_keys_that_it_wrote_before_an_upgrade() {
+    let cluster = start_cluster(1, false, 1);
+    let builder = Client::builder().endpoints([cluster.url()]).connect_timeout(PATIENCE);
+    let old = builder.clone().function_library(library::released(11));
+    admin::declare_new(old.clone()).await.unwrap();
+    let lease = common::connect(old).await.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
+    let key = format!("lh:{TAG}:lock:job");
+    common::eventually("the member has the lock", || {
+        command(&cluster.nodes()[0], &format!("EXISTS {key}")) == "1"
+    })
+    .await;
+    for builder in [builder.clone(), builder.clone().function_library(library::next_version())] {
+        assert!(admin::members(&builder).await.unwrap().iter().all(|report| report.votes));
+    }
+    lose(&cluster, SLOT, &key);
+    assert!(!admin::members(&builder).await.unwrap()[0].votes);
+    drop(lease);
+}
+
+/// Its record may have been another node's, if the slot has left and returned.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_may_evict_puts_back_a_lock_but_never_its_record() {
+    let cluster = start_cluster(1, false, 1);
+    cluster.nodes()[0].evict_all().unwrap();
+    let member = Member::new(&cluster, "lh").await;
+    assert_eq!(member.run(&format!("A job {OWNER}")), GRANTED);
+    lose(&cluster, SLOT, &format!("{}:lock:job", member.prefix));
+    assert_eq!(member.run(&format!("A job {RIVAL}")), HELD);
+    assert!(member.is_ready());
+    member.node.evict_all().unwrap();
+    assert!(!member.is_ready());
+    assert_eq!(member.run(&format!("A other {RIVAL}")), QUARANTINED);
 }

@@ -41,7 +41,7 @@ async fn consent_is_not_advised_once_a_client_has_made_an_ordinary_set() {
     let is_refused = || primary.command(&["FCALL", "lh_ready", "0"]).is_err();
     common::eventually("it has seen its replica", is_refused).await;
     let refused = consenting.connect().await.unwrap_err().to_string();
-    assert!(refused.contains("`leasehold members failovers on`"), "{refused}");
+    assert!(refused.contains("`leasehold members failovers on --endpoints "), "{refused}");
     assert!(!refused.contains("LEASEHOLD_FAILOVERS") && !refused.contains("members new"), "{refused}");
     admin::set_failovers(&builder, true).await.unwrap();
     let client = common::connect(builder).await;

@@ -1,7 +1,7 @@
 //! Tests failovers behind stable addresses. Each client has its own proxies, so that the network can split.
 
 use leasehold::{Client, EndpointState, admin};
-use leasehold_test_servers::{LinkDirection, LinkFault, Proxy, RedisServers, Server};
+use leasehold_test_servers::{LinkDirection, LinkFault, Proxy, RedisServers, Server, ServerOptions};
 
 use crate::common;
 use crate::support::{
@@ -18,7 +18,11 @@ struct Fixture {
 
 impl Fixture {
     async fn new() -> Self {
-        let primaries = RedisServers::start_with(support::options()).unwrap();
+        Self::with(support::options()).await
+    }
+
+    async fn with(options: ServerOptions) -> Self {
+        let primaries = RedisServers::start_with(options).unwrap();
         let replicas = primaries.servers().iter().map(replica_of).collect::<Vec<_>>();
         let ways = [(); 2]
             .map(|()| primaries.servers().each_ref().map(|server| Proxy::start(server.port()).unwrap()));
@@ -119,7 +123,7 @@ async fn a_single_primary_that_was_a_replica_unnoticed_does_not_grant_its_succes
     let first = Server::start(support::options()).unwrap();
     let mut second = replica_of(&first);
     let refused = builder([first.url()]).connect().await.unwrap_err().to_string();
-    assert!(refused.contains("`leasehold members new --failovers`"), "{refused}");
+    assert!(refused.contains("`leasehold members new --failovers --endpoints "), "{refused}");
     admin::declare_new_for_failovers(builder([first.url()])).await.unwrap();
 
     // Nobody calls the first server while it is a replica. Its link then leads nowhere.
@@ -135,4 +139,17 @@ async fn a_single_primary_that_was_a_replica_unnoticed_does_not_grant_its_succes
     let rival = builder([first.url()]).connect().await.unwrap();
     let next = rival.lease("job").wait(PATIENCE).acquire().await.unwrap();
     assert!(!held.is_valid() && next.fencing_token() > held.fencing_token(), "{held:?} {next:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_outlasts_the_failover_of_a_cache_whose_replica_has_no_key_left() {
+    let fixture = Fixture::with(support::options().cache()).await;
+    let contest = fixture.contest().await;
+    fixture.promote(0);
+    for server in fixture.primaries.servers().iter().chain(&fixture.replicas[..1]) {
+        server.evict_all().unwrap();
+    }
+    (0..2).for_each(|client| fixture.redirect(client, 0));
+    await_successor(&fixture.clients[0], 0).await;
+    contest.hand_over().await;
 }

@@ -1,21 +1,25 @@
-//! Tests that a server that may evict keys votes, but never after it has evicted one.
+//! Tests that a server that evicts keys forgets no vote: it has a copy, or it goes into quarantine.
 
+use leasehold_proto::server::library::LIBRARY;
 use leasehold_proto::wire::BatchReply;
-use leasehold_proto::{JoinRequest, Operation, Reply};
+use leasehold_proto::{Action, FencingToken, JoinRequest, Operation, Reply};
 use leasehold_test_servers::ServerOptions;
 
-use crate::member::{VotingServer, acquire, extend, restore, validate};
+use crate::library;
+use crate::member::{
+    QUARANTINE_MS, VotingServer, acquire, eventually, extend, operation, promote, release, restore, rival,
+    validate,
+};
+use crate::upgrade::upgrade;
 
 const EVICTED: &str = "keys were evicted, because its memory is full";
 
-/// A server whose clock stands still, so that its regular check is never due.
+const HELD: Reply = Reply::Held { left_ms: 5_000 };
+
 fn evicting_server(policy: &str) -> VotingServer {
-    let options = ServerOptions { own_clock: true, ..ServerOptions::default() };
-    let subject =
-        VotingServer::start_with(options.setting("maxmemory", "1gb").setting("maxmemory-policy", policy));
-    subject.server.set_clock_rate(-1_000_000).unwrap();
-    assert_eq!(subject.join(&JoinRequest::Look).trouble, None);
-    subject
+    VotingServer::with_still_clock(
+        ServerOptions::default().setting("maxmemory", "1gb").setting("maxmemory-policy", policy),
+    )
 }
 
 /// Makes the server evict the key that expires first, and few others.
@@ -31,8 +35,8 @@ fn evict(subject: &VotingServer, key: &str) {
 }
 
 #[test]
-fn the_first_call_after_an_eviction_is_no_vote() {
-    let calls: [fn(leasehold::FencingToken) -> Vec<Operation>; 4] = [
+fn the_first_call_is_no_vote_after_the_eviction_of_a_lock_that_predates_the_policy() {
+    let calls: [fn(FencingToken) -> Vec<Operation>; 4] = [
         // One acquisition has a function of its own.
         |_| vec![acquire("job")],
         |_| vec![acquire("job"), acquire("other")],
@@ -40,8 +44,10 @@ fn the_first_call_after_an_eviction_is_no_vote() {
         |fence| vec![extend("job", fence), validate("job")],
     ];
     for call in calls {
-        let subject = evicting_server("volatile-ttl");
+        let subject = evicting_server("noeviction");
         let fence = subject.take("job");
+        subject.command(&["CONFIG", "SET", "maxmemory-policy", "volatile-ttl"]);
+        subject.join(&JoinRequest::Look);
         evict(&subject, "lh:lock:job");
         let BatchReply::Done { replies, .. } = subject.run(&call(fence)).unwrap() else {
             panic!("nothing ran")
@@ -65,13 +71,15 @@ fn a_server_that_evicts_nothing_votes_with_any_policy() {
 }
 
 #[test]
-fn a_server_that_never_evicts_does_not_pay_for_the_check() {
-    let subject = evicting_server("noeviction");
-    subject.take("job");
-    subject.command(&["CONFIG", "RESETSTAT"]);
-    let fence = subject.take("other");
-    subject.ask(extend("other", fence));
-    assert!(!subject.command(&["INFO", "commandstats"]).contains("cmdstat_info"));
+fn no_server_pays_for_the_check_while_it_cannot_lose_a_vote() {
+    for policy in ["noeviction", "allkeys-lru"] {
+        let subject = evicting_server(policy);
+        subject.take("job");
+        subject.command(&["CONFIG", "RESETSTAT"]);
+        let fence = subject.take("other");
+        subject.ask(extend("other", fence));
+        assert!(!subject.command(&["INFO", "commandstats"]).contains("cmdstat_info"));
+    }
 }
 
 #[test]
@@ -82,4 +90,102 @@ fn an_eviction_is_noticed_after_the_policy_was_switched_on_and_off_again() {
     evict(&subject, "lh:lock:job");
     subject.command(&["CONFIG", "SET", "maxmemory-policy", "noeviction"]);
     assert_eq!(subject.quarantine().as_deref(), Some(EVICTED));
+}
+
+#[test]
+fn locks_grace_locks_and_counters_outlast_any_loss_of_keys() {
+    let afterwards = ["PING", "FLUSHALL", "CONFIG RESETSTAT", "CONFIG SET maxmemory-policy noeviction"];
+    for command in afterwards {
+        let subject = VotingServer::cache();
+        let fence = subject.take("job");
+        subject.ask(operation("graced", Action::Grace { ttl_ms: 5_000 }));
+        subject.server.evict_all().unwrap();
+        subject.server.ask(command).unwrap();
+        assert_eq!(subject.quarantine(), None, "{command}");
+        assert_eq!([subject.ask(rival("job")), subject.ask(rival("graced"))], [HELD, HELD], "{command}");
+        subject.command(&["FLUSHALL"]);
+        assert_eq!(subject.ask(release("job")), Reply::Released);
+        assert_eq!(subject.take("job").get(), fence.get() + 1, "the clock stands, so only the counter tells");
+    }
+}
+
+#[test]
+fn the_quarantine_for_earlier_votes_ends_although_evictions_go_on() {
+    let subject = evicting_server("noeviction");
+    subject.take("job");
+    for left_ms in [QUARANTINE_MS, QUARANTINE_MS - 16_000] {
+        subject.server.evict_all().unwrap();
+        subject.join(&JoinRequest::Look);
+        assert_eq!(subject.ask(rival("job")), Reply::Quarantined { left_ms });
+        subject.server.step_clock(16_000).unwrap();
+    }
+    subject.server.evict_all().unwrap();
+    subject.take("job");
+}
+
+#[test]
+fn a_lock_that_predates_the_upgrade_costs_a_quarantine_only_if_keys_are_evicted() {
+    let subject = evicting_server("noeviction");
+    upgrade(&subject.server, library::released(11).text);
+    subject.command(&["CONFIG", "SET", "maxmemory-policy", "volatile-ttl"]);
+    subject.take("job");
+    upgrade(&subject.server, LIBRARY);
+    assert_eq!(subject.ask(rival("job")), HELD);
+    evict(&subject, "lh:lock:job");
+    assert_eq!(subject.ask(rival("job")), Reply::Quarantined { left_ms: QUARANTINE_MS });
+}
+
+#[test]
+fn the_next_library_gets_the_copies_and_one_that_would_ignore_them_starts_a_quarantine() {
+    let subject = VotingServer::cache();
+    subject.take("job");
+    subject.server.evict_all().unwrap();
+    subject.command(&["CONFIG", "SET", "maxmemory-policy", "noeviction"]);
+    upgrade(&subject.server, library::next_version().text);
+    assert_eq!(subject.ask(rival("job")), HELD);
+    upgrade(&subject.server, library::released(11).text);
+    assert!(subject.quarantine().is_some());
+}
+
+#[test]
+fn a_primary_that_was_a_replica_meanwhile_does_not_forgive_a_missing_record() {
+    let subject = VotingServer::start_with(ServerOptions::default().cache());
+    subject.take("job");
+    subject.command(&["REPLICAOF", "127.0.0.1", "1"]);
+    promote(&subject.server);
+    // This does the same as the expiry of the backlog.
+    subject.command(&["DEBUG", "CHANGE-REPL-ID"]);
+    eventually("the promotion has left no trace", || {
+        subject.server.says("INFO replication", "master_replid2:00000000")
+    });
+    subject.server.evict_all().unwrap();
+    assert_eq!(subject.quarantine().as_deref(), Some("its record was evicted or deleted"));
+}
+
+#[test]
+fn a_copy_wins_over_old_data_that_returns_without_its_record() {
+    let subject = VotingServer::cache();
+    let old = subject.take("job");
+    subject.command(&["COPY", "lh:lock:job", "lh:lock:job", "DB", "1"]);
+    subject.ask(release("job"));
+    assert!(matches!(subject.ask(rival("job")), Reply::Granted { .. }));
+    subject.command(&["SWAPDB", "0", "1"]);
+    assert_eq!([subject.ask(release("job")), subject.ask(extend("job", old))], [HELD, HELD]);
+    subject.command(&["SWAPDB", "0", "1"]);
+    assert_eq!(subject.quarantine().as_deref(), Some("older data returned"));
+}
+
+#[test]
+fn a_vote_is_remembered_through_forget_an_eviction_a_flush_and_an_upgrade() {
+    for subject in [VotingServer::cache(), evicting_server("noeviction")] {
+        assert!(!subject.join(&JoinRequest::Look).has_voted);
+        subject.take("job");
+        subject.join(&JoinRequest::Forget);
+        subject.command(&["FLUSHALL"]);
+        subject.server.evict_all().unwrap();
+        upgrade(&subject.server, LIBRARY);
+        let declared = subject.join(&JoinRequest::DeclareNew);
+        assert!(declared.has_voted && declared.quarantine.is_some(), "{declared:?}");
+        assert!(!library::call(&subject.server, "lh_ready", &[]).unwrap_err().contains("lh_new"));
+    }
 }

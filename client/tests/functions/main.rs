@@ -6,6 +6,10 @@ mod library;
 
 mod access_control;
 #[cfg(target_os = "linux")]
+mod cache_limits;
+#[cfg(target_os = "linux")]
+mod cached_jobs;
+#[cfg(target_os = "linux")]
 mod differential;
 #[cfg(target_os = "linux")]
 mod eviction;

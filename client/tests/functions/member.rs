@@ -36,6 +36,19 @@ impl VotingServer {
         Self::of(Server::start(options).unwrap())
     }
 
+    /// A server whose clock moves only when it is stepped, so that its regular check is never due by itself.
+    pub(crate) fn with_still_clock(options: ServerOptions) -> Self {
+        let subject = Self::start_with(ServerOptions { own_clock: true, ..options });
+        subject.server.set_clock_rate(-1_000_000).unwrap();
+        subject.join(&JoinRequest::Look);
+        subject
+    }
+
+    /// The same, and it has always been allowed to evict keys.
+    pub(crate) fn cache() -> Self {
+        Self::with_still_clock(ServerOptions::default().cache())
+    }
+
     /// Makes a new server vote.
     pub(crate) fn of(server: Server) -> Self {
         let begun = Instant::now();
@@ -104,12 +117,17 @@ pub(crate) fn set_of(id: MemberId) -> SetRecord {
     SetRecord::first(SET, TTL_MS, members)
 }
 
-fn operation(name: &str, action: Action) -> Operation {
+pub(crate) fn operation(name: &str, action: Action) -> Operation {
     Operation { name: LeaseName::new(name).unwrap(), owner: ME, action }
 }
 
 pub(crate) fn acquire(name: &str) -> Operation {
     operation(name, Action::Acquire { ttl_ms: 5_000, proposal: 0 })
+}
+
+/// Another client's request for the lock.
+pub(crate) fn rival(name: &str) -> Operation {
+    Operation { owner: OwnerId::new(0xb0b << 64), ..acquire(name) }
 }
 
 pub(crate) fn extend(name: &str, fence: FencingToken) -> Operation {

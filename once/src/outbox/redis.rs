@@ -31,12 +31,14 @@ pub struct RedisStreamRelay {
 }
 
 /// The Redis server cannot accept events.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[error("events cannot go to the Redis server {server}: {reason}")]
 pub struct RedisRelayError {
     server: String,
     reason: String,
 }
+
+leasehold::protocol::debug_as_display!(RedisRelayError);
 
 impl RedisStreamRelay {
     /// Connects to one server: `redis://[[user]:password@]host[:port]`, or `rediss://` with the feature

@@ -61,6 +61,16 @@ impl Access {
         })
     }
 
+    /// Waits until a majority votes, and cuts that wait short in the same way.
+    pub(crate) async fn wait_until_ready(&self, client: &Client, within: Duration) -> PyResult<()> {
+        let outcome = tokio::select! {
+            outcome = client.wait_until_ready(within) => outcome,
+            () = self.until_denied(client) => client.wait_until_ready(CHECK_EVERY).await,
+        };
+        let is_denied = self.check(client);
+        outcome.map_err(|error| if is_denied { errors::denied(error) } else { errors::no_quorum(error) })
+    }
+
     async fn until_denied(&self, client: &Client) {
         let mut denials = 0;
         while denials < CHECKS {

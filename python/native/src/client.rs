@@ -201,6 +201,12 @@ impl Client {
         }))
     }
 
+    fn wait_until_ready(&self, within_ms: u64) -> PyResult<Pending> {
+        let (connected, access) = (self.get()?, Arc::clone(&self.access));
+        let within = Duration::from_millis(within_ms);
+        Ok(Pending::new(async move { access.wait_until_ready(&connected.client, within).await }))
+    }
+
     fn shutdown(&self, drain_ms: u64, thread: Thread) -> PyResult<Pending> {
         let (connected, has_connections) = (self.get()?, self.memory.is_none());
         connected.is_shut_down.store(true, Ordering::Relaxed);

@@ -22,7 +22,7 @@ pub(crate) fn other(error: impl ToString) -> PyErr {
     Error::new_err(for_python(error))
 }
 
-fn no_quorum(error: impl ToString) -> PyErr {
+pub(crate) fn no_quorum(error: impl ToString) -> PyErr {
     NoQuorum::new_err(for_python(error))
 }
 

@@ -1,17 +1,18 @@
 //! The crate's messages in Python's terms. Some advice comes from the servers, whose function library cannot know
 //! who asks.
 
-/// The crate's words, and the package's. The tests provoke each of them.
+/// How the crate's advice to run a command begins and ends, and the package's words. The endpoints stand in between.
 ///
 /// No advice skips a quarantine outside of tests. A server that has lost its data looks new, and a web service meets that far more often.
-const TERMS: [(&str, &str); 6] = [
-    (
-        " (if the servers really are new, run `leasehold members new --force` with the same endpoints and \
-         namespace; after a loss of data, that can give two holders)",
-        "",
-    ),
-    (", or on new servers `leasehold members new --failovers`", ""),
-    ("run `leasehold members failovers on`", "call allow_failovers() once"),
+const COMMANDS: [(&str, &str, &str); 3] = [
+    (" (to skip the wait of new servers", "two holders)", ""),
+    (", or on new servers `leasehold members new", "two holders", ""),
+    ("run `leasehold members failovers on", "`", "call allow_failovers() once"),
+];
+
+/// The crate's words, and the package's. The tests provoke each of them.
+const TERMS: [(&str, &str); 4] = [
+    ("once (with your LEASEHOLD_USER, LEASEHOLD_PASSWORD or TLS settings)", "once"),
     (
         "declare a fresh namespace new (\"Test your service\" in docs/guide.md)",
         "use leasehold.fresh_namespace() after each flush or restart",
@@ -24,6 +25,11 @@ const TERMS: [(&str, &str); 6] = [
 const COMMAND: &str = " (the command `leasehold` is not in this package: see docs/operations.md)";
 
 pub(crate) fn for_python(message: impl ToString) -> String {
-    let text = TERMS.iter().fold(message.to_string(), |text, (theirs, ours)| text.replace(theirs, ours));
+    let text = COMMANDS.iter().fold(message.to_string(), |text, (start, end, ours)| {
+        let mut parts = text.split(start);
+        let first = parts.next().unwrap_or_default().to_owned();
+        parts.fold(first, |text, part| text + ours + part.split_once(end).map_or(part, |(_, rest)| rest))
+    });
+    let text = TERMS.iter().fold(text, |text, (theirs, ours)| text.replace(theirs, ours));
     if text.contains("`leasehold ") { text + COMMAND } else { text }
 }

@@ -161,6 +161,17 @@ class Client:
         except NoQuorum:  # `fresh_namespace` could not reach the servers
             return False
 
+    def wait_until_ready(self, timeout: Seconds = 60) -> None:
+        """Waits until a majority of the servers votes. New or restarted servers take up to 31 s.
+
+        Raises `NoQuorum` with each server's reason, early if an operator must act first.
+        """
+        wait(self._native.wait_until_ready(to_optional_ms("timeout", timeout) or 0))
+
+    async def await_until_ready(self, timeout: Seconds = 60) -> None:
+        """`wait_until_ready` for asyncio."""
+        await wait_async(self._native.wait_until_ready(to_optional_ms("timeout", timeout) or 0))
+
     def metrics(self) -> str:
         """This process's metrics, as text for Prometheus."""
         flush_log()

@@ -53,6 +53,7 @@
 //! * `resp`: sends a command and reads the reply. `error`: errors.
 
 #[cfg(target_os = "linux")]
+mod cache;
 mod clock;
 mod cluster;
 mod error;

@@ -417,6 +417,8 @@ pub fn mutation_tests() -> Vec<MutationTest> {
         test(C::NonceKept, "continuity, four faults", EARNED),
         continuity(C::QuarantineNotHandedOver),
         continuity(C::EvictionsUncounted),
+        continuity(C::VotesUncopied),
+        continuity(C::HistoryIgnored),
         continuity(C::PromotionUnnoticed),
         failovers(C::MajorityConfirms),
         failovers(C::ConfirmedVotesAtOnce),

@@ -24,6 +24,17 @@ pub struct Data {
     declared_new: bool,
 }
 
+/// What the library of a server that may evict keeps in its memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Copies {
+    /// Ticks until the copy of the lock expires.
+    lock: u8,
+    /// Ticks until the votes from before the first copy have ended.
+    uncopied: u8,
+    /// Whether the replication id is the one with which the record was last compared.
+    has_same_history: bool,
+}
+
 /// The endpoint, and the votes it has forgotten.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ContinuityState {
@@ -35,6 +46,12 @@ pub struct ContinuityState {
     quarantine: u8,
     /// Whether the server's count of evicted keys differs from the one in the library's memory.
     has_evicted: bool,
+    /// Whether the server's policy lets it evict keys.
+    may_evict: bool,
+    /// `None` until the library has seen that policy.
+    copies: Option<Copies>,
+    /// Whether the library remembers that it has voted.
+    remembers_votes: bool,
     /// Whether the server was promoted since the library last looked.
     is_promoted: bool,
     /// The content of the endpoint's database.
@@ -68,6 +85,11 @@ pub enum ContinuityStep {
     RestoreRecord,
     /// The server evicts the lock, and keeps the record.
     Evict,
+    AllowEvictions,
+    /// `CONFIG RESETSTAT` hides an eviction.
+    ResetStatistics,
+    /// As `FailBack`, but the other server's record is evicted, and only the replication id tells of the promotion.
+    FailBackUnseen,
     /// The server is a replica that gets nothing, while another server votes in its place. Then it is promoted.
     FailBack,
     LoadLibrary,
@@ -76,7 +98,7 @@ pub enum ContinuityStep {
     DeclareNew,
 }
 
-const FAULTS: [ContinuityStep; 12] = [
+const FAULTS: [ContinuityStep; 14] = [
     ContinuityStep::Restart,
     ContinuityStep::RestartFromCopy,
     ContinuityStep::RestartEmpty,
@@ -84,6 +106,8 @@ const FAULTS: [ContinuityStep; 12] = [
     ContinuityStep::SwapDatabases,
     ContinuityStep::RestoreRecord,
     ContinuityStep::Evict,
+    ContinuityStep::ResetStatistics,
+    ContinuityStep::FailBackUnseen,
     ContinuityStep::FailBack,
     ContinuityStep::LoadLibrary,
     ContinuityStep::Upgrade,
@@ -120,7 +144,10 @@ impl Continuity {
     /// Handles a difference between memory and data: the endpoint may have forgotten votes.
     fn settle(&self, state: &mut ContinuityState) {
         let is_new = state.data.declared_new && !state.data.has_set && !state.has_set;
-        if !is_new && !self.breaks(ModelMutation::NoQuarantine) {
+        if let Some(copies) = state.copies.filter(|copies| copies.has_same_history && state.data.witness == 0)
+        {
+            state.quarantine = state.quarantine.max(copies.uncopied);
+        } else if !is_new && !self.breaks(ModelMutation::NoQuarantine) {
             state.quarantine = self.ttl;
         }
         // The record in memory wins.
@@ -137,10 +164,17 @@ impl Continuity {
     /// Reads what the server reports about itself, as every call does first.
     fn look(&self, state: &mut ContinuityState) {
         if std::mem::take(&mut state.is_promoted) && !self.breaks(ModelMutation::PromotionUnnoticed) {
+            let remembers_votes = state.remembers_votes;
             Self::load(state);
+            state.remembers_votes = remembers_votes;
         }
+        if !state.may_evict {
+            return;
+        }
+        let uncopied = if state.memory != 0 && state.remembers_votes { self.ttl } else { 0 };
+        let copies = state.copies.get_or_insert_with(|| Copies { uncopied, ..Copies::default() });
         if std::mem::take(&mut state.has_evicted) && !self.breaks(ModelMutation::EvictionsUncounted) {
-            state.quarantine = self.ttl;
+            state.quarantine = state.quarantine.max(copies.uncopied);
         }
     }
 
@@ -150,7 +184,17 @@ impl Continuity {
         if !self.continuous(state) {
             self.settle(state);
         }
-        if state.quarantine == 0 && state.data.lock == 0 {
+        let votes = state.quarantine == 0
+            && state.data.lock == 0
+            && state.copies.is_none_or(|copies| copies.lock == 0);
+        if let Some(copies) = &mut state.copies {
+            copies.has_same_history = true;
+            if votes && !self.breaks(ModelMutation::VotesUncopied) {
+                copies.lock = self.ttl;
+            }
+        }
+        if votes {
+            state.remembers_votes = true;
             state.data.lock = self.ttl;
             state.has_set = true;
             state.data.has_set = true;
@@ -173,6 +217,8 @@ impl Continuity {
         state.has_set = false;
         state.quarantine = 0;
         state.has_evicted = false;
+        state.copies = None;
+        state.remembers_votes = false;
         state.is_promoted = false;
     }
 
@@ -238,13 +284,22 @@ impl Continuity {
             ContinuityStep::RestoreRecord if state.copy?.witness != state.memory => {
                 state.data.witness = state.copy?.witness;
             }
-            ContinuityStep::Evict if state.data.lock > 0 => {
+            ContinuityStep::Evict if state.may_evict && state.data.lock > 0 => {
                 Self::replace(state, Data { lock: 0, ..state.data });
                 state.has_evicted = true;
             }
             ContinuityStep::FailBack if state.has_voted => {
                 state.forgotten = self.ttl;
                 state.is_promoted = true;
+            }
+            // While a vote has no copy, this is a documented cause of two holders.
+            ContinuityStep::ResetStatistics if state.has_evicted && state.copies?.uncopied == 0 => {
+                state.has_evicted = false;
+            }
+            ContinuityStep::FailBackUnseen if state.has_voted && state.other.witness != state.memory => {
+                state.copies.as_mut()?.has_same_history &= self.breaks(ModelMutation::HistoryIgnored);
+                state.data = Data::default();
+                state.forgotten = self.ttl;
             }
             ContinuityStep::Upgrade => self.upgrade(state),
             // A duplicated request. Without the key of the hand-over, it does nothing.
@@ -261,6 +316,9 @@ impl Continuity {
     fn tick(state: &mut ContinuityState) {
         for data in [&mut state.data, &mut state.other].into_iter().chain(&mut state.copy) {
             data.lock = data.lock.saturating_sub(1);
+        }
+        if let Some(Copies { lock, uncopied, .. }) = &mut state.copies {
+            (*lock, *uncopied) = (lock.saturating_sub(1), uncopied.saturating_sub(1));
         }
         state.quarantine = state.quarantine.saturating_sub(1);
         state.forgotten = state.forgotten.saturating_sub(1);
@@ -285,7 +343,12 @@ impl Model for Continuity {
     }
 
     fn actions(&self, state: &ContinuityState, steps: &mut Vec<ContinuityStep>) {
-        steps.extend([ContinuityStep::Vote, ContinuityStep::Tick, ContinuityStep::Copy]);
+        steps.extend([
+            ContinuityStep::Vote,
+            ContinuityStep::Tick,
+            ContinuityStep::Copy,
+            ContinuityStep::AllowEvictions,
+        ]);
         if state.faults < self.faults {
             steps.extend(FAULTS);
         }
@@ -297,6 +360,7 @@ impl Model for Continuity {
             ContinuityStep::Vote => self.vote(&mut next),
             ContinuityStep::Tick => Self::tick(&mut next),
             ContinuityStep::Copy => next.copy = Some(next.data),
+            ContinuityStep::AllowEvictions => next.may_evict = true,
             fault => self.fault(&mut next, fault)?,
         }
         Some(next)

@@ -373,8 +373,8 @@ impl fmt::Display for SessionState {
         match self {
             Self::Connecting => f.write_str("no answer yet"),
             Self::Member { .. } => f.write_str("it votes"),
-            Self::Unreachable(reason) => write!(f, "unreachable: {reason}"),
-            Self::Refused(reason) => write!(f, "refused: {reason}"),
+            Self::Unreachable(reason) if !self.is_denied() => write!(f, "unreachable: {reason}"),
+            Self::Unreachable(reason) | Self::Refused(reason) => write!(f, "refused: {reason}"),
             Self::Blocked(error) => error.fmt(f),
         }
     }

@@ -95,6 +95,7 @@ fn member(now: Moment, endpoint: EndpointId) -> JoinReply {
         process: None,
         peers: Vec::new(),
         roster: None,
+        has_voted: false,
         is_named: true,
     }
 }

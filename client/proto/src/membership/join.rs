@@ -184,6 +184,8 @@ pub struct JoinReply {
     pub peers: Vec<Peer>,
     /// In a set for failovers, the last roster that the process has accepted.
     pub roster: Option<Box<AcceptedRoster>>,
+    /// Whether the process remembers a vote, whatever keys it has lost. Always `false` before library version 12.
+    pub has_voted: bool,
     /// `false` if the client reached the server without the word of its Sentinels, which may have replaced it. The
     /// connection adds this to the reply. Such a server keeps a place that it has, and gets none.
     pub is_named: bool,
@@ -204,6 +206,7 @@ impl JoinReply {
             process: None,
             peers: Vec::new(),
             roster: None,
+            has_voted: false,
             is_named: true,
         }
     }

@@ -1,22 +1,12 @@
 //! Compares a client's list with the sets that it leads to, and words the command that makes them agree.
 
 use super::join::{Member, SetRecord};
+use super::remedies::{CommandLine, quoted};
 use super::set_move::UNKNOWN_SET;
 use super::{Membership, MembershipError, addresses, is_in};
 use crate::quorum::EndpointId;
 use crate::trouble::Trouble;
 use crate::validity::TTL_MS_MAX;
-
-/// How an operator names a client's endpoints to the command `leasehold`.
-#[derive(Clone, Debug, Default)]
-pub struct CommandLine {
-    /// Each endpoint's URL, without user and password. If there are none, the addresses stand in.
-    pub urls: Vec<String>,
-    /// The namespace, unless it is the default.
-    pub namespace: Option<String>,
-    /// Whether the endpoints need a password or a certificate, which no message shows.
-    pub has_secrets: bool,
-}
 
 impl Membership {
     /// Sets how remedies name the endpoints.
@@ -156,7 +146,7 @@ impl Membership {
 
     /// The command that moves all sets to the listed endpoints, and its price.
     fn move_command(&self) -> String {
-        let CommandLine { urls, namespace, has_secrets } = &self.command_line;
+        let CommandLine { urls, namespace, .. } = &self.command_line;
         let url = |place: usize| urls.get(place).map_or(&*self.addresses[place], String::as_str);
         let listed = self.addresses.len();
         let mut old: Vec<String> = (0..listed).map(|place| url(place).to_owned()).collect();
@@ -177,11 +167,7 @@ impl Membership {
         words.extend(ttl_ms.map(|ttl_ms| ("--max-ttl", ttl_ms.div_ceil(1_000).to_string())));
         let options: String =
             words.iter().map(|(name, value)| format!(" {name} {}", quoted(value))).collect();
-        let secrets = if *has_secrets {
-            " (it needs your TLS settings, and passwords in the URLs or in LEASEHOLD_PASSWORD)"
-        } else {
-            ""
-        };
+        let secrets = self.command_line.secrets();
         let even = if listed.is_multiple_of(2) {
             ", and leaves the last endpoint out: a set needs an odd number"
         } else {
@@ -189,10 +175,4 @@ impl Membership {
         };
         format!("`leasehold members move{options}`{secrets}, which ends all leases{even}")
     }
-}
-
-/// One word for a shell.
-fn quoted(word: &str) -> String {
-    let is_plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.,:/".contains(&byte));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

@@ -8,7 +8,7 @@
 //! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`set_move`]: moves endpoints to
 //! another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
 //! for failovers, it uses a [`roster`]. `lists`: whether the client's list fits its set. [`address`]: compares
-//! addresses. `ids`: random ids.
+//! addresses. `remedies`: commands for messages. `ids`: random ids.
 //!
 //! # Rules
 //!
@@ -43,7 +43,7 @@
 //!
 //! | who | waits for | grounds |
 //! |---|---|---|
-//! | a running process, after a flush, an eviction, a vanished key, a wrong clock or `members forget` | its set's TTL | It has been in this set since it began to vote there, and no running wait is shortened. |
+//! | a running process, after a loss of keys without copies, a wrong clock or `members forget` | its set's TTL | It has been in this set since it began to vote there, and no running wait is shortened. |
 //! | a member of an ordinary set that restarts with its record | the same, or the end of the quarantine in the record | `members move` and `members forget` save the data, so the disk holds no earlier set. A promoted replica, or the record of a set that had not started, waits 31 s. |
 //! | a blank server that returns to an ordinary set | the same, or the longest quarantine of the other members | A majority names the set, so no later one grants. Their quarantines outlast the leases of earlier sets. Without a majority, or with a client that sends no time, it waits 31 s from its return. |
 //! | a new process in a set for failovers | the time that all other members name, and at least 5 s | All of them are confirmed, and have given up its predecessor. One is not enough: it may be an old primary that has missed a move. |
@@ -66,6 +66,7 @@ mod ids;
 pub mod join;
 mod lists;
 mod places;
+mod remedies;
 pub mod roster;
 pub mod set_move;
 mod succession;
@@ -75,12 +76,11 @@ use std::sync::Arc;
 
 pub use self::error::MembershipError;
 use self::join::{JoinReply, JoinRequest, Member, MemberId, ProcessId, SetId, SetRecord};
-pub use self::lists::CommandLine;
+pub use self::remedies::CommandLine;
 use self::succession::Succession;
 use crate::clocks::ClockOffset;
 use crate::quorum::{EndpointId, Quorum};
 use crate::time::Moment;
-use crate::trouble::{Trouble, WITHOUT_SET};
 use crate::validity::VOTE_MS_MAX;
 
 /// The pause between calls that change nothing. It doubles after every eight such calls, at most four times.
@@ -89,10 +89,6 @@ const RETRY_MS: u64 = 250;
 const QUARANTINE_NEWS_NS: u64 = 1_000_000_000;
 /// The largest difference in age at which two readings of clocks are trusted to show a wrong one.
 const CLOCK_AGE_MS_MAX: u64 = 5_000;
-
-/// How to end the quarantine of servers that nobody has declared new.
-const IF_NEW: &str = "if the servers really are new, run `leasehold members new --force` with the same \
-     endpoints and namespace; after a loss of data, that can give two holders";
 
 /// What to do before an endpoint votes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -276,15 +272,9 @@ impl Membership {
         received: Moment,
         endpoint: EndpointId,
         request: JoinRequest,
-        mut reply: JoinReply,
+        reply: JoinReply,
     ) {
-        self.has_seen_votes |= reply.voter.is_some() && reply.quarantine.is_none();
-        if let Some(quarantine) = &mut reply.quarantine
-            && quarantine.is_precaution
-            && !self.has_seen_votes
-        {
-            quarantine.reason = format!("{} ({IF_NEW})", quarantine.reason).into();
-        }
+        self.has_seen_votes |= reply.has_voted || reply.voter.is_some() && reply.quarantine.is_none();
         let known = &mut self.endpoints[endpoint.index()];
         let moved_on = known.reply.as_ref().is_some_and(|before| {
             (before.id, &before.record, &before.voter) != (reply.id, &reply.record, &reply.voter)
@@ -378,8 +368,8 @@ impl Membership {
         }
     }
 
-    /// Whether a batch has shown a quarantine that the last look did not. Only another look tells its reason. A cache
-    /// that keeps evicting extends its quarantine with every call, and so costs one look a second.
+    /// Whether a batch has shown a quarantine that the last look did not. Only another look tells its reason. Before
+    /// library 12, a full cache extends its quarantine with every call, and so costs one look a second.
     #[must_use]
     pub fn is_reason_wanted(&self, endpoint: EndpointId) -> bool {
         let known = self.known(endpoint);
@@ -532,22 +522,6 @@ impl Membership {
             }
             .map(Next::Join),
         }
-    }
-
-    /// What keeps an endpoint from voting until somebody changes it.
-    fn obstacle(&self, endpoint: EndpointId, reply: &JoinReply) -> Option<Trouble> {
-        let record = reply.record.as_ref().or_else(|| self.set_of_others(endpoint));
-        let failovers = record.map_or(self.creates_for_failovers, |record| record.failovers);
-        if !failovers && address::is_found(&self.addresses[endpoint.index()]) {
-            let problem =
-                "its set is not made for failovers, which a cluster or a Sentinel may begin at any time";
-            let other_remedies = if record.is_none() { WITHOUT_SET } else { "" };
-            return Some(Trouble::new(
-                problem,
-                format!("run `leasehold members failovers on`{other_remedies}"),
-            ));
-        }
-        reply.obstacle(failovers)
     }
 
     /// When another member last lost its data or changed its voter text. This endpoint must confirm its own

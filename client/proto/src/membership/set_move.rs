@@ -29,7 +29,7 @@ pub enum Step {
 }
 
 /// Why the endpoints were not moved. Run the command again to continue.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum MoveError {
     /// The new set has an even number of endpoints.
     Even {
@@ -61,6 +61,8 @@ pub enum MoveError {
         endpoint: Arc<str>,
     },
 }
+
+crate::debug_as_display!(MoveError);
 
 impl fmt::Display for MoveError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -19,6 +19,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
 
   if not left_ms then
     if not found then
+      if copies.len >= COPIES_MAX and call('EXISTS', lock) == 0 then return REFUSED, FULL end
       local token, refusal
       token, found, refusal = take(lock, owner, proposal, stripe, ttl)
       if token then return GRANTED, token end
@@ -28,7 +29,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
     local is_own, held, value = judge(lock, found, owner)
     if is_own then
       -- A waiter counts its lease from this request, so the lock must last a full TTL from now.
-      if ticket then prolong(lock, ttl) end
+      if ticket then prolong(lock, held, ttl) else copy_lock(lock, held) end
       return GRANTED, token_of(lock, held)
     end
     if held ~= HELD then return held, value end

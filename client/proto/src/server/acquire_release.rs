@@ -1,6 +1,7 @@
 //! Takes a lock, and gives it back: `acquire_release.lua` in Rust.
 
 use super::batch::{Batch, OperationError, Target};
+use super::copies::{Copies, FULL};
 use super::keyspace::Value;
 use super::locks::LockState;
 use super::queue::WaiterRequest;
@@ -41,18 +42,22 @@ impl Batch<'_> {
                 // a full TTL.
                 if request.is_some() {
                     self.keys.prolong(&target.lock, ttl_ms.into(), self.now_ms);
-                    self.note_lock(ttl_ms.into());
+                    self.note_lock(&target.lock, ttl_ms.into());
+                } else {
+                    self.copy_lock(target);
                 }
                 Reply::Granted { fence: held.token(target)? }
             }
             LockState::Foreign(reply) => self.held(target, reply, place, request),
+            LockState::Nothing if self.copies.as_deref().is_some_and(Copies::is_full) => {
+                Reply::Refused(FULL.into())
+            }
             LockState::Nothing => {
-                // The library writes the lock first, and remembers it even if it then finds no token.
-                self.note_lock(ttl_ms.into());
                 let fence = self.next_token(&target.fence, proposal)?;
                 let value = Value::Text(target.value(fence));
                 self.keys.set(&target.lock, value, Some(ttl_ms.into()), self.now_ms);
-                self.write_stripe(target, fence);
+                self.write_stripe(&target.fence, fence);
+                self.note_lock(&target.lock, ttl_ms.into());
                 Reply::Granted { fence }
             }
         })
@@ -61,12 +66,12 @@ impl Batch<'_> {
     pub(super) fn release(&mut self, target: &Target) -> Result<Reply, OperationError> {
         let own_grace = matches!(self.grace_of(target)?, LockState::Own(()));
         if own_grace {
-            self.keys.remove(&target.grace, self.now_ms);
+            self.delete(&target.grace);
         }
         let lock = self.lock_of(target);
         let own = matches!(lock, LockState::Own(_));
         if own {
-            self.keys.remove(&target.lock, self.now_ms);
+            self.delete(&target.lock);
         }
         if self.admission.has_queue(&target.name, self.server_time_us) {
             self.leave(target);

@@ -10,6 +10,7 @@
 --   v NAME OWNER                              validate
 --   x NAME OWNER                              release
 --   l NAME OWNER PERIOD                       last start
+--   m NAME OWNER PERIOD                       the same, from a client that writes marks with lh_write
 --   t NAME OWNER PERIOD                       record start
 -- Returns {clock in us, code, value, code, value, ...}, or {-1, reason} if nothing ran: the caller must look at this server again with lh_join.
 
@@ -17,10 +18,10 @@ local operations = {
   a = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl) end,
   w = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl, proposal) end,
   q = acquire, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
-  s = unless_revoked(grace), v = validate, x = release, l = last_start, t = record_start,
+  s = unless_revoked(grace), v = validate, x = release, l = last_start_before_set, m = last_start, t = record_start,
 }
 -- The number of arguments of each operation, including its letter.
-local LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, t = 4}
+local LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
 -- Operations that may use more memory: refused while the server is out of memory.
 local GROWS = {a = true, w = true, q = true, h = true, s = true, t = true}
 
@@ -37,6 +38,7 @@ local function run_on(arguments, reply, is_out_of_memory)
     local operation = operations[letter]
     if trouble and letter ~= 'x' then operation = refuse(trouble) end
     if is_out_of_memory and GROWS[letter] then operation = refuse('OOM the server is out of memory: raise maxmemory') end
+    if is_copying then put_back_locks(arguments[at + 1]) end
     reply[filled + 1], reply[filled + 2] = operation(arguments[at + 1], arguments[at + 2], arguments[at + 3],
       arguments[at + 4], arguments[at + 5], arguments[at + 6])
     at, filled = at + LENGTHS[letter], filled + 2
@@ -74,3 +76,6 @@ local function run(arguments, is_out_of_memory)
   end
   return reply
 end
+
+function functions.lh_run(arguments) return run(arguments, false) end
+function functions.lh_run_oom(arguments) return run(arguments, true) end

@@ -4,6 +4,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::copies::Copies;
+use super::inspection::{LibraryMemory, Server};
 use super::keyspace::{Keyspace, WrongType};
 use super::record::AdmissionRecord;
 use crate::wire::operation::{Action, HandOver, Operation, Reply};
@@ -15,6 +17,11 @@ pub(super) struct Batch<'a> {
     pub(super) notifications: &'a mut Notifications,
     pub(super) space: &'a Space,
     pub(super) admission: &'a mut AdmissionRecord,
+    pub(super) copies: Option<&'a mut Copies>,
+    /// The spaces in which this process has written a lock.
+    pub(super) voted: &'a mut BTreeSet<Space>,
+    /// Whether keys were evicted since the last inspection.
+    pub(super) has_evicted: bool,
     /// Why the server may not vote. Releases still run.
     pub(super) trouble: Option<&'static str>,
     pub(super) server_time_us: u64,
@@ -59,10 +66,12 @@ impl<'a> Batch<'a> {
         keys: &'a mut Keyspace,
         notifications: &'a mut Notifications,
         space: &'a Space,
-        admission: &'a mut AdmissionRecord,
-        trouble: Option<&'static str>,
+        library: &'a mut LibraryMemory,
+        server: Server,
         server_time_us: u64,
     ) -> Self {
+        let trouble = library.trouble(space);
+        let admission = library.spaces.get_mut(space).expect("a settled space has an admission");
         let quarantine_ms = admission.quarantine_left_ms(server_time_us);
         let ttl_ms_max = admission.ttl_ms();
         let now_ms = server_time_us / 1_000;
@@ -71,6 +80,9 @@ impl<'a> Batch<'a> {
             notifications,
             space,
             admission,
+            copies: library.copies.as_mut(),
+            voted: &mut library.voted,
+            has_evicted: server.evicted_keys != library.seen.evicted_keys,
             trouble,
             server_time_us,
             now_ms,
@@ -89,8 +101,14 @@ impl<'a> Batch<'a> {
             fence: self.space.fence_key(name.stripe()),
             owner: *owner,
         };
+        if let Some(copies) = &self.copies {
+            if self.server_time_us < self.admission.grace_until_us {
+                copies.put_back(self.keys, &target.grace, self.now_ms);
+            }
+            copies.put_back(self.keys, &target.lock, self.now_ms);
+        }
         if matches!(action, Action::Extend { .. } | Action::Restore { .. } | Action::Grace { .. })
-            && let Ok(Some(reason)) = self.keys.text(&self.space.revoked_key(*owner), self.now_ms)
+            && let Some(reason) = self.revocation_of(*owner)
         {
             return Ok(Reply::Revoked(reason.into()));
         }

@@ -10,7 +10,8 @@
 --   lh_run     runs a batch of operations on locks (batch.lua)
 --   lh_run_oom the same while the server is out of memory
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
---   lh_show    shows who holds which lock, for operators (show.lua)
+--   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
+--   lh_show, lh_copies   show who holds which lock, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)
 --
 -- The first argument of each function names the space: namespace and database, lh@0 by default. Keys of the space lh@0, in database 0:
@@ -36,6 +37,9 @@ local call, pcall_redis = redis.call, redis.pcall
 local sub, byte, find, match, gmatch, format = string.sub, string.byte, string.find, string.match, string.gmatch, string.format
 local concat = table.concat
 local max, min, floor = math.max, math.min, math.floor
+
+-- The functions that clients call. Lua allows 200 local names at a time, so each file that no other needs is a block of its own.
+local functions = {}
 
 local TTL_MS_MAX = 30000 -- the longest TTL that any set allows
 

@@ -2,20 +2,21 @@
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
 -- change at any time, so INFO is read again once it is 0.1 s old.
 --
--- A server that may evict keys also reads its count of evicted keys in every call that can vote. Nothing is evicted during a call.
+-- While it may evict a vote that has no copy, it also reads its count of evicted keys in every call. Nothing is evicted during a call.
 
 local inspected_us = -1
 local replication = false -- why this server may vote only in a set that is made for failovers, and what to change
 local trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
 local is_promoted = false -- whether its data came from a replica, or may have
+local history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
 local is_cluster = false
 local CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
 local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
   .. 'or run `leasehold members failovers on`'
 local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
   .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
-local may_evict, evicted_keys = false, '0'
+local counts_evictions, evicted_keys = false, '0'
 local INSPECTION_US = 100000
 
 -- Returns the value of a field, or nil if it is missing. Finds it by plain search, because a pattern would take longer than INFO itself.
@@ -29,7 +30,7 @@ local function has_evicted()
 end
 
 local function is_inspection_due()
-  return now_us - inspected_us >= INSPECTION_US or now_us < inspected_us or may_evict and has_evicted()
+  return now_us - inspected_us >= INSPECTION_US or now_us < inspected_us or counts_evictions and has_evicted()
 end
 
 local function find_replication(info)
@@ -56,7 +57,7 @@ end
 -- Adjusts deadlines after the clock was set back, so that no wait gets longer. Lock keys do last longer.
 local function set_back(of, step_us)
   of.quarantine_until_us = max(0, of.quarantine_until_us - step_us)
-  of.voted_us = of.voted_us - step_us
+  of.voted_us, of.copied_from_us = of.voted_us - step_us, of.copied_from_us - step_us
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
@@ -99,18 +100,36 @@ local function read_info()
   error({err = 'NOTREADY ' .. problem .. ', so it cannot see whether it may vote: use another server, see "Managed services" in docs/operations.md'})
 end
 
+-- Begins to copy votes if the server may evict keys, or has evicted some.
+local function inspect_evictions(info)
+  -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
+  local evicted = info_field(info, 'evicted_keys')
+  local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or is_copying)
+  local may_evict = info_field(info, 'maxmemory') ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
+  evicted_keys, counts_evictions = evicted, false
+  if not (is_copying or has_lost or may_evict) then return end
+  for _, of in pairs(spaces) do
+    if not is_copying then begin_copies(of) end
+    if has_lost then handle_loss(of, EVICTED) end
+    counts_evictions = counts_evictions or now_us < of.copied_from_us
+  end
+  is_copying, history = true, info_field(info, 'master_replid')
+  sweep_notes(copies, now_us - inspected_us)
+  sweep_notes(job_copies, now_us - inspected_us)
+end
+
 local function inspect()
   local info = read_info()
   is_cluster = info_field(info, 'cluster_enabled') == '1'
   if not find(info, 'role:master', 1, true) then
-    spaces, callers = {}, {} -- another server votes with this data
+    forget_spaces() -- another server votes with this data
     error({err = 'READONLY it is a replica'})
   end
   -- A replica refuses these functions, so this server may have been one unnoticed, while another voted in its place. A first
   -- replica or a backup sets the field to zeros.
   local previous_id = info_field(info, 'master_replid2')
   is_promoted = match(previous_id or '', '[^0]') ~= nil
-  if previous_id ~= promotion and is_promoted then spaces, callers = {}, {} end
+  if previous_id ~= promotion and is_promoted then forget_spaces() end
   promotion = previous_id
   for _, of in pairs(spaces) do
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
@@ -120,13 +139,8 @@ local function inspect()
       of.queued, of.queued_len = {}, 0
     end
     update_plain(of)
+    sweep_notes(of.expected, now_us - inspected_us)
   end
-  -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
-  local evicted = info_field(info, 'evicted_keys')
-  if evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or may_evict) then
-    for _, of in pairs(spaces) do start_quarantine(of, max(of.ttl_ms, 1), 'keys were evicted, because its memory is full') end
-  end
-  evicted_keys = evicted
-  may_evict = info_field(info, 'maxmemory') ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
+  inspect_evictions(info)
   replication, inspected_us = find_replication(info), now_us
 end

@@ -1,7 +1,8 @@
 //! The memory of the function library, and its regular inspection of the server: `inspection.lua` in Rust.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::copies::{Copies, EVICTED};
 use super::record::AdmissionRecord;
 use crate::Space;
 use crate::membership::join::MemberId;
@@ -35,6 +36,10 @@ pub(super) struct Server {
     pub(super) evicted_keys: u64,
     /// How often the server was promoted from replica to master.
     pub(super) promotions: u64,
+    /// How often its replication id has changed. Unlike the trace of a promotion, that is never undone.
+    pub(super) history: u64,
+    /// Whether each eviction starts a quarantine, as with a library before version 12.
+    pub(super) lacks_copies: bool,
 }
 
 /// The memory of the library. A restart loses it.
@@ -46,6 +51,12 @@ pub(super) struct LibraryMemory {
     pub(super) trouble: Option<&'static str>,
     /// The server as of the last inspection.
     pub(super) seen: Server,
+    /// `None` until the server may evict keys, or has evicted some.
+    pub(super) copies: Option<Copies>,
+    /// Whether every call reads the count of evicted keys, because a vote may have no copy.
+    pub(super) counts_evictions: bool,
+    /// The spaces in which this process has written a lock.
+    pub(super) voted: BTreeSet<Space>,
     incarnation: u64,
     /// The number of ids that were drawn.
     drawn: u64,
@@ -53,8 +64,17 @@ pub(super) struct LibraryMemory {
 
 impl LibraryMemory {
     pub(super) fn new(incarnation: u64) -> Self {
-        let spaces = BTreeMap::new();
-        Self { spaces, inspected_us: None, trouble: None, seen: Server::default(), incarnation, drawn: 0 }
+        Self {
+            spaces: BTreeMap::new(),
+            inspected_us: None,
+            trouble: None,
+            seen: Server::default(),
+            copies: None,
+            counts_evictions: false,
+            voted: BTreeSet::new(),
+            incarnation,
+            drawn: 0,
+        }
     }
 
     /// Why the server may not vote in a space until an operator changes it, as of the last inspection.
@@ -79,18 +99,14 @@ impl LibraryMemory {
     pub(super) fn inspect(&mut self, server: Server, now_us: u64) {
         if server.promotions != self.seen.promotions {
             self.spaces.clear();
+            self.drop_copies();
         }
         if let Some(at_us) = self.inspected_us
             && now_us < at_us
         {
             self.spaces.values_mut().for_each(|admission| admission.set_back(at_us - now_us));
         }
-        if server.evicted_keys != self.seen.evicted_keys {
-            for admission in self.spaces.values_mut() {
-                let reason = "keys were evicted, because its memory is full";
-                admission.start_quarantine(now_us, admission.ttl_ms().max(1), reason);
-            }
-        }
+        self.inspect_evictions(server, now_us);
         self.seen = server;
         self.trouble = (server.role == Role::MasterWithReplicas).then_some(REPLICA);
         for admission in self.spaces.values_mut() {
@@ -100,6 +116,35 @@ impl LibraryMemory {
             admission.update_plain();
         }
         self.inspected_us = Some(now_us);
+    }
+
+    /// Begins to copy votes if the server may evict keys, or has evicted some.
+    fn inspect_evictions(&mut self, server: Server, now_us: u64) {
+        let has_lost = server.evicted_keys != self.seen.evicted_keys && self.inspected_us.is_some();
+        if server.lacks_copies {
+            self.counts_evictions = server.may_evict;
+            for admission in self.spaces.values_mut().filter(|_| has_lost) {
+                admission.start_quarantine(now_us, admission.ttl_ms().max(1), EVICTED);
+            }
+        } else if self.copies.is_some() || has_lost || server.may_evict {
+            self.counts_evictions = false;
+            for (space, admission) in &mut self.spaces {
+                if self.copies.is_none() && self.voted.contains(space) {
+                    admission.begin_copies(now_us);
+                }
+                if has_lost {
+                    admission.handle_loss(now_us, EVICTED);
+                }
+                self.counts_evictions |= now_us < admission.uncopied.votes_until_us;
+            }
+            self.copies.get_or_insert_default().remove_expired(now_us / 1_000);
+        }
+    }
+
+    pub(super) fn drop_copies(&mut self) {
+        if let Some(copies) = &mut self.copies {
+            *copies = Copies::default();
+        }
     }
 
     /// An id that is unique among the servers of a set, including their earlier processes.

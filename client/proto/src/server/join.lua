@@ -21,8 +21,9 @@
 -- ID in `accept`, and NOW in `return`, must be this server's current id. A server that loses its data gets a new id, so late requests do
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
--- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1}. Strings may be empty.
--- The trouble does not apply in a set for failovers.
+-- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
+-- has voted and otherwise 0}. Strings may be empty. The trouble does not apply in a set for failovers.
+do
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
@@ -107,7 +108,7 @@ local requests = {
     local lasts_ms = tonumber(quarantine)
     if lasts_ms > 0 and space.from == '-' then
       -- If one member of a first set forgot votes, the others must not grant those locks either.
-      take_precaution(lasts_ms, 'a member of its set has no record of earlier votes')
+      take_precaution(lasts_ms, (space.is_declared and 'a member of its set' or 'it') .. ' has no record of earlier votes')
     elseif lasts_ms > 0 then
       start_quarantine(space, lasts_ms, 'its set took the place of another')
     end
@@ -176,7 +177,7 @@ local function join(arguments)
   local left_ms = quarantine_left_ms()
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication_text() or '', space.process, peers_text(true), roster_text(),
-    space.is_precaution and 1 or 0, votes_left_ms()}
+    space.is_precaution and 1 or 0, votes_left_ms(), has_voted[space.name] and 1 or 0}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -196,9 +197,18 @@ local function ready(arguments, is_new)
     return redis.error_reply('NOTREADY it belongs to no set; the next client gives it a place, or `leasehold doctor` says what is missing')
   end
   if left_ms == 0 then return redis.status_reply('ready') end
-  local remedy = space.is_unknown and ', or at once if you know that no member of its set has ever voted and say so: FCALL lh_new 0 ' .. name or ''
+  local remedy = space.is_unknown and not has_voted[name]
+    and ', or at once if you know that no member of its set has ever voted and say so: FCALL lh_new 0 ' .. name or ''
   -- A blank server waits again when it gets a set.
   local when = space.set == '-' and not space.is_declared and 'up to 32 s after a client has given it a set'
     or format('in %d s', math.ceil(left_ms / 1000))
   return redis.error_reply(format('NOTREADY %s; it votes %s%s', space.quarantine_reason, when, remedy))
+end
+
+function functions.lh_join(arguments)
+  local is_done, reply = pcall(join, arguments)
+  return is_done and reply or redis.error_reply(reason_of(reply, arguments[1]))
+end
+function functions.lh_ready(arguments) return ready(arguments, false) end
+function functions.lh_new(arguments) return ready(arguments, true) end
 end

@@ -62,7 +62,7 @@ impl LibraryMemory {
             }
             _ => None,
         };
-        let trouble = self.trouble;
+        let (trouble, has_voted) = (self.trouble, self.voted.contains(space));
         let admission = self.admission(space);
         let set = admission.set.as_ref().map(|record| record.set);
         match request {
@@ -106,7 +106,11 @@ impl LibraryMemory {
             {
                 let is_first = admission.set.as_ref().is_some_and(|record| record.from.is_empty());
                 if *quarantine_ms > 0 && is_first {
-                    let reason = "a member of its set has no record of earlier votes";
+                    let reason = if admission.is_declared {
+                        "a member of its set has no record of earlier votes"
+                    } else {
+                        "it has no record of earlier votes"
+                    };
                     admission.take_precaution(now_us, (*quarantine_ms).into(), reason);
                 } else if *quarantine_ms > 0 {
                     admission.start_quarantine(now_us, *quarantine_ms, "its set took the place of another");
@@ -182,6 +186,7 @@ impl LibraryMemory {
                 let votes_left_ms = accepted.is_confirmed.then(|| admission.votes_left_ms(now_us));
                 Box::new(AcceptedRoster { age_ms, votes_left_ms, ..accepted })
             }),
+            has_voted,
             is_named: true,
         }
     }

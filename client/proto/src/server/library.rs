@@ -6,7 +6,9 @@ use crate::wire::Function;
 pub const LIBRARY: &str = concat!(
     include_str!("head.lua"),
     include_str!("peers.lua"),
+    include_str!("notes.lua"),
     include_str!("record.lua"),
+    include_str!("copies.lua"),
     include_str!("inspection.lua"),
     include_str!("migration.lua"),
     include_str!("settle.lua"),
@@ -16,6 +18,7 @@ pub const LIBRARY: &str = concat!(
     include_str!("schedule.lua"),
     include_str!("batch.lua"),
     include_str!("single.lua"),
+    include_str!("write.lua"),
     include_str!("roster.lua"),
     include_str!("join.lua"),
     include_str!("show.lua"),

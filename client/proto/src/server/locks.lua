@@ -56,61 +56,85 @@ local function grace_of(name, owner)
   return false, left_ms == -1 and ttl_ms_max or left_ms
 end
 
+local function raise_stripe(fence, token)
+  call('SET', fence, token)
+  if is_copying or is_cluster then space.counters[fence] = token end
+end
+
 -- Returns the largest token drawn from a stripe.
 local function drawn_from(fence)
-  local text = call('GET', fence)
+  local found = call('GET', fence)
+  local text = counter_of(fence, found)
+  if text ~= found then raise_stripe(fence, text) end
   if not text then check_key(fence) end
   return tonumber(text or 0) or error({err = 'key ' .. fence .. NO_TOKEN})
 end
 
--- After the shortest quarantine, the clock has passed every token, so a stripe that is lost later does no harm.
-local function raise_stripe(fence, token)
-  call('SET', fence, token)
-  if is_cluster then expect_key(fence, QUARANTINE_MS_MIN) end
+-- Remembers a lock or a grace lock that was just written.
+local function note_lock(key, value, ttl)
+  has_voted[space.name] = true
+  if space.failovers then
+    ttl = ttl + 0 -- reading a number costs more than all the rest
+    space.locks_until_us = max(space.locks_until_us, now_us + ttl * 1000)
+  end
+  if is_copying then
+    add_note(copies, key, value, ttl)
+  elseif is_cluster then
+    add_note(space.expected, key, nil, ttl)
+  end
 end
 
--- Remembers a lock or a grace lock that was just written, in a set for failovers. Every set in a cluster is one.
-local function note_lock(key, ttl)
-  space.locks_until_us = max(space.locks_until_us, now_us + ttl * 1000)
-  if is_cluster then expect_key(key, ttl) end
+-- Call this for a yes that leaves the lock's expiry as it is. The lock may have come with a replica's data, and so without a copy.
+local function copy_lock(lock, held)
+  if is_copying then add_note(copies, lock, held, call('PTTL', lock)) end
 end
 
 -- Never shortens a lock: an earlier, longer promise still counts.
-local function prolong(lock, ttl)
+local function prolong(lock, held, ttl)
   call('PEXPIRE', lock, ttl, 'GT')
-  if space.failovers then note_lock(lock, ttl) end
+  note_lock(lock, held, ttl)
 end
 
 local function delete(key)
   call('DEL', key)
-  space.expected[key] = nil
+  if is_copying then drop_note(copies, key) end
+  if is_cluster then drop_note(space.expected, key) end
+end
+
+-- Undoes take_as, because no token follows what the counter held. Returns the reason.
+local function take_back(lock, fence, last)
+  delete(lock)
+  if last.err then return last.err end
+  call('SET', fence, last)
+  return 'key ' .. fence .. (tonumber(last) and ' has run out of tokens' or NO_TOKEN)
 end
 
 -- Acquires a lock, if it is free, for `holder`, which is OWNER:TOKEN. The token must be larger than all tokens drawn from
 -- the fence before. It nearly always is, so both keys are written with it first, and corrected if necessary. Returns the
--- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn.
+-- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn; or
+-- nothing if a quarantine has begun.
 local function take_as(lock, holder, fence, text, token, ttl)
+  if is_cluster and check_key(lock) then return end
   local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
   if held then return nil, held end
-  if space.failovers then
-    note_lock(lock, ttl)
-    if is_cluster then expect_key(fence, QUARANTINE_MS_MIN) end
+  local last, has_counters = pcall_redis('SET', fence, text, 'GET'), is_copying or is_cluster
+  if has_counters then
+    last = counter_of(fence, last)
+    -- Up to version 11, a counter was only expected.
+    if not last and check_key(fence) then return delete(lock) end
   end
-  local last = pcall_redis('SET', fence, text, 'GET')
   -- Numbers with equally many digits compare correctly as strings.
-  if not last or #last == #text and last < text then return token end
-  local drawn = tonumber(last)
-  if drawn and drawn < token then return token end
-  if drawn and drawn + 1 < TOKEN_END then
-    text = format('%.0f', drawn + 1)
-    call('SET', lock, sub(holder, 1, 33) .. text, 'KEEPTTL')
+  if last and not (#last == #text and last < text) and (tonumber(last) or token) >= token then
+    token = (tonumber(last) or TOKEN_END) + 1
+    if token >= TOKEN_END then return nil, false, take_back(lock, fence, last) end
+    text = format('%.0f', token)
+    holder = sub(holder, 1, 33) .. text
+    call('SET', lock, holder, 'KEEPTTL')
     call('SET', fence, text)
-    return drawn + 1
   end
-  delete(lock)
-  if last.err then return nil, false, last.err end
-  call('SET', fence, last)
-  return nil, false, 'key ' .. fence .. (drawn and ' has run out of tokens' or NO_TOKEN)
+  if has_counters then space.counters[fence] = text end
+  note_lock(lock, holder, ttl)
+  return token
 end
 
 -- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns,
@@ -118,7 +142,7 @@ end
 local function take(lock, owner, proposal, stripe, ttl)
   local ahead_us, text, fence = proposal - now_us, proposal, space.fence .. stripe
   -- Any check of a key may have started a quarantine since this call began.
-  if is_cluster and (quarantine_ms > 0 or check_key(lock) or check_key(fence)) then return nil end
+  if quarantine_ms > 0 then return nil end
   if ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US then
     ahead_us = ahead_us > 0 and PROPOSAL_SLACK_US or -PROPOSAL_SLACK_US
     text = format('%.0f', now_us + ahead_us)
@@ -135,7 +159,7 @@ end
 -- Refuses the operation if an operator has revoked the owner's lease. The lock stays until it expires or is released, so exclusion holds.
 local function unless_revoked(operation)
   return function(name, owner, ...)
-    local reason = read_text(space.revoked .. owner)
+    local reason = read_text(space.revoked .. owner) or is_copying and copy_of(space.revoked .. owner)
     if reason then return REFUSED, 'REVOKED ' .. reason end
     return operation(name, owner, ...)
   end
@@ -149,7 +173,7 @@ local function extend(name, owner, token, stripe, ttl)
   if not is_own then return held, value end
   -- A token in a lock was written to its stripe in the same step.
   local is_behind = held ~= owner .. ':' .. token and drawn_from(fence) < tonumber(token)
-  prolong(lock, ttl)
+  prolong(lock, held, ttl)
   if is_behind then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
@@ -159,13 +183,13 @@ local function restore(name, owner, token, stripe, ttl)
   if tonumber(ttl) > ttl_ms_max then return TTL_TOO_LONG, ttl_ms_max end
   local is_own_grace, left_ms = grace_of(name, owner)
   if is_own_grace == false then return HELD, left_ms end
-  local lock, fence = space.lock .. name, space.fence .. stripe
+  local lock, fence, holder = space.lock .. name, space.fence .. stripe, owner .. ':' .. token
   local drawn = drawn_from(fence)
   check_key(lock)
-  if not call('SET', lock, owner .. ':' .. token, 'NX', 'PX', ttl) then
+  if not call('SET', lock, holder, 'NX', 'PX', ttl) then
     return extend(name, owner, token, stripe, ttl)
   end
-  if space.failovers then note_lock(lock, ttl) end
+  note_lock(lock, holder, ttl)
   if drawn < tonumber(token) then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
@@ -179,6 +203,7 @@ local function advance_token(name, owner, token, stripe)
   if not is_own then return held, value end
   if token_of(lock, held) > tonumber(token) then return SUPERSEDED, 0 end -- the lock expired and was acquired again
   call('SET', lock, owner .. ':' .. token, 'KEEPTTL')
+  copy_lock(lock, owner .. ':' .. token)
   if drawn < tonumber(token) then raise_stripe(fence, token) end
   return yes(tonumber(token))
 end
@@ -194,7 +219,7 @@ local function grace(name, owner, ttl)
   local key = space.grace .. name
   ttl_ms = max(ttl_ms, call('PTTL', key))
   call('SET', key, owner, 'PX', ttl_ms)
-  if space.failovers then note_lock(key, ttl_ms) end
+  note_lock(key, owner, ttl_ms)
   space.grace_until_us = max(space.grace_until_us, now_us + (ttl_ms + 1000) * 1000)
   update_plain(space)
   return yes(0)

@@ -2,8 +2,8 @@
 
 use super::batch::{Batch, OperationError, Target, refuse};
 use super::keyspace::{Left, Value, WrongType};
-use crate::FencingToken;
 use crate::wire::operation::Reply;
+use crate::{FencingToken, OwnerId};
 
 /// The largest accepted difference between a proposal and the endpoint's clock.
 const PROPOSAL_SLACK_US: u64 = 1_000_000;
@@ -35,7 +35,7 @@ impl Batch<'_> {
         // A token in a lock was written to its stripe in the same step.
         let drawn = if held.0 == Some(fence.get()) { fence.get() } else { self.drawn(target)? };
         self.keys.prolong(&target.lock, ttl_ms.into(), self.now_ms);
-        self.note_lock(ttl_ms.into());
+        self.note_lock(&target.lock, ttl_ms.into());
         self.lift_stripe(target, drawn, fence);
         Ok(self.yes(fence))
     }
@@ -51,7 +51,7 @@ impl Batch<'_> {
         }
         let drawn = self.drawn(target)?;
         if self.keys.set_if_free(&target.lock, target.value(fence), ttl_ms.into(), self.now_ms) {
-            self.note_lock(ttl_ms.into());
+            self.note_lock(&target.lock, ttl_ms.into());
             self.lift_stripe(target, drawn, fence);
             return Ok(self.yes(fence));
         }
@@ -70,6 +70,7 @@ impl Batch<'_> {
             LockState::Own(held) if held.token(target)? > fence => Reply::Superseded,
             LockState::Own(_) => {
                 self.keys.replace(&target.lock, target.value(fence));
+                self.copy_lock(target);
                 self.lift_stripe(target, drawn, fence);
                 self.yes(fence)
             }
@@ -90,7 +91,7 @@ impl Batch<'_> {
         let ttl_ms = left_ms.max(ttl_ms.into());
         let owner = Value::Text(target.owner.to_string());
         self.keys.set(&target.grace, owner, Some(ttl_ms), self.now_ms);
-        self.note_lock(ttl_ms);
+        self.note_lock(&target.grace, ttl_ms);
         let until_us = &mut self.admission.grace_until_us;
         *until_us = (*until_us).max(self.server_time_us + (ttl_ms + 1_000) * 1_000);
         self.admission.update_plain();
@@ -110,8 +111,35 @@ impl Batch<'_> {
         })
     }
 
-    /// Remembers a lock or a grace lock that was just written, in a set for failovers.
-    pub(super) fn note_lock(&mut self, ttl_ms: u64) {
+    /// Why an operator has revoked the owner's lease, if one has.
+    pub(super) fn revocation_of(&self, owner: OwnerId) -> Option<&str> {
+        let key = self.space.revoked_key(owner);
+        let copy = || Some(self.copies.as_ref()?.get(&key, self.now_ms)?.0);
+        self.keys.text(&key, self.now_ms).ok().flatten().or_else(copy)
+    }
+
+    pub(super) fn delete(&mut self, key: &str) {
+        self.keys.remove(key, self.now_ms);
+        if let Some(copies) = &mut self.copies {
+            copies.remove(key);
+        }
+    }
+
+    /// Call this for a yes that leaves the lock's expiry as it is.
+    pub(super) fn copy_lock(&mut self, target: &Target) {
+        if let Some(copies) = &mut self.copies {
+            copies.add_as_it_is(self.keys, &target.lock, self.now_ms);
+        }
+    }
+
+    /// Remembers a lock or a grace lock that was just written.
+    pub(super) fn note_lock(&mut self, key: &str, ttl_ms: u64) {
+        if !self.voted.contains(self.space) {
+            self.voted.insert(self.space.clone());
+        }
+        if let Some(copies) = &mut self.copies {
+            copies.add(self.keys, key, ttl_ms, self.now_ms);
+        }
         if self.admission.is_for_failovers() {
             let until_us = &mut self.admission.locks_until_us;
             *until_us = (*until_us).max(self.server_time_us + ttl_ms * 1_000);
@@ -161,21 +189,23 @@ impl Batch<'_> {
     }
 
     /// The largest token drawn from the stripe.
-    pub(super) fn drawn(&self, target: &Target) -> Result<u64, OperationError> {
+    pub(super) fn drawn(&mut self, target: &Target) -> Result<u64, OperationError> {
         self.drawn_from(&target.fence)
     }
 
-    fn drawn_from(&self, key: &str) -> Result<u64, OperationError> {
-        let Some(text) = self.keys.text(key, self.now_ms)? else {
-            return Ok(0);
-        };
+    fn drawn_from(&mut self, key: &str) -> Result<u64, OperationError> {
         let no_token =
             |_| OperationError(format!("key {key} does not hold a token; restore or delete it").into());
-        text.parse().map_err(no_token)
+        let found = self.keys.text(key, self.now_ms)?.map_or(Ok(0), str::parse).map_err(no_token)?;
+        let copy = self.admission.counters.get(key).copied().unwrap_or_default();
+        if found < copy {
+            self.write_stripe(key, FencingToken::new(copy));
+        }
+        Ok(found.max(copy))
     }
 
     /// The token for an acquire with this proposal.
-    pub(super) fn next_token(&self, key: &str, proposal: u64) -> Result<FencingToken, OperationError> {
+    pub(super) fn next_token(&mut self, key: &str, proposal: u64) -> Result<FencingToken, OperationError> {
         let earliest = self.server_time_us.saturating_sub(PROPOSAL_SLACK_US);
         let latest = self.server_time_us.saturating_add(PROPOSAL_SLACK_US);
         let token = self.drawn_from(key)?.saturating_add(1).max(proposal.clamp(earliest, latest));
@@ -188,12 +218,15 @@ impl Batch<'_> {
     /// Raises the stripe, so that every token drawn later is larger than `fence`.
     pub(super) fn lift_stripe(&mut self, target: &Target, drawn: u64, fence: FencingToken) {
         if drawn < fence.get() {
-            self.write_stripe(target, fence);
+            self.write_stripe(&target.fence, fence);
         }
     }
 
-    pub(super) fn write_stripe(&mut self, target: &Target, fence: FencingToken) {
-        self.keys.set(&target.fence, Value::Text(fence.to_string()), None, self.now_ms);
+    pub(super) fn write_stripe(&mut self, key: &str, fence: FencingToken) {
+        self.keys.set(key, Value::Text(fence.to_string()), None, self.now_ms);
+        if self.copies.is_some() {
+            self.admission.counters.insert(key.to_owned(), fence.get());
+        }
     }
 }
 

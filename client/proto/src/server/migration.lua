@@ -2,24 +2,14 @@
 -- In a cluster, a slot may begin to migrate, lose some keys to the other node, and then stay here. The record may be among those that
 -- remain, and no counter in INFO tells one slot from another. So a member of a cluster remembers until when each key that it has
 -- written must exist. If one is missing earlier, the member has forgotten a vote, and goes into quarantine.
+-- A key that has a copy is put back instead (copies.lua), and counters always have one here.
 
-local SWEEP_US = 30000000 -- how often to drop the keys that have expired
-local CHECKS_MAX = 1000   -- how many keys a request about membership checks; a vote checks the keys that it depends on
-
--- Remembers that a key must exist for this many ms, or longer if that is known already.
-local function expect_key(key, ttl)
-  local expected = space.expected
-  expected[key] = max(expected[key] or 0, now_us + ttl * 1000)
-  if math.abs(now_us - space.swept_us) < SWEEP_US then return end
-  space.swept_us = now_us
-  for other, until_us in pairs(expected) do
-    if until_us <= now_us then expected[other] = nil end
-  end
-end
+local CHECKS_MAX = 1000 -- how many keys a request about membership checks; a vote checks the keys that it depends on
 
 -- While the slot migrates, EXISTS fails for a key that is missing.
 local function has_vanished(key)
-  return now_us < (space.expected[key] or 0) and pcall_redis('EXISTS', key) ~= 1
+  local note = note_on(space.expected, key)
+  return note and now_us < note[1] and pcall_redis('EXISTS', key) ~= 1
 end
 
 -- Starts a quarantine if the key has vanished. Returns whether it has.
@@ -33,9 +23,11 @@ end
 -- Lets health checks and operators see a loss before the next vote on that name finds it.
 local function check_some_keys()
   local left = CHECKS_MAX
-  for key in pairs(space.expected) do
-    left = left - 1
-    if check_key(key) or left == 0 then return end
+  for _, shard in pairs(space.expected.shards) do
+    for name in pairs(shard) do
+      left = left - 1
+      if check_key(sub(name, #note_name('') + 1)) or left == 0 then return end
+    end
   end
 end
 

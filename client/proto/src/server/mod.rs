@@ -3,8 +3,8 @@
 //!
 //! * [`library`]: the Lua files as one text. `head.lua` lists the functions and the keys.
 //! * [`store`]: one endpoint in Rust. `keyspace` stands in for Redis itself.
-//! * Every other module is the twin of the Lua file with its name. `head.lua`, `register.lua`, `upgrade.lua` and
-//!   `migration.lua` have none: they load a library, or need a cluster.
+//! * Every other module is the twin of the Lua file with its name. `head.lua`, `register.lua`, `upgrade.lua`,
+//!   `migration.lua` and `notes.lua` have none: they load a library, need a cluster, or only save time.
 //!
 //! # Keys
 //!
@@ -33,14 +33,14 @@
 //! |---|---|
 //! | backup, `BGSAVE`, `SCRIPT FLUSH`, a newer client's library | keeps voting |
 //! | restart, promotion from replica, `DEBUG RELOAD`, old data by replication, `FUNCTION LOAD REPLACE` by hand, `FLUSHALL`, `SWAPDB`, a changed record | goes into quarantine |
-//! | a key is evicted | goes into quarantine. A server that may evict reads its count of evicted keys before each vote |
+//! | on a server that may evict: an eviction, or `FLUSHALL` | keeps voting, by its copies (`server/copies.lua`). It goes into quarantine only if a vote predates them, or if a missing record may have been another process's |
 //! | a key moves to another node of its cluster, and the slot stays | goes into quarantine. The endpoint remembers when each key expires, and so notices a key that vanishes early (`server/migration.lua`) |
 //! | it gets a replica | refuses to vote, unless its set is made for failovers |
 //! | another server starts with a copy of its data | keeps voting; the copy can take over only after the original has stopped |
 //! | it was another member's replica | gets its own identity back from the set's record, and goes into quarantine |
 //!
-//! A server that may evict costs about 1.7 times the instructions for a grant and its release. A vote tells only
-//! how long a quarantine lasts. So a client that meets a new one looks once more, and its error names the reason.
+//! A vote tells only how long a quarantine lasts. So a client that meets a new one looks once more, and its error
+//! names the reason.
 //!
 //! # The voter text
 //!
@@ -57,6 +57,7 @@
 
 mod acquire_release;
 mod batch;
+mod copies;
 mod inspection;
 mod join;
 mod keyspace;
@@ -71,3 +72,4 @@ mod settle;
 mod show;
 mod single;
 pub mod store;
+mod write;

@@ -170,13 +170,12 @@ impl Batch<'_> {
         if !self.notifications.listeners.contains(&owner.client()) {
             return None;
         }
-        // As in `acquire`, the lock is remembered even if there is no token for it.
-        self.note_lock(provisional_ttl_ms.into());
         let fence_key = self.space.fence_key(stripe);
         let fence = self.next_token(&fence_key, proposal).ok()?;
-        self.keys.set(&fence_key, Value::Text(fence.to_string()), None, self.now_ms);
+        self.write_stripe(&fence_key, fence);
         let lock = Value::Text(format!("{owner}:{fence}"));
         self.keys.set(&target.lock, lock, Some(provisional_ttl_ms.into()), self.now_ms);
+        self.note_lock(&target.lock, provisional_ttl_ms.into());
         let name = target.name.clone();
         let member = self.admission.voter().unwrap_or_default().into();
         self.notifications.hand_overs.push_back(HandOver { name, owner, proposal, fence, member });

@@ -18,6 +18,7 @@ end
 
 local spaces = {}
 local callers = {} -- the same spaces, by the CALLER argument of single.lua
+local has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
 
 local function new_space(name)
   local namespace, database = match(name, '^(.+)@(%d+)$')
@@ -49,7 +50,12 @@ local function new_space(name)
     roster = nil,             -- in such a set, which processes vote together: see roster.lua
     locks_until_us = 0,       -- in such a set, no lock of any kind that this process has written exists after this time
     is_founder = false,       -- whether this process accepted the set itself
-    expected = {}, swept_us = now_us, -- in a cluster, until when each key must exist: see migration.lua
+    expected = new_notes(),   -- in a cluster, until when each key must exist: see migration.lua
+    counters = {},            -- in a cluster or with copies, the last token written to each stripe: see copies.lua
+    copied_from_us = 0,       -- with copies, every vote that counts after this time has one
+    uncopied_job_us = 0,      -- with copies, no record of a job was written without one after this time
+    lost_job_us = 0,          -- the same, as of the last loss of keys
+    history = nil,            -- with copies, the server's replication id when the record was last compared
     eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not known yet
   }
 end
@@ -125,7 +131,7 @@ end
 -- Starts a quarantine that outlasts all leases granted for ttl_ms.
 local function start_quarantine(of, ttl_ms, reason, is_precaution)
   hold_votes(of, max(outlasting_ms(ttl_ms), QUARANTINE_MS_MIN), reason, is_precaution)
-  of.expected = {} -- the quarantine covers their loss too
+  of.expected = new_notes() -- the quarantine covers their loss too
 end
 
 local function quarantine_left_ms()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::copies::Uncopied;
 use super::keyspace::{Keyspace, Value};
 use super::peers::Peers;
 use crate::membership::join::{MemberId, ProcessId, SetId, SetRecord};
@@ -71,6 +72,11 @@ pub(super) struct AdmissionRecord {
     pub(super) locks_until_us: u64,
     /// Whether this process accepted the set itself.
     pub(super) is_founder: bool,
+    /// With copies, the last token written to each stripe, by its key.
+    pub(super) counters: BTreeMap<String, u64>,
+    pub(super) uncopied: Uncopied,
+    /// With copies, the server's history when the record was last compared.
+    pub(super) history: Option<u64>,
 }
 
 impl AdmissionRecord {
@@ -78,6 +84,7 @@ impl AdmissionRecord {
     pub(super) fn set_back(&mut self, step_us: u64) {
         self.quarantine_until_us = self.quarantine_until_us.saturating_sub(step_us);
         self.voted_us = self.voted_us.saturating_sub(step_us);
+        self.uncopied.votes_until_us = self.uncopied.votes_until_us.saturating_sub(step_us);
         self.peers.set_back(step_us);
     }
 
@@ -111,6 +118,9 @@ impl AdmissionRecord {
             roster: None,
             locks_until_us: 0,
             is_founder: false,
+            counters: BTreeMap::new(),
+            uncopied: Uncopied::default(),
+            history: None,
         }
     }
 
@@ -170,8 +180,9 @@ impl AdmissionRecord {
     }
 
     /// Whether data may have been lost within the last `period_ms`.
-    pub(super) const fn may_have_forgotten(&self, now_us: u64, period_ms: u32) -> bool {
-        now_us < self.quarantine_until_us.saturating_add(period_ms as u64 * 1_000)
+    pub(super) fn may_have_forgotten(&self, now_us: u64, period_ms: u32) -> bool {
+        let lost_us = self.quarantine_until_us.max(self.uncopied.lost_job_us);
+        now_us < lost_us.saturating_add(u64::from(period_ms) * 1_000)
     }
 
     pub(super) const fn quarantine_left_ms(&self, now_us: u64) -> u64 {

@@ -1,19 +1,5 @@
 
-return {
-  lh_run = function(arguments) return run(arguments, false) end,
-  lh_run_oom = function(arguments) return run(arguments, true) end,
-  lh_acquire = acquire_one,
-  lh_release = release_one,
-  lh_join = function(arguments)
-    local is_done, reply = pcall(join, arguments)
-    return is_done and reply or redis.error_reply(reason_of(reply, arguments[1]))
-  end,
-  lh_ready = function(arguments) return ready(arguments, false) end,
-  lh_new = function(arguments) return ready(arguments, true) end,
-  lh_show = show,
-  lh_depart = depart,
-  lh_arrive = arrive,
-}
+return functions
 end
 
 local library
@@ -36,9 +22,11 @@ register('lh_run', {})
 register('lh_acquire', {})
 register('lh_run_oom', {'allow-oom'})
 register('lh_release', {'allow-oom'})
+register('lh_write', {'allow-oom'})
 register('lh_join', {'allow-oom'})
 register('lh_ready', {'allow-oom'})
 register('lh_new', {'allow-oom'})
 register('lh_show', {'no-writes', 'allow-oom'})
+register('lh_copies', {'no-writes', 'allow-oom'})
 register('lh_depart', {'allow-oom'})
 register('lh_arrive', {'allow-oom'})

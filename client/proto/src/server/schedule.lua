@@ -1,13 +1,40 @@
 
 -- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
+--
+-- After each start, a client writes the marks NAME@tick and NAME@open. It may also delete NAME@open after reading it. Clients before
+-- 0.1.7 do both by SET, which this library does not see. So a mark's copy ends wherever such a write may follow.
+
+local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
+
+-- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist.
+local function copy_job(key, value, ttl)
+  drop_note(job_copies, key)
+  if job_copies.len < JOB_COPIES_MAX then return add_note(job_copies, key, value, ttl) end
+  space.uncopied_job_us = now_us
+  if is_cluster then space.lost_job_us = now_us end -- nothing counts the keys that a migration takes
+end
 
 -- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
 local function last_start(name, _, period)
-  local left_ms = call('PTTL', space.last_start .. name)
+  local key = space.last_start .. name
+  local left_ms, copy = call('PTTL', key), note_on(job_copies, key)
+  if copy and copy[2] and left_ms <= 0 and now_us < copy[1] then
+    left_ms = (copy[1] - now_us) / 1000
+    call('SET', key, copy[2], 'PX', format('%.0f', left_ms))
+  end
   if left_ms > 0 then return HELD, left_ms end
-  check_key(space.last_start .. name)
-  if now_us - space.quarantine_until_us < tonumber(period) * 1000 then return QUARANTINED, 0 end
+  if space.lost_job_us < space.uncopied_job_us and has_evicted() then handle_loss(space, EVICTED) end
+  check_key(key)
+  local lost_us = max(space.quarantine_until_us, space.lost_job_us)
+  if copy and not copy[2] or now_us - lost_us < tonumber(period) * 1000 then return QUARANTINED, 0 end
   return GRANTED, 0
+end
+
+-- The same for a client that writes marks by SET.
+local function last_start_before_set(name, owner, period)
+  local code, value = last_start(name, owner, period)
+  if find(name, '@open$') then drop_note(job_copies, space.last_start .. name) end
+  return code, value
 end
 
 -- Records that the job starts now. Only the holder of the lock may do so.
@@ -15,7 +42,16 @@ local function record_start(name, owner, period)
   local is_own, code, value = lock_of(space.lock .. name, owner)
   if is_own == nil then return MISSING, 0 end
   if not is_own then return code, value end
-  call('SET', space.last_start .. name, owner, 'PX', period)
-  if is_cluster then expect_key(space.last_start .. name, period) end
+  local key = space.last_start .. name
+  call('SET', key, owner, 'PX', period)
+  if is_copying then
+    copy_job(key, owner, period)
+    -- Without a tick, the next start would pass for the first, after which half a period is enough. A tick lasts 15 tenths of the
+    -- schedule's period, and a start 9.
+    copy_job(key .. '@tick', nil, floor(period * 15 / 9))
+    drop_note(job_copies, key .. '@open')
+  elseif is_cluster then
+    add_note(space.expected, key, nil, period)
+  end
   return yes(0)
 end

@@ -18,13 +18,19 @@ local function settle(name)
   end
   -- A primary that is cut off from its cluster may still allow reads. This write changes nothing, and fails there.
   if is_cluster then call('PEXPIRE', space.member, '1', 'GT') end
-  if not found or found ~= space.record then
+  -- Copies make up for missing keys, but not for another process's votes. The missing record may have been that process's, if this
+  -- server was a replica meanwhile, or if its slot was elsewhere.
+  if not found and space.record and history and history == space.history and not is_cluster then
+    handle_loss(space, 'its data was deleted')
+    space.witness = random_id()
+    write_record()
+  elseif not found or found ~= space.record then
     -- In a set for failovers, another process may have written the record, and knows better.
     if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
     local is_precaution, is_successor, is_doubtful = not (space.record or found), false, false
     if space.record then
       -- The record in memory wins.
-      reason = found and 'older data returned' or 'its data was deleted'
+      reason = found and 'older data returned' or is_copying and 'its record was evicted or deleted' or 'its data was deleted'
     else
       reason = found and 'it restarted, or its data was replaced' or 'it has no record of earlier votes'
       read_record(found or '')
@@ -40,13 +46,14 @@ local function settle(name)
     -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
     if not is_successor then start_quarantine(space, ttl_ms, reason, is_precaution) end
     update_plain(space)
-    space.is_unknown, space.is_declared = space.set == '-', false
+    space.is_unknown, space.is_declared = space.set == '-' and not has_voted[name], false
     space.witness = random_id()
     write_record()
     spaces[name] = space
   elseif math.abs(clock_by_record() - now_us) >= INSPECTION_US then
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
+  space.history = history
   if is_cluster then check_slot() end
   return reason
 end

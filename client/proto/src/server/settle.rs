@@ -10,7 +10,7 @@ use crate::validity::TTL_MS_MAX;
 impl LibraryMemory {
     /// Whether the record in memory equals the one in the data, the server was checked recently, and it has evicted nothing since.
     pub(super) fn is_settled(&self, keys: &Keyspace, server: Server, space: &Space, now_us: u64) -> bool {
-        if self.seen.may_evict && server.evicted_keys != self.seen.evicted_keys {
+        if self.counts_evictions && server.evicted_keys != self.seen.evicted_keys {
             return false;
         }
         let is_recent =
@@ -32,7 +32,15 @@ impl LibraryMemory {
         let found = record_in(keys, space, now_us).map(str::to_owned);
         let known = self.spaces.get(space);
         let mut reason = None;
-        if found.is_none() || found.as_ref() != known.map(|admission| &admission.record) {
+        let history = self.copies.as_ref().map(|_| server.history);
+        // Copies make up for missing keys, but not for the votes of a process that was the primary meanwhile.
+        if found.is_none() && history.is_some() && known.is_some_and(|known| known.history == history) {
+            let witness = self.random_id();
+            let admission = self.admission(space);
+            admission.handle_loss(now_us, "its data was deleted");
+            admission.witness = witness;
+            admission.write(keys, space, now_us);
+        } else if found.is_none() || found.as_ref() != known.map(|admission| &admission.record) {
             // In a set for failovers, another process may have written the record, and knows better.
             let yields = |known: &AdmissionRecord| {
                 found
@@ -42,6 +50,7 @@ impl LibraryMemory {
             let known = known.filter(|known| !yields(known));
             let why = match (known, &found) {
                 (Some(_), Some(_)) => "older data returned",
+                (Some(_), None) if history.is_some() => "its record was evicted or deleted",
                 (Some(_), None) => "its data was deleted",
                 (None, Some(_)) => "it restarted, or its data was replaced",
                 (None, None) => "it has no record of earlier votes",
@@ -73,13 +82,14 @@ impl LibraryMemory {
                 admission.is_precaution = is_precaution;
             }
             admission.update_plain();
-            admission.is_unknown = admission.set.is_none();
+            admission.is_unknown = admission.set.is_none() && !self.voted.contains(space);
             admission.is_declared = false;
             admission.witness = self.random_id();
             admission.write(keys, space, now_us);
             self.spaces.insert(space.clone(), admission);
             reason = Some(why);
         }
+        self.admission(space).history = history;
         reason
     }
 }

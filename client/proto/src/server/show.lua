@@ -2,8 +2,17 @@
 -- lh_show SPACE NAME...: returns the state of each name, for operators, and changes nothing. The
 -- reply is {clock in us, ...} with seven fields for each name: lock, its PTTL, grace lock, its
 -- PTTL, number of waiters, why the lease was revoked, and who the client is. Strings may be empty.
+do
 
 local NAMES_MAX = 256
+
+-- Returns a key's text and PTTL as they will be once it is put back.
+local function read_lock(key)
+  local left_ms = call('PTTL', key) -- fails for a user who may not read the key
+  local text, copy, copy_ms = read_text(key), copy_of(key)
+  if copy and copy ~= text then return copy, copy_ms end
+  return text or '', left_ms
+end
 
 local function show(arguments)
   read_clock()
@@ -13,13 +22,35 @@ local function show(arguments)
   local reply = {now_us}
   for at = 2, #arguments do
     local name = arguments[at]
-    local lock, grace = read_text(space.lock .. name) or '', read_text(space.grace .. name) or ''
+    local lock, lock_ms = read_lock(space.lock .. name)
+    local grace, grace_ms = read_lock(space.grace .. name)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
     local waiters = pcall_redis('ZCARD', space.queue .. name)
-    local parts = {lock, call('PTTL', space.lock .. name), grace, call('PTTL', space.grace .. name),
-      type(waiters) == 'number' and waiters or 0,
-      read_text(space.revoked .. owner) or '', read_text(space.client .. client_of(owner)) or ''}
+    local parts = {lock, lock_ms, grace, grace_ms, type(waiters) == 'number' and waiters or 0,
+      read_text(space.revoked .. owner) or copy_of(space.revoked .. owner) or '', read_text(space.client .. client_of(owner)) or ''}
     for _, part in ipairs(parts) do reply[#reply + 1] = part end
   end
   return reply
+end
+
+-- lh_copies SPACE CURSOR PREFIX: like SCAN, for the copies of this space's locks and grace locks. Their keys may have been evicted.
+
+local SCAN_LEN = 4096 -- a call ends with the shard in which it has read this many
+
+local function scan_copies(arguments)
+  read_clock()
+  space = spaces[arguments[1]] or new_space(arguments[1])
+  local cursor, prefix, keys, read = tonumber(arguments[2]), note_name(arguments[3]), {}, 0
+  repeat
+    for name, copy in pairs(copies.shards[format('%02x', cursor)] or {}) do
+      local key = now_us <= copy[1] and find(name, prefix, 1, true) == 1 and sub(name, #note_name('') + 1)
+      if key and redis.acl_check_cmd('GET', key) then keys[#keys + 1] = key end
+      read = read + 1
+    end
+    cursor = cursor + 1
+  until not (cursor > 0 and cursor < SHARDS and read < SCAN_LEN)
+  return {tostring(cursor < SHARDS and cursor or 0), keys}
+end
+
+functions.lh_show, functions.lh_copies = show, scan_copies
 end

@@ -9,7 +9,7 @@ use crate::{LeaseName, Space};
 impl LibraryMemory {
     /// Releases the caller's own lock without checking the record, unless there may be waiters.
     pub(super) fn release_at_once(
-        &self,
+        &mut self,
         keys: &mut Keyspace,
         space: &Space,
         voter: &str,
@@ -21,9 +21,15 @@ impl LibraryMemory {
         let now_ms = server_time_us / 1_000;
         let text = keys.text(&key, now_ms).ok().flatten()?;
         let is_own = text.strip_prefix(&owner.to_string()).is_some_and(|rest| rest.starts_with(':'));
-        let releases = is_own && self.releases_at_once(space, voter, name);
+        let inspected_ms = self.inspected_us? / 1_000;
+        let copy = self.copies.as_ref().and_then(|copies| copies.get(&key, inspected_ms));
+        let releases =
+            is_own && copy.is_none_or(|(copy, _)| copy == text) && self.releases_at_once(space, voter, name);
         releases.then(|| {
             keys.remove(&key, now_ms);
+            if let Some(copies) = &mut self.copies {
+                copies.remove(&key);
+            }
             Reply::Released
         })
     }

@@ -34,7 +34,7 @@ impl Data {
 #[derive(Clone, Debug)]
 pub struct Store {
     pub(super) keys: Keyspace,
-    library: LibraryMemory,
+    pub(super) library: LibraryMemory,
     server: Server,
     notifications: Notifications,
 }
@@ -85,7 +85,8 @@ impl Store {
         admission.voted_us = server_time_us;
         let keys = &mut self.keys;
         let notifications = &mut self.notifications;
-        let mut batch = Batch::new(keys, notifications, space, admission, trouble, server_time_us);
+        let mut batch =
+            Batch::new(keys, notifications, space, &mut self.library, self.server, server_time_us);
         // An operation that fails does not undo the others.
         let run = |operation: &Operation| match trouble {
             Some(trouble) if operation.action != Action::Release => Reply::Refused(trouble.into()),
@@ -112,6 +113,27 @@ impl Store {
         let reply = self.library.join(&mut self.keys, space, request, now_us);
         // Clients compare the clocks of endpoints by this time, so it is not rounded.
         Ok(JoinReply { server_time_us, ..reply })
+    }
+
+    /// Sets a key that expires, like `SET PX`. A revocation or a job's mark also gets a copy, if the server keeps any.
+    ///
+    /// # Errors
+    /// Returns the server's error if it refuses the whole call.
+    pub fn write(
+        &mut self,
+        space: &Space,
+        key: &str,
+        text: &str,
+        ttl_ms: u64,
+        server_time_us: u64,
+    ) -> Result<(), Arc<str>> {
+        self.check_role()?;
+        let now_us = whole_ms(server_time_us);
+        if !self.library.is_settled(&self.keys, self.server, space, now_us) {
+            self.library.settle(&mut self.keys, self.server, space, now_us);
+        }
+        self.library.write(&mut self.keys, space, key, text, ttl_ms, now_us / 1_000);
+        Ok(())
     }
 
     /// A replica refuses all functions that write.
@@ -172,9 +194,9 @@ impl Store {
 
     /// Restarts the server with all its data.
     pub fn restart(&mut self, incarnation: u64) {
-        let Self { server: Server { role, may_evict, .. }, .. } = *self;
+        let Self { server: Server { role, may_evict, lacks_copies, .. }, .. } = *self;
         let keys = std::mem::take(&mut self.keys);
-        let server = Server { role, may_evict, ..Server::default() };
+        let server = Server { role, may_evict, lacks_copies, ..Server::default() };
         *self = Self { keys, server, ..Self::new(incarnation) };
     }
 
@@ -204,12 +226,16 @@ impl Store {
     /// because expired keys would otherwise exist again.
     pub fn expire(&mut self, server_time_us: u64) {
         self.keys.remove_expired(server_time_us / 1_000);
+        if let Some(copies) = &mut self.library.copies {
+            copies.remove_expired(server_time_us / 1_000);
+        }
     }
 
     /// Changes the server's role.
     pub const fn set_role(&mut self, role: Role) {
         if matches!(self.server.role, Role::Replica) && !matches!(role, Role::Replica) {
             self.server.promotions += 1;
+            self.change_history();
         }
         self.server.role = role;
     }
@@ -217,6 +243,35 @@ impl Store {
     /// Sets whether the server may evict keys when its memory is full. By default, it may not.
     pub const fn set_may_evict(&mut self, may_evict: bool) {
         self.server.may_evict = may_evict;
+    }
+
+    /// Makes each eviction start a quarantine, as with a library before version 12, or undoes that.
+    pub const fn set_lacks_copies(&mut self, lacks_copies: bool) {
+        self.server.lacks_copies = lacks_copies;
+    }
+
+    /// Whether the library has noticed that the server may evict keys.
+    #[must_use]
+    pub const fn is_copying(&self) -> bool {
+        self.library.copies.is_some()
+    }
+
+    /// The text of a lock or a grace lock, even if only its copy is left.
+    #[must_use]
+    pub fn lock_text(&self, key: &str, server_time_us: u64) -> Option<&str> {
+        let now_ms = server_time_us / 1_000;
+        let copy = self.library.copies.as_ref().and_then(|copies| copies.get(key, now_ms));
+        copy.map(|(text, _)| text).or_else(|| self.keys.text(key, now_ms).ok()?)
+    }
+
+    /// Changes the replication id. That is all that remains of a promotion once the backlog has expired.
+    pub const fn change_history(&mut self) {
+        self.server.history += 1;
+    }
+
+    /// Drops the copies of votes. Real servers do not allow this; simulations use it to break the rule on purpose.
+    pub fn drop_copies(&mut self) {
+        self.library.drop_copies();
     }
 
     /// Evicts a key, as a server with full memory does. Returns the deleted value.

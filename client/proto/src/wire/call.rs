@@ -73,6 +73,7 @@ impl CallError {
         let (code, words) = parts.unwrap_or((text, text));
         let advice = match code {
             "READONLY" | "MASTERDOWN" => return Some(Self::Unfit(Trouble::replica())),
+            "FULL" => return Some(Self::Refused(Trouble::from_library(words))),
             "NOTREADY" => return Some(Self::Unfit(Trouble::from_library(words))),
             "NOPERM" => {
                 let trouble = Trouble::from_library(words);

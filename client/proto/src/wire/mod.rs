@@ -41,6 +41,8 @@ pub enum Function {
 
 /// The first version of the library with functions for one operation.
 pub const SINGLE_SINCE: u32 = 5;
+/// The first that keeps copies of votes if its server may evict keys.
+pub const COPIES_SINCE: u32 = 12;
 
 /// The arguments of a batch, in one buffer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,28 +57,36 @@ impl Arguments {
     #[must_use]
     pub fn encode(space: &Space, voter: &str, operations: &[Operation]) -> Self {
         let mut arguments = Self::with_capacity(operations.len());
-        arguments.push_batch(space, voter, operations);
+        arguments.push_batch(0, space, voter, operations);
         arguments
     }
 
-    /// The function that costs a server least for a batch, and its arguments. A library older than
-    /// [`SINGLE_SINCE`] has [`Function::Run`] only.
+    /// The function that costs a server least for a batch, and its arguments, with the latest library.
     #[must_use]
     pub fn encode_shortest(space: &Space, voter: &str, operations: &[Operation]) -> (Function, Self) {
         let mut arguments = Self::with_capacity(operations.len());
-        (arguments.set_shortest(space, voter, operations), arguments)
+        (arguments.set_shortest(u32::MAX, space, voter, operations), arguments)
     }
 
-    /// Like [`encode_shortest`](Self::encode_shortest), but reuses this buffer.
-    pub fn set_shortest(&mut self, space: &Space, voter: &str, operations: &[Operation]) -> Function {
+    /// Like [`encode_shortest`](Self::encode_shortest), but for this version of the library. Reuses this buffer.
+    pub fn set_shortest(
+        &mut self,
+        version: u32,
+        space: &Space,
+        voter: &str,
+        operations: &[Operation],
+    ) -> Function {
         self.bytes.clear();
         self.ends.clear();
         let (Operation { name, owner, .. }, taking) = match operations {
-            [only] if only.action == Action::Release || acquires(only.action).is_some() => {
+            [only]
+                if version >= SINGLE_SINCE
+                    && (only.action == Action::Release || acquires(only.action).is_some()) =>
+            {
                 (only, acquires(only.action))
             }
             _ => {
-                self.push_batch(space, voter, operations);
+                self.push_batch(version, space, voter, operations);
                 return Function::Run;
             }
         };
@@ -192,16 +202,16 @@ impl Arguments {
         self.ends.iter().map(move |&end| &self.bytes[std::mem::replace(&mut start, end)..end])
     }
 
-    fn push_batch(&mut self, space: &Space, voter: &str, operations: &[Operation]) {
+    fn push_batch(&mut self, version: u32, space: &Space, voter: &str, operations: &[Operation]) {
         self.add_space(space);
         self.end();
         self.push(voter.as_bytes());
         for operation in operations {
-            self.push_operation(operation);
+            self.push_operation(version, operation);
         }
     }
 
-    fn push_operation(&mut self, operation: &Operation) {
+    fn push_operation(&mut self, version: u32, operation: &Operation) {
         let Operation { name, owner, action } = operation;
         let code = match action {
             Action::Acquire { .. } => b"a",
@@ -213,6 +223,7 @@ impl Arguments {
             Action::AdvanceToken { .. } => b"r",
             Action::Grace { .. } => b"s",
             Action::Validate => b"v",
+            Action::LastStart { .. } if version >= COPIES_SINCE => b"m",
             Action::LastStart { .. } => b"l",
             Action::RecordStart { .. } => b"t",
             Action::Release => b"x",
@@ -436,6 +447,8 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     if let (Some(accepted), left_ms @ Some(_)) = (&mut roster, fields.next()) {
         accepted.votes_left_ms = u64::try_from(integer(left_ms)?).ok();
     }
+    // That of version 11 ends here.
+    let has_voted = fields.next() == Some(Field::Int(1));
     let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
     Ok(JoinReply {
         server_time_us,
@@ -448,6 +461,7 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         process,
         peers,
         roster,
+        has_voted,
         is_named: true,
     })
 }

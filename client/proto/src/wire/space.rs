@@ -112,6 +112,12 @@ impl Space {
         self.key("wake", &client.to_string())
     }
 
+    /// Whether a client writes this key, and a server that may evict keeps a copy: a revocation, or a job's mark.
+    #[must_use]
+    pub fn is_copied(&self, key: &str) -> bool {
+        key.starts_with(&self.key("revoked", "")) || key.starts_with(&self.started_prefix())
+    }
+
     fn key(&self, kind: &str, of: &str) -> String {
         [&self.namespace, ":", kind, ":", of].concat()
     }

@@ -93,9 +93,8 @@ async fn after_restarts_with_an_older_append_only_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_servers_evicted_their_locks() {
-    let options =
-        ServerOptions::default().setting("maxmemory", "1gb").setting("maxmemory-policy", "volatile-lru");
+async fn after_servers_evicted_locks_that_predate_their_limit() {
+    let options = ServerOptions::default().setting("maxmemory-policy", "volatile-lru");
     let mut fixture = Fixture::new(options).await;
     let evict = async |servers: &mut RedisServers| {
         command(servers, &["CONFIG", "SET", "maxmemory", "1"]);

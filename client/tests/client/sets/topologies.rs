@@ -36,30 +36,6 @@ async fn the_plain_url_of_a_cluster_node_is_refused_with_the_url_to_use() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn servers_that_may_evict_keys_vote_until_they_are_full_and_then_say_why_not() {
-    let options =
-        ServerOptions::default().setting("maxmemory", "8mb").setting("maxmemory-policy", "allkeys-lru");
-    let server = Server::start(options).unwrap();
-    let builder = Client::builder().endpoints([server.url()]).connect_timeout(Duration::from_secs(10));
-    admin::declare_new(builder.clone()).await.unwrap();
-    let client = common::connect(builder.clone()).await;
-    client.lease("job").acquire().await.unwrap().release().await.unwrap();
-    let findings = admin::diagnose(&builder).await.unwrap();
-    assert!(findings.iter().all(|found| !found.is_fault), "{findings:?}");
-    assert!(findings.iter().any(|found| found.finding.contains("allkeys-lru; 0 so far")), "{findings:?}");
-
-    for number in 0..100 {
-        server.command(&["SET", &format!("cached:{number}"), &"x".repeat(100_000)]).unwrap();
-    }
-    assert!(client.lease("job").try_acquire().await.is_err());
-    let findings = admin::diagnose(&builder).await.unwrap();
-    assert!(
-        findings.iter().any(|found| found.is_fault && found.finding.contains("were evicted")),
-        "{findings:?}"
-    );
-}
-
 /// Managed servers forbid commands that change or stop them.
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_that_managed_servers_forbid_are_not_needed() {

@@ -8,7 +8,7 @@ use leasehold_test_servers::{Data, RedisServers};
 
 use crate::common;
 
-const COMMAND: &str = "`leasehold members new --force`";
+const COMMAND: &str = "`leasehold members new --force --endpoints redis://";
 
 /// The error of a request, once every endpoint is in quarantine.
 async fn refusal(client: &Client) -> String {
@@ -66,4 +66,33 @@ async fn force_changes_nothing_if_one_endpoint_has_a_trace_or_is_silent() {
     assert!(force(&servers).await.contains("its data was deleted"));
     servers.server(2).kill().unwrap();
     assert!(force(&servers).await.contains("refused"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_until_ready_outlasts_a_quarantine_that_an_idle_client_has_not_noticed() {
+    let endpoints = leasehold::memory::MemoryEndpoints::with_seed(3, 1).unwrap();
+    let client = Client::builder().memory(&endpoints).connect().await.unwrap();
+    endpoints.servers()[0].disconnect();
+    client.wait_until_ready(Duration::from_secs(1)).await.unwrap();
+    endpoints.servers()[1].flush();
+    let begun = tokio::time::Instant::now();
+    let error = client.wait_until_ready(Duration::from_secs(5)).await.unwrap_err().to_string();
+    assert!(error.contains("its data was deleted") && error.ends_with("after 5000 ms"), "{error}");
+    client.wait_until_ready(Duration::MAX).await.unwrap();
+    assert_eq!(begun.elapsed().as_secs(), 31);
+    client.lease("job").try_acquire().await.unwrap().release().await.unwrap();
+    client.shutdown(Duration::ZERO).await;
+    client.wait_until_ready(Duration::MAX).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_until_ready_ends_when_somebody_declares_the_servers_new() {
+    let servers = RedisServers::start().unwrap();
+    let client = common::builder(&servers).connect().await.unwrap();
+    refusal(&client).await;
+    let (ready, forced) = tokio::join!(
+        client.wait_until_ready(Duration::from_secs(20)),
+        admin::force_new(common::builder(&servers))
+    );
+    assert!(ready.is_ok() && forced.is_ok(), "{ready:?} {forced:?}");
 }

@@ -1,10 +1,11 @@
 //! Checks that the in-memory store and the function library on a real server give the same replies and keep
 //! the same data. Long random histories compare them, with operations, requests to join, restarts, demotions,
-//! flushes, swapped data, manual changes, and passing time.
+//! flushes, evictions, swapped data, manual changes, and passing time.
 //!
 //! The real server uses a separate clock, which is stopped except when time should pass. So both see the same
 //! time in each step, and the duration of a step does not matter.
 
+mod lossy;
 mod steps;
 
 use std::cell::RefCell;
@@ -154,6 +155,16 @@ impl Pair {
                 self.store.flush();
                 self.other_data = Data::default();
             }
+            Step::Evict => {
+                // So that both count an eviction, whatever has expired.
+                self.take(&Step::Write { key: "page".to_owned(), text: "x".to_owned(), ttl_ms: None });
+                self.server.evict_all().unwrap();
+                self.store.set_may_evict(true);
+                self.store.evict("page", now_us);
+                self.store.flush();
+                self.other_data = Data::default();
+            }
+            Step::Revoke { owner } => self.revoke(*owner),
             Step::Swap => {
                 self.command(&["SWAPDB", "0", "1"]);
                 self.store.swap_data(&mut self.other_data);
@@ -243,7 +254,11 @@ impl Pair {
 
     /// Plays a history on an empty endpoint that votes.
     fn play(&mut self, start: Start, history: &[Step]) {
-        self.take(&Step::Flush);
+        // Only a restart ends the copying. Every third history is on a cache from its start.
+        if self.store.is_copying() {
+            self.take(&Step::Restart { files: Files::Discard });
+        }
+        self.take(if history.len().is_multiple_of(3) { &Step::Evict } else { &Step::Flush });
         let first = Record { set: 1, from: None, ttl_ms: 30_000, failovers: start != Start::Ordinary };
         self.take(&Step::Join(Join::Forget));
         self.take(&Step::Join(Join::Accept { record: first, late: false }));
@@ -258,9 +273,16 @@ impl Pair {
         self.take(&Step::Join(Join::Look));
     }
 
+    fn revoke(&mut self, owner: OwnerId) {
+        let key = space().revoked_key(owner);
+        library::call(&self.server, "lh_write", &[library::SPACE, &key, "why", "9000"]).unwrap();
+        self.store.write(&space(), &key, "why", 9_000, self.now_us()).unwrap();
+    }
+
     fn restart(&mut self, files: Files) {
         self.server.restart(files).unwrap();
         self.incarnation += 1;
+        self.store.set_may_evict(false);
         match files {
             Files::Keep => self.store.restart(self.incarnation),
             Files::Discard => {
@@ -357,7 +379,7 @@ fn the_store_and_the_library_say_the_same_and_keep_the_same() {
 }
 
 #[test]
-fn both_remember_a_lock_that_was_taken_back_for_want_of_a_token() {
+fn neither_remembers_a_lock_that_was_taken_back_for_want_of_a_token() {
     let name = LeaseName::new("job").unwrap();
     let run = |owner, action| Step::Run {
         operations: vec![Operation { name: name.clone(), owner, action }],

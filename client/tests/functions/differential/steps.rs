@@ -20,6 +20,11 @@ pub(super) enum Step {
         ms: u32,
     },
     Flush,
+    /// Evicts every key. The server is a cache from then on, until it restarts.
+    Evict,
+    Revoke {
+        owner: OwnerId,
+    },
     /// Replaces the data with another data set, which returns with the next swap.
     Swap,
     Restart {
@@ -194,7 +199,7 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-fn operation() -> impl Strategy<Value = Operation> {
+pub(super) fn operation() -> impl Strategy<Value = Operation> {
     let (name, owner) = (prop::sample::select(names()), prop::sample::select(owners()));
     (name, owner, action()).prop_map(|(name, owner, action)| Operation {
         name: LeaseName::new(name).unwrap(),
@@ -266,6 +271,8 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
         16 => join().prop_map(Step::Join),
         15 => prop::sample::select(vec![10, 10, 700, 4_000, 11_000, 32_000]).prop_map(|ms| Step::Pass { ms }),
         1 => Just(Step::Flush),
+        2 => Just(Step::Evict),
+        1 => prop::sample::select(owners()).prop_map(|owner| Step::Revoke { owner }),
         2 => Just(Step::Swap),
         1 => any::<bool>().prop_map(|keep| Step::Restart { files: if keep { Files::Keep } else { Files::Discard } }),
         1 => operations().prop_map(|operations| Step::Demote { operations }),

@@ -34,11 +34,9 @@ struct Pair {
 
 impl Pair {
     fn new() -> Self {
-        let mut server = Store::new(0);
-        server.set_may_evict(true);
         Self {
             model: ContinuityState::default(),
-            server,
+            server: Store::new(0),
             other: Data::default(),
             copy: None,
             time_us: BEGIN_US,
@@ -67,6 +65,13 @@ impl Pair {
             }
             ContinuityStep::Flush => self.server.flush(),
             ContinuityStep::Evict => drop(self.server.evict(&space().lock_key(&name()), self.time_us)),
+            ContinuityStep::AllowEvictions => self.server.set_may_evict(true),
+            ContinuityStep::FailBackUnseen => {
+                self.server.change_history();
+                self.server.flush();
+            }
+            // Every vote has a copy by then, so the count decides nothing.
+            ContinuityStep::ResetStatistics => {}
             ContinuityStep::FailBack => {
                 self.server.set_role(Role::Replica);
                 self.server.set_role(Role::Master);
@@ -166,6 +171,8 @@ fn the_server_has_the_models_rules_about_lost_data() {
         ModelMutation::RecordAlone,
         ModelMutation::WitnessKept,
         ModelMutation::EvictionsUncounted,
+        ModelMutation::VotesUncopied,
+        ModelMutation::HistoryIgnored,
         ModelMutation::PromotionUnnoticed,
     ] {
         assert!(difference(Some(mutation)).is_some(), "the server may not know: {}", mutation.text());

@@ -140,7 +140,9 @@ impl Session {
             _ => match membership.reply(self.endpoint) {
                 Some(reply) if reply.voter.is_some() => SessionState::Member {
                     quarantined_until: membership.quarantined_until(self.endpoint),
-                    reason: reply.quarantine.as_ref().map(|quarantine| Arc::clone(&quarantine.reason)),
+                    reason: reply.quarantine.as_ref().map(|quarantine| {
+                        [&*quarantine.reason, &membership.advice_if_new(self.endpoint)].concat().into()
+                    }),
                 },
                 _ => SessionState::Connecting,
             },

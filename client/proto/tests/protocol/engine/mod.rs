@@ -163,6 +163,7 @@ impl World {
             process: None,
             peers: Vec::new(),
             roster: None,
+            has_voted: false,
             is_named: true,
         }
     }

@@ -1,17 +1,22 @@
 //! Errors: one small enum per operation. Each variant says what the caller may assume, and what to do.
 
-use std::fmt;
+mod reasons;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use leasehold_proto::membership::address::{SERVICE, SLOT};
-use leasehold_proto::wire::operation::Reply;
-use leasehold_proto::{LeaseName, LossReason, NameError, QuorumError};
+use leasehold_proto::{LeaseName, LossReason, NameError, QuorumError, debug_as_display};
 
+use self::reasons::{Causes, RECORDING_START, SLOTS_TAKEN, held, if_quarantined, if_start_may_count};
+pub(crate) use self::reasons::{
+    EVICTED, HELD_HERE, IN_QUARANTINE, LEFT_HERE, NOT_AWAITED, READY, WAITING, describe,
+};
+pub use self::reasons::{EndpointReason, EndpointReasons};
 use crate::loss_text::explain;
 
 /// An invalid setting. Nothing has been sent.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// A URL does not name a server.
@@ -121,7 +126,7 @@ pub(crate) fn scheme_of(label: &str, is_encrypted: bool) -> String {
 }
 
 /// Why a client could not connect.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
     /// A setting is invalid.
@@ -130,7 +135,7 @@ pub enum ConnectError {
     /// The operating system could not start a thread for the client's connections.
     #[error("no thread for the client's connections: {0}")]
     Thread(String),
-    /// No majority of endpoints was admitted.
+    /// No majority of endpoints was admitted, or [votes](crate::Client::wait_until_ready).
     #[error("{}no majority of endpoints after {} ms", Causes(endpoints), after.as_millis())]
     NoQuorum {
         /// How long the client tried: the connect timeout, or less if too many endpoints refused.
@@ -170,7 +175,7 @@ impl ConnectError {
 const FORKED: &str = "this client was made before the process was forked, and its connections stayed with the parent: connect again after the fork";
 
 /// Why connections were not authenticated again. They stay open.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReauthenticateError {
     /// Some endpoints did not accept the credentials, or no credentials were available. The other endpoints
@@ -187,7 +192,7 @@ pub enum ReauthenticateError {
 
 /// Why a lease was not acquired. The caller holds nothing. The client removes any locks that the attempt left
 /// on endpoints, and their TTL removes the rest.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum AcquireError {
     /// The name is empty, or longer than 1,024 bytes. Nothing has been sent.
@@ -343,7 +348,7 @@ impl AcquireError {
 }
 
 /// Why [`Client::holder`](crate::Client::holder) has no answer.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum HolderError {
     /// The name is empty, or longer than 1,024 bytes. Nothing has been sent.
@@ -371,7 +376,7 @@ impl HolderError {
 }
 
 /// Why a lease could not be confirmed.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ValidateError {
     /// The lease is over. Stop working.
@@ -408,7 +413,7 @@ impl ValidateError {
 }
 
 /// Why a release did not end a valid lease. The caller no longer holds anything.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReleaseError {
     /// The lease was already lost. Work done since then may have overlapped with another holder's.
@@ -444,7 +449,7 @@ impl ReleaseError {
 }
 
 /// Why a lease was not renewed.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RenewError {
     /// The lease is over. Stop working.
@@ -477,125 +482,13 @@ impl RenewError {
     }
 }
 
-/// Each endpoint's reply or state, in the order of the configuration.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EndpointReasons(pub Vec<EndpointReason>);
-
-/// One endpoint's reply or state.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EndpointReason {
-    /// The endpoint's label: host and port, or the path of a socket.
-    pub endpoint: String,
-    /// The reply or state, in words.
-    pub reason: String,
-}
-
-impl fmt::Display for EndpointReasons {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, EndpointReason { endpoint, reason }) in self.0.iter().enumerate() {
-            write!(f, "{}{endpoint}: {reason}", if index == 0 { "" } else { "; " })?;
-        }
-        Ok(())
-    }
-}
-
-/// The beginning of a message: the reasons that explain it, each once, with all the endpoints that share it. A log or a
-/// status page may show only the first words.
-struct Causes<'a>(&'a EndpointReasons);
-
-impl fmt::Display for Causes<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
-        for EndpointReason { endpoint, reason } in &self.0.0 {
-            match groups.iter_mut().find(|(shared, _)| shared == reason) {
-                Some((_, endpoints)) => endpoints.push(endpoint),
-                None => groups.push((reason, vec![endpoint])),
-            }
-        }
-        // Endpoints that work come last, and before them those that may only be waiting for the others.
-        groups.sort_by_key(|(reason, _)| {
-            let is_waiting = reason.starts_with(WAITING) || reason.ends_with("it does not vote yet");
-            ([GRANTED, HELD, NOT_AWAITED, READY].contains(reason), is_waiting)
-        });
-        for (reason, endpoints) in &groups {
-            write!(f, "{}: {reason}; ", endpoints.join(", "))?;
-        }
-        if groups.is_empty() { Ok(()) } else { f.write_str("so ") }
-    }
-}
-
-/// How an endpoint's reason ends if it was asked to record a start.
-const RECORDING_START: &str = " (while recording the start)";
-
-fn if_start_may_count(endpoints: &EndpointReasons) -> &'static str {
-    if endpoints.0.iter().any(|endpoint| endpoint.reason.ends_with(RECORDING_START)) {
-        ". The job has not run, but its start may count, so that every machine skips this period; if they do, run it \
-         without a schedule"
-    } else {
-        ""
-    }
-}
-
-/// The way out for test suites, which restart and empty their servers all the time.
-fn if_quarantined(endpoints: &EndpointReasons) -> &'static str {
-    let has_lost_data = |endpoint: &&EndpointReason| {
-        endpoint.reason.contains(IN_QUARANTINE) && !endpoint.reason.contains(EVICTED)
-    };
-    if endpoints.0.iter().filter(has_lost_data).count() > endpoints.0.len() / 2 {
-        ". Wait for longer than the quarantine; for tests only, declare a fresh namespace new (\"Test your service\" in \
-         docs/guide.md)"
-    } else {
-        ""
-    }
-}
-
-pub(crate) const IN_QUARANTINE: &str = "in quarantine";
-/// How every function library begins its reason for a quarantine after an eviction.
-pub(crate) const EVICTED: &str = "keys were evicted";
-/// The reasons of an endpoint that works.
-const GRANTED: &str = "granted";
-pub(crate) const NOT_AWAITED: &str = "not waited for: the others had decided";
-pub(crate) const READY: &str = "ready";
-/// How the reason of an endpoint begins that is not a voting member yet.
-pub(crate) const WAITING: &str = "waiting: ";
-/// An endpoint's reason if this client holds the lease, and if another one does.
-pub(crate) const HELD_HERE: &str = "held by this client";
-const HELD: &str = "held by another client";
-/// How an endpoint's reason ends if a name has several holders.
-const SLOTS_TAKEN: &str = "slots are taken";
-
-fn held(name: &str, left: Duration, endpoints: &EndpointReasons) -> String {
-    // Only this text can tell: the fields of `AcquireError::Held` are public, so there is no other place.
-    if let Some(slots) = endpoints.0.iter().find(|endpoint| endpoint.reason.ends_with(SLOTS_TAKEN)) {
-        return format!("lease {name:?} is held: {}; wait for one, or allow more holders", slots.reason);
-    }
-    if endpoints.0.iter().any(|endpoint| endpoint.reason == HELD_HERE) {
-        return format!(
-            "lease {name:?} is held by this client: another task, or a caller of this one; {endpoints}"
-        );
-    }
-    format!("lease {name:?} is held by another client; it expires in {left:?} unless renewed; {endpoints}")
-}
-
-/// Describes a reply.
-pub(crate) fn describe(reply: &Reply) -> String {
-    match reply {
-        Reply::Granted { .. } => GRANTED.to_owned(),
-        Reply::Released => "released".to_owned(),
-        Reply::Held { .. } | Reply::Waiting { .. } => HELD.to_owned(),
-        Reply::Missing => "no lock there".to_owned(),
-        Reply::NotALock => "the key holds something that is not a lock".to_owned(),
-        Reply::Superseded => "the lock expired and was acquired again".to_owned(),
-        Reply::Quarantined { left_ms } => {
-            format!("{IN_QUARANTINE} for {left_ms} ms, because it may have forgotten votes")
-        }
-        Reply::TtlTooLong { max_ms } => format!("allows a TTL of {max_ms} ms at most"),
-        Reply::Revoked(reason) => format!("an operator revoked the lease: {reason}"),
-        Reply::Refused(reason) => format!("refused: {reason}"),
-        Reply::NotSent(reason) | Reply::Dropped(reason) => format!("not asked: {reason}"),
-        Reply::Unknown(reason) => format!("unknown: {reason}"),
-        Reply::Contradicted => {
-            "not counted: the endpoints count different processes as one member".to_owned()
-        }
-    }
-}
+debug_as_display!(
+    ConfigError,
+    ConnectError,
+    ReauthenticateError,
+    AcquireError,
+    HolderError,
+    ValidateError,
+    ReleaseError,
+    RenewError
+);

@@ -1,0 +1,44 @@
+//! The commands that messages advise for a new server work as printed.
+
+use leasehold_test_servers::{Server, ServerOptions};
+
+use crate::lists::{paste, run};
+
+/// The declaration that a message advises, which must come with its warning.
+fn advised(told: &str) -> &str {
+    assert!(told.contains("two holders") && !told.contains("s3cret"), "{told}");
+    told.split('`').find(|part| part.starts_with("leasehold members new")).unwrap_or_else(|| panic!("{told}"))
+}
+
+#[test]
+fn a_declaration_has_the_flags_that_the_servers_state_needs() {
+    let server = Server::start(ServerOptions::default()).unwrap();
+    server.ask("CONFIG SET requirepass s3cret").unwrap();
+    let url = server.url().replace("//", "//:s3cret@") + "/2";
+    let password = [("LEASEHOLD_PASSWORD", "s3cret")];
+    paste(advised(&run("doctor --namespace blank", &url).1), &password);
+    assert!(run("run job --namespace blank --wait 5s -- true", &url).0);
+
+    // This makes the set, as any first client does.
+    assert!(run("members failovers on --namespace used", &url).0);
+    let told = ["doctor", "status", "members show", "members new"]
+        .map(|words| run(&format!("{words} --namespace used"), &url).1);
+    assert!(told.iter().all(|other| advised(other) == advised(&told[0])), "{told:?}");
+    paste(advised(&told[0]), &password);
+    assert!(run("members show --namespace used", &url).0);
+}
+
+#[test]
+fn no_declaration_is_offered_for_a_server_that_has_voted() {
+    let server = Server::start(ServerOptions::default().cache()).unwrap();
+    let url = server.url();
+    for step in ["members new", "run job -- true", "members forget", "members failovers on"] {
+        assert!(run(step, &url).0, "{step}");
+        server.evict_all().unwrap();
+        for words in ["doctor", "status"] {
+            let (_, told) = run(words, &url);
+            assert!(!told.contains("members new"), "{words} after {step}: {told}");
+        }
+    }
+    assert!(!run("members new", &url).1.contains("--force"));
+}

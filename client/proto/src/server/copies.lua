@@ -1,0 +1,56 @@
+
+-- A server that may evict keys keeps a copy of each vote in this library's memory, which nothing evicts. An operation first puts back
+-- the keys that it reads. So neither an eviction nor a flush makes the server forget a vote, and it need not tell them apart.
+--
+-- Votes from before the first copy have none. Until they have ended, any loss of keys starts a quarantine.
+
+local COPIES_MAX = 150000 -- with this many copies, in all spaces together, the server grants no new lease
+local FULL = 'FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with maxmemory-policy noeviction'
+local EVICTED = 'keys were evicted, because its memory is full'
+
+local is_copying = false -- stays true whatever the policy becomes: a key that is gone exists only as its copy
+local copies = new_notes()     -- of locks, grace locks and revocations
+local job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
+
+-- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
+local function copy_of(key)
+  local copy = note_on(copies, key)
+  if copy then return copy[2], max((copy[1] - now_us) / 1000, 1) end
+end
+
+-- The copy also wins over another value: old data may have returned without its record.
+local function put_back(key)
+  local value, left_ms = copy_of(key)
+  if value and pcall_redis('GET', key) ~= value then call('SET', key, value, 'PX', left_ms) end
+end
+
+local function put_back_locks(name)
+  if now_us < space.grace_until_us then put_back(space.grace .. name) end
+  put_back(space.lock .. name)
+end
+
+-- Returns what a stripe's counter holds, given the reply to reading it. A key that holds no token stays an error.
+local function counter_of(fence, found)
+  local copy = space.counters[fence]
+  if not copy or copy == found then return found end
+  return (tonumber(found or 0) or math.huge) < tonumber(copy) and copy or found
+end
+
+-- Call this for each space that has existed without copies.
+local function begin_copies(of)
+  if not has_voted[of.name] then return end
+  of.uncopied_job_us = now_us
+  of.copied_from_us = now_us + max(outlasting_ms(of.ttl_ms), QUARANTINE_MS_MIN) * 1000
+end
+
+-- Handles a loss of keys, which matters only for those without a copy.
+local function handle_loss(of, reason)
+  of.lost_job_us = of.uncopied_job_us
+  if now_us < of.copied_from_us then hold_votes(of, (of.copied_from_us - now_us) / 1000, reason) end
+  if of.expected.len > 0 then of.expected = new_notes() end -- they predate the copies too
+end
+
+-- Gives up all votes, so that the next call of each space starts a quarantine.
+local function forget_spaces()
+  spaces, callers, copies, job_copies = {}, {}, new_notes(), new_notes()
+end

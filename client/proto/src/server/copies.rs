@@ -1,0 +1,127 @@
+//! The copies by which a server that evicts keys forgets no vote: `copies.lua` in Rust.
+
+use std::collections::BTreeMap;
+
+use super::keyspace::{Keyspace, Left, Value};
+use super::record::{AdmissionRecord, QUARANTINE_MS_MIN, outlasting_ms};
+
+/// With this many copies, a server grants no new lease.
+const COPIES_MAX: usize = 150_000;
+/// With this many copies of starts and marks, further ones get none.
+const JOB_COPIES_MAX: usize = 100_000;
+
+pub(super) const FULL: &str = "FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with \
+     maxmemory-policy noeviction";
+pub(super) const EVICTED: &str = "keys were evicted, because its memory is full";
+
+/// The copies of all spaces, by key. Each has its end, in milliseconds of the server's clock.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Copies {
+    /// Locks, grace locks and revocations.
+    votes: BTreeMap<String, (u64, String)>,
+    /// Starts and marks of jobs. One without a text only says that its key may exist.
+    jobs: BTreeMap<String, (u64, Option<String>)>,
+}
+
+impl Copies {
+    pub(super) fn is_full(&self) -> bool {
+        self.votes.len() >= COPIES_MAX
+    }
+
+    /// The text of a key's copy, and how many milliseconds it lasts.
+    pub(super) fn get(&self, key: &str, now_ms: u64) -> Option<(&str, u64)> {
+        let (until_ms, text) = self.votes.get(key)?;
+        Some((text, until_ms.checked_sub(now_ms)?.max(1)))
+    }
+
+    /// The same, if the key has lost that text.
+    pub(super) fn lost(&self, keys: &Keyspace, key: &str, now_ms: u64) -> Option<(&str, u64)> {
+        self.get(key, now_ms).filter(|(text, _)| keys.text(key, now_ms).ok().flatten() != Some(text))
+    }
+
+    pub(super) fn keys(&self, now_ms: u64) -> impl Iterator<Item = &str> {
+        self.votes.iter().filter(move |(_, (until_ms, _))| now_ms <= *until_ms).map(|(key, _)| &**key)
+    }
+
+    /// Copies a key for `ttl_ms`. Never shortens a copy.
+    pub(super) fn add(&mut self, keys: &Keyspace, key: &str, ttl_ms: u64, now_ms: u64) {
+        let Ok(Some(text)) = keys.text(key, now_ms) else { return };
+        let copy = self.votes.entry(key.to_owned()).or_default();
+        *copy = (copy.0.max(now_ms + ttl_ms), text.to_owned());
+    }
+
+    /// Copies a key until it expires.
+    pub(super) fn add_as_it_is(&mut self, keys: &Keyspace, key: &str, now_ms: u64) {
+        match keys.left(key, now_ms) {
+            Left::Ms(left_ms) => self.add(keys, key, left_ms, now_ms),
+            _ if self.get(key, now_ms).is_some() => self.add(keys, key, 0, now_ms),
+            Left::Forever | Left::Nothing => {}
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &str) {
+        self.votes.remove(key);
+        self.jobs.remove(key);
+    }
+
+    pub(super) fn put_back(&self, keys: &mut Keyspace, key: &str, now_ms: u64) {
+        if let Some((text, left_ms)) = self.lost(keys, key, now_ms) {
+            keys.set(key, Value::Text(text.to_owned()), Some(left_ms), now_ms);
+        }
+    }
+
+    /// The copy of a start or a mark, and how many milliseconds it lasts.
+    pub(super) fn job(&self, key: &str, now_ms: u64) -> Option<(Option<&str>, u64)> {
+        let (until_ms, text) = self.jobs.get(key)?;
+        Some((text.as_deref(), until_ms.checked_sub(now_ms)?))
+    }
+
+    /// Copies a start or a mark, or tells its space that there was no room.
+    pub(super) fn add_job(
+        &mut self,
+        of: &mut Uncopied,
+        key: String,
+        text: Option<String>,
+        ttl_ms: u64,
+        now_ms: u64,
+    ) {
+        if self.jobs.len() < JOB_COPIES_MAX || self.jobs.contains_key(&key) {
+            self.jobs.insert(key, (now_ms + ttl_ms, text));
+        } else {
+            of.job_us = now_ms * 1_000;
+        }
+    }
+
+    pub(super) fn remove_expired(&mut self, now_ms: u64) {
+        self.votes.retain(|_, (until_ms, _)| now_ms <= *until_ms);
+        self.jobs.retain(|_, (until_ms, _)| now_ms <= *until_ms);
+    }
+}
+
+/// What a space has written without a copy, in microseconds of the server's clock.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Uncopied {
+    /// Every vote that counts after this time has a copy.
+    pub(super) votes_until_us: u64,
+    /// No record of a job was written without a copy after this time.
+    job_us: u64,
+    /// The same, as of the last loss of keys.
+    pub(super) lost_job_us: u64,
+}
+
+impl AdmissionRecord {
+    /// Call this for a space that has voted without copies.
+    pub(super) fn begin_copies(&mut self, now_us: u64) {
+        let lasts_ms = outlasting_ms(self.ttl_ms().into()).max(QUARANTINE_MS_MIN);
+        self.uncopied =
+            Uncopied { votes_until_us: now_us + lasts_ms * 1_000, job_us: now_us, lost_job_us: 0 };
+    }
+
+    /// Handles a loss of keys, which matters only for those without a copy.
+    pub(super) fn handle_loss(&mut self, now_us: u64, reason: &'static str) {
+        self.uncopied.lost_job_us = self.uncopied.job_us;
+        if now_us < self.uncopied.votes_until_us {
+            self.hold_votes(now_us, (self.uncopied.votes_until_us - now_us) / 1_000, reason);
+        }
+    }
+}
