@@ -28,7 +28,9 @@ const RULES: &str = include_str!("../e3ac7e3/data/leasehold.acl");
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let outcome = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["rollout", old, new] => rollout(Path::new(old), Path::new(new)),
+        ["rollout", old, new] => [Memory::Kept, Memory::Evicted]
+            .into_iter()
+            .try_for_each(|memory| rollout(Path::new(old), Path::new(new), memory)),
         ["write", old, to] => write(Path::new(old), Path::new(to)),
         ["write-failovers", old, to] => write_failovers(Path::new(old), Path::new(to)),
         _ => Err("rollout OLD NEW, write OLD DIR, or write-failovers OLD DIR".into()),
@@ -90,10 +92,19 @@ impl Drop for Instance {
     }
 }
 
-fn rollout(old: &Path, new: &Path) -> Outcome {
+/// What the servers of a rollout do with their keys.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Memory {
+    Kept,
+    /// They are caches, on which the new library is loaded first. Whenever an instance has worked, all keys are gone.
+    Evicted,
+}
+
+fn rollout(old: &Path, new: &Path, memory: Memory) -> Outcome {
     let users = RULES.lines().filter_map(|line| line.strip_prefix("user leasehold"));
     let rules = users
         .fold(ServerOptions::default(), |all, user| all.setting("user", format!("leasehold{user} >word")));
+    let rules = if memory == Memory::Evicted { rules.cache() } else { rules };
     let (servers, database) = (RedisServers::start_with(rules)?, PostgresServer::start()?);
     let sql = |programs: &Path, task: &str| {
         let mut command = Command::new(programs.join("instance"));
@@ -101,6 +112,10 @@ fn rollout(old: &Path, new: &Path) -> Outcome {
         let status = command.status()?;
         if status.success() { Ok(()) } else { Err(Box::<dyn Error>::from(format!("{task} failed"))) }
     };
+    let caches = || servers.servers().iter().filter(|_| memory == Memory::Evicted);
+    for server in caches() {
+        server.command(&["FUNCTION", "LOAD", leasehold::functions::LIBRARY])?;
+    }
     sql(old, "create")?;
     let mut running = Vec::new();
     // Two run at any time; each is replaced while the other works.
@@ -118,6 +133,7 @@ fn rollout(old: &Path, new: &Path) -> Outcome {
         running.push(Instance::start(programs, &format!("{version}-{place}"), &servers, &database.url())?);
         for instance in &mut running {
             instance.work(50)?;
+            caches().try_for_each(|server| server.ask("FLUSHALL").map(drop))?;
         }
         if running.len() > 2 {
             running.remove(0).end()?;
@@ -133,7 +149,7 @@ fn rollout(old: &Path, new: &Path) -> Outcome {
     sql(new, "check")?;
     sql(old, "check")?;
     println!(
-        "PASSED: old and new instances replaced each other; nobody paid twice, no lease had two holders"
+        "PASSED (keys: {memory:?}): old and new instances replaced each other; nobody paid twice, no lease had two holders"
     );
     Ok(())
 }

@@ -127,11 +127,17 @@ pub enum SimMutation {
     RefusedReleaseForgotten,
     /// A client trusts a small set without waiting for the rest of its list.
     SmallSetTrusted,
+    /// A server that evicts keys has no copies of its votes.
+    VotesUncopied,
+    /// A server that has just begun to copy keeps voting after an eviction.
+    EarlierVotesIgnored,
+    /// A server that was a replica meanwhile takes its missing record for evicted, whatever its replication id says.
+    HistoryIgnored,
 }
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 57] = [
+    pub const ALL: [Self; 60] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -189,6 +195,9 @@ impl SimMutation {
         Self::TiedWaiterStaysAway,
         Self::RefusedReleaseForgotten,
         Self::SmallSetTrusted,
+        Self::VotesUncopied,
+        Self::EarlierVotesIgnored,
+        Self::HistoryIgnored,
     ];
 
     /// The bias for this mutation's seeds, if it needs one.
@@ -212,6 +221,8 @@ impl SimMutation {
             | Self::RosterUnannounced
             | Self::VoteTakenBack => Bias::NetworkSplits,
             Self::SmallSetTrusted => Bias::SetUpApart,
+            Self::VotesUncopied | Self::EarlierVotesIgnored => Bias::CachesFill,
+            Self::HistoryIgnored => Bias::CacheFailsBack,
             Self::NoReset => Bias::NetworkAway,
             Self::ReturnIgnoresQuarantines => Bias::EmptyAgain,
             Self::SuccessorTrustsRecord | Self::OutdatedStays => Bias::ReplicasBehind,

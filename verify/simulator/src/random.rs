@@ -50,6 +50,8 @@ pub enum Stream {
     Callers = 20,
     /// Which hosts do not correct their clocks.
     RawClocks = 21,
+    /// Whether servers evict keys, and when.
+    Caches = 22,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

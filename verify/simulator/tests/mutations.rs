@@ -64,14 +64,27 @@ fn mutations_that_matter_in_few_histories_are_found_with_their_bias() {
 
 #[test]
 fn a_small_set_that_is_trusted_at_once_gives_two_holders() {
-    let mutation = SimMutation::SmallSetTrusted;
+    assert_two_holders_only_with(SimMutation::SmallSetTrusted);
+}
+
+#[test]
+fn each_rule_of_a_cache_prevents_two_holders() {
+    for mutation in
+        [SimMutation::VotesUncopied, SimMutation::EarlierVotesIgnored, SimMutation::HistoryIgnored]
+    {
+        assert_two_holders_only_with(mutation);
+    }
+}
+
+fn assert_two_holders_only_with(mutation: SimMutation) {
+    let bias = mutation.bias();
     let has_two_holders = |seed, mutation| {
-        let plan = Plan::draw_from(Some(Bias::SetUpApart), seed);
+        let plan = Plan::draw_from(bias, seed);
         let violations = simulate(&plan, Options { trace: false, mutation }).violations;
         violations.iter().any(|violation| violation.rule == Rule::ExclusionViolation)
     };
-    let seed = (0..100).find(|&seed| has_two_holders(seed, Some(mutation))).unwrap();
-    assert!(!has_two_holders(seed, None));
+    let seed = (0..100).find(|&seed| has_two_holders(seed, Some(mutation)));
+    assert!(seed.is_some_and(|seed| !has_two_holders(seed, None)), "{mutation:?}: {seed:?}");
 }
 
 #[test]

@@ -87,6 +87,10 @@ pub enum Bias {
     SharedServerEmptied,
     /// The servers begin as any partition into sets and blanks, and the hosts' list may omit members.
     SetUpApart,
+    /// Servers evict keys under long leases. Some have been caches from the start.
+    CachesFill,
+    /// The only server is a cache. It fails over, and back under a lease that its successor has granted.
+    CacheFailsBack,
 }
 
 impl Plan {
@@ -128,6 +132,8 @@ impl Plan {
             Bias::ListsApart => self.draw_lists_apart(&mut dice),
             Bias::SharedServerEmptied => self.draw_shared_server_emptied(&mut dice),
             Bias::SetUpApart => self.draw_set_up_apart(&mut dice),
+            Bias::CachesFill => self.draw_caches_fill(&mut dice),
+            Bias::CacheFailsBack => self.draw_cache_fails_back(&mut dice),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => waiters::network_away(self, &mut dice),

@@ -44,6 +44,7 @@ impl Plan {
             // A ninth of the rest is a twentieth of all.
             plan.apply(Bias::SetUpApart);
         }
+        plan.draw_caches();
         plan
     }
 

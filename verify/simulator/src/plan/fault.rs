@@ -34,6 +34,11 @@ pub enum FaultKind {
     CrashServer { endpoint: usize, data: Data },
     /// All data of the running server is deleted.
     Flush { endpoint: usize },
+    /// From here on, the server may evict keys. When the fault ends, it evicts these, as bits in their sorted order.
+    Evict { endpoint: usize, keys: u64 },
+    /// A replica is promoted. When the fault ends, the old process is the primary again, and evicts all keys. Only its
+    /// replication id tells that it was a replica.
+    FailBack { endpoint: usize },
     /// Older data replaces the server's own. Either another process takes over the address, or the running
     /// one copies the data from a replica and keeps its connections.
     Failover { endpoint: usize, lag_ms: u64, within: bool },
@@ -126,7 +131,7 @@ pub enum Direction {
 }
 
 /// The names of the kinds, for counts. Disturbed messages come last.
-pub const KINDS: [&str; 29] = [
+pub const KINDS: [&str; 31] = [
     "pause-host",
     "crash-host",
     "hang-server",
@@ -154,6 +159,8 @@ pub const KINDS: [&str; 29] = [
     "flood",
     "replica-cut-off",
     "full-disk",
+    "evict",
+    "fail-back",
     "quarantine",
     "message-lost",
 ];
@@ -195,6 +202,8 @@ impl FaultKind {
             Self::Flood { .. } => 24,
             Self::ReplicaCutOff { .. } => 25,
             Self::FullDisk { .. } => 26,
+            Self::Evict { .. } => 27,
+            Self::FailBack { .. } => 28,
         }
     }
 
@@ -222,6 +231,8 @@ impl FaultKind {
             self,
             Self::CrashServer { .. }
                 | Self::Flush { .. }
+                | Self::Evict { .. }
+                | Self::FailBack { .. }
                 | Self::Failover { .. }
                 | Self::Split { .. }
                 | Self::ReplicaCutOff { .. }
@@ -263,6 +274,8 @@ impl FaultKind {
             Self::HangServer { endpoint }
             | Self::FullDisk { endpoint }
             | Self::CrashServer { endpoint, .. }
+            | Self::Evict { endpoint, .. }
+            | Self::FailBack { endpoint }
             | Self::Flush { endpoint }
             | Self::SwapData { endpoint }
             | Self::Failover { endpoint, .. }
@@ -291,6 +304,7 @@ impl fmt::Display for FaultKind {
             | Self::FullDisk { endpoint }
             | Self::Flush { endpoint }
             | Self::SwapData { endpoint }
+            | Self::FailBack { endpoint }
             | Self::ReplicaCutOff { endpoint } => {
                 write!(f, "{name} endpoint={endpoint}")
             }
@@ -321,6 +335,7 @@ impl fmt::Display for FaultKind {
             Self::StepBack { endpoint, ms } | Self::StepForward { endpoint, ms } => {
                 write!(f, "{name} endpoint={endpoint} ms={ms}")
             }
+            Self::Evict { endpoint, keys } => write!(f, "{name} endpoint={endpoint} keys={keys:x}"),
             Self::Flood { host, count } => write!(f, "{name} host={host} count={count}"),
             Self::StepWall { host, ms } => write!(f, "{name} host={host} ms={ms}"),
             Self::MoveSet { members, steps } => write!(f, "{name} members={members:b} steps={steps}"),

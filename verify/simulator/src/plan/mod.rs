@@ -2,6 +2,7 @@
 //! shrunk.
 
 mod bias;
+mod caches;
 mod crowds;
 mod draw;
 mod elections;

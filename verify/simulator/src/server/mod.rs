@@ -1,6 +1,7 @@
 //! A simulated server: the in-memory store, its own clock, and a process that can die, hang, forget data, or
 //! get other data.
 
+mod cache;
 mod hand_overs;
 mod mutated;
 mod split;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use hand_overs::HandOvers;
 use leasehold_proto::LeaseName;
 use leasehold_proto::engine::{Answer, Ask};
-use leasehold_proto::server::store::{Data as OtherData, Role, Store, Value};
+use leasehold_proto::server::store::{Data as OtherData, Role, Store};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::call::CallError;
 use leasehold_proto::wire::lock_record::REVOCATION_MS;
@@ -136,10 +137,7 @@ impl Server {
 
     /// The value of a name's lock key, if it is a string.
     pub(crate) fn lock(&self, name: &LeaseName, now: At) -> Option<&str> {
-        match self.store.get(&self.space.lock_key(name), self.time_us(now)) {
-            Some((Value::Text(text), _)) => Some(text),
-            _ => None,
-        }
+        self.store.lock_text(&self.space.lock_key(name), self.time_us(now))
     }
 
     /// The record that `leasehold status` shows of a name.
@@ -151,14 +149,15 @@ impl Server {
     /// Forbids an owner to renew its lease.
     pub(crate) fn revoke(&mut self, owner: OwnerId, now: At) {
         let time_us = self.time_us(now);
-        let reason = Value::Text("an operator said so".to_owned());
-        self.store.set(&self.space.revoked_key(owner), reason, Some(REVOCATION_MS), time_us);
+        let key = self.space.revoked_key(owner);
+        let written = self.store.write(&self.space, &key, "an operator said so", REVOCATION_MS, time_us);
+        written.expect("no simulated server stays a replica");
     }
 
     /// Whether a name has neither a lock nor a grace lock.
     pub(crate) fn is_free(&self, name: &LeaseName, now: At) -> bool {
         let time_us = self.time_us(now);
-        let exists = |key: &str| self.store.get(key, time_us).is_some();
+        let exists = |key: &str| self.store.lock_text(key, time_us).is_some();
         !exists(&self.space.lock_key(name)) && !exists(&self.space.grace_key(name))
     }
 
@@ -177,7 +176,10 @@ impl Server {
         let revoked = revoked.trim_end_matches('0');
         let kept = |key: &str| key == member || key.starts_with(fences) || key.starts_with(revoked);
         let all = self.store.iter(self.time_us(now)).map(|(key, _, _)| key);
-        all.filter(|key| !kept(key)).map(str::to_owned).collect()
+        all.chain(self.store.copied_keys(self.time_us(now)))
+            .filter(|key| !kept(key))
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Keeps a copy of the current data. A crash may restore it.

@@ -42,6 +42,11 @@ impl World<'_> {
                 }
             }
             FaultKind::Flush { endpoint } => self.servers[endpoint].flush(),
+            FaultKind::Evict { endpoint, .. } => self.servers[endpoint].allow_evictions(),
+            FaultKind::FailBack { endpoint } => {
+                self.servers[endpoint].split(now, 0, 0);
+                self.lose_connections(endpoint);
+            }
             FaultKind::SwapData { endpoint } => self.servers[endpoint].swap_data(),
             FaultKind::MoveSet { members, steps } => self.move_set(members, steps, 0),
             FaultKind::CopyData { endpoint, copy } => {
@@ -136,6 +141,11 @@ impl World<'_> {
             }
             FaultKind::ReplicaCutOff { endpoint } => {
                 self.servers[endpoint].promote_replica();
+                self.lose_connections(endpoint);
+            }
+            FaultKind::Evict { endpoint, keys } => self.servers[endpoint].evict(now, keys),
+            FaultKind::FailBack { endpoint } => {
+                self.servers[endpoint].fail_back();
                 self.lose_connections(endpoint);
             }
             FaultKind::RunOff { endpoint, .. } => self.servers[endpoint].set_rate(now, None),
@@ -247,6 +257,8 @@ pub(super) fn touches_path(kind: FaultKind, from: usize, to: usize) -> bool {
         | FaultKind::FullDisk { endpoint }
         | FaultKind::CrashServer { endpoint, .. }
         | FaultKind::Flush { endpoint }
+        | FaultKind::Evict { endpoint, .. }
+        | FaultKind::FailBack { endpoint }
         | FaultKind::SwapData { endpoint }
         | FaultKind::Failover { endpoint, .. }
         | FaultKind::StepBack { endpoint, .. }
