@@ -396,3 +396,15 @@ fn a_ramp_asks_for_more_and_a_node_that_rests_does_one_thing_at_a_time() {
     let late = run.json["latency_us"]["due_to_sent"]["p50"].as_f64().unwrap();
     assert!(late > 100_000.0, "{late} us: what comes due while a node rests waits");
 }
+
+#[test]
+#[ignore = "trial: make trials"]
+fn a_full_cache_breaks_a_plain_lock_and_costs_leasehold_nothing() {
+    let run = |lock| run_with(lock, include_str!("../../scenarios/full-cache.toml"), "--duration 10s").run;
+    assert!(run("setnx").seen("exclusion_violations") > 0);
+    let ours = run("leasehold");
+    ours.assert_safe();
+    assert!(ours.seen("exposure") > 0);
+    assert!(count(&ours.json["granted"]) * 100 >= count(&ours.json["attempted"]) * 99, "{}", ours.json);
+    assert_eq!(count(&ours.json["leases_lost"]["count"]), 0);
+}

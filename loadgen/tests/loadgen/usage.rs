@@ -38,6 +38,7 @@ fn options_that_make_no_run_are_refused() {
         "suite --scenario restart-amnesia --endpoints redis://127.0.0.1:1",
         "needs servers that loadgen starts",
     );
+    refused("run --scenario full-cache --endpoints redis://127.0.0.1:1", "omit --endpoints");
     refused("run --no-such-option", "--no-such-option");
     refused(
         "run --memory --think 1s",

@@ -71,6 +71,7 @@ pub async fn execute_shared(
     if let Some(namespace) = &plan.namespace {
         watch.tell(format_args!("leasehold's namespace is {namespace}"));
     }
+    faults::cache::prepare(&plan, servers).await?;
     let setup = plan.setup(0, &plan.endpoints, Probe::new(false));
     if !plan.endpoints.is_empty() {
         tokio::select! {

@@ -148,9 +148,11 @@ impl Driver {
             FaultKind::PauseNode => true,
             _ if self.needs == Needs::Nothing => false,
             // These exist only for Redis.
-            FaultKind::Flush | FaultKind::CopyEndpoint | FaultKind::Failover { .. } | FaultKind::Reshard => {
-                self.backend == Backend::Redis
-            }
+            FaultKind::Flush
+            | FaultKind::FillCache
+            | FaultKind::CopyEndpoint
+            | FaultKind::Failover { .. }
+            | FaultKind::Reshard => self.backend == Backend::Redis,
             _ => true,
         }
     }

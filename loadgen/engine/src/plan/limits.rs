@@ -176,6 +176,9 @@ fn check_topology(fault: FaultKind, topology: Topology) -> Result<(), Error> {
         // A Sentinel and a cluster tell the old primary or its clients at once.
         FaultKind::Failover { splits: true, .. } => &[Topology::Replicas],
         FaultKind::Failover { .. } => &[Topology::Replicas, Topology::Sentinel, Topology::Cluster],
+        FaultKind::FillCache => {
+            &[Topology::Single, Topology::Compose, Topology::Replicas, Topology::Sentinel]
+        }
         FaultKind::Reshard => &[Topology::Cluster],
         _ => return Ok(()),
     };

@@ -34,6 +34,8 @@ pub enum FaultKind {
     KillEndpoint(Data),
     /// The running server's data is deleted.
     Flush,
+    /// The server is a cache for the whole run. During the fault, other data fills it, so that it evicts keys.
+    FillCache,
     /// A second server starts with a copy of the server's data, and some nodes reach that one instead.
     CopyEndpoint,
     /// The server's replica is promoted. When the fault ends, the old primary restarts as a replica.
@@ -97,6 +99,7 @@ impl FaultKind {
             Self::PauseEndpoint => "pause-endpoint",
             Self::KillEndpoint(_) => "kill-endpoint",
             Self::Flush => "flush",
+            Self::FillCache => "fill-cache",
             Self::CopyEndpoint => "copy-endpoint",
             Self::Failover { .. } => "failover",
             Self::Reshard => "reshard",
@@ -137,6 +140,7 @@ impl FaultKind {
             Self::PauseNode
             | Self::PauseEndpoint
             | Self::Flush
+            | Self::FillCache
             | Self::CopyEndpoint
             | Self::Failover { .. }
             | Self::Reshard

@@ -41,6 +41,7 @@ enum Kind {
     PauseEndpoint,
     KillEndpoint,
     Flush,
+    FillCache,
     CopyEndpoint,
     Failover,
     Reshard,
@@ -238,7 +239,7 @@ impl Entry {
                 return Err(format!("a fault of kind {name} has no \"length\""));
             }
             (Kind::Flush | Kind::Reshard | Kind::Reset, None) => Some(Duration::ZERO),
-            (Kind::Clock, length) => length,
+            (Kind::Clock | Kind::FillCache, length) => length,
             (_, None) => return Err(format!("a fault of kind {name} needs a \"length\"")),
             (_, length) => length,
         };
@@ -264,6 +265,7 @@ impl Entry {
             Kind::PauseEndpoint => return Ok(FaultKind::PauseEndpoint),
             Kind::KillEndpoint => return Ok(FaultKind::KillEndpoint(needed("data", self.data.take())?)),
             Kind::Flush => return Ok(FaultKind::Flush),
+            Kind::FillCache => return Ok(FaultKind::FillCache),
             Kind::CopyEndpoint => return Ok(FaultKind::CopyEndpoint),
             Kind::Failover => {
                 return Ok(FaultKind::Failover {

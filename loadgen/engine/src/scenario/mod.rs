@@ -75,12 +75,13 @@ macro_rules! builtin {
     };
 }
 
-pub const BUILTIN: [Builtin; 19] = builtin![
+pub const BUILTIN: [Builtin; 20] = builtin![
     "calm",
     "gc-pause",
     "partition",
     "az-failure",
     "restart-amnesia",
+    "full-cache",
     "slow-endpoint",
     "far-endpoint",
     "slower-network",

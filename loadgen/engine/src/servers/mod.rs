@@ -171,8 +171,8 @@ pub trait Cluster: fmt::Debug + Send + Sync {
     /// Restarts a server, and returns when it answers.
     fn restart(&self, endpoint: u32, data: Data) -> io::Result<()>;
 
-    /// Deletes a running server's data.
-    fn flush(&self, _endpoint: u32) -> io::Result<()> {
+    /// Sends a running Redis server a command, whose words are separated by spaces.
+    fn command(&self, _endpoint: u32, _words: &str) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
@@ -284,7 +284,7 @@ impl Servers {
 
     /// Deletes a server's data.
     pub(crate) async fn flush(&self, endpoint: u32) -> io::Result<()> {
-        self.slowly(move |cluster| cluster.flush(endpoint)).await
+        self.slowly(move |cluster| cluster.command(endpoint, "FLUSHALL")).await
     }
 
     /// Starts another server with a copy of a server's data.

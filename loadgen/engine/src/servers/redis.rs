@@ -66,8 +66,8 @@ impl Cluster for RedisCluster {
         self.with(endpoint, |server| server.restart(data)).map_err(io::Error::other)
     }
 
-    fn flush(&self, endpoint: u32) -> io::Result<()> {
-        self.with(endpoint, |server| server.command(&["FLUSHALL"])).map(drop).map_err(io::Error::other)
+    fn command(&self, endpoint: u32, words: &str) -> io::Result<()> {
+        self.with(endpoint, |server| server.ask(words)).map(drop).map_err(io::Error::other)
     }
 
     fn copy(&self, endpoint: u32) -> io::Result<Server> {

@@ -141,6 +141,19 @@ fn simulated_faults(planned: &PlannedFault) -> Vec<Fault> {
             let links = SimulatedLinks { hosts, endpoints, direction: simulated(direction) };
             links.faults(fault, from < until)
         }
+        scenario::FaultKind::FillCache => {
+            // A cache from the start, which loses all its keys every second.
+            let times = || (from.0..until.0).step_by(1_000_000_000).chain([0]).map(At);
+            let evict = |endpoint, at| Fault {
+                kind: FaultKind::Evict { endpoint, keys: u64::MAX },
+                from: at,
+                until: at,
+            };
+            return endpoints
+                .into_iter()
+                .flat_map(|endpoint| times().map(move |at| evict(endpoint, at)))
+                .collect();
+        }
         kind => endpoints.into_iter().filter_map(|endpoint| of_endpoint(kind, endpoint)).collect(),
     };
     let fault = |kind| {
@@ -163,6 +176,7 @@ fn of_endpoint(kind: scenario::FaultKind, endpoint: usize) -> Option<FaultKind> 
         scenario::FaultKind::Flush => FaultKind::Flush { endpoint },
         scenario::FaultKind::Clock(change) => clock(endpoint, change),
         scenario::FaultKind::PauseNode
+        | scenario::FaultKind::FillCache
         | scenario::FaultKind::CopyEndpoint
         | scenario::FaultKind::Failover { .. }
         | scenario::FaultKind::Reshard

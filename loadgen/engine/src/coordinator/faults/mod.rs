@@ -1,7 +1,9 @@
 //! Injects the faults of a plan into nodes, servers and links.
 //!
 //! - `proxies`: a fault proxy on each link. `relay`: keeps nodes behind them. `round_trip`: measures a delayed link.
+//! - `cache`: fills servers, so that they evict keys.
 
+pub(super) mod cache;
 pub(super) mod proxies;
 mod relay;
 pub(super) mod round_trip;
@@ -168,6 +170,10 @@ impl FaultInjector<'_> {
                     return Err(is_down(target));
                 }
                 self.servers.flush(target).await?;
+                Ok(Undo::Nothing)
+            }
+            FaultKind::FillCache => {
+                self.fill(target, self.start_ns.saturating_add(fault.end_ns)).await?;
                 Ok(Undo::Nothing)
             }
             FaultKind::Reshard => {

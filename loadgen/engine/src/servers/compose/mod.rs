@@ -140,7 +140,7 @@ impl Container {
         stream.write_all(format!("{name}\r\n").as_bytes())?;
         let mut reply = String::new();
         BufReader::new(stream.take(1_024)).read_line(&mut reply)?;
-        if reply.starts_with('+') {
+        if reply.starts_with(['+', ':']) {
             Ok(())
         } else {
             Err(io::Error::other(format!("{name} got {:?}", reply.trim())))
@@ -206,8 +206,8 @@ impl Cluster for Containers {
         self.bring_up(endpoint, "start")
     }
 
-    fn flush(&self, endpoint: u32) -> io::Result<()> {
-        self.all[endpoint as usize].command("FLUSHALL", DATA_TIMEOUT)
+    fn command(&self, endpoint: u32, words: &str) -> io::Result<()> {
+        self.all[endpoint as usize].command(words, DATA_TIMEOUT)
     }
 }
 

@@ -146,8 +146,8 @@ impl Cluster for Replicated {
         self.pair(endpoint).primary().restart(data).map_err(io::Error::other)
     }
 
-    fn flush(&self, endpoint: u32) -> io::Result<()> {
-        self.pair(endpoint).primary().ask("FLUSHALL")?;
+    fn command(&self, endpoint: u32, words: &str) -> io::Result<()> {
+        self.pair(endpoint).primary().ask(words)?;
         Ok(())
     }
 
