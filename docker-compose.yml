@@ -44,7 +44,7 @@ x-server: &server
     # No snapshots beside it: one from minutes ago would bring back leases and tokens that are over.
     - --save
     - ""
-    # Each eviction would start a quarantine. When memory is full, a server had better refuse only new leases ...
+    # A server that may evict copies each vote. When memory is full, a server had better refuse only new leases ...
     - --maxmemory-policy
     - noeviction
     # ... before the system kills it. A hundred thousand leases take some 20 MB.
