@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use sqlx::Pool;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::TaskTracker;
@@ -62,7 +63,8 @@ impl<D: OnceDb, W: Work<D>> Once<D, W> {
         let tasks = TaskTracker::new();
         if claim.is_ok() {
             // The tracker does not wait for this task, which ends with the last clone.
-            tokio::spawn(reconciler::run(Arc::downgrade(&engine), tasks.clone()));
+            // Tasks are boxed, or each kind of work would compile tokio's code for tasks again.
+            tokio::spawn(reconciler::run(Arc::downgrade(&engine), tasks.clone()).boxed());
         }
         Self { engine, slots, decision_slots, tasks, claim }
     }
@@ -117,7 +119,7 @@ impl<D: OnceDb, W: Work<D>> Once<D, W> {
         let outcome = if is_broken(Mutation::ReleaseOnHangUp) {
             work.await
         } else {
-            match self.tasks.spawn(work).await {
+            match self.tasks.spawn(work.boxed()).await {
                 Ok(outcome) => outcome,
                 // The work panicked, or the runtime is shutting down. The record stays, and the reconciler
                 // checks it later.
@@ -186,10 +188,13 @@ impl<D: OnceDb, W: Work<D>> Once<D, W> {
         let id = RecordId { work: W::NAME, key: key.clone() };
         let engine = Arc::clone(&self.engine);
         // The caller of a webhook may hang up too.
-        let deciding = self.tasks.spawn(async move {
-            let _slot = slot;
-            engine.decide(&id, decision).await
-        });
+        let deciding = self.tasks.spawn(
+            async move {
+                let _slot = slot;
+                engine.decide(&id, decision).await
+            }
+            .boxed(),
+        );
         deciding.await.unwrap_or_else(|error| {
             let source = std::io::Error::other(error).into();
             Err(RunError::Database { key: key.clone(), source })

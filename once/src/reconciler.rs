@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use futures::FutureExt as _;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::task::JoinError;
@@ -88,7 +89,9 @@ async fn complete_due<D: OnceDb, W: Work<D>>(engine: &Weak<Engine<D, W>>, tasks:
         };
         is_more_due = due.len() == free;
         // A shutdown waits for these tasks.
-        looks.extend(due.into_iter().map(|request| tasks.spawn(look_at(Arc::clone(&engine), request))));
+        looks.extend(
+            due.into_iter().map(|request| tasks.spawn(look_at(Arc::clone(&engine), request).boxed())),
+        );
     }
 }
 
@@ -111,7 +114,7 @@ pub(crate) async fn search<D: OnceDb, W: Work<D>>(
     let completed = futures::stream::iter(due)
         .take_while(|_| ready(!tasks.is_closed()))
         // The caller may drop this future, which must not interrupt a call to an outside party.
-        .map(|request| tasks.spawn(look_at(Arc::clone(engine), request)))
+        .map(|request| tasks.spawn(look_at(Arc::clone(engine), request).boxed()))
         .buffer_unordered(CONCURRENCY)
         .fold(0, |sum, looked| ready(sum + u64::from(result::<D, W>(looked) == Looked::Completed)))
         .await;
