@@ -138,14 +138,14 @@ impl Calls {
         if self.is_silent() {
             return self.flights.is_empty().then(|| self.sent_at.plus_ms(PROBE_MS));
         }
-        let limit = usize::try_from(self.round_trip.least_ns() / FLIGHT_NS).unwrap_or(FLIGHTS_MAX);
+        let limit = usize::try_from(self.round_trip.pace_ns() / FLIGHT_NS).unwrap_or(FLIGHTS_MAX);
         let limit = limit.clamp(FLIGHTS_MIN, FLIGHTS_MAX);
         let gap_ns = match self.awaited_len(epoch) {
             FLIGHTS_MAX.. => return None,
             len if len >= limit && is_full => FULL_GAP_NS,
             len if len >= limit => GAP_NS,
             // Small batches must not use up all places early in a long round trip, or requests would wait for its end.
-            UNPACED_MAX.. if !is_full => self.round_trip.least_ns() / (FLIGHTS_MAX - UNPACED_MAX) as u64,
+            UNPACED_MAX.. if !is_full => self.round_trip.pace_ns() / (FLIGHTS_MAX - UNPACED_MAX) as u64,
             _ => 0,
         };
         Some(self.sent_at.plus_ns(gap_ns))

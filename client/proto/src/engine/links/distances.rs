@@ -21,7 +21,9 @@ const FAR_NS: u64 = NS_PER_MS;
 const NOISE_NS: u64 = 5 * NS_PER_MS;
 /// An endpoint that this client has not asked for this long may have failed since.
 const RECENT_NS: u64 = 250 * NS_PER_MS;
-/// How often to measure a far endpoint again.
+/// How often to measure a far endpoint again: after this many of its round trips, or this time if that is shorter. On a busy
+/// machine, several measurements in a row can be a few milliseconds late.
+const REMEASURE_TRIPS: u64 = 16;
 const REMEASURE_NS: u64 = 250 * NS_PER_MS;
 
 /// A view of the links that compares their round trips.
@@ -78,8 +80,11 @@ impl Distances<'_> {
     /// Whether to measure an endpoint again that attempts leave out as far away. One stall may have made it seem so.
     #[inline]
     pub(super) fn is_doubtful(&self, now: Moment, link: &Link) -> bool {
-        let is_stale = !link.calls().has_batches() && link.calls().unasked_ns(now) >= REMEASURE_NS;
-        is_stale && link.calls().round_trip().least_ns() > near_ns(self.of_majority(RoundTrip::least_ns))
+        let least_ns = link.calls().round_trip().least_ns();
+        least_ns > FAR_NS
+            && !link.calls().has_batches()
+            && link.calls().unasked_ns(now) >= least_ns.saturating_mul(REMEASURE_TRIPS).min(REMEASURE_NS)
+            && least_ns > near_ns(self.of_majority(RoundTrip::least_ns))
     }
 
     /// An endpoint's fastest reply of the last minute or so.
