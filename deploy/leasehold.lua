@@ -10,6 +10,7 @@
 --   lh_run     runs a batch of operations on locks (batch.lua)
 --   lh_run_oom the same while the server is out of memory
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
+--   lh_batch   runs a batch, in less server time if it acquires or releases locks (fast_batch.lua)
 --   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
 --   lh_show, lh_copies   show who holds which lock, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)
@@ -143,14 +144,15 @@ end
 
 -- A table of notes on keys, in this library's memory. A note is {end in us, value}, and expires like its key.
 --
--- Lua rebuilds a whole table when it runs out of slots, which just below a power of two is at nearly every insertion. So the notes are
--- spread over many small tables.
+-- Lua rebuilds a whole table when it runs out of slots, which just below a power of two is at nearly every insertion. So many notes are
+-- spread over small tables.
 
 local SHARDS = 256
+local UNSPREAD_MAX = 100 -- so few stay in the first shard, which saves the hash
 local SWEEP_US = 25000 -- each shard's part of a sweep, which takes 6.4 s
 
 local function new_notes()
-  return {len = 0, shards = {}, swept = 0}
+  return {len = 0, shards = {}, is_spread = false, swept = 0}
 end
 
 -- Returns the name of a key's note. Spaces in different databases have the same keys.
@@ -158,41 +160,46 @@ local function note_name(key)
   return space.database == '0' and key or space.database .. ' ' .. key
 end
 
-local hashed_key, shard_name -- an operation asks for one key several times
-local function shard_of(notes, key)
-  if key ~= hashed_key then hashed_key, shard_name = key, sub(redis.sha1hex(key), 1, 2) end
-  local shard = notes.shards[shard_name]
-  if shard then return shard end
-  notes.shards[shard_name] = {}
-  return notes.shards[shard_name]
+local hashed_name, hash -- an operation asks for one key several times
+local function shard_of(notes, name)
+  if notes.is_spread and name ~= hashed_name then hashed_name, hash = name, sub(redis.sha1hex(name), 1, 2) end
+  local shards, number = notes.shards, notes.is_spread and hash or '00'
+  if not shards[number] then shards[number] = {} end
+  return shards[number], name
 end
 
 -- Returns the note on a key, unless it has expired.
 local function note_on(notes, key)
-  local note = notes.len > 0 and shard_of(notes, key)[note_name(key)]
+  if notes.len == 0 then return nil end
+  local shard, name = shard_of(notes, note_name(key))
+  local note = shard[name]
   return note and now_us <= note[1] and note or nil
 end
 
 -- Notes a value for ttl ms. Never shortens a note: an earlier, longer promise still counts.
 local function add_note(notes, key, value, ttl)
-  local shard, name, until_us = shard_of(notes, key), note_name(key), now_us + ttl * 1000
-  local note = shard[name]
+  local shard, name = shard_of(notes, note_name(key))
+  local note, until_us = shard[name], now_us + ttl * 1000
   if note then
     note[1], note[2] = max(note[1], until_us), value
   else
     shard[name], notes.len = {until_us, value}, notes.len + 1
   end
+  if notes.len <= UNSPREAD_MAX or notes.is_spread then return end
+  notes.shards, notes.is_spread = {}, true
+  for other, its_note in pairs(shard) do shard_of(notes, other)[other] = its_note end
 end
 
 local function drop_note(notes, key)
   if notes.len == 0 then return end
-  local shard, name = shard_of(notes, key), note_name(key)
+  local shard, name = shard_of(notes, note_name(key))
   if shard[name] then shard[name], notes.len = nil, notes.len - 1 end
 end
 
 -- Frees the expired notes of as many shards as are due after this time.
 local function sweep_notes(notes, elapsed_us)
   if not next(notes.shards) then return end
+  if notes.len == 0 then notes.shards, notes.is_spread = {}, false end
   for _ = 1, min(math.ceil(elapsed_us / SWEEP_US), SHARDS) do
     notes.swept = (notes.swept + 1) % SHARDS
     local number = format('%02x', notes.swept)
@@ -222,7 +229,7 @@ local function is_for_failovers(members)
 end
 
 local spaces = {}
-local callers = {} -- the same spaces, by the CALLER argument of single.lua
+local callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
 local has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
 
 local function new_space(name)
@@ -256,6 +263,7 @@ local function new_space(name)
     locks_until_us = 0,       -- in such a set, no lock of any kind that this process has written exists after this time
     is_founder = false,       -- whether this process accepted the set itself
     expected = new_notes(),   -- in a cluster, until when each key must exist: see migration.lua
+    needs_notes = true,       -- false once a further lock would change nothing in this library's memory
     counters = {},            -- in a cluster or with copies, the last token written to each stripe: see copies.lua
     copied_from_us = 0,       -- with copies, every vote that counts after this time has one
     uncopied_job_us = 0,      -- with copies, no record of a job was written without one after this time
@@ -299,7 +307,7 @@ end
 
 -- Writes the space's record to the data and to memory.
 local function write_record()
-  callers = {}
+  callers, space.needs_notes = {}, true
   space.failovers = is_for_failovers(space.members)
   space.is_declared = space.is_declared and space.started == '0'
   -- After a failover, a connection may stay open and lead to another process.
@@ -382,6 +390,7 @@ end
 
 -- Call this for each space that has existed without copies.
 local function begin_copies(of)
+  of.needs_notes = true
   if not has_voted[of.name] then return end
   of.uncopied_job_us = now_us
   of.copied_from_us = now_us + max(outlasting_ms(of.ttl_ms), QUARANTINE_MS_MIN) * 1000
@@ -654,8 +663,6 @@ local TOKEN_END = 9007199254740992 -- 2^53: Lua's integers are exact below it
 local COLON = 58
 local NO_TOKEN = ' does not hold a token; restore or delete it'
 
-local ttl_ms_max = 0 -- the set's longest TTL
-
 -- Whether a lock's value is OWNER:TOKEN with this owner.
 local function is_owned(held, owner)
   return held and not held.err and find(held, owner, 1, true) == 1 and byte(held, 33) == COLON
@@ -696,7 +703,7 @@ local function grace_of(name, owner)
   end
   if found == owner then return true end
   local left_ms = call('PTTL', key)
-  return false, left_ms == -1 and ttl_ms_max or left_ms
+  return false, left_ms == -1 and space.ttl_ms or left_ms
 end
 
 local function raise_stripe(fence, token)
@@ -715,7 +722,10 @@ end
 
 -- Remembers a lock or a grace lock that was just written.
 local function note_lock(key, value, ttl)
-  has_voted[space.name] = true
+  -- In quarantine, a restored lock shows that the set has voted. A grace lock does not: `leasehold doctor` writes one as a trial.
+  if quarantine_ms == 0 or #value > 32 then
+    has_voted[space.name], space.needs_notes = true, space.failovers or is_copying or is_cluster
+  end
   if space.failovers then
     ttl = ttl + 0 -- reading a number costs more than all the rest
     space.locks_until_us = max(space.locks_until_us, now_us + ttl * 1000)
@@ -735,13 +745,17 @@ end
 -- Never shortens a lock: an earlier, longer promise still counts.
 local function prolong(lock, held, ttl)
   call('PEXPIRE', lock, ttl, 'GT')
-  note_lock(lock, held, ttl)
+  if space.needs_notes then note_lock(lock, held, ttl) end
+end
+
+local function drop_notes(key)
+  if is_copying then drop_note(copies, key) end
+  if is_cluster then drop_note(space.expected, key) end
 end
 
 local function delete(key)
   call('DEL', key)
-  if is_copying then drop_note(copies, key) end
-  if is_cluster then drop_note(space.expected, key) end
+  if is_copying or is_cluster then drop_notes(key) end
 end
 
 -- Undoes take_as, because no token follows what the counter held. Returns the reason.
@@ -752,21 +766,15 @@ local function take_back(lock, fence, last)
   return 'key ' .. fence .. (tonumber(last) and ' has run out of tokens' or NO_TOKEN)
 end
 
--- Acquires a lock, if it is free, for `holder`, which is OWNER:TOKEN. The token must be larger than all tokens drawn from
--- the fence before. It nearly always is, so both keys are written with it first, and corrected if necessary. Returns the
--- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn; or
--- nothing if a quarantine has begun.
-local function take_as(lock, holder, fence, text, token, ttl)
-  if is_cluster and check_key(lock) then return end
-  local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
-  if held then return nil, held end
-  local last, has_counters = pcall_redis('SET', fence, text, 'GET'), is_copying or is_cluster
+-- Completes an acquisition that has written `holder` into the lock, and its token `text` into a counter that held `last`. Returns
+-- what take_as returns.
+local function settle_token(lock, holder, fence, text, token, ttl, last)
+  local has_counters = is_copying or is_cluster
   if has_counters then
     last = counter_of(fence, last)
     -- Up to version 11, a counter was only expected.
     if not last and check_key(fence) then return delete(lock) end
   end
-  -- Numbers with equally many digits compare correctly as strings.
   if last and not (#last == #text and last < text) and (tonumber(last) or token) >= token then
     token = (tonumber(last) or TOKEN_END) + 1
     if token >= TOKEN_END then return nil, false, take_back(lock, fence, last) end
@@ -778,6 +786,20 @@ local function take_as(lock, holder, fence, text, token, ttl)
   if has_counters then space.counters[fence] = text end
   note_lock(lock, holder, ttl)
   return token
+end
+
+-- Acquires a lock, if it is free, for `holder`, which is OWNER:TOKEN. The token must be larger than all tokens drawn from
+-- the fence before. It nearly always is, so both keys are written with it first, and corrected if necessary. Returns the
+-- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn; or
+-- nothing if a quarantine has begun.
+local function take_as(lock, holder, fence, text, token, ttl)
+  if is_cluster and check_key(lock) then return end
+  local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
+  if held then return nil, held end
+  local last = pcall_redis('SET', fence, text, 'GET')
+  -- Numbers with equally many digits compare correctly as strings.
+  if last and #last == #text and last < text and not space.needs_notes then return token end
+  return settle_token(lock, holder, fence, text, token, ttl, last)
 end
 
 -- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns,
@@ -809,7 +831,7 @@ local function unless_revoked(operation)
 end
 
 local function extend(name, owner, token, stripe, ttl)
-  if tonumber(ttl) > ttl_ms_max then return TTL_TOO_LONG, ttl_ms_max end
+  if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local lock, fence = space.lock .. name, space.fence .. stripe
   local is_own, held, value = lock_of(lock, owner)
   if is_own == nil then return MISSING, 0 end
@@ -823,7 +845,7 @@ end
 
 -- Sets the lock again if it is missing, and extends it otherwise.
 local function restore(name, owner, token, stripe, ttl)
-  if tonumber(ttl) > ttl_ms_max then return TTL_TOO_LONG, ttl_ms_max end
+  if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local is_own_grace, left_ms = grace_of(name, owner)
   if is_own_grace == false then return HELD, left_ms end
   local lock, fence, holder = space.lock .. name, space.fence .. stripe, owner .. ':' .. token
@@ -854,7 +876,7 @@ end
 -- Sets a grace lock, unless another owner has the lock or a grace lock.
 local function grace(name, owner, ttl)
   local ttl_ms = tonumber(ttl)
-  if ttl_ms > ttl_ms_max then return TTL_TOO_LONG, ttl_ms_max end
+  if ttl_ms > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local is_own, code, value = lock_of(space.lock .. name, owner)
   if is_own == false then return code, value end
   local is_own_grace, left_ms = grace_of(name, owner)
@@ -938,7 +960,7 @@ local function grant_claim(name)
   local claim = claim_on(name)
   if not claim then return false end
   space.queued[name] = true
-  local left_ms = min(floor((claim.until_us - now_us) / 1000), ttl_ms_max)
+  local left_ms = min(floor((claim.until_us - now_us) / 1000), space.ttl_ms)
   -- An error in this restore must not fail the request that freed the lock.
   local is_done, code = pcall(restore, name, claim.owner, claim.token, claim.stripe, left_ms)
   return is_done and code == GRANTED
@@ -1051,11 +1073,11 @@ local function leave_queue(name, owner)
   end
 end
 
--- Acquire and release, for locks that may have a wait queue. single.lua has a fast path for each: change both.
+-- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
 
 -- With a ticket, the caller joins the wait queue if it does not get the lock.
 local function acquire(name, owner, proposal, stripe, ttl, ticket)
-  if ttl - ttl_ms_max > 0 then return TTL_TOO_LONG, ttl_ms_max end
+  if ttl - space.ttl_ms > 0 then return TTL_TOO_LONG, space.ttl_ms end
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
 
   local lock = space.lock .. name
@@ -1193,22 +1215,23 @@ local LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, 
 -- Operations that may use more memory: refused while the server is out of memory.
 local GROWS = {a = true, w = true, q = true, h = true, s = true, t = true}
 
-local function refuse(reason)
-  return function() return REFUSED, reason end
+local function run_operation(letter, name, owner, third, fourth, fifth, sixth)
+  if trouble and letter ~= 'x' then return REFUSED, trouble end
+  if is_copying then put_back_locks(name) end
+  return operations[letter](name, owner, third, fourth, fifth, sixth)
 end
 
-local at, filled -- the index of the next operation, and the length of the reply
+local at, filled -- the index of the next operation's arguments, and the length of the reply
 
 -- Runs operations up to the last one, or until one raises an error.
 local function run_on(arguments, reply, is_out_of_memory)
   local letter = arguments[at]
   while letter do
-    local operation = operations[letter]
-    if trouble and letter ~= 'x' then operation = refuse(trouble) end
-    if is_out_of_memory and GROWS[letter] then operation = refuse('OOM the server is out of memory: raise maxmemory') end
-    if is_copying then put_back_locks(arguments[at + 1]) end
-    reply[filled + 1], reply[filled + 2] = operation(arguments[at + 1], arguments[at + 2], arguments[at + 3],
-      arguments[at + 4], arguments[at + 5], arguments[at + 6])
+    if is_out_of_memory and GROWS[letter] then
+      reply[filled + 1], reply[filled + 2] = REFUSED, 'OOM the server is out of memory: raise maxmemory'
+    else
+      reply[filled + 1], reply[filled + 2] = run_operation(unpack(arguments, at, at + 6))
+    end
     at, filled = at + LENGTHS[letter], filled + 2
     letter = arguments[at]
   end
@@ -1224,7 +1247,7 @@ local function begin(name, voter)
     if reason then return reason end
   end
   if voter ~= space.voter then return 'it does not vote as this member of this set' end
-  quarantine_ms, ttl_ms_max, space.voted_us = 0, space.ttl_ms, now_us
+  quarantine_ms, space.voted_us = 0, now_us
   trouble = replication and not space.failovers and replication
   if now_us < space.quarantine_until_us then quarantine_ms = quarantine_left_ms() end
 end
@@ -1248,14 +1271,10 @@ end
 function functions.lh_run(arguments) return run(arguments, false) end
 function functions.lh_run_oom(arguments) return run(arguments, true) end
 
--- Most calls acquire or release one lock. These functions do it in two thirds of a batch's time, because callers pass complete
--- keys and values:
---   lh_acquire CALLER LOCK HOLDER FENCE TTL [TICKET]   acquire or wait; TICKET defaults to the proposal, and 0 means acquire only
---   lh_release CALLER LOCK OWNER:                      release; the colon is part of the argument
--- CALLER is SPACE and VOTER, separated by a space character. LOCK and FENCE are keys. HOLDER is OWNER:PROPOSAL.
--- lh_acquire returns only the clock if it acquired the lock with the proposal as its token. lh_release returns 0 if it released the lock.
--- Otherwise they do the same as lh_run, and return its reply.
-do
+-- Most operations acquire a free lock, or release one that nobody waits for. Their callers pass complete keys and values, which saves a
+-- third of the time. Whatever does not qualify takes the general path, so the result is always the same.
+--
+-- CALLER is SPACE and VOTER, separated by a space character. LOCK and FENCE are keys. HOLDER is OWNER:PROPOSAL, and OWNER: ends with its colon.
 
 -- Returns the space that a caller names, or nil if this server is not the voter that the caller expects. Later calls find it in `callers`.
 local function space_of(caller)
@@ -1266,63 +1285,195 @@ local function space_of(caller)
   return of
 end
 
-local function run_on_name(operation, name, ...)
-  if is_copying then put_back_locks(name) end
-  return operation(name, ...)
+-- The same as `begin`, in fewer steps while no inspection is due and the server votes.
+local function begin_for(caller)
+  local of = callers[caller] or space_of(caller)
+  if not of then return begin(match(caller, '^(%S+) (.*)$')) end
+  local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
+  if time_us < inspected_us or time_us >= inspected_us + INSPECTION_US or time_us < of.quarantine_until_us or counts_evictions
+    or replication and not of.failovers then return begin(of.name, of.voter) end
+  space, now_us, of.voted_us, quarantine_ms, trouble = of, time_us, time_us, 0, false
 end
 
+-- Whether a lock has a queue, or a copy of another value than `held`. Ask only while there are queues or copies: a call costs time.
+local function has_queue_or_copy(lock, held)
+  if space.queued_len > 0 and space.queued[sub(lock, #space.lock + 1)] then return true end
+  local copy = note_on(copies, lock)
+  return copy and copy[2] ~= held
+end
+
+-- Acquires a free lock, unless there is a quarantine or any grace lock. Returns true if its token is the proposal, otherwise that token,
+-- or nothing if the general path must decide.
+local function acquire_fast(lock, holder, fence, ttl)
+  local of, proposal = space, sub(holder, 34)
+  local ahead_us = proposal - now_us
+  if now_us < of.plain_from_us or trouble or ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US
+    or (is_copying or of.queued_len > 0) and (copies.len >= COPIES_MAX or has_queue_or_copy(lock)) then return end
+  if ttl ~= of.fit_ttl then
+    if ttl - of.ttl_ms > 0 then return end
+    of.fit_ttl = ttl
+  end
+  local asked = now_us + ahead_us
+  local token = take_as(lock, holder, fence, proposal, asked, ttl)
+  return token == asked or token
+end
+
+-- The general path, for the same arguments. TICKET defaults to the proposal, and 0 means acquire only.
+local function acquire_by_keys(lock, holder, fence, ttl, ticket)
+  local name, proposal = sub(lock, #space.lock + 1), sub(holder, 34)
+  return run_operation(ticket == '0' and 'a' or 'q', name, sub(holder, 1, 32), proposal, sub(fence, #space.fence + 1), ttl, ticket or proposal)
+end
+
+local function release_by_keys(lock, owner)
+  return run_operation('x', sub(lock, #space.lock + 1), sub(owner, 1, 32))
+end
+
+-- Calls with one operation, in the terms of fast_path.lua:
+--   lh_acquire CALLER LOCK HOLDER FENCE TTL [TICKET]   acquire or wait; TICKET defaults to the proposal, and 0 means acquire only
+--   lh_release CALLER LOCK OWNER:                      release
+-- lh_acquire returns only the clock if it acquired the lock with the proposal as its token. lh_release returns 0 if it released the lock.
+-- Otherwise they do the same as lh_run, and return its reply.
+do
+
 -- Runs an operation as a batch of one would, and returns that batch's reply.
-local function run_one(caller, operation, lock, ...)
-  local of, refusal = callers[caller], nil
-  if of then refusal = begin(of.name, of.voter) else refusal = begin(match(caller, '^(%S+) (.*)$')) end
-  if refusal then return {-1, refusal} end
-  local is_done, code, value = pcall(run_on_name, operation, sub(lock, #space.lock + 1), ...)
+local function run_one(operation, ...)
+  local is_done, code, value = pcall(operation, ...)
   if not is_done then return {now_us, REFUSED, reason_of(code)} end
   return {now_us, code, value}
 end
 
-local function acquire_by_keys(name, holder, proposal, fence, ttl, ticket)
-  if trouble then return REFUSED, trouble end
-  if ticket == '0' then ticket = nil else ticket = ticket or proposal end
-  return acquire(name, sub(holder, 1, 32), proposal, sub(fence, #space.fence + 1), ttl, ticket)
-end
-
 local function acquire_one(arguments)
-  local caller, lock, holder, fence, ttl = arguments[1], arguments[2], arguments[3], arguments[4], arguments[5]
-  local of, proposal = callers[caller] or space_of(caller), sub(holder, 34)
-  if of and (of.queued_len == 0 or not of.queued[sub(lock, #of.lock + 1)])
-    and (not replication or of.failovers) and not (counts_evictions and has_evicted()) then
-    local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
-    local ahead_us = proposal - time_us
-    if time_us >= inspected_us and time_us < inspected_us + INSPECTION_US and time_us >= of.plain_from_us
-      and ahead_us <= PROPOSAL_SLACK_US and ahead_us >= -PROPOSAL_SLACK_US and (ttl == of.fit_ttl or ttl - of.ttl_ms <= 0) then
-      space, now_us, of.voted_us, of.fit_ttl = of, time_us, time_us, ttl
-      local asked = time_us + ahead_us
-      local token = not (is_copying and (copies.len >= COPIES_MAX or note_on(copies, lock)))
-        and take_as(lock, holder, fence, proposal, asked, ttl)
-      if token then return token == asked and time_us or {time_us, GRANTED, token} end
-    end
-  end
-  return run_one(caller, acquire_by_keys, lock, holder, proposal, fence, ttl, arguments[6])
+  local refusal = begin_for(arguments[1])
+  if refusal then return {-1, refusal} end
+  local token = acquire_fast(arguments[2], arguments[3], arguments[4], arguments[5])
+  if token then return token == true and now_us or {now_us, GRANTED, token} end
+  return run_one(acquire_by_keys, unpack(arguments, 2, 6))
 end
 
 -- The fast path reads neither the clock nor the record: the owner's lock may be deleted whatever data the server has.
 local function release_one(arguments)
   local caller, lock, owner = arguments[1], arguments[2], arguments[3]
   local of = callers[caller] or space_of(caller)
-  if of and inspected_us >= of.plain_from_us and (of.queued_len == 0 or not of.queued[sub(lock, #of.lock + 1)]) then
-    local held = pcall_redis('GET', lock)
-    space, now_us = of, inspected_us
-    if held and not held.err and find(held, owner, 1, true) == 1 and (is_copying and copy_of(lock) or held) == held then
-      delete(lock)
-      return 0
-    end
+  local held = of and inspected_us >= of.plain_from_us and pcall_redis('GET', lock)
+  space, now_us = of, inspected_us
+  -- An error is a table, whose length is 0.
+  if held and #held > 32 and find(held, owner, 1, true) == 1 and not ((is_copying or of.queued_len > 0) and has_queue_or_copy(lock, held)) then
+    call('DEL', lock)
+    if is_copying or is_cluster then drop_notes(lock) end
+    return 0
   end
-  local reply = run_one(caller, release, lock, sub(owner, 1, 32))
+  local refusal = begin_for(caller)
+  if refusal then return {-1, refusal} end
+  local reply = run_one(release_by_keys, lock, owner)
   return reply[2] == RELEASED and 0 or reply
 end
 
 functions.lh_acquire, functions.lh_release = acquire_one, release_one
+end
+
+-- lh_batch CALLER LETTERS TTL ARGUMENT...: runs operations in order, like lh_run. Every argument costs time, so LETTERS has one letter
+-- for each operation, and most acquisitions share the TTL. Besides the letters of batch.lua, there are these, in the terms of fast_path.lua:
+--   A LOCK HOLDER FENCE              acquire
+--   W LOCK HOLDER FENCE              acquire or wait; the proposal is the ticket
+--   Q LOCK HOLDER FENCE TTL TICKET   acquire or wait; the ticket 0 means acquire only
+--   X LOCK OWNER:                    release
+-- Returns only the clock if each operation released its lock, or acquired it with the proposal as its token. Otherwise the same as lh_run.
+do
+
+local ACQUIRE, WAIT, WITH_TERMS, RELEASE = byte('AWQX', 1, 4) -- RELEASE follows the other three, and precedes all of batch.lua
+local WIDTHS = {[ACQUIRE] = 3, [WAIT] = 3, [WITH_TERMS] = 5, [RELEASE] = 2} -- the number of arguments, by the letter's code
+for letter, length in pairs(LENGTHS) do WIDTHS[byte(letter)] = length - 1 end
+
+local index        -- the number of the next operation
+local reply        -- nil until an operation needs more than the clock; it has gaps for the others
+local deleted = {} -- all calls use the same table, because growing one is slow
+
+local function answer(number, code, value)
+  reply = reply or {now_us}
+  reply[2 * number], reply[2 * number + 1] = code, value
+end
+
+-- Of several releases of one lock, only the first has found it.
+local function answer_repeated(count)
+  local is_released = {}
+  for number = 1, count do
+    if is_released[deleted[number]] then answer(index + number - 1, MISSING, 0) end
+    is_released[deleted[number]] = true
+  end
+end
+
+-- Runs the next releases with one DEL, as far as they qualify. Returns whether any did.
+local function release_adjacent(arguments, letters)
+  if now_us < space.plain_from_us then return false end
+  local _, last = find(letters, '^X+', index)
+  local count, may_have_more = 0, is_copying or space.queued_len > 0
+  for from = at, at + 2 * (last - index), 2 do
+    local lock = arguments[from]
+    local held = pcall_redis('GET', lock)
+    if not held or #held <= 32 or find(held, arguments[from + 1], 1, true) ~= 1 or may_have_more and has_queue_or_copy(lock, held) then break end
+    count = count + 1
+    deleted[count] = lock
+  end
+  if count == 0 then return false end
+  if call('DEL', unpack(deleted, 1, count)) < count then answer_repeated(count) end
+  if is_copying or is_cluster then
+    for number = 1, count do drop_notes(deleted[number]) end
+  end
+  at, index = at + 2 * count, index + count
+  return true
+end
+
+-- Runs the next operation on the general path. That may start a queue, a grace lock or a quarantine, so each fast one checks anew.
+local function run_general(arguments, letter)
+  if letter == RELEASE then return release_by_keys(arguments[at], arguments[at + 1]) end
+  if letter == WITH_TERMS then return acquire_by_keys(unpack(arguments, at, at + 4)) end
+  if letter > RELEASE then return run_operation(string.char(letter), unpack(arguments, at, at + 5)) end
+  return acquire_by_keys(arguments[at], arguments[at + 1], arguments[at + 2], arguments[3], letter == ACQUIRE and '0')
+end
+
+-- Runs operations up to the last one, or until one raises an error.
+local function run_fast_on(arguments, letters)
+  local count = #letters
+  while index <= count do
+    local letter, from = byte(letters, index), at
+    if letter ~= RELEASE or not release_adjacent(arguments, letters) then
+      local token = letter < RELEASE
+        and acquire_fast(arguments[from], arguments[from + 1], arguments[from + 2], arguments[letter == WITH_TERMS and from + 3 or 3])
+      if not token then
+        answer(index, run_general(arguments, letter))
+      elseif token ~= true then
+        answer(index, GRANTED, token)
+      end
+      at, index = from + WIDTHS[letter], index + 1
+    end
+  end
+end
+
+local function fill_gaps(arguments, letters)
+  local from = 4
+  for number = 1, #letters do
+    local letter = byte(letters, number)
+    if not reply[2 * number] then
+      if letter == RELEASE then answer(number, RELEASED, 0) else answer(number, GRANTED, sub(arguments[from + 1], 34) + 0) end
+    end
+    from = from + WIDTHS[letter]
+  end
+  return reply
+end
+
+function functions.lh_batch(arguments)
+  local refusal, letters = begin_for(arguments[1]), arguments[2]
+  if refusal then return {-1, refusal} end
+  at, index, reply = 4, 1, nil
+  repeat
+    local is_done, failure = pcall(run_fast_on, arguments, letters)
+    if not is_done then -- an error in one operation does not affect the others
+      answer(index, REFUSED, reason_of(failure))
+      at, index = at + WIDTHS[byte(letters, index)], index + 1
+    end
+  until is_done
+  return reply and fill_gaps(arguments, letters) or now_us
+end
 end
 
 -- lh_write SPACE KEY VALUE MS: does the same as SET KEY VALUE PX MS. A revocation or a job's mark also gets a copy, if this server keeps any.
@@ -1773,9 +1924,10 @@ local function register(name, flags)
   end}
 end
 
--- When Redis is out of memory, it refuses to run functions without the flag allow-oom. lh_run and lh_acquire lack it, so
+-- When Redis is out of memory, it refuses to run functions without the flag allow-oom. The first three lack it, so
 -- that no vote is half written. The client then sends the batch with lh_run_oom, so that it can still renew and release.
 register('lh_run', {})
+register('lh_batch', {})
 register('lh_acquire', {})
 register('lh_run_oom', {'allow-oom'})
 register('lh_release', {'allow-oom'})

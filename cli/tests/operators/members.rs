@@ -62,7 +62,11 @@ fn an_endpoint_is_replaced() {
     assert!(moved.status.success(), "{}", text(&moved));
     let shown = text(&leasehold(&["members", "show"], &new));
     let port = other.servers()[0].port().to_string();
-    assert_eq!(shown.matches(&port).count(), 4, "each member names it, and it answers: {shown}");
+    assert_eq!(
+        shown.matches(&port).count(),
+        5,
+        "each member and the remedy name it, and it answers: {shown}"
+    );
     assert!(shown.contains("the longest TTL is 1 s"), "{shown}");
 }
 
@@ -166,7 +170,7 @@ fn force_ends_the_wait_after_a_client_has_connected_first() {
             assert!(!job.is_finished(), "it did not wait for the quarantine");
         }
         let refused = text(&leasehold(&["members", "new"], &urls));
-        assert!(refused.contains("add --force") && refused.contains("two holders"), "{refused}");
+        assert!(refused.contains("members new --force") && refused.contains("two holders"), "{refused}");
         let forced = leasehold(&["members", "new", "--force", "--max-ttl", "10"], &urls);
         assert!(forced.status.success() && text(&forced).contains("30s"), "{}", text(&forced));
         assert!(job.join().unwrap().status.success());

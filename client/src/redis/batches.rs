@@ -161,7 +161,7 @@ fn queue(
 
 fn read(open: &CommandConnection, reply: &Value, operations: &[Operation]) -> Outcome {
     if let Value::Integer(number) = reply {
-        return wire::decode_single(*number, operations).map_err(no_reply);
+        return wire::decode_number(*number, operations).map_err(no_reply);
     }
     if let Some(outage) = outage_in_batch(reply).filter(|_| !operations.is_empty()) {
         // The first reason stays.

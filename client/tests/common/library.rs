@@ -3,7 +3,7 @@
 
 use leasehold_proto::server::library::{LIBRARY, LIBRARY_VERSION, Library};
 use leasehold_proto::wire::{
-    Arguments, BatchReply, Field, decode_batch, decode_join, decode_lock_records, decode_single,
+    Arguments, BatchReply, Field, decode_batch, decode_join, decode_lock_records, decode_number,
 };
 use leasehold_proto::{JoinReply, JoinRequest, LeaseName, LockRecord, Operation, Space};
 use leasehold_test_servers::{self as servers, CommandError, Server};
@@ -82,19 +82,20 @@ fn run_with(
 ) -> Result<BatchReply, String> {
     let reply = call(server, function, &with(&[], arguments))?;
     let read = match reply.integer() {
-        Some(number) => decode_single(number, operations),
+        Some(number) => decode_number(number, operations),
         None => decode_batch(fields(&reply).into_iter(), operations.len()),
     };
     Ok(read.unwrap())
 }
 
-fn with<'a>(first: &[&'a str], rest: &'a Arguments) -> Vec<&'a str> {
+/// All words of a call.
+pub fn with<'a>(first: &[&'a str], rest: &'a Arguments) -> Vec<&'a str> {
     let rest = rest.iter().map(|argument| std::str::from_utf8(argument).unwrap());
     first.iter().copied().chain(rest).collect()
 }
 
 /// Converts a reply of the library for the client's decoder.
-fn fields(reply: &servers::Reply) -> Vec<Field<'_>> {
+pub fn fields(reply: &servers::Reply) -> Vec<Field<'_>> {
     let servers::Reply::Array(items) = reply else { panic!("not a reply of the library: {reply}") };
     let field = |item| match item {
         &servers::Reply::Integer(number) => Field::Int(number),

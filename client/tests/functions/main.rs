@@ -13,6 +13,8 @@ mod cached_jobs;
 mod differential;
 #[cfg(target_os = "linux")]
 mod eviction;
+#[cfg(target_os = "linux")]
+mod fast_batches;
 mod listeners;
 mod member;
 mod memory_limit;

@@ -1,9 +1,9 @@
 
--- Acquire and release, for locks that may have a wait queue. single.lua has a fast path for each: change both.
+-- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
 
 -- With a ticket, the caller joins the wait queue if it does not get the lock.
 local function acquire(name, owner, proposal, stripe, ttl, ticket)
-  if ttl - ttl_ms_max > 0 then return TTL_TOO_LONG, ttl_ms_max end
+  if ttl - space.ttl_ms > 0 then return TTL_TOO_LONG, space.ttl_ms end
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
 
   local lock = space.lock .. name

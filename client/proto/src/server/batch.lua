@@ -25,22 +25,23 @@ local LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, 
 -- Operations that may use more memory: refused while the server is out of memory.
 local GROWS = {a = true, w = true, q = true, h = true, s = true, t = true}
 
-local function refuse(reason)
-  return function() return REFUSED, reason end
+local function run_operation(letter, name, owner, third, fourth, fifth, sixth)
+  if trouble and letter ~= 'x' then return REFUSED, trouble end
+  if is_copying then put_back_locks(name) end
+  return operations[letter](name, owner, third, fourth, fifth, sixth)
 end
 
-local at, filled -- the index of the next operation, and the length of the reply
+local at, filled -- the index of the next operation's arguments, and the length of the reply
 
 -- Runs operations up to the last one, or until one raises an error.
 local function run_on(arguments, reply, is_out_of_memory)
   local letter = arguments[at]
   while letter do
-    local operation = operations[letter]
-    if trouble and letter ~= 'x' then operation = refuse(trouble) end
-    if is_out_of_memory and GROWS[letter] then operation = refuse('OOM the server is out of memory: raise maxmemory') end
-    if is_copying then put_back_locks(arguments[at + 1]) end
-    reply[filled + 1], reply[filled + 2] = operation(arguments[at + 1], arguments[at + 2], arguments[at + 3],
-      arguments[at + 4], arguments[at + 5], arguments[at + 6])
+    if is_out_of_memory and GROWS[letter] then
+      reply[filled + 1], reply[filled + 2] = REFUSED, 'OOM the server is out of memory: raise maxmemory'
+    else
+      reply[filled + 1], reply[filled + 2] = run_operation(unpack(arguments, at, at + 6))
+    end
     at, filled = at + LENGTHS[letter], filled + 2
     letter = arguments[at]
   end
@@ -56,7 +57,7 @@ local function begin(name, voter)
     if reason then return reason end
   end
   if voter ~= space.voter then return 'it does not vote as this member of this set' end
-  quarantine_ms, ttl_ms_max, space.voted_us = 0, space.ttl_ms, now_us
+  quarantine_ms, space.voted_us = 0, now_us
   trouble = replication and not space.failovers and replication
   if now_us < space.quarantine_until_us then quarantine_ms = quarantine_left_ms() end
 end

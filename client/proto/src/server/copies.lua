@@ -38,6 +38,7 @@ end
 
 -- Call this for each space that has existed without copies.
 local function begin_copies(of)
+  of.needs_notes = true
   if not has_voted[of.name] then return end
   of.uncopied_job_us = now_us
   of.copied_from_us = now_us + max(outlasting_ms(of.ttl_ms), QUARANTINE_MS_MIN) * 1000

@@ -10,6 +10,7 @@
 --   lh_run     runs a batch of operations on locks (batch.lua)
 --   lh_run_oom the same while the server is out of memory
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
+--   lh_batch   runs a batch, in less server time if it acquires or releases locks (fast_batch.lua)
 --   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
 --   lh_show, lh_copies   show who holds which lock, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)

@@ -17,7 +17,9 @@ pub const LIBRARY: &str = concat!(
     include_str!("acquire_release.lua"),
     include_str!("schedule.lua"),
     include_str!("batch.lua"),
+    include_str!("fast_path.lua"),
     include_str!("single.lua"),
+    include_str!("fast_batch.lua"),
     include_str!("write.lua"),
     include_str!("roster.lua"),
     include_str!("join.lua"),
@@ -53,6 +55,7 @@ impl Function {
         match self {
             Self::Run => "lh_run",
             Self::RunOutOfMemory => "lh_run_oom",
+            Self::Batch => "lh_batch",
             Self::Acquire => "lh_acquire",
             Self::Release => "lh_release",
         }

@@ -11,8 +11,6 @@ local TOKEN_END = 9007199254740992 -- 2^53: Lua's integers are exact below it
 local COLON = 58
 local NO_TOKEN = ' does not hold a token; restore or delete it'
 
-local ttl_ms_max = 0 -- the set's longest TTL
-
 -- Whether a lock's value is OWNER:TOKEN with this owner.
 local function is_owned(held, owner)
   return held and not held.err and find(held, owner, 1, true) == 1 and byte(held, 33) == COLON
@@ -53,7 +51,7 @@ local function grace_of(name, owner)
   end
   if found == owner then return true end
   local left_ms = call('PTTL', key)
-  return false, left_ms == -1 and ttl_ms_max or left_ms
+  return false, left_ms == -1 and space.ttl_ms or left_ms
 end
 
 local function raise_stripe(fence, token)
@@ -72,7 +70,10 @@ end
 
 -- Remembers a lock or a grace lock that was just written.
 local function note_lock(key, value, ttl)
-  has_voted[space.name] = true
+  -- In quarantine, a restored lock shows that the set has voted. A grace lock does not: `leasehold doctor` writes one as a trial.
+  if quarantine_ms == 0 or #value > 32 then
+    has_voted[space.name], space.needs_notes = true, space.failovers or is_copying or is_cluster
+  end
   if space.failovers then
     ttl = ttl + 0 -- reading a number costs more than all the rest
     space.locks_until_us = max(space.locks_until_us, now_us + ttl * 1000)
@@ -92,13 +93,17 @@ end
 -- Never shortens a lock: an earlier, longer promise still counts.
 local function prolong(lock, held, ttl)
   call('PEXPIRE', lock, ttl, 'GT')
-  note_lock(lock, held, ttl)
+  if space.needs_notes then note_lock(lock, held, ttl) end
+end
+
+local function drop_notes(key)
+  if is_copying then drop_note(copies, key) end
+  if is_cluster then drop_note(space.expected, key) end
 end
 
 local function delete(key)
   call('DEL', key)
-  if is_copying then drop_note(copies, key) end
-  if is_cluster then drop_note(space.expected, key) end
+  if is_copying or is_cluster then drop_notes(key) end
 end
 
 -- Undoes take_as, because no token follows what the counter held. Returns the reason.
@@ -109,21 +114,15 @@ local function take_back(lock, fence, last)
   return 'key ' .. fence .. (tonumber(last) and ' has run out of tokens' or NO_TOKEN)
 end
 
--- Acquires a lock, if it is free, for `holder`, which is OWNER:TOKEN. The token must be larger than all tokens drawn from
--- the fence before. It nearly always is, so both keys are written with it first, and corrected if necessary. Returns the
--- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn; or
--- nothing if a quarantine has begun.
-local function take_as(lock, holder, fence, text, token, ttl)
-  if is_cluster and check_key(lock) then return end
-  local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
-  if held then return nil, held end
-  local last, has_counters = pcall_redis('SET', fence, text, 'GET'), is_copying or is_cluster
+-- Completes an acquisition that has written `holder` into the lock, and its token `text` into a counter that held `last`. Returns
+-- what take_as returns.
+local function settle_token(lock, holder, fence, text, token, ttl, last)
+  local has_counters = is_copying or is_cluster
   if has_counters then
     last = counter_of(fence, last)
     -- Up to version 11, a counter was only expected.
     if not last and check_key(fence) then return delete(lock) end
   end
-  -- Numbers with equally many digits compare correctly as strings.
   if last and not (#last == #text and last < text) and (tonumber(last) or token) >= token then
     token = (tonumber(last) or TOKEN_END) + 1
     if token >= TOKEN_END then return nil, false, take_back(lock, fence, last) end
@@ -135,6 +134,20 @@ local function take_as(lock, holder, fence, text, token, ttl)
   if has_counters then space.counters[fence] = text end
   note_lock(lock, holder, ttl)
   return token
+end
+
+-- Acquires a lock, if it is free, for `holder`, which is OWNER:TOKEN. The token must be larger than all tokens drawn from
+-- the fence before. It nearly always is, so both keys are written with it first, and corrected if necessary. Returns the
+-- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn; or
+-- nothing if a quarantine has begun.
+local function take_as(lock, holder, fence, text, token, ttl)
+  if is_cluster and check_key(lock) then return end
+  local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
+  if held then return nil, held end
+  local last = pcall_redis('SET', fence, text, 'GET')
+  -- Numbers with equally many digits compare correctly as strings.
+  if last and #last == #text and last < text and not space.needs_notes then return token end
+  return settle_token(lock, holder, fence, text, token, ttl, last)
 end
 
 -- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns,
@@ -166,7 +179,7 @@ local function unless_revoked(operation)
 end
 
 local function extend(name, owner, token, stripe, ttl)
-  if tonumber(ttl) > ttl_ms_max then return TTL_TOO_LONG, ttl_ms_max end
+  if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local lock, fence = space.lock .. name, space.fence .. stripe
   local is_own, held, value = lock_of(lock, owner)
   if is_own == nil then return MISSING, 0 end
@@ -180,7 +193,7 @@ end
 
 -- Sets the lock again if it is missing, and extends it otherwise.
 local function restore(name, owner, token, stripe, ttl)
-  if tonumber(ttl) > ttl_ms_max then return TTL_TOO_LONG, ttl_ms_max end
+  if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local is_own_grace, left_ms = grace_of(name, owner)
   if is_own_grace == false then return HELD, left_ms end
   local lock, fence, holder = space.lock .. name, space.fence .. stripe, owner .. ':' .. token
@@ -211,7 +224,7 @@ end
 -- Sets a grace lock, unless another owner has the lock or a grace lock.
 local function grace(name, owner, ttl)
   local ttl_ms = tonumber(ttl)
-  if ttl_ms > ttl_ms_max then return TTL_TOO_LONG, ttl_ms_max end
+  if ttl_ms > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local is_own, code, value = lock_of(space.lock .. name, owner)
   if is_own == false then return code, value end
   local is_own_grace, left_ms = grace_of(name, owner)

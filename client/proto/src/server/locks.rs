@@ -134,7 +134,10 @@ impl Batch<'_> {
 
     /// Remembers a lock or a grace lock that was just written.
     pub(super) fn note_lock(&mut self, key: &str, ttl_ms: u64) {
-        if !self.voted.contains(self.space) {
+        // In quarantine, a grace lock may be only the trial of `leasehold doctor`.
+        if !self.voted.contains(self.space)
+            && (self.quarantine_ms == 0 || key.starts_with(&self.space.lock_prefix()))
+        {
             self.voted.insert(self.space.clone());
         }
         if let Some(copies) = &mut self.copies {

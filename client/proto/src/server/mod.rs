@@ -4,7 +4,7 @@
 //! * [`library`]: the Lua files as one text. `head.lua` lists the functions and the keys.
 //! * [`store`]: one endpoint in Rust. `keyspace` stands in for Redis itself.
 //! * Every other module is the twin of the Lua file with its name. `head.lua`, `register.lua`, `upgrade.lua`,
-//!   `migration.lua` and `notes.lua` have none: they load a library, need a cluster, or only save time.
+//!   `migration.lua`, `notes.lua` and `fast_*.lua` have none: they load a library, need a cluster, or only save time.
 //!
 //! # Keys
 //!

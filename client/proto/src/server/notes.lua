@@ -1,14 +1,15 @@
 
 -- A table of notes on keys, in this library's memory. A note is {end in us, value}, and expires like its key.
 --
--- Lua rebuilds a whole table when it runs out of slots, which just below a power of two is at nearly every insertion. So the notes are
--- spread over many small tables.
+-- Lua rebuilds a whole table when it runs out of slots, which just below a power of two is at nearly every insertion. So many notes are
+-- spread over small tables.
 
 local SHARDS = 256
+local UNSPREAD_MAX = 100 -- so few stay in the first shard, which saves the hash
 local SWEEP_US = 25000 -- each shard's part of a sweep, which takes 6.4 s
 
 local function new_notes()
-  return {len = 0, shards = {}, swept = 0}
+  return {len = 0, shards = {}, is_spread = false, swept = 0}
 end
 
 -- Returns the name of a key's note. Spaces in different databases have the same keys.
@@ -16,41 +17,46 @@ local function note_name(key)
   return space.database == '0' and key or space.database .. ' ' .. key
 end
 
-local hashed_key, shard_name -- an operation asks for one key several times
-local function shard_of(notes, key)
-  if key ~= hashed_key then hashed_key, shard_name = key, sub(redis.sha1hex(key), 1, 2) end
-  local shard = notes.shards[shard_name]
-  if shard then return shard end
-  notes.shards[shard_name] = {}
-  return notes.shards[shard_name]
+local hashed_name, hash -- an operation asks for one key several times
+local function shard_of(notes, name)
+  if notes.is_spread and name ~= hashed_name then hashed_name, hash = name, sub(redis.sha1hex(name), 1, 2) end
+  local shards, number = notes.shards, notes.is_spread and hash or '00'
+  if not shards[number] then shards[number] = {} end
+  return shards[number], name
 end
 
 -- Returns the note on a key, unless it has expired.
 local function note_on(notes, key)
-  local note = notes.len > 0 and shard_of(notes, key)[note_name(key)]
+  if notes.len == 0 then return nil end
+  local shard, name = shard_of(notes, note_name(key))
+  local note = shard[name]
   return note and now_us <= note[1] and note or nil
 end
 
 -- Notes a value for ttl ms. Never shortens a note: an earlier, longer promise still counts.
 local function add_note(notes, key, value, ttl)
-  local shard, name, until_us = shard_of(notes, key), note_name(key), now_us + ttl * 1000
-  local note = shard[name]
+  local shard, name = shard_of(notes, note_name(key))
+  local note, until_us = shard[name], now_us + ttl * 1000
   if note then
     note[1], note[2] = max(note[1], until_us), value
   else
     shard[name], notes.len = {until_us, value}, notes.len + 1
   end
+  if notes.len <= UNSPREAD_MAX or notes.is_spread then return end
+  notes.shards, notes.is_spread = {}, true
+  for other, its_note in pairs(shard) do shard_of(notes, other)[other] = its_note end
 end
 
 local function drop_note(notes, key)
   if notes.len == 0 then return end
-  local shard, name = shard_of(notes, key), note_name(key)
+  local shard, name = shard_of(notes, note_name(key))
   if shard[name] then shard[name], notes.len = nil, notes.len - 1 end
 end
 
 -- Frees the expired notes of as many shards as are due after this time.
 local function sweep_notes(notes, elapsed_us)
   if not next(notes.shards) then return end
+  if notes.len == 0 then notes.shards, notes.is_spread = {}, false end
   for _ = 1, min(math.ceil(elapsed_us / SWEEP_US), SHARDS) do
     notes.swept = (notes.swept + 1) % SHARDS
     local number = format('%02x', notes.swept)

@@ -58,7 +58,7 @@ local function grant_claim(name)
   local claim = claim_on(name)
   if not claim then return false end
   space.queued[name] = true
-  local left_ms = min(floor((claim.until_us - now_us) / 1000), ttl_ms_max)
+  local left_ms = min(floor((claim.until_us - now_us) / 1000), space.ttl_ms)
   -- An error in this restore must not fail the request that freed the lock.
   local is_done, code = pcall(restore, name, claim.owner, claim.token, claim.stripe, left_ms)
   return is_done and code == GRANTED

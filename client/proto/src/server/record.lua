@@ -17,7 +17,7 @@ local function is_for_failovers(members)
 end
 
 local spaces = {}
-local callers = {} -- the same spaces, by the CALLER argument of single.lua
+local callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
 local has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
 
 local function new_space(name)
@@ -51,6 +51,7 @@ local function new_space(name)
     locks_until_us = 0,       -- in such a set, no lock of any kind that this process has written exists after this time
     is_founder = false,       -- whether this process accepted the set itself
     expected = new_notes(),   -- in a cluster, until when each key must exist: see migration.lua
+    needs_notes = true,       -- false once a further lock would change nothing in this library's memory
     counters = {},            -- in a cluster or with copies, the last token written to each stripe: see copies.lua
     copied_from_us = 0,       -- with copies, every vote that counts after this time has one
     uncopied_job_us = 0,      -- with copies, no record of a job was written without one after this time
@@ -94,7 +95,7 @@ end
 
 -- Writes the space's record to the data and to memory.
 local function write_record()
-  callers = {}
+  callers, space.needs_notes = {}, true
   space.failovers = is_for_failovers(space.members)
   space.is_declared = space.is_declared and space.started == '0'
   -- After a failover, a connection may stay open and lead to another process.

@@ -16,9 +16,10 @@ local function register(name, flags)
   end}
 end
 
--- When Redis is out of memory, it refuses to run functions without the flag allow-oom. lh_run and lh_acquire lack it, so
+-- When Redis is out of memory, it refuses to run functions without the flag allow-oom. The first three lack it, so
 -- that no vote is half written. The client then sends the batch with lh_run_oom, so that it can still renew and release.
 register('lh_run', {})
+register('lh_batch', {})
 register('lh_acquire', {})
 register('lh_run_oom', {'allow-oom'})
 register('lh_release', {'allow-oom'})

@@ -1,7 +1,7 @@
 //! Tests encoding operations and decoding replies: both are reversible, and invalid replies are rejected.
 
 use leasehold_proto::wire::{
-    Arguments, BatchReply, Field, Function, WireError, decode_batch, decode_join, decode_single,
+    Arguments, BatchReply, Field, Function, WireError, decode_batch, decode_join, decode_number,
 };
 use leasehold_proto::{
     Action, FencingToken, JoinReply, LeaseName, Member, MemberId, Operation, OwnerId, Quarantine, Reply,
@@ -198,7 +198,7 @@ fn one_acquire_and_one_release_have_functions_of_their_own() {
     );
     let granted = vec![Reply::Granted { fence: FencingToken::new(7) }];
     let done = BatchReply::Done { server_time_us: Some(9), replies: granted };
-    assert_eq!(decode_single(9, std::slice::from_ref(&acquire)), Ok(done));
+    assert_eq!(decode_number(9, std::slice::from_ref(&acquire)), Ok(done));
 
     let wait = operation(Action::AcquireOrWait { ttl_ms: 5_000, proposal: 7, ticket: 6 });
     assert_eq!(
@@ -215,19 +215,15 @@ fn one_acquire_and_one_release_have_functions_of_their_own() {
         (Function::Release, strings(&["lh@0 5e7:1d", "lh:lock:job", &format!("{owner}:")]))
     );
     let done = BatchReply::Done { server_time_us: None, replies: vec![Reply::Released] };
-    assert_eq!(decode_single(0, std::slice::from_ref(&release)), Ok(done));
+    assert_eq!(decode_number(0, std::slice::from_ref(&release)), Ok(done));
 
     let validate = operation(Action::Validate);
     assert_eq!(encode(&validate).0, Function::Run);
-    let two = [acquire.clone(), release.clone()];
-    assert_eq!(
-        Arguments::encode_shortest(&space(), VOTER, &two),
-        (Function::Run, Arguments::encode(&space(), VOTER, &two))
-    );
+    let two = [acquire.clone(), validate.clone()];
     for (number, operations) in
         [(-1, &[acquire][..]), (5, &[release]), (5, &[validate]), (5, &two[..]), (0, &[])]
     {
-        assert_eq!(decode_single(number, operations), Err(WireError), "{number} to {operations:?}");
+        assert_eq!(decode_number(number, operations), Err(WireError), "{number} to {operations:?}");
     }
 }
 
@@ -395,5 +391,22 @@ proptest! {
         let text = record.members_text();
         prop_assert!(!text.contains([' ', '=', '\n']), "{text}");
         prop_assert_eq!(SetRecord::parse(&record.set.to_string(), 1, &text, "-"), Some(record));
+    }
+}
+
+#[test]
+fn a_batch_has_complete_keys_unless_the_library_is_too_old() {
+    let name = LeaseName::new("job").unwrap();
+    let actions = [Action::Release, Action::Acquire { ttl_ms: 9, proposal: 7 }, Action::Validate];
+    let batch = actions.map(|action| Operation { name: name.clone(), owner: OwnerId::new(0), action });
+    let (function, mut arguments) = Arguments::encode_shortest(&space(), VOTER, &batch);
+    let words = texts(&arguments).join("|").replace(&"0".repeat(32), "ME");
+    let expected = "lh@0 5e7:1d|XAv|9|lh:lock:job|ME:|lh:lock:job|ME:7|lh:fence:2065|job|ME";
+    assert_eq!((function, &*words), (Function::Batch, expected));
+    let replies = vec![Reply::Released, Reply::Granted { fence: FencingToken::new(7) }];
+    assert_eq!(decode_number(5, &batch[..2]), Ok(BatchReply::Done { server_time_us: Some(5), replies }));
+    for (version, batch) in [(11, &batch[..]), (4, &batch[..1])] {
+        assert_eq!(arguments.set_shortest(version, &space(), VOTER, batch), Function::Run);
+        assert_eq!(arguments, Arguments::encode(&space(), VOTER, batch));
     }
 }

@@ -107,7 +107,7 @@ async fn a_refused_password_needs_an_operator_and_a_missing_server_does_not_what
     ] {
         let client = Client::builder().endpoints(&urls).connect_lazy().unwrap();
         let has_tried =
-            || client.endpoints().iter().all(|status| status.state.to_string().starts_with("unreach"));
+            || client.endpoints().iter().all(|status| status.state != leasehold::EndpointState::Connecting);
         common::eventually("each endpoint has given its reason", has_tried).await;
         assert_eq!(client.needs_operator(), needs_operator, "{client:?}");
         assert_eq!(client.is_denied(), needs_operator, "{client:?}");

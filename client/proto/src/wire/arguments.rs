@@ -1,0 +1,343 @@
+//! Encodes operations and requests as the arguments of a function.
+
+use super::operation::{Action, Operation};
+use super::space::Space;
+use crate::membership::join::{Encoded, Introduction, JoinRequest, MemberId, SetRecord};
+use crate::name::LeaseName;
+
+/// Stands for the missing address of an introduced process.
+const NO_ADDRESS: &str = "-";
+/// The letter of an acquisition that has its own TTL and ticket, in [`Function::Batch`].
+const WITH_TERMS: u8 = b'Q';
+
+/// A function of the library that runs operations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Function {
+    /// Runs any batch.
+    Run,
+    /// Runs any batch while the server is out of memory.
+    RunOutOfMemory,
+    /// Runs any batch, and has a fast path for acquisitions and releases.
+    Batch,
+    /// Takes one lock.
+    Acquire,
+    /// Releases one lock.
+    Release,
+}
+
+/// The first version of the library with functions for one operation.
+pub const SINGLE_SINCE: u32 = 5;
+/// The first that keeps copies of votes if its server may evict keys.
+pub const COPIES_SINCE: u32 = 12;
+/// The first with [`Function::Batch`].
+const FAST_BATCH_SINCE: u32 = 12;
+
+/// The arguments of a batch, in one buffer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Arguments {
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl Arguments {
+    /// The arguments of [`Function::Run`] and [`Function::RunOutOfMemory`]. `voter` is the member that the
+    /// caller expects.
+    #[must_use]
+    pub fn encode(space: &Space, voter: &str, operations: &[Operation]) -> Self {
+        let mut arguments = Self::with_capacity(operations.len());
+        arguments.push_batch(0, space, voter, operations);
+        arguments
+    }
+
+    /// The function that costs a server least for a batch, and its arguments, with the latest library.
+    #[must_use]
+    pub fn encode_shortest(space: &Space, voter: &str, operations: &[Operation]) -> (Function, Self) {
+        let mut arguments = Self::with_capacity(operations.len());
+        (arguments.set_shortest(u32::MAX, space, voter, operations), arguments)
+    }
+
+    /// Like [`encode_shortest`](Self::encode_shortest), but for this version of the library. Reuses this buffer.
+    pub fn set_shortest(
+        &mut self,
+        version: u32,
+        space: &Space,
+        voter: &str,
+        operations: &[Operation],
+    ) -> Function {
+        self.bytes.clear();
+        self.ends.clear();
+        let since = if operations.len() == 1 { SINGLE_SINCE } else { FAST_BATCH_SINCE };
+        if version < since || !operations.iter().any(|operation| has_fast_path(operation.action)) {
+            self.push_batch(version, space, voter, operations);
+            return Function::Run;
+        }
+        self.add_space(space);
+        self.add(b" ");
+        self.push(voter.as_bytes());
+        let [only] = operations else {
+            self.push_fast_batch(version, space, operations);
+            return Function::Batch;
+        };
+        self.push_keyed(space, only);
+        let Some((ttl_ms, proposal, ticket)) = acquires(only.action) else { return Function::Release };
+        self.push_numbers([ttl_ms.into()]);
+        // The ticket of a new waiter equals the proposal, and is left out. Zero means: do not wait.
+        if ticket != Some(proposal) {
+            self.push_numbers([ticket.unwrap_or_default()]);
+        }
+        Function::Acquire
+    }
+
+    /// The arguments of a request to join, without the space.
+    #[must_use]
+    pub fn encode_join(request: &JoinRequest) -> Self {
+        let mut arguments = Self::default();
+        match request {
+            JoinRequest::Look => arguments.push(b"look"),
+            JoinRequest::Accept { id, record } => {
+                arguments.push(b"accept");
+                arguments.push_record(*id, record);
+            }
+            JoinRequest::Return { now, id, record, wait_ms } => {
+                arguments.push(b"return");
+                arguments.push(now.to_string().as_bytes());
+                arguments.push_record(*id, record);
+                if let Some(wait_ms) = *wait_ms {
+                    arguments.push_numbers([wait_ms]);
+                }
+            }
+            JoinRequest::Start { set, quarantine_ms } => {
+                arguments.push(b"start");
+                arguments.push(set.to_string().as_bytes());
+                arguments.push_numbers([(*quarantine_ms).into()]);
+            }
+            JoinRequest::Abandon { set } => {
+                arguments.push(b"abandon");
+                arguments.push(set.to_string().as_bytes());
+            }
+            JoinRequest::Distrust { set } => {
+                arguments.push(b"distrust");
+                arguments.push(set.to_string().as_bytes());
+            }
+            JoinRequest::Introduce { set, processes } => {
+                arguments.push(b"introduce");
+                arguments.push(set.to_string().as_bytes());
+                for Introduction { id, process, address } in processes {
+                    arguments.push(id.to_string().as_bytes());
+                    arguments.push(process.to_string().as_bytes());
+                    let address = address
+                        .as_deref()
+                        .map_or_else(|| NO_ADDRESS.into(), |text| Encoded(text).to_string());
+                    arguments.push(address.as_bytes());
+                }
+            }
+            JoinRequest::Hold { process, quarantine_ms } => {
+                arguments.push(b"hold");
+                arguments.push(process.to_string().as_bytes());
+                arguments.push_numbers([(*quarantine_ms).into()]);
+            }
+            JoinRequest::Leave { process } => {
+                arguments.push(b"leave");
+                arguments.push(process.to_string().as_bytes());
+            }
+            JoinRequest::Propose(roster) => {
+                arguments.push(b"propose");
+                arguments.push_numbers([roster.epoch.into()]);
+                for entry in &roster.entries {
+                    arguments.push(entry.to_string().as_bytes());
+                }
+            }
+            JoinRequest::Confirm { process, epoch, wait_ms } => {
+                arguments.push(b"confirm");
+                arguments.push(process.to_string().as_bytes());
+                arguments.push_numbers([(*epoch).into()]);
+                if let Some(wait_ms) = *wait_ms {
+                    arguments.push_numbers([wait_ms]);
+                }
+            }
+            JoinRequest::DeclareNew => arguments.push(b"new"),
+            JoinRequest::Forget => arguments.push(b"forget"),
+        }
+        arguments
+    }
+
+    /// The arguments of a call that reads the records of these names, without the space.
+    #[must_use]
+    pub fn encode_names(names: &[LeaseName]) -> Self {
+        let mut arguments = Self::default();
+        for name in names {
+            arguments.push(name.key().as_bytes());
+        }
+        arguments
+    }
+
+    /// The arguments, in order.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        let mut start = 0;
+        self.ends.iter().map(move |&end| &self.bytes[std::mem::replace(&mut start, end)..end])
+    }
+
+    fn push_batch(&mut self, version: u32, space: &Space, voter: &str, operations: &[Operation]) {
+        self.add_space(space);
+        self.end();
+        self.push(voter.as_bytes());
+        for operation in operations {
+            self.push(&[letter(version, operation.action)]);
+            self.push_operation(operation);
+        }
+    }
+
+    fn push_fast_batch(&mut self, version: u32, space: &Space, operations: &[Operation]) {
+        let first = operations.iter().find_map(|operation| acquires(operation.action));
+        let shared_ttl_ms = first.map_or(0, |(ttl_ms, ..)| ttl_ms);
+        let letter = |&Operation { action, .. }: &Operation| match acquires(action) {
+            Some((ttl_ms, ..)) if ttl_ms != shared_ttl_ms => WITH_TERMS,
+            _ if has_fast_path(action) => letter(version, action).to_ascii_uppercase(),
+            _ => letter(version, action),
+        };
+        self.bytes.extend(operations.iter().map(letter));
+        self.end();
+        self.push_numbers([shared_ttl_ms.into()]);
+        for operation in operations {
+            if has_fast_path(operation.action) {
+                self.push_keyed(space, operation);
+            } else {
+                self.push_operation(operation);
+            }
+            if let (WITH_TERMS, Some((ttl_ms, _, ticket))) = (letter(operation), acquires(operation.action)) {
+                self.push_numbers([ttl_ms.into(), ticket.unwrap_or_default()]);
+            }
+        }
+    }
+
+    /// Appends the complete keys and values of an acquisition or a release.
+    fn push_keyed(&mut self, space: &Space, Operation { name, owner, action }: &Operation) {
+        self.add(space.namespace.as_bytes());
+        self.add(b":lock:");
+        self.push(name.key().as_bytes());
+        self.add(&owner.hex());
+        self.add(b":");
+        let Some((_, proposal, _)) = acquires(*action) else { return self.end() };
+        self.push_numbers([proposal]);
+        self.add(space.namespace.as_bytes());
+        self.add(b":fence:");
+        self.push_numbers([name.stripe().into()]);
+    }
+
+    fn push_operation(&mut self, Operation { name, owner, action }: &Operation) {
+        self.push(name.key().as_bytes());
+        self.push(&owner.hex());
+        match *action {
+            Action::Acquire { ttl_ms, proposal } => {
+                self.push_numbers([proposal, name.stripe().into(), ttl_ms.into()]);
+            }
+            Action::AcquireOrWait { ttl_ms, proposal, ticket } => {
+                self.push_numbers([proposal, name.stripe().into(), ttl_ms.into()]);
+                if proposal != ticket {
+                    self.push_numbers([ticket]);
+                }
+            }
+            Action::Extend { ttl_ms, fence } | Action::Restore { ttl_ms, fence } => {
+                self.push_numbers([fence.get(), name.stripe().into(), ttl_ms.into()]);
+            }
+            Action::AdvanceToken { fence } => self.push_numbers([fence.get(), name.stripe().into()]),
+            Action::Grace { ttl_ms } => self.push_numbers([ttl_ms.into()]),
+            Action::LastStart { period_ms } | Action::RecordStart { period_ms } => {
+                self.push_numbers([period_ms.into()]);
+            }
+            Action::Validate | Action::Release => {}
+        }
+    }
+
+    fn push_record(&mut self, id: MemberId, record: &SetRecord) {
+        self.push(record.set.to_string().as_bytes());
+        self.push(id.to_string().as_bytes());
+        self.push_numbers([record.ttl_ms.into()]);
+        self.push(record.members_text().as_bytes());
+        self.push(record.from_text().as_bytes());
+    }
+
+    /// Enough for space, voter and this many operations on names of usual length.
+    fn with_capacity(operations: usize) -> Self {
+        Self {
+            bytes: Vec::with_capacity(128 + 96 * operations),
+            ends: Vec::with_capacity(2 + 7 * operations),
+        }
+    }
+
+    fn push_numbers<const COUNT: usize>(&mut self, numbers: [u64; COUNT]) {
+        for number in numbers {
+            self.add_number(number);
+            self.end();
+        }
+    }
+
+    fn add_number(&mut self, number: u64) {
+        // 20 digits are enough for any `u64`. They are written from the end.
+        let mut digits = [0; 20];
+        let mut start = digits.len();
+        let mut rest = number;
+        loop {
+            start -= 1;
+            digits[start] = b"0123456789"[(rest % 10) as usize];
+            rest /= 10;
+            if rest == 0 {
+                break;
+            }
+        }
+        self.add(&digits[start..]);
+    }
+
+    /// Appends an argument, or the last part of one.
+    fn push(&mut self, argument: &[u8]) {
+        self.add(argument);
+        self.end();
+    }
+
+    /// Appends a part of an argument.
+    fn add(&mut self, part: &[u8]) {
+        self.bytes.extend_from_slice(part);
+    }
+
+    fn end(&mut self) {
+        self.ends.push(self.bytes.len());
+    }
+
+    fn add_space(&mut self, space: &Space) {
+        self.add(space.namespace.as_bytes());
+        self.add(b"@");
+        self.add_number(space.database.into());
+    }
+}
+
+const fn has_fast_path(action: Action) -> bool {
+    matches!(action, Action::Acquire { .. } | Action::AcquireOrWait { .. } | Action::Release)
+}
+
+/// An action's letter for this version of the library.
+const fn letter(version: u32, action: Action) -> u8 {
+    match action {
+        Action::Acquire { .. } => b'a',
+        // A new waiter needs no ticket: it equals the proposal.
+        Action::AcquireOrWait { proposal, ticket, .. } if proposal == ticket => b'w',
+        Action::AcquireOrWait { .. } => b'q',
+        Action::Release => b'x',
+        Action::Extend { .. } => b'e',
+        Action::Restore { .. } => b'h',
+        Action::AdvanceToken { .. } => b'r',
+        Action::Grace { .. } => b's',
+        Action::Validate => b'v',
+        Action::LastStart { .. } if version >= COPIES_SINCE => b'm',
+        Action::LastStart { .. } => b'l',
+        Action::RecordStart { .. } => b't',
+    }
+}
+
+/// The TTL, the proposal and the ticket, if the action takes a lock.
+pub(super) const fn acquires(action: Action) -> Option<(u32, u64, Option<u64>)> {
+    match action {
+        Action::Acquire { ttl_ms, proposal } => Some((ttl_ms, proposal, None)),
+        Action::AcquireOrWait { ttl_ms, proposal, ticket } => Some((ttl_ms, proposal, Some(ticket))),
+        _ => None,
+    }
+}

@@ -1,0 +1,145 @@
+//! Tests that the fast path answers exactly as the general one does, and leaves the same keys. Seeded batches repeat a few
+//! names and owners. They run in two namespaces of one server, whose clock stands still between its steps.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+
+use leasehold_proto::wire::{Arguments, BatchReply, decode_batch, decode_number};
+use leasehold_proto::{Action, ClientId, FencingToken, LeaseName, Operation, OwnerId, Reply, Space};
+use leasehold_test_servers::{self as servers, Server, ServerOptions};
+use rand::rngs::SmallRng;
+use rand::{RngExt as _, SeedableRng as _};
+
+use crate::library;
+use crate::member::eventually;
+
+const BATCHES: u32 = 600;
+/// Two of them share a counter.
+const NAMES: [&str; 5] = ["job", "n2383", "a", "b", "c"];
+
+/// The only member of a set.
+struct Side<'a> {
+    server: &'a Server,
+    space: Space,
+    voter: String,
+    _listener: TcpStream,
+}
+
+impl<'a> Side<'a> {
+    fn new(server: &'a Server, namespace: &str) -> Self {
+        let space = Space { namespace: namespace.to_owned(), database: 0 };
+        let join = |words: &[&str], field: usize| {
+            let reply = library::call(server, "lh_join", &[&[&*space.to_string()], words].concat());
+            let Ok(servers::Reply::Array(fields)) = reply else { panic!("{reply:?}") };
+            fields[field].to_string()
+        };
+        let id = join(&["new"], 3);
+        join(&["accept", &id, &id, "2000", &format!("failovers;{id}@here"), "-"], 0);
+        let voter = join(&["start", &id, "0"], 2);
+        let mut listener = TcpStream::connect(("127.0.0.1", server.port())).unwrap();
+        write!(listener, "SUBSCRIBE {}\r\n", space.wake_channel(ClientId::new(0))).unwrap();
+        assert_eq!(BufReader::new(&listener).lines().take(6).count(), 6);
+        Self { server, space, voter, _listener: listener }
+    }
+
+    /// The replies, and whether they came as one number.
+    fn run(&self, function: &str, arguments: &Arguments, batch: &[Operation]) -> (Vec<Reply>, bool) {
+        let reply = library::call(self.server, function, &library::with(&[], arguments)).unwrap();
+        let decoded = match reply.integer() {
+            Some(number) => decode_number(number, batch),
+            None => decode_batch(library::fields(&reply).into_iter(), batch.len()),
+        };
+        let Ok(BatchReply::Done { replies, .. }) = decoded else { panic!("{reply}") };
+        (replies, reply.integer().is_some())
+    }
+
+    fn keys_of(&self, name: &str) -> [String; 2] {
+        let name = LeaseName::new(name).unwrap();
+        [self.space.lock_key(&name), self.space.fence_key(name.stripe())]
+    }
+
+    fn state(&self) -> [String; 2] {
+        let keys = NAMES.map(|name| self.keys_of(name)).concat().join(" ");
+        [format!("MGET {keys}"), format!("FCALL lh_show 0 {} {}", self.space, NAMES.join(" "))]
+            .map(|command| self.server.ask(&command).unwrap())
+    }
+}
+
+/// Mostly what a busy client sends: each operation is likely to undo the last one on its name.
+fn draw(random: &mut SmallRng, held: &mut [bool; NAMES.len()], proposal: u64) -> Operation {
+    let index = random.random_range(0..NAMES.len());
+    let (ttl_ms, fence) = (
+        if random.random_ratio(1, 50) { 2_001 } else { random.random_range(999..=1_000) },
+        FencingToken::new(proposal),
+    );
+    let action = match random.random_range(0..100) {
+        0 => Action::Grace { ttl_ms },
+        1 => Action::Restore { ttl_ms, fence },
+        2 => Action::Extend { ttl_ms, fence },
+        3 => Action::Acquire { ttl_ms, proposal: 0 },
+        4 => Action::Acquire { ttl_ms, proposal: proposal - 900_000 },
+        5..8 => Action::AcquireOrWait { ttl_ms, proposal, ticket: proposal - 7 },
+        8..14 => Action::Release,
+        _ if held[index] => Action::Release,
+        14..50 => Action::Acquire { ttl_ms, proposal },
+        _ => Action::AcquireOrWait { ttl_ms, proposal, ticket: proposal },
+    };
+    held[index] = action != Action::Release;
+    let owner = OwnerId::of(ClientId::new(random.random_ratio(1, 12).into()), 1);
+    Operation { name: LeaseName::new(NAMES[index]).unwrap(), owner, action }
+}
+
+fn compare_on(options: ServerOptions) {
+    let server = Server::start(ServerOptions { own_clock: true, ..options }).unwrap();
+    if server.ask("CLUSTER ADDSLOTSRANGE 0 16383").is_ok() {
+        eventually("the cluster is up", || server.says("CLUSTER INFO", "cluster_state:ok"));
+    }
+    server.set_clock_rate(-1_000_000).unwrap();
+    library::load(&server);
+    let sides @ [fast, general] = &["{fast}", "{general}"].map(|namespace| Side::new(&server, namespace));
+    let servers::Reply::Array(time) = server.command(&["TIME"]).unwrap() else { panic!("no time") };
+    let mut now_us = time[0].to_string().parse::<u64>().unwrap() * 1_000_000 + 500_000;
+    let (mut random, mut held, mut short_replies) = (SmallRng::seed_from_u64(1), [false; NAMES.len()], 0);
+    for _ in 0..BATCHES {
+        let len = if random.random_ratio(1, 10) { 40 } else { random.random_range(1..6) };
+        let batch: Vec<_> = (0..len).map(|number| draw(&mut random, &mut held, now_us + number)).collect();
+        let (function, arguments) = Arguments::encode_shortest(&fast.space, &fast.voter, &batch);
+        let (replies, is_short) = fast.run(function.name(), &arguments, &batch);
+        let arguments = Arguments::encode(&general.space, &general.voter, &batch);
+        assert_eq!(replies, general.run("lh_run", &arguments, &batch).0, "{batch:#?}");
+        assert_eq!(fast.state(), general.state(), "{batch:#?}");
+        short_replies += u32::from(is_short && len > 1);
+        // A cache puts this key back, and a cluster starts a quarantine in the middle of a batch.
+        if random.random_ratio(1, 6) {
+            let (name, kind) = (NAMES[random.random_range(0..NAMES.len())], random.random_range(0..2));
+            for side in sides {
+                server.ask(&format!("DEL {}", side.keys_of(name)[kind])).unwrap();
+            }
+        }
+        let pause_ms = if random.random_ratio(1, 6) { 17_000 } else { 7 };
+        held = held.map(|is_held| is_held && pause_ms < 1_000);
+        server.step_clock(pause_ms).unwrap();
+        now_us += pause_ms.unsigned_abs() * 1_000;
+    }
+    assert!((BATCHES / 10..BATCHES / 2).contains(&short_replies), "{short_replies} batches were all fast");
+}
+
+#[test]
+fn on_a_plain_server() {
+    compare_on(ServerOptions::default());
+}
+
+#[test]
+fn on_a_cache() {
+    compare_on(ServerOptions::default().cache());
+}
+
+#[test]
+fn on_a_cluster() {
+    compare_on(ServerOptions::default().setting("cluster-enabled", "yes"));
+}
+
+#[test]
+fn on_a_cluster_of_caches() {
+    compare_on(ServerOptions::default().cache().setting("cluster-enabled", "yes"));
+}
