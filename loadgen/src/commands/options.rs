@@ -132,6 +132,10 @@ pub(crate) struct LoadArgs {
     /// the measured round trip
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "memory", help_heading = None)]
     pub(crate) latency: Option<Duration>,
+    /// Processes that share the nodes, with two threads each; at most one for each node [default: by the rate and the
+    /// cores]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=128), conflicts_with = "memory", help_heading = None)]
+    pub(crate) processes: Option<u8>,
     /// Spacing of the arrivals
     #[arg(long, value_enum)]
     pub(crate) arrivals: Option<Arrivals>,
@@ -213,6 +217,7 @@ impl LoadArgs {
             }
             plan.load.rate_per_s = plan.load.mean_per_s();
         }
+        plan.processes = self.processes;
         plan.poll = self.poll.unwrap_or(plan.poll);
         plan.latency = self.latency.unwrap_or(plan.latency);
         plan.topology = servers.servers.unwrap_or(plan.topology);

@@ -48,6 +48,8 @@ pub struct Plan {
     pub seed: u64,
     /// The nodes that this machine runs.
     pub shard: Shard,
+    /// How many processes share the nodes that are never paused, unless the rate and the cores decide.
+    pub processes: Option<u8>,
 }
 
 /// Nodes that use different URLs for the endpoints.
@@ -77,6 +79,7 @@ impl Plan {
             longest_fault: Duration::ZERO,
             seed,
             shard: Shard::WHOLE,
+            processes: None,
         }
     }
 

@@ -372,12 +372,20 @@ pub struct Environment {
 /// The terms on which the nodes ran their lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Harness {
+    /// How many processes shared the nodes that were never paused.
+    #[serde(default = "one_process")]
+    pub processes: usize,
     /// Those of each worker, without the lock's own.
     pub threads: usize,
     pub timerfd: bool,
     pub sched_batch: bool,
     /// The most attempts that a node had in flight, if loadgen limited them.
     pub attempts_max: Option<usize>,
+}
+
+/// Runs before 0.1.7 had no more.
+const fn one_process() -> usize {
+    1
 }
 
 /// The servers of a run.

@@ -8,6 +8,7 @@ mod loads;
 mod pages;
 mod renewals;
 mod sweeps;
+mod workers;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};

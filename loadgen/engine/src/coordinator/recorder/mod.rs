@@ -142,7 +142,8 @@ impl RunRecorder {
                 let added = intervals.map(|interval| self.timeline.add(interval));
                 added.collect::<Result<(), CodecError>>().map_err(io::Error::other)?;
                 self.renewals.add(std::mem::take(&mut progress.renewals));
-                for (at_ns, causes) in std::mem::take(&mut progress.not_voting) {
+                // Several workers would report one outage, each with its own times.
+                for (at_ns, causes) in progress.not_voting.drain(..).filter(|_| worker == 0) {
                     self.votes_changed(&causes, at_ns);
                 }
                 self.workers.insert(worker, *progress);
