@@ -6,7 +6,10 @@
 //! * [`table`]: results as a table and as JSON.
 //! * [`machine`]: describes the machine. [`fixture`]: starts three servers. [`output`]: writes results.
 //!
-//! `benches/` has one file for each question. `cycles`: free locks. `links`: slow links. `renewals`: 100,000
+//! `benches/` has one file for each question. Under criterion, `protocol`: the pure core. `limiter`: the token
+//! bucket. `servers`: the cycle on real servers.
+//!
+//! The others take turns with `rslock`, or measure more than time. `cycles`: free locks. `links`: slow links. `renewals`: 100,000
 //! leases of one client. `memory`: leases and waiters. `instructions`: what one grant costs, also on a busy
 //! machine.
 
