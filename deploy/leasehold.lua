@@ -426,6 +426,7 @@ local REPLICA = 'it has a replica, which would vote a second time if it were pro
 local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
   .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
 local counts_evictions, evicted_keys = false, '0'
+local max_bytes = 0 -- its maxmemory
 local INSPECTION_US = 100000
 
 -- Returns the value of a field, or nil if it is missing. Finds it by plain search, because a pattern would take longer than INFO itself.
@@ -514,7 +515,8 @@ local function inspect_evictions(info)
   -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
   local evicted = info_field(info, 'evicted_keys')
   local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or is_copying)
-  local may_evict = info_field(info, 'maxmemory') ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
+  local limit = info_field(info, 'maxmemory')
+  local may_evict = limit ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
   evicted_keys, counts_evictions = evicted, false
   if not (is_copying or has_lost or may_evict) then return end
   for _, of in pairs(spaces) do
@@ -522,7 +524,7 @@ local function inspect_evictions(info)
     if has_lost then handle_loss(of, EVICTED) end
     counts_evictions = counts_evictions or now_us < of.copied_from_us
   end
-  is_copying, history = true, info_field(info, 'master_replid')
+  is_copying, history, max_bytes = true, info_field(info, 'master_replid'), tonumber(limit or 0) or 0
   sweep_notes(copies, now_us - inspected_us)
   sweep_notes(job_copies, now_us - inspected_us)
 end
@@ -639,7 +641,7 @@ local function settle(name)
     -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
     if not is_successor then start_quarantine(space, ttl_ms, reason, is_precaution) end
     update_plain(space)
-    space.is_unknown, space.is_declared = space.set == '-' and not has_voted[name], false
+    space.is_unknown, space.is_declared = space.set == '-', false
     space.witness = random_id()
     write_record()
     spaces[name] = space
@@ -1138,11 +1140,14 @@ end
 -- 0.1.7 do both by SET, which this library does not see. So a mark's copy ends wherever such a write may follow.
 
 local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
+-- Each needs this much of maxmemory, and uses about a tenth of that. Redis 8 counts them, and they must not fill a small cache for weeks.
+local JOB_COPY_BYTES = 4096
 
 -- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist.
 local function copy_job(key, value, ttl)
   drop_note(job_copies, key)
-  if job_copies.len < JOB_COPIES_MAX then return add_note(job_copies, key, value, ttl) end
+  local has_room = job_copies.len < JOB_COPIES_MAX and (max_bytes == 0 or job_copies.len * JOB_COPY_BYTES < max_bytes)
+  if has_room then return add_note(job_copies, key, value, ttl) end
   space.uncopied_job_us = now_us
   if is_cluster then space.lost_job_us = now_us end -- nothing counts the keys that a migration takes
 end
@@ -1705,7 +1710,7 @@ local requests = {
   -- The data keeps no declaration, because old data may come back. It ends no quarantine for which there is a record of earlier votes.
   new = function()
     space.is_declared = space.started == '0'
-    if not space.is_unknown then return end
+    if not space.is_unknown or has_voted[space.name] then return end
     space.quarantine_until_us, space.is_unknown = 0, false
     if space.voter then
       space.view = space.view + 1 -- so that clients that wait for the quarantine look again

@@ -1,6 +1,6 @@
 //! The commands that messages advise for a new server work as printed.
 
-use leasehold_test_servers::{Server, ServerOptions};
+use leasehold_test_servers::{Server, ServerOptions, wait_until};
 
 use crate::lists::{paste, run};
 
@@ -41,4 +41,14 @@ fn no_declaration_is_offered_for_a_server_that_has_voted() {
         }
     }
     assert!(!run("members new", &url).1.contains("--force"));
+}
+
+#[test]
+fn a_cluster_is_named_by_one_url() {
+    let node = Server::start(ServerOptions::default().setting("cluster-enabled", "yes")).unwrap();
+    node.ask("CLUSTER ADDSLOTSRANGE 0 16383").unwrap();
+    wait_until("the cluster is up", || node.says("CLUSTER INFO", "cluster_state:ok")).unwrap();
+    let url = node.url().replace("redis:", "redis-cluster:") + "?slot=7&slot=8&slot=9";
+    paste(advised(&run("doctor", &url).1), &[]);
+    assert!(run("run job --wait 5s -- true", &url).0);
 }

@@ -91,7 +91,7 @@ fn out_of_service(text: &str) -> Option<Trouble> {
 }
 
 fn cluster_down() -> Trouble {
-    Trouble::new("its cluster is down", "wait for the failover, or see `redis-cli --cluster check`")
+    Trouble::new("its cluster is down", "wait for the failover, or see `redis-cli --cluster check HOST:PORT`")
 }
 
 /// Inside a function, the error has no code.
@@ -110,7 +110,7 @@ fn slot_trouble(text: &str) -> Option<Trouble> {
     is_moving.then(|| {
         Trouble::new(
             "its slot is moving to another node",
-            "wait; if this lasts, see `redis-cli --cluster check`",
+            "wait; if this lasts, see `redis-cli --cluster check HOST:PORT`",
         )
     })
 }

@@ -2,6 +2,7 @@
 
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{Action, Operation, Reply};
+use leasehold_test_servers::ServerOptions;
 
 use crate::cached_jobs::{ABSENT, UNKNOWN, last_start, start};
 use crate::library::{self, SPACE, space};
@@ -59,16 +60,19 @@ fn a_cache_at_its_bound_refuses_only_new_leases_and_frees_the_copies_of_an_unuse
 #[test]
 #[ignore = "trial: make trials"]
 fn starts_beyond_their_bound_are_unknown_after_a_loss() {
-    let subject = VotingServer::cache();
-    // Each start reserves a place for its tick.
-    fill(&subject, 50, |name| {
-        vec![acquire(name), operation(name, Action::RecordStart { period_ms: 60_000 })]
-    });
-    subject.command(&["FLUSHALL"]);
-    assert_eq!(subject.ask(last_start("job")), ABSENT);
-    start(&subject, "job");
-    assert_eq!(subject.ask(last_start("other")), ABSENT);
-    subject.server.evict_all().unwrap();
-    assert_eq!(subject.ask(last_start("job")), UNKNOWN);
-    assert_eq!(subject.ask(last_start("n7.7")), Reply::Held { left_ms: 60_000 });
+    for (max_bytes, thousands) in [("1gb", 50), ("16384000", 2)] {
+        let subject =
+            VotingServer::with_still_clock(ServerOptions::default().cache().setting("maxmemory", max_bytes));
+        // Each start reserves a place for its tick.
+        fill(&subject, thousands, |name| {
+            vec![acquire(name), operation(name, Action::RecordStart { period_ms: 60_000 })]
+        });
+        subject.command(&["FLUSHALL"]);
+        assert_eq!(subject.ask(last_start("job")), ABSENT);
+        start(&subject, "job");
+        assert_eq!(subject.ask(last_start("other")), ABSENT);
+        subject.server.evict_all().unwrap();
+        assert_eq!(subject.ask(last_start("job")), UNKNOWN);
+        assert_eq!(subject.ask(last_start("n1.7")), Reply::Held { left_ms: 60_000 });
+    }
 }

@@ -2,13 +2,13 @@
 
 use leasehold_proto::server::library::LIBRARY;
 use leasehold_proto::wire::BatchReply;
-use leasehold_proto::{Action, FencingToken, JoinRequest, Operation, Reply};
+use leasehold_proto::{Action, FencingToken, JoinRequest, Operation, Reply, SetRecord};
 use leasehold_test_servers::ServerOptions;
 
 use crate::library;
 use crate::member::{
     QUARANTINE_MS, VotingServer, acquire, eventually, extend, operation, promote, release, restore, rival,
-    validate,
+    set_of, validate,
 };
 use crate::upgrade::upgrade;
 
@@ -188,4 +188,19 @@ fn a_vote_is_remembered_through_forget_an_eviction_a_flush_and_an_upgrade() {
         assert!(declared.has_voted && declared.quarantine.is_some(), "{declared:?}");
         assert!(!library::call(&subject.server, "lh_ready", &[]).unwrap_err().contains("lh_new"));
     }
+}
+
+#[test]
+fn a_primary_that_fails_back_without_its_record_waits_only_for_its_sets_ttl() {
+    let subject = VotingServer::cache();
+    subject.take("job");
+    subject.server.evict_all().unwrap();
+    subject.command(&["REPLICAOF", "127.0.0.1", "1"]);
+    promote(&subject.server);
+    let blank = subject.join(&JoinRequest::DeclareNew);
+    assert!(blank.record.is_none() && blank.quarantine.is_some(), "{blank:?}");
+    let record = SetRecord { ttl_ms: 10_000, ..set_of(blank.id) };
+    let returned =
+        subject.join(&JoinRequest::Return { now: blank.id, id: blank.id, record, wait_ms: Some(0) });
+    assert_eq!(returned.quarantine.unwrap().left_ms, 11_100);
 }

@@ -1,7 +1,7 @@
 //! Compares a client's list with the sets that it leads to, and words the command that makes them agree.
 
 use super::join::{Member, SetRecord};
-use super::remedies::{CommandLine, quoted};
+use super::remedies::{CommandLine, join_urls, quoted};
 use super::set_move::UNKNOWN_SET;
 use super::{Membership, MembershipError, addresses, is_in};
 use crate::quorum::EndpointId;
@@ -160,8 +160,8 @@ impl Membership {
             }
         }
         // A set has an odd number of members.
-        let new = old[..listed - usize::from(listed.is_multiple_of(2))].join(",");
-        let mut words = vec![("--endpoints", old.join(",")), ("--to", new)];
+        let new = join_urls(&old[..listed - usize::from(listed.is_multiple_of(2))]);
+        let mut words = vec![("--endpoints", join_urls(&old)), ("--to", new)];
         words.extend(namespace.clone().map(|namespace| ("--namespace", namespace)));
         let ttl_ms = self.voting_sets().map(|set| set.ttl_ms).max().filter(|&ttl_ms| ttl_ms < TTL_MS_MAX);
         words.extend(ttl_ms.map(|ttl_ms| ("--max-ttl", ttl_ms.div_ceil(1_000).to_string())));

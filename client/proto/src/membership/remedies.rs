@@ -15,7 +15,7 @@ const FOR_WHOLE_LIST: [&str; 6] = [
     "members new --force",
 ];
 /// Follows each command that skips a quarantine.
-const UNSAFE: &str = ", but not after a loss of data, when that can give two holders";
+const UNSAFE: &str = ", but never after a restart or a flush, when that can give two holders";
 
 /// How an operator names a client's endpoints to the command `leasehold`.
 #[derive(Clone, Debug, Default)]
@@ -34,7 +34,7 @@ impl CommandLine {
     #[must_use]
     pub fn complete(&self, text: &str) -> String {
         let options = [
-            ("--endpoints", self.urls.join(",")),
+            ("--endpoints", join_urls(&self.urls)),
             ("--namespace", self.namespace.clone().unwrap_or_default()),
         ];
         let options = options.iter().filter(|(_, value)| !value.is_empty());
@@ -98,6 +98,17 @@ impl Membership {
     pub fn complete(&self, advice: &str) -> String {
         let advice = if self.may_be_new() { advice } else { &advice.replace(WITHOUT_SET, "") };
         self.command_line.complete(advice)
+    }
+}
+
+/// A list of endpoints, as the command takes it. The members of a cluster share one URL, which names all their slots.
+pub(super) fn join_urls(urls: &[String]) -> String {
+    let slot = |url: &String| Some(format!("&slot={}", url.split_once("?slot=")?.1.split('&').next()?));
+    match urls {
+        [first, others @ ..] if slot(first).is_some() => {
+            first.clone() + &others.iter().filter_map(slot).collect::<String>()
+        }
+        _ => urls.join(","),
     }
 }
 

@@ -17,6 +17,7 @@ local REPLICA = 'it has a replica, which would vote a second time if it were pro
 local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
   .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
 local counts_evictions, evicted_keys = false, '0'
+local max_bytes = 0 -- its maxmemory
 local INSPECTION_US = 100000
 
 -- Returns the value of a field, or nil if it is missing. Finds it by plain search, because a pattern would take longer than INFO itself.
@@ -105,7 +106,8 @@ local function inspect_evictions(info)
   -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
   local evicted = info_field(info, 'evicted_keys')
   local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or is_copying)
-  local may_evict = info_field(info, 'maxmemory') ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
+  local limit = info_field(info, 'maxmemory')
+  local may_evict = limit ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
   evicted_keys, counts_evictions = evicted, false
   if not (is_copying or has_lost or may_evict) then return end
   for _, of in pairs(spaces) do
@@ -113,7 +115,7 @@ local function inspect_evictions(info)
     if has_lost then handle_loss(of, EVICTED) end
     counts_evictions = counts_evictions or now_us < of.copied_from_us
   end
-  is_copying, history = true, info_field(info, 'master_replid')
+  is_copying, history, max_bytes = true, info_field(info, 'master_replid'), tonumber(limit or 0) or 0
   sweep_notes(copies, now_us - inspected_us)
   sweep_notes(job_copies, now_us - inspected_us)
 end

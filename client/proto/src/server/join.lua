@@ -155,7 +155,7 @@ local requests = {
   -- The data keeps no declaration, because old data may come back. It ends no quarantine for which there is a record of earlier votes.
   new = function()
     space.is_declared = space.started == '0'
-    if not space.is_unknown then return end
+    if not space.is_unknown or has_voted[space.name] then return end
     space.quarantine_until_us, space.is_unknown = 0, false
     if space.voter then
       space.view = space.view + 1 -- so that clients that wait for the quarantine look again

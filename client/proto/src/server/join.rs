@@ -154,7 +154,7 @@ impl LibraryMemory {
             }
             JoinRequest::DeclareNew => {
                 admission.is_declared = admission.voter.is_none();
-                if std::mem::take(&mut admission.is_unknown) {
+                if !has_voted && std::mem::take(&mut admission.is_unknown) {
                     admission.quarantine_until_us = 0;
                     if admission.voter.is_some() {
                         admission.peers.change_view();

@@ -5,11 +5,14 @@
 -- 0.1.7 do both by SET, which this library does not see. So a mark's copy ends wherever such a write may follow.
 
 local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
+-- Each needs this much of maxmemory, and uses about a tenth of that. Redis 8 counts them, and they must not fill a small cache for weeks.
+local JOB_COPY_BYTES = 4096
 
 -- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist.
 local function copy_job(key, value, ttl)
   drop_note(job_copies, key)
-  if job_copies.len < JOB_COPIES_MAX then return add_note(job_copies, key, value, ttl) end
+  local has_room = job_copies.len < JOB_COPIES_MAX and (max_bytes == 0 or job_copies.len * JOB_COPY_BYTES < max_bytes)
+  if has_room then return add_note(job_copies, key, value, ttl) end
   space.uncopied_job_us = now_us
   if is_cluster then space.lost_job_us = now_us end -- nothing counts the keys that a migration takes
 end

@@ -46,7 +46,7 @@ local function settle(name)
     -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
     if not is_successor then start_quarantine(space, ttl_ms, reason, is_precaution) end
     update_plain(space)
-    space.is_unknown, space.is_declared = space.set == '-' and not has_voted[name], false
+    space.is_unknown, space.is_declared = space.set == '-', false
     space.witness = random_id()
     write_record()
     spaces[name] = space

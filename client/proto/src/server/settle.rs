@@ -82,7 +82,7 @@ impl LibraryMemory {
                 admission.is_precaution = is_precaution;
             }
             admission.update_plain();
-            admission.is_unknown = admission.set.is_none() && !self.voted.contains(space);
+            admission.is_unknown = admission.set.is_none();
             admission.is_declared = false;
             admission.witness = self.random_id();
             admission.write(keys, space, now_us);

@@ -175,8 +175,9 @@ impl SlotFinder {
     pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<CommandConnection, Trouble> {
         let slot = self.slot;
         let map = self.find().await?;
-        let unserved =
-            || Trouble::new(format!("no node serves slot {slot}"), "see `redis-cli --cluster check`");
+        let unserved = || {
+            Trouble::new(format!("no node serves slot {slot}"), "see `redis-cli --cluster check HOST:PORT`")
+        };
         let primary = map.primary_of(slot).ok_or_else(|| at("node", &map.source, unserved()))?;
         let checked = async {
             let connection = CommandConnection::open(dialer.to(primary.clone())).await?;
