@@ -90,7 +90,8 @@ impl Client {
     }
 
     /// Waits until a majority of endpoints votes, so that leases can be granted. [`ClientBuilder::connect`] does not wait
-    /// for a quarantine, and new or restarted servers serve one of up to 31 s.
+    /// for a quarantine, and new or restarted servers serve one of up to 31 s. The last question to the endpoints may end after
+    /// `within`, by its own timeout.
     ///
     /// # Errors
     /// [`ConnectError::NoQuorum`] names the endpoints that do not vote `within` this time, and why. It comes earlier in
@@ -98,12 +99,15 @@ impl Client {
     pub async fn wait_until_ready(&self, within: Duration) -> Result<(), ConnectError> {
         let begun = time::Instant::now();
         loop {
-            self.connected(within.saturating_sub(begun.elapsed())).await?;
-            if !self.is_shut_down() && self.inner.has_voting_majority().await {
+            let may_vote = match self.connected(within.saturating_sub(begun.elapsed())).await {
+                Err(ConnectError::NoQuorum { .. }) => false,
+                outcome => outcome.map(|()| !self.is_shut_down())?,
+            };
+            if may_vote && self.inner.has_voting_majority().await {
                 return Ok(());
             }
             let left = within.saturating_sub(begun.elapsed());
-            if left.is_zero() || self.is_shut_down() {
+            if left.is_zero() || !may_vote {
                 let endpoints = self.inner.endpoints_where(|state| *state != EndpointState::Ready);
                 return Err(ConnectError::NoQuorum { after: begun.elapsed().min(within), endpoints });
             }
