@@ -64,6 +64,16 @@ fn a_request_waits_for_the_replies_that_admit_its_endpoint() {
     assert!(violations.is_empty(), "{violations:?}");
 }
 
+/// A connection breaks just before a release, and takes longer to return than the check for leftover locks waits.
+#[test]
+fn a_release_may_wait_for_its_connection() {
+    for seed in [2_027_010_203_509, 2_027_010_209_605] {
+        let plan = Plan::draw(seed);
+        assert!(plan.network.reconnect_ms > 400, "seed {seed} draws another plan");
+        assert_eq!(simulate(&plan, Options::default()).violations, []);
+    }
+}
+
 /// A move unites two sets of one, and reaches the one that was in use first.
 #[test]
 fn the_last_of_several_sets_to_be_moved_grants_nothing_meanwhile() {

@@ -116,7 +116,7 @@ impl World<'_> {
     /// Whether there has been no fault between the host and the endpoint since this moment.
     pub(super) fn path_was_well(&self, host: usize, endpoint: usize, since: At) -> bool {
         let path = &self.paths[host][endpoint];
-        path.troubles == 0 && path.well_since < since && self.servers[endpoint].is_well()
+        path.up && path.troubles == 0 && path.well_since < since && self.servers[endpoint].is_well()
     }
 
     /// Whether there has been no fault between any host and the endpoint since this moment.
