@@ -336,15 +336,13 @@ impl Servers {
         if reply.record.as_ref().is_some_and(|record| !record.from.is_empty()) {
             return Ok(Some("its set took the place of another".to_owned()));
         }
-        // A cache evicts the keys that would tell.
-        if reply.has_voted {
-            return Ok(Some("it has been voting since it started".to_owned()));
-        }
         let space = &self.space;
         let prefixes =
             [space.fence_prefix(), space.lock_prefix(), space.grace_prefix(), space.started_prefix()];
         Ok(match self.names_on(endpoint, &prefixes, 0).await? {
             (names, _) if !names.is_empty() => Some("it has tokens or locks of earlier leases".to_owned()),
+            // A cache evicts the keys that would tell.
+            _ if reply.has_voted => Some("it has been voting since it started".to_owned()),
             (_, true) if !endpoint.can_copy() => {
                 Some("it has too many keys to rule out earlier leases".to_owned())
             }
