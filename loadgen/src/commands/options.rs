@@ -132,8 +132,8 @@ pub(crate) struct LoadArgs {
     /// the measured round trip
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "memory", help_heading = None)]
     pub(crate) latency: Option<Duration>,
-    /// Processes that share the nodes, with two threads each; at most one for each node [default: by the rate and the
-    /// cores]
+    /// Processes that share the unpaused nodes, with up to two cores each; at most 128, and one for each node [default:
+    /// by the rate and the cores]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=128), conflicts_with = "memory", help_heading = None)]
     pub(crate) processes: Option<u8>,
     /// Spacing of the arrivals

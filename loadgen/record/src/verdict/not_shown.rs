@@ -1,7 +1,7 @@
 //! Why a run that found no violation has not shown that its lock is safe.
 
-use crate::Run;
 use crate::text::{counted, decimal, whole};
+use crate::{Objection, Run};
 
 /// Any request for a lock is longer, since it names the lock. A client's pings stay below that for each grant.
 const REQUEST_BYTES_MIN: u64 = 16;
@@ -36,8 +36,14 @@ impl Doubt {
                     .map(|_| passing("a shard sees only its own holders; use `loadgen merge`".to_owned()))
             })
             .or_else(|| expired_leases(run).or_else(|| no_meeting(run)).map(blind))
-            .or_else(|| idle_faults(run).map(passing))
+            .or_else(|| idle_faults(run).or_else(|| trouble(run)).map(passing))
     }
+}
+
+/// A worker that ends takes the last of its history with it, and a fault that fails has tested nothing.
+fn trouble(run: &Run) -> Option<String> {
+    let mut objections = run.invalid_codes.as_ref()?.iter().zip(&run.invalid_because);
+    objections.find(|(code, _)| **code == Objection::Trouble).map(|(_, sentence)| sentence.clone())
 }
 
 fn unused_servers(run: &Run) -> Option<String> {

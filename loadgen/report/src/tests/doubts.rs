@@ -1,6 +1,6 @@
 //! A run is safe only if it could have found that it is not.
 
-use loadgen_record::{Count, Exit, Run, Undecided, verdicts};
+use loadgen_record::{Count, Exit, Objection, Run, Undecided, verdicts};
 
 use super::{compare, run};
 use crate::comparison::{Group, Threshold};
@@ -24,6 +24,19 @@ fn merged(margin_us: f64) -> Run {
     let (exclusion_violations, stale_holder_overlaps) = (Count::new(560, 797), Count::new(560, 797));
     run.safety.undecided = Some(Undecided { margin_us, exclusion_violations, stale_holder_overlaps });
     run
+}
+
+#[test]
+fn a_run_that_lost_a_worker_shows_nothing() {
+    let invalid = |code, sentence: &str| Run {
+        valid: false,
+        invalid_because: vec![sentence.to_owned()],
+        invalid_codes: Some(vec![code]),
+        ..run()
+    };
+    let ended = "the worker of nodes [3, 7] ended before the run did";
+    assert_not_shown(&invalid(Objection::Trouble, ended), ended, Exit::Undecided);
+    assert_eq!(invalid(Objection::BusyMachine, "the machine was busy").judged().safe, Some(true));
 }
 
 #[test]
