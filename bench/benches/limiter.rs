@@ -16,7 +16,7 @@ fn main() {
     for leases in [100, 10_000, 100_000] {
         group.throughput(Throughput::Elements(leases));
         group.bench_function(BenchmarkId::from_parameter(leases), |bencher| {
-            bencher.iter(|| renew_all(leases))
+            bencher.iter(|| renew_all(leases));
         });
     }
     group.finish();
