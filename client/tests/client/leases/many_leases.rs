@@ -129,7 +129,8 @@ async fn a_hang_of_a_third_of_the_ttl_costs_no_lease_whenever_it_begins() {
 async fn a_flood_of_acquisitions_delays_no_renewal_or_release() {
     let scene = Scene::new(Duration::ZERO).await;
     let mut leases = scene.hold(20, 2 * SECOND, Renewal::Auto).await;
-    // The client has few calls in flight, because it has measured a fast link.
+    let first_ttl = sleep(2 * SECOND);
+    // For two seconds, the client has few calls in flight, because it has measured a fast link.
     set_round_trip(&scene.endpoints, ms(150));
     let flood = tokio::spawn(join_all(
         (0..30_000).map(|number| scene.client.lease(format!("flood:{number}")).acquire()),
@@ -139,8 +140,10 @@ async fn a_flood_of_acquisitions_delays_no_renewal_or_release() {
     last.validate().await.unwrap();
     last.release().await.unwrap();
     assert!(asked.elapsed() < ms(700), "{:?}", asked.elapsed());
-    sleep(3 * SECOND).await;
-    assert!(!flood.is_finished() && leases.iter().all(|lease| lease.is_valid()));
+    first_ttl.await;
+    assert!(!flood.is_finished(), "a renewal could have waited for the flood");
+    sleep(2 * SECOND).await;
+    assert!(leases.iter().all(|lease| lease.is_valid()));
     assert_eq!(scene.client.metrics().unconfirmed_releases(), 0);
 }
 
