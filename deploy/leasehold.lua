@@ -261,6 +261,7 @@ local function new_space(name)
     failovers = false,        -- whether the set is made for failovers
     roster = nil,             -- in such a set, which processes vote together: see roster.lua
     locks_until_us = 0,       -- in such a set, no lock of any kind that this process has written exists after this time
+    loss = nil,               -- in a cluster, how it lost its record, if that has made it a new process
     is_founder = false,       -- whether this process accepted the set itself
     expected = new_notes(),   -- in a cluster, until when each key must exist: see migration.lua
     needs_notes = true,       -- false once a further lock would change nothing in this library's memory
@@ -620,15 +621,19 @@ local function settle(name)
     space.witness = random_id()
     write_record()
   elseif not found or found ~= space.record then
+    local loss = not found and space.record and (is_copying and 'its record was evicted or deleted' or 'its data was deleted')
+    -- While its slot was elsewhere, a member may have joined a set with a longer TTL. So it is like a replica with an old record.
+    if loss and is_cluster and space.failovers then found = space.record end
     -- In a set for failovers, another process may have written the record, and knows better.
     if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
     local is_precaution, is_successor, is_doubtful = not (space.record or found), false, false
     if space.record then
       -- The record in memory wins.
-      reason = found and 'older data returned' or is_copying and 'its record was evicted or deleted' or 'its data was deleted'
+      reason = loss or 'older data returned'
     else
-      reason = found and 'it restarted, or its data was replaced' or 'it has no record of earlier votes'
+      reason = loss or found and 'it restarted, or its data was replaced' or 'it has no record of earlier votes'
       read_record(found or '')
+      space.loss = loss
       -- Without a set, the server gets a new id, so that it ignores late requests to the endpoint that its data came from.
       if space.set == '-' then space.id = random_id() end
       space.process = space.process or random_id()
@@ -1543,7 +1548,7 @@ local function confirm(process, epoch, wait)
   -- The first roster of the processes that accepted the set has no predecessors.
   if space.is_founder and epoch == '1' then return end
   local wait_ms = min(tonumber(wait or '') or math.huge, QUARANTINE_MS_MAX)
-  hold_votes(space, max(wait_ms, QUARANTINE_MS_MIN), 'it is a new primary, and the old one may have granted leases')
+  hold_votes(space, max(wait_ms, QUARANTINE_MS_MIN), space.loss or 'it is a new primary, and the old one may have granted leases')
 end
 
 -- Returns EPOCH CONFIRMED MS ENTRY,... where MS is the roster's age, or an empty text if there is none.

@@ -1,6 +1,6 @@
-//! Tests a slot whose migration is called off after some of its keys have moved.
+//! Tests a slot whose migration is called off after some of its keys have moved, or that returns without them.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leasehold::{Client, admin};
 use leasehold_proto::LeaseName;
@@ -17,6 +17,7 @@ const RIVAL: &str = "0000000000000002000000000000000b";
 const GRANTED: i64 = 1;
 const HELD: i64 = 3;
 const QUARANTINED: i64 = 7;
+const OTHER_VOTER: i64 = -1;
 
 /// Moves one key from the first node to the last, and then calls the migration off.
 fn lose(cluster: &RedisCluster, slot: u16, key: &str) {
@@ -67,6 +68,7 @@ impl<'a> Member<'a> {
             library::call(node, "lh_run", &[&[&*space, voter], &words[..]].concat())
         };
         match reply.unwrap() {
+            Reply::Array(fields) if fields[0].integer() == Some(OTHER_VOTER) => OTHER_VOTER,
             Reply::Array(fields) => fields[1].integer().unwrap(),
             _ => GRANTED,
         }
@@ -185,5 +187,29 @@ async fn a_member_that_may_evict_puts_back_a_lock_but_never_its_record() {
     assert!(member.is_ready());
     member.node.evict_all().unwrap();
     assert!(!member.is_ready());
-    assert_eq!(member.run(&format!("A other {RIVAL}")), QUARANTINED);
+    assert_eq!(member.run(&format!("A other {RIVAL}")), OTHER_VOTER);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slots_that_return_without_their_records_wait_for_the_leases_of_a_later_set() {
+    let cluster = start_cluster(1, false, 1);
+    let [home, away] = cluster.nodes() else { unreachable!() };
+    let move_slots = |from: &Server, to: &Server| {
+        for slot in [SLOT, 10_922, 16_383] {
+            from.move_slot(slot, to, 100, Duration::ZERO).unwrap();
+        }
+    };
+    // Without any slot, a node would become a replica.
+    command(away, "CONFIG SET cluster-allow-replica-migration no");
+    let (short, long) = (builder([cluster.url()]), Duration::from_secs(30));
+    admin::declare_new(short.clone()).await.unwrap();
+    move_slots(home, away);
+    admin::move_set(&short, &short.clone().max_ttl(long), &[]).await.unwrap();
+    away.evict_all().unwrap();
+    let returned = Instant::now();
+    move_slots(away, home);
+
+    let client = short.connect().await.unwrap();
+    client.lease("job").wait(2 * long).acquire().await.unwrap().release().await.unwrap();
+    assert!(returned.elapsed() > long, "granted after {:?}", returned.elapsed());
 }

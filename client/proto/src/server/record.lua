@@ -49,6 +49,7 @@ local function new_space(name)
     failovers = false,        -- whether the set is made for failovers
     roster = nil,             -- in such a set, which processes vote together: see roster.lua
     locks_until_us = 0,       -- in such a set, no lock of any kind that this process has written exists after this time
+    loss = nil,               -- in a cluster, how it lost its record, if that has made it a new process
     is_founder = false,       -- whether this process accepted the set itself
     expected = new_notes(),   -- in a cluster, until when each key must exist: see migration.lua
     needs_notes = true,       -- false once a further lock would change nothing in this library's memory

@@ -48,7 +48,7 @@ local function confirm(process, epoch, wait)
   -- The first roster of the processes that accepted the set has no predecessors.
   if space.is_founder and epoch == '1' then return end
   local wait_ms = min(tonumber(wait or '') or math.huge, QUARANTINE_MS_MAX)
-  hold_votes(space, max(wait_ms, QUARANTINE_MS_MIN), 'it is a new primary, and the old one may have granted leases')
+  hold_votes(space, max(wait_ms, QUARANTINE_MS_MIN), space.loss or 'it is a new primary, and the old one may have granted leases')
 end
 
 -- Returns EPOCH CONFIRMED MS ENTRY,... where MS is the roster's age, or an empty text if there is none.

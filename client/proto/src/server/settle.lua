@@ -25,15 +25,19 @@ local function settle(name)
     space.witness = random_id()
     write_record()
   elseif not found or found ~= space.record then
+    local loss = not found and space.record and (is_copying and 'its record was evicted or deleted' or 'its data was deleted')
+    -- While its slot was elsewhere, a member may have joined a set with a longer TTL. So it is like a replica with an old record.
+    if loss and is_cluster and space.failovers then found = space.record end
     -- In a set for failovers, another process may have written the record, and knows better.
     if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
     local is_precaution, is_successor, is_doubtful = not (space.record or found), false, false
     if space.record then
       -- The record in memory wins.
-      reason = found and 'older data returned' or is_copying and 'its record was evicted or deleted' or 'its data was deleted'
+      reason = loss or 'older data returned'
     else
-      reason = found and 'it restarted, or its data was replaced' or 'it has no record of earlier votes'
+      reason = loss or found and 'it restarted, or its data was replaced' or 'it has no record of earlier votes'
       read_record(found or '')
+      space.loss = loss
       -- Without a set, the server gets a new id, so that it ignores late requests to the endpoint that its data came from.
       if space.set == '-' then space.id = random_id() end
       space.process = space.process or random_id()
