@@ -368,7 +368,8 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
     findings.extend(
         sentinels
             .iter()
-            .chain(notifications)
+            // A full server refuses that check too, whatever the user may do.
+            .chain(notifications.iter().filter(|_| !checkup.is_out_of_memory))
             .map(|trouble| Finding { is_fault: false, ..Finding::of(checkup, trouble) }),
     );
     let number =

@@ -15,7 +15,7 @@ const FOR_WHOLE_LIST: [&str; 6] = [
     "members new --force",
 ];
 /// Follows each command that skips a quarantine.
-const UNSAFE: &str = ", but never after a restart or a flush, when that can give two holders";
+const UNSAFE: &str = ", but never after a restart, a flush or a failover, when that can give two holders";
 
 /// How an operator names a client's endpoints to the command `leasehold`.
 #[derive(Clone, Debug, Default)]

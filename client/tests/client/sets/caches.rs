@@ -30,6 +30,7 @@ async fn a_full_cache_grants_leases_and_is_a_fault_only_if_it_finds_nothing_to_e
         let findings = admin::diagnose(&builder).await.unwrap();
         assert_eq!(findings.iter().all(|found| !found.is_fault), serves, "{findings:?}");
         assert!(findings.iter().any(|found| found.finding.contains(policy)), "{findings:?}");
+        assert!(findings.iter().all(|found| !found.remedy.contains("+publish")), "{findings:?}");
     }
 }
 
