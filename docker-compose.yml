@@ -1,14 +1,16 @@
-# Three independent servers for a lease client: no replication, no cluster. The commands need Compose 2 or later.
+# Three independent servers for a lease client: no replication, no cluster.
+# deploy/compose runs `docker compose`, or else `docker-compose` 1.29. The first line gives both the same volumes.
 #
-#   docker compose up -d --wait
-#   docker compose run --rm new-set             # once: these servers have never voted
-#   docker compose --profile observe down -v    # -v removes the data as well
+#   echo COMPOSE_PROJECT_NAME=leasehold >>.env
+#   deploy/compose up -d
+#   deploy/compose run --rm new-set             # once: these servers have never voted
+#   deploy/compose --profile observe down -v    # -v removes the data as well
 #
 # loadgen without Rust. The first use builds its image, and reports go to results/:
-#   docker compose run --rm loadgen run --scenario gc-pause
+#   deploy/compose run --rm loadgen run --scenario gc-pause
 #
 # Prometheus at http://localhost:9090 and Grafana at http://localhost:3000, and a service for them to show:
-#   docker compose --profile observe up -d --wait
+#   deploy/compose --profile observe up -d
 #   LEASEHOLD_ENDPOINTS=redis://127.0.0.1:7001,redis://127.0.0.1:7002,redis://127.0.0.1:7003 cargo run -p leasehold-once --example metrics -- 0.0.0.0:9464
 #
 # Settings belong in the file .env, which git ignores. If you give one to a single command, the next `up` undoes it.
@@ -21,12 +23,10 @@
 # Name that file and the user of the health checks, and start again. This restarts all three, which pauses grants for 31 s:
 #   printf '%s\n' LEASEHOLD_USERS=/etc/leasehold/users.acl LEASEHOLD_USER=leasehold-operator >>.env && chmod 600 .env
 #   sed -n 's/^ACL SETUSER leasehold-operator .*>/LEASEHOLD_PASSWORD=/p' ~/leasehold-users >>.env
-#   docker compose up -d --wait
+#   deploy/compose up -d
 #
 # One machine is for trying things out. In production each server has a machine of its own: three processes that
 # share a power supply fail together, and a step of their shared clock can give a lease to two holders.
-
-name: leasehold
 
 x-image: &image ${LEASEHOLD_IMAGE:-redis:8}
 
@@ -109,6 +109,13 @@ services:
     entrypoint: ["sh", "-euc"]
     command:
       - |
+        waited_s=0
+        for server in redis-1 redis-2 redis-3; do
+          until redis-cli --user $$LEASEHOLD_USER -h $$server PING 2>&1 | grep -qE "PONG|AUTH|NOPERM"; do
+            [ $$((waited_s += 1)) -le 60 ] || { echo "$$server does not answer; start it with: deploy/compose up -d" >&2; exit 1; }
+            sleep 1
+          done
+        done
         for server in redis-1 redis-2 redis-3; do
           ask="redis-cli --user $$LEASEHOLD_USER -e -h $$server"
           $$ask FCALL lh_ready 0 2>&1 | grep -q "Function not found" && $$ask -x FUNCTION LOAD < /leasehold.lua

@@ -1,7 +1,8 @@
 //! Tests the shell commands in `docker-compose.yml` without containers: the health check, and the declaration
 //! of a new set.
 
-use std::process::{Command, Output};
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Output, Stdio};
 
 use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions, isolated};
 
@@ -54,8 +55,15 @@ async fn new_servers_are_healthy_and_a_declared_set_grants_at_once() {
         .replace("redis-1 redis-2 redis-3", &ports)
         .replace("-h $server", "-p $server")
         .replace("/leasehold.lua", &format!("{ROOT}/deploy/leasehold.lua"));
-    let output = run(&declare);
-    assert!(output.status.success(), "{output:?}");
+    // One server starts only after the script has found it missing.
+    servers.server(2).kill().unwrap();
+    let mut declaring =
+        shell(&["-xeuc", &declare]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut steps = BufReader::new(declaring.stderr.take().unwrap()).lines();
+    assert!(steps.any(|step| step.unwrap() == "+ sleep 1"));
+    servers.server(2).restart(Data::Discard).unwrap();
+    let steps: Vec<_> = steps.collect();
+    assert!(declaring.wait().unwrap().success(), "{steps:?}");
     let client = common::client(&servers).await;
     drop(client.lease("job").try_acquire().await.unwrap());
 

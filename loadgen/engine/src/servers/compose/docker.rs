@@ -6,7 +6,7 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leasehold_test_servers::Process;
 use serde_json::{Value, json};
@@ -15,6 +15,9 @@ use crate::servers::variable;
 
 /// How long the engine may take for a request, and a command for its work.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// How long the engine may take to record a command's status after the end of its output, and how often it is asked.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+const STATUS_EVERY: Duration = Duration::from_millis(10);
 const REPLY_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug)]
@@ -27,7 +30,8 @@ impl Docker {
     pub(super) fn find() -> io::Result<Self> {
         let mut inspect = Command::new("docker");
         inspect.args(["context", "inspect", "--format", "{{.Endpoints.docker.Host}}"]);
-        let hosts = output(inspect, "")?;
+        // Podman has no contexts.
+        let hosts = variable("DOCKER_HOST").map_or_else(|| output(inspect, ""), Ok)?;
         let socket = hosts.lines().find_map(|line| line.strip_prefix("unix://")).ok_or_else(|| {
             io::Error::other(
                 "its engine has no socket on this machine; unset DOCKER_HOST, or run `docker context use default`",
@@ -93,10 +97,18 @@ impl Docker {
         let created = self.send("POST", &format!("/containers/{container}/exec"), &command)?;
         let exec = format!("/exec/{}", created["Id"].as_str().unwrap_or_default());
         self.send("POST", &format!("{exec}/start"), "{}")?;
-        match self.ask("GET", &format!("{exec}/json"))?["ExitCode"].as_i64() {
-            Some(status @ 1..) => Err(io::Error::other(format!("`{script}` ended with status {status}"))),
-            _ => Ok(()),
+        let deadline = Instant::now() + STATUS_TIMEOUT;
+        while Instant::now() < deadline {
+            let state = self.ask("GET", &format!("{exec}/json"))?;
+            match state["ExitCode"].as_i64().filter(|_| state["Running"] != true) {
+                Some(0) => return Ok(()),
+                Some(status) => {
+                    return Err(io::Error::other(format!("`{script}` ended with status {status}")));
+                }
+                None => std::thread::sleep(STATUS_EVERY),
+            }
         }
+        Err(io::Error::other(format!("the engine has no exit status of `{script}`")))
     }
 
     /// What a container has printed last.

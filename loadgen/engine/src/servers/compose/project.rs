@@ -98,17 +98,16 @@ fn is_dead(owner: &str) -> bool {
 /// The three servers of `docker-compose.yml`, on other ports and with the label.
 fn file(ports: [u16; 3], owner: &str) -> String {
     let labels = format!("labels: {{ {LABEL}: \"{owner}\" }}");
-    let mut file = FILE
+    // Nobody reads the health checks, and they would disturb the run. Only a fault's end starts a server again, and a
+    // reboot revives no leftovers.
+    let (before, rest) = FILE.split_once("healthcheck:").unwrap_or_default();
+    let (_, after) = rest.split_once("restart: unless-stopped").unwrap_or_default();
+    let mut file = format!("{before}healthcheck: {{ disable: true }}\n  {labels}{after}")
         .lines()
         .take_while(|line| *line != "  new-set:")
-        // Compose 1 refuses a name.
-        .filter(|line| !line.starts_with("name:") && !line.trim_start().starts_with('#'))
+        .filter(|line| !line.trim_start().starts_with('#'))
         .fold(String::new(), |file, line| file + line + "\n")
-        .replace(", \"./deploy:/etc/leasehold:ro\"", "")
-        // Nobody reads the health checks, and they would disturb the run.
-        .replace("interval: 5s", "interval: 24h")
-        // Only a fault's end starts a server again, and a reboot revives no leftovers.
-        .replace("restart: unless-stopped", &labels);
+        .replace(", \"./deploy:/etc/leasehold:ro\"", "");
     file += &format!("networks:\n  default: {{ {labels} }}\nvolumes:\n");
     for (number, port) in (1..).zip(ports) {
         file = file.replace(&format!(":700{number}:"), &format!(":{port}:"));
@@ -136,8 +135,10 @@ mod tests {
     #[test]
     fn no_health_check_runs_during_a_run() {
         let file = file([40_001, 40_002, 40_003], "me");
-        let intervals: Vec<_> = file.lines().filter(|line| line.contains("interval:")).collect();
-        assert_eq!(intervals, ["    interval: 24h"]);
+        assert!(
+            file.contains("\n  healthcheck: { disable: true }\n") && !file.contains("lh_ready"),
+            "{file}"
+        );
     }
 
     #[test]
