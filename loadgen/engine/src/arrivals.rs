@@ -53,8 +53,9 @@ pub(crate) struct Schedule {
     gaps: ChaCha8Rng,
     nodes: (ChaCha8Rng, Uniform<u32>),
     keys: (ChaCha8Rng, Keys),
-    holds: (ChaCha8Rng, Hold),
-    /// The rows of a trace, and when the first is due. Only their nodes are drawn.
+    /// No distribution if a trace has the holds.
+    holds: (ChaCha8Rng, Option<Hold>),
+    /// The rows of a trace, and when the first is due. Their nodes are drawn.
     trace: Option<(Rows, Duration)>,
 }
 
@@ -100,7 +101,7 @@ impl Schedule {
     pub(crate) fn new(plan: &Plan) -> Result<Self, ScheduleError> {
         let nodes =
             Uniform::new(0, plan.load.nodes).map_err(|error| ScheduleError(format!("nodes: {error}")))?;
-        let rows = plan.trace.as_ref().map(|trace| trace.rows()).transpose();
+        let rows = plan.trace.as_ref().map(|trace| trace.rows(plan.seed)).transpose();
         let rows = rows.map_err(|error| ScheduleError(format!("the trace's temporary file: {error}")))?;
         let keys = Keys::new(plan.load.keys, if rows.is_some() { Skew::Uniform } else { plan.load.skew })
             .map_err(|error| ScheduleError(format!("keys: {error}")))?;
@@ -116,7 +117,7 @@ impl Schedule {
             gaps: generator(plan.seed, Stream::Gaps),
             nodes: (generator(plan.seed, Stream::Nodes), nodes),
             keys: (generator(plan.seed, Stream::Keys), keys),
-            holds: (generator(plan.seed, Stream::Holds), plan.load.hold),
+            holds: (generator(plan.seed, Stream::Holds), plan.drawn_hold()),
             trace: rows.map(|rows| (rows, plan.load.warm_up)),
         })
     }
@@ -189,12 +190,9 @@ impl Iterator for Schedule {
             Some((rows, start)) => {
                 rows.next().map(|(due, key, hold)| (duration_ns(*start + due), key, hold))?
             }
-            None => (
-                self.next_due_ns(),
-                self.keys.1.sample(&mut self.keys.0),
-                self.holds.1.at(self.holds.0.random()),
-            ),
+            None => (self.next_due_ns(), self.keys.1.sample(&mut self.keys.0), Duration::ZERO),
         };
+        let hold = self.holds.1.map_or(hold, |law| law.at(self.holds.0.random()));
         let node = self.nodes.1.sample(&mut self.nodes.0);
         (due_ns < self.length_ns).then_some(Arrival { due_ns, node, key, hold })
     }

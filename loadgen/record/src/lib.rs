@@ -25,6 +25,7 @@ pub use schema::findings::{Count, Safety, Undecided, Violation, ViolationKind, V
 pub use schema::grant::{GrantRecord, ReleaseOutcome};
 pub use schema::lock::{is_peer, title};
 pub use schema::renewals::{Delays, RenewalRate, RenewalTimes};
+pub use schema::replay::Replay;
 pub use schema::shard::Shard;
 pub use schema::skew::Skew;
 pub use schema::stage::Stage;
@@ -34,8 +35,9 @@ pub use schema::{
 };
 pub use search::{DEMO_PAGE, SECOND_ACT, search, search_shards};
 pub use verdict::not_shown::Doubt;
+pub use verdict::overload::overload;
 pub use verdict::validity::{Conditions, OTHERS_SHARE_MAX, Objection, disturbances};
-pub use verdict::{Exit, conclusion, overload, verdicts};
+pub use verdict::{Exit, SAMPLES_FOR_P99, conclusion, verdicts};
 
 /// An error that ends a command. Only its text matters, so it needs no type of its own.
 pub type Error = Box<dyn std::error::Error>;

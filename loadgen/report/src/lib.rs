@@ -1,6 +1,6 @@
 //! Shows and compares the records of runs. It knows neither tokio nor Redis. No promise of stability.
 //!
-//! - `summary`: the tables about one run, for the terminal and the page.
+//! - `summary`: the tables about one run, for the `terminal` and the page.
 //! - `comparison`: groups of runs or files. `sweep`: latency against the rate or contention.
 //! - `page`: HTML. `svg`: charts in files of their own. `table`: tables in text and HTML.
 
@@ -12,9 +12,11 @@ mod summary;
 mod svg;
 mod sweep;
 pub mod table;
+mod terminal;
 #[cfg(test)]
 mod tests;
 
 pub use page::{Act, save_run, write_charts, write_comparison, write_demo, write_percentiles, write_report};
-pub use summary::{debug_build, left_out, percentile_cell, summary, why_times_may_be_off, workload};
+pub use summary::{debug_build, left_out, percentile_cell, why_times_may_be_off, workload};
 pub use sweep::{Axis, Sweep};
+pub use terminal::Style;

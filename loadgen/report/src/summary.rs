@@ -3,59 +3,21 @@
 use std::collections::BTreeMap;
 
 use loadgen_record::text::{
-    DOUBT, MAY_BE_OFF, NOTHING, counted, decimal, length, ms, per_second, percent, printable, seconds, whole,
-    wrapped,
+    DOUBT, NOTHING, counted, decimal, length, ms, per_second, percent, printable, seconds, whole,
 };
 use loadgen_record::{
-    Count, Environment, Exit, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, Stage,
-    conclusion, overload, title, verdicts,
+    Count, Environment, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, Stage, overload,
+    title,
 };
 
 use crate::table::Table;
 
+/// The first row of the latencies.
+pub(crate) const ACQUIRE: &str = "acquire, if granted";
 /// The most causes of failures to display. `run.json` contains all.
 const CAUSES_SHOWN: usize = 10;
 
-/// The summary of a run on a terminal. It ends with the verdicts, which stay in view.
-pub fn summary(run: &Run) -> String {
-    let tables = [stages(run), failures(run), names(run), latencies(run), safety(run)];
-    let tables = tables.iter().filter(|table| !table.rows.is_empty()).map(Table::narrow);
-    let facts = facts(run).into_iter().map(|(name, value)| wrapped(&format!("{name}: {value}"), 2));
-    let remarks = remarks(run).into_iter().map(|remark| wrapped(&remark, 0));
-    let warnings = warnings(run).into_iter().map(|warning| wrapped(&warning, 2)).collect::<String>();
-    let verdicts = verdicts(run).map(|verdict| {
-        wrapped(&format!("{:<7}{:<5}{}", verdict.question, verdict.answer(), verdict.reason), 12)
-    });
-    let parts =
-        [wrapped(&workload(run), 0)].into_iter().chain(tables).chain([facts.collect()]).chain(remarks);
-    let parts: Vec<String> =
-        parts.chain([warnings, verdicts.concat()]).filter(|part| !part.is_empty()).collect();
-    parts.join("\n").trim_end().to_owned()
-}
-
 pub(super) const INTERRUPTED: &str = "The run ended early. The figures cover what was done.";
-
-/// Why the times may not be used, and the conclusion.
-fn warnings(run: &Run) -> Vec<String> {
-    let reasons = run.invalid_because.iter().cloned().chain(run.crowding());
-    let is_marked = PERCENTILES.into_iter().any(|(_, quantile)| run.may_be_off_at(quantile));
-    let legend =
-        is_marked.then(|| format!("A time with {DOUBT} {MAY_BE_OFF} for that. Counts hold on any machine."));
-    let interrupted = (!run.complete).then(|| INTERRUPTED.to_owned());
-    let status = match (Exit::of(run), run.bounds.max_p99_us) {
-        (Exit::Undecided, None) if run.has_whole_load() && run.was_served() => {
-            " That is status 4. With --max-p99, a run within that bound passes."
-        }
-        (Exit::Undecided, _) => " That is status 4.",
-        _ => "",
-    };
-    reasons
-        .map(|reason| format!("Warning: {reason}"))
-        .chain(legend)
-        .chain(interrupted)
-        .chain([conclusion(run) + status])
-        .collect()
-}
 
 /// Why the times of a run may be the machine's doing. `None` if nothing disturbed it.
 pub fn why_times_may_be_off(run: &Run) -> Option<String> {
@@ -321,7 +283,6 @@ pub(crate) fn names(run: &Run) -> Table {
 }
 
 pub(crate) fn latencies(run: &Run) -> Table {
-    const ACQUIRE: &str = "acquire, if granted";
     let phases = &run.latency_us;
     let none = Latency::default();
     let rows = [
@@ -388,6 +349,7 @@ pub(crate) fn facts(run: &Run) -> Vec<(&'static str, String)> {
         ),
         ("contention", format!("{met}{retries}fairness {fairness} (1 is fair)")),
     ];
+    facts.extend(run.trace_account().map(|account| ("trace", account)));
     facts.extend(run.program.clone().map(|program| ("program", program)));
     facts.extend(
         run.round_trip_us.map(|us| ("round trip", format!("{} ms, the measured median", ms(Some(us))))),

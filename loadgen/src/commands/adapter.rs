@@ -47,8 +47,7 @@ pub(crate) fn run(args: &AdapterArgs) -> Result<Exit, Error> {
     if let Some(folder) = &args.write {
         write_shipped(folder)?;
     } else if let Some(lock) = args.lock {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(locks::adapt(lock))?;
+        locks::adapt(lock)?;
     }
     Ok(Exit::Fine)
 }

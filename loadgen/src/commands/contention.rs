@@ -33,11 +33,11 @@ pub(crate) struct ContentionArgs {
 }
 
 pub(super) fn run(args: &ContentionArgs) -> Result<Exit, Error> {
-    let CommonArgs { load, seed, servers, .. } = &args.sweep.common;
+    let CommonArgs { load, seed, servers, watch, .. } = &args.sweep.common;
     if load.skew.is_some() {
         return Err("this command sets the skew itself; choose its levels with --busy 20%,50%,80%".into());
     }
-    let (locks, scenario) = (args.sweep.locks()?, load.scenario()?);
+    let (locks, scenario) = (args.sweep.locks()?, load.scenario(watch)?);
     if scenario.load.profile != Profile::Constant {
         return Err("each level needs a constant rate; add --profile constant, and use no trace".into());
     }

@@ -164,7 +164,7 @@ impl Stage {
         folder: &Path,
     ) -> Result<Option<Played>, Error> {
         let (load, servers) = (LoadArgs { duration: Some(length), ..(script.load)() }, ServerArgs::default());
-        let plan = load.plan(&servers, LEASEHOLD, self.seed)?;
+        let plan = load.plan_of(load.scenario(&WatchArgs::default())?, &servers, LEASEHOLD, self.seed)?;
         let story = (script.story)(&plan);
         say!("{}\n", script.title);
         story.iter().for_each(|paragraph| say!("{}", wrapped(paragraph, 0)));

@@ -15,9 +15,9 @@ use loadgen_record::{
     Objection, Phase, Record, RenewalRate, Renewals, Run, Server, Stage, Timeline, Usage, Violations,
 };
 use loadgen_report::comparison::workload_differences;
-use loadgen_report::{save_run, summary};
+use loadgen_report::save_run;
 
-use super::options::exit_status;
+use super::options::{SummaryArgs, exit_status};
 
 /// Further late events say nothing new.
 const TROUBLES_MAX: usize = 20;
@@ -40,6 +40,8 @@ pub(crate) struct MergeArgs {
     /// Folder for results
     #[arg(long, value_name = "DIR", default_value = "results")]
     out: PathBuf,
+    #[command(flatten)]
+    summary: SummaryArgs,
 }
 
 #[derive(Debug)]
@@ -94,7 +96,7 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, Error> {
     let violations = Violations { started_ns, ..findings.violations };
     let extra = ExtraFiles::default();
     let mut record = Record { run, started, timeline, perfect_queue, faults, violations, extra };
-    say!("{}", summary(&record.run));
+    args.summary.print(&record.run);
     let folder = save_run(&mut record, &args.out)?;
     log!("results: {}", folder.display());
     Ok(Exit::of(&record.run))
@@ -312,6 +314,7 @@ fn sum(
         granted_in_time: runs().map(|run| run.granted_in_time).sum(),
         attempted,
         granted,
+        grantable: runs().find_map(|run| run.grantable),
         failed,
         failures,
         latency_us: LatencyTable::of(timeline, attempted, perfect_queue),

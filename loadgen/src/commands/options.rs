@@ -1,6 +1,7 @@
 //! The options that several commands share.
 
 use std::ffi::OsStr;
+use std::io::{IsTerminal as _, stdout};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,10 +12,11 @@ use loadgen_engine::coordinator::Watch;
 use loadgen_engine::locks::{self, Driver, Needs};
 use loadgen_engine::plan::{Plan, limits};
 use loadgen_engine::scenario::{
-    Arrivals, FaultKind, Hold, Load, Profile, Scenario, duration, find, rate, share,
+    Arrivals, Choices, Columns, FaultKind, Hold, Load, Profile, Scenario, Times, duration, find, rate, share,
 };
 use loadgen_engine::servers::{Backend, Servers, Source, Topology, variable};
-use loadgen_record::{Error, Skew};
+use loadgen_record::{Error, Run, Skew};
+use loadgen_report::Style;
 
 /// A macro, so that `concat!` can put it after examples.
 macro_rules! exit_status {
@@ -60,12 +62,12 @@ pub(crate) struct CommonArgs {
     pub(crate) load: LoadArgs,
     /// Seed of all random choices. The same seed gives every lock the same arrivals, names and faults. Each repeat
     /// has the next seed
-    #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(long, value_name = "N", default_value_t = 1, help_heading = None)]
     pub(crate) seed: u64,
     #[command(flatten)]
     pub(crate) servers: ServerArgs,
     /// Folder for results; each command gets a folder in it
-    #[arg(long, value_name = "DIR", default_value = "results")]
+    #[arg(long, value_name = "DIR", default_value = "results", help_heading = "Output")]
     pub(crate) out: PathBuf,
     #[command(flatten)]
     pub(crate) watch: WatchArgs,
@@ -110,12 +112,6 @@ pub(crate) struct LoadArgs {
     /// as long)
     #[arg(long, value_name = "TIME")]
     pub(crate) hold: Option<Hold>,
-    /// Replay a CSV file with the columns time, name and hold, such as "time_s,name,hold_ms"
-    #[arg(long, value_name = "FILE")]
-    pub(crate) trace: Option<PathBuf>,
-    /// Replay the trace so many times faster. Holds keep their length, so this multiplies the load [default: 1]
-    #[arg(long, value_name = "FACTOR", value_parser = factor)]
-    pub(crate) speed: Option<f64>,
     /// TTL of the leases
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) ttl: Option<Duration>,
@@ -142,10 +138,34 @@ pub(crate) struct LoadArgs {
     /// Fail if a smaller share of acquisitions is granted [default: the scenario's, usually 99%]
     #[arg(long, value_name = "SHARE", value_parser = share, help_heading = None)]
     pub(crate) min_granted: Option<f64>,
+    #[command(flatten)]
+    pub(crate) replay: ReplayArgs,
+}
+
+#[derive(Clone, Debug, Default, Args)]
+#[command(next_help_heading = "Replay of a log")]
+pub(crate) struct ReplayArgs {
+    /// Replay a CSV file, a web server's access log or another log, perhaps in gzip. --hold replaces its holds
+    #[arg(long, value_name = "FILE")]
+    trace: Option<PathBuf>,
+    /// Its columns, by title or number, such as time=1+2,name=account,hold=took:ms [default: by their titles]
+    #[arg(long, value_name = "LIST")]
+    columns: Option<Columns>,
+    /// Begin at this time of the log, such as 14:05, or so long after its first row, such as 90m. --duration ends the
+    /// replay
+    #[arg(long, value_name = "TIME")]
+    from: Option<String>,
+    /// Replay so many times faster. Holds keep their length, so this multiplies the load [default: 1]
+    #[arg(long, value_name = "FACTOR", value_parser = factor)]
+    speed: Option<f64>,
+    /// When rows are due if all times are whole seconds [default: spread for dates, times of day and Unix times]
+    #[arg(long, value_enum, value_name = "HOW")]
+    times: Option<Times>,
 }
 
 #[derive(Clone, Debug, Default, Args)]
 #[group(multiple = false)]
+#[command(next_help_heading = "Servers")]
 pub(crate) struct ServerArgs {
     /// Use running servers instead of starting some: redis://USER:PASSWORD@HOST:PORT (TLS: rediss://), the URLs of a cluster or of Sentinels, one
     /// postgres://USER@HOST/DATABASE, or etcd members as http://HOST:PORT. Separate them by commas.
@@ -162,6 +182,7 @@ pub(crate) struct ServerArgs {
 }
 
 #[derive(Clone, Debug, Default, Args)]
+#[command(next_help_heading = "Output")]
 pub(crate) struct WatchArgs {
     /// Show no progress
     #[arg(long, short)]
@@ -172,36 +193,62 @@ pub(crate) struct WatchArgs {
     pub(crate) metrics: Option<SocketAddr>,
 }
 
-impl LoadArgs {
-    /// The scenario, with the changes from the command line. The endpoints are not known yet.
-    pub(crate) fn plan(&self, servers: &ServerArgs, lock: Driver, seed: u64) -> Result<Plan, Error> {
-        self.plan_of(self.scenario()?, servers, lock, seed)
-    }
+#[derive(Clone, Debug, Args)]
+pub(crate) struct SummaryArgs {
+    /// Print all figures, and not only the main ones and what went wrong
+    #[arg(long, short, help_heading = "Output")]
+    verbose: bool,
+}
 
+impl SummaryArgs {
+    pub(crate) fn print(&self, run: &Run) {
+        let is_plain = variable("NO_COLOR").is_some() || variable("TERM").is_some_and(|term| term == "dumb");
+        say!(
+            "{}",
+            Style { verbose: self.verbose, coloured: stdout().is_terminal() && !is_plain }.summary(run)
+        );
+    }
+}
+
+impl LoadArgs {
     /// The scenario that the command line names, with its profile or its trace.
-    pub(crate) fn scenario(&self) -> Result<Scenario, Error> {
+    pub(crate) fn scenario(&self, watch: &WatchArgs) -> Result<Scenario, Error> {
         let mut scenario = find(self.scenario.as_deref().unwrap_or("calm"))?;
+        let ReplayArgs { trace, columns, from, speed, times } = self.replay.clone();
+        // A file's length and hold were chosen for that file's own stages or trace.
+        let has_length = scenario.states("duration") && self.profile.is_none() && trace.is_none();
+        let has_hold = scenario.states("hold") && scenario.states("trace");
         let load = &mut scenario.load;
         load.profile = self.profile.as_ref().unwrap_or(&load.profile).clone();
-        load.trace = self.trace.clone().or_else(|| load.trace.take());
-        load.speed = self.speed.unwrap_or(load.speed);
-        let is_drawn = self.keys.is_some() || self.skew.is_some() || self.hold.is_some();
-        if load.trace.is_some() && (is_drawn || self.profile.is_some() || self.arrivals.is_some()) {
-            return Err("a trace has its own times, names and holds; omit --keys, --skew, --hold, --profile and --arrivals".into());
+        load.trace = trace.or_else(|| load.trace.take());
+        load.columns = columns.unwrap_or_else(|| load.columns.clone());
+        load.from = from.or_else(|| load.from.take());
+        load.speed = speed.unwrap_or(load.speed);
+        load.times = times.or(load.times);
+        let is_drawn = self.keys.is_some() || self.skew.is_some() || self.arrivals.is_some();
+        if load.trace.is_some() && (is_drawn || self.profile.is_some()) {
+            return Err(
+                "a trace has its own times and names; omit --keys, --skew, --profile and --arrivals".into()
+            );
         }
-        scenario.read_trace()?;
+        let duration = self.duration.or_else(|| has_length.then_some(load.duration));
+        let choices = Choices {
+            length: duration.map(|duration| duration + self.cool_down.unwrap_or_default()),
+            hold: self.hold.or_else(|| has_hold.then_some(load.hold)),
+            replaces_holds: self.hold.is_some(),
+            quiet: watch.quiet,
+        };
+        scenario.read_trace(choices)?;
         if scenario.trace.is_some() && self.scenario.is_none() {
             "trace".clone_into(&mut scenario.name);
         }
-        // A file's length was chosen for that file's own stages.
-        let has_length = scenario.states("duration") && self.profile.is_none() && self.trace.is_none();
         if matches!(scenario.load.profile, Profile::Stages(_)) && !has_length {
             scenario.load.duration = scenario.load.profile.end().unwrap_or_default();
         }
         Ok(scenario)
     }
 
-    /// Like [`Self::plan`], for a scenario that has been read already.
+    /// The scenario, with the changes from the command line. The endpoints are not known yet.
     pub(crate) fn plan_of(
         &self,
         scenario: Scenario,

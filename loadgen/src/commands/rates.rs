@@ -30,11 +30,11 @@ pub(crate) struct RatesArgs {
 }
 
 pub(super) fn run(args: &RatesArgs) -> Result<Exit, Error> {
-    let CommonArgs { load, seed, servers, .. } = &args.sweep.common;
+    let CommonArgs { load, seed, servers, watch, .. } = &args.sweep.common;
     if load.rate.is_some() {
         return Err("this command takes several rates: --rates 500,1000,2000".into());
     }
-    let (locks, scenario) = (args.sweep.locks()?, load.scenario()?);
+    let (locks, scenario) = (args.sweep.locks()?, load.scenario(watch)?);
     let keys = load.keys.or_else(|| (!is_stated(load, &scenario, "keys")).then_some(KEYS));
     let plans_at = |&rate: &f64| {
         let duration = Some(duration(load, &scenario, rate));

@@ -12,7 +12,7 @@ use loadgen_engine::system::process::Interrupts;
 use loadgen_record::{Error, Exit, Shard};
 use loadgen_report::save_run;
 
-use super::options::{CommonArgs, LockParser, exit_status};
+use super::options::{CommonArgs, LockParser, SummaryArgs, exit_status};
 
 #[derive(Debug, Args)]
 #[command(after_help = concat!("\
@@ -21,6 +21,7 @@ Examples:
   loadgen run --lock setnx --scenario gc-pause       SET NX PX, with holders paused for longer than the TTL
   loadgen run --rate 300 --hold 50ms --max-p99 12ms  fails if p99 is over 12 ms
   loadgen run --lock 'mine=exec:python3 mine.py'     your own lock, in any language
+  loadgen run --trace access.log.gz --hold 20ms      your own traffic
   loadgen run --memory --duration 5s                 needs no server
   loadgen run --metrics 9100                         Prometheus metrics at 127.0.0.1:9100/metrics
 
@@ -35,14 +36,17 @@ pub(crate) struct RunArgs {
     pub(crate) sharing: SharingArgs,
     /// Fail if the 99th percentile of acquisitions is over this. An acquisition that is not granted counts as
     /// too slow
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration, help_heading = None)]
     pub(crate) max_p99: Option<Duration>,
     /// Print run.json instead of the summary
-    #[arg(long)]
+    #[arg(long, help_heading = "Output")]
     pub(crate) json: bool,
+    #[command(flatten)]
+    summary: SummaryArgs,
 }
 
 #[derive(Clone, Debug, Default, Args)]
+#[command(next_help_heading = "Several machines")]
 pub(crate) struct SharingArgs {
     /// Share the run with other machines: 2/4 runs the second quarter of the nodes. `loadgen merge` combines
     /// the shards
@@ -55,7 +59,7 @@ pub(crate) struct SharingArgs {
 
 pub(crate) fn run(args: &RunArgs) -> Result<Exit, Error> {
     let CommonArgs { load, seed, servers, out, watch } = &args.common;
-    let mut plan = load.plan(servers, args.lock, *seed)?;
+    let mut plan = load.plan_of(load.scenario(watch)?, servers, args.lock, *seed)?;
     let start_at = match (args.sharing.shard, args.sharing.start_at) {
         (Some(shard), Some(start_at)) => {
             limits::share(&mut plan, shard, &servers.endpoints)?;
@@ -77,7 +81,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Exit, Error> {
     if args.json {
         say!("{}", serde_json::to_string_pretty(&record.run)?);
     } else {
-        say!("{}", loadgen_report::summary(&record.run));
+        args.summary.print(&record.run);
     }
     let folder = save_run(&mut record, out)?;
     log!("results: {0}\nreport:  {0}/report.html", folder.display());

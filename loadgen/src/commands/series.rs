@@ -8,12 +8,10 @@ use loadgen_engine::locks::Driver;
 use loadgen_engine::plan::Plan;
 use loadgen_engine::servers::Servers;
 use loadgen_engine::system::process::Interrupts;
-use loadgen_record::{Error, Run};
+use loadgen_record::{Error, Run, SAMPLES_FOR_P99};
 use loadgen_report::save_run;
 
-/// How many acquisitions a run must grant to have a 99th percentile: 1,000, plus a margin for chance.
-const ENOUGH: f64 = 1_200.0;
-/// The longest run that may be needed for this.
+/// The longest that a run becomes for a 99th percentile.
 const LENGTHENED_MAX: Duration = Duration::from_secs(120);
 
 /// One run of each lock under this plan.
@@ -66,7 +64,7 @@ pub(crate) async fn run_all(
 
 /// The length of a run at this rate: `duration`, or longer if a 99th percentile needs it.
 pub(crate) fn long_enough(duration: Duration, rate_per_s: f64) -> Duration {
-    let enough = Duration::try_from_secs_f64((ENOUGH / rate_per_s).ceil()).unwrap_or(Duration::MAX);
+    let enough = Duration::try_from_secs_f64((SAMPLES_FOR_P99 / rate_per_s).ceil()).unwrap_or(Duration::MAX);
     duration.max(enough.min(LENGTHENED_MAX))
 }
 

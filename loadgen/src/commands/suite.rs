@@ -101,7 +101,7 @@ pub(crate) struct SuiteArgs {
 pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
     let CommonArgs { load, seed, servers, out, watch } = &args.common;
     loadgen_record::check_writable(out)?;
-    let (locks, scenario) = (distinct(&args.locks)?, load.scenario()?);
+    let (locks, scenario) = (distinct(&args.locks)?, load.scenario(watch)?);
     let plans = locks.iter().map(|lock| load.plan_of(scenario.clone(), servers, *lock, *seed));
     let plans = plans.collect::<Result<Vec<Plan>, _>>()?;
     let watch = watch.start(servers)?;

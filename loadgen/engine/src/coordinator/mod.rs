@@ -19,6 +19,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::LocalBoxFuture;
+use loadgen_record::text::{Layout, percent, whole};
 use loadgen_record::{Environment, Error, ExtraFiles, Record, ServerInfo};
 
 use crate::checker::HistoryWriter;
@@ -34,8 +36,11 @@ use control::{Connected, Share};
 use faults::proxies::Links;
 use faults::round_trip::RoundTripMeter;
 pub use progress::Watch;
-use results::{Circumstances, sum_up};
+use results::{Circumstances, grantable, sum_up};
 use usage::UsageMeter;
+
+/// How many arrivals decide about a warning before the run. More would delay its start.
+const FORESEEN_MAX: usize = 2_000_000;
 
 /// Runs a plan on these servers.
 pub async fn execute(
@@ -50,7 +55,20 @@ pub async fn execute(
 
 /// Like [`execute`]. If several machines share the run, all begin at the same time, and each keeps its
 /// history.
-pub async fn execute_shared(
+#[inline(never)]
+pub fn execute_shared<'a>(
+    plan: &'a Plan,
+    servers: &'a Servers,
+    max_p99: Option<Duration>,
+    watch: &'a Watch,
+    interrupts: &'a mut Interrupts,
+    shared: Option<(StartAt, &'a Path)>,
+) -> LocalBoxFuture<'a, Result<Record, Error>> {
+    // Without the box, each crate that awaits this would compile the coordinator and the Redis driver again.
+    Box::pin(coordinate(plan, servers, max_p99, watch, interrupts, shared))
+}
+
+async fn coordinate(
     plan: &Plan,
     servers: &Servers,
     max_p99: Option<Duration>,
@@ -66,10 +84,16 @@ pub async fn execute_shared(
     let which = if is_one_of_own && plan.endpoints.len() > 1 { "the first of " } else { "" };
     watch.tell(format_args!("{} lock on {which}{servers}", plan.lock.title));
     if let Some(trace) = &plan.trace {
-        watch.tell(format_args!("replaying {}, which takes {:?}", trace.about, plan.load.duration));
+        let (rows, length) = (whole(trace.replay.rows_in_window), plan.load.duration);
+        watch.tell(format_args!("replaying {}: {rows} of them in {length:?}", trace.about));
     }
     if let Some(namespace) = &plan.namespace {
         watch.tell(format_args!("leasehold's namespace is {namespace}"));
+    }
+    if let share @ Some(_) = grantable(&plan, FORESEEN_MAX) {
+        let warning =
+            format!("warning: even a perfect queue would grant only {} of this load", percent(share));
+        log!("{}", Layout::of(&std::io::stderr()).line(&warning));
     }
     faults::cache::prepare(&plan, servers).await?;
     let setup = plan.setup(0, &plan.endpoints, Probe::new(false));

@@ -48,8 +48,8 @@ pub fn share(plan: &mut Plan, shard: Shard, endpoints: &[String]) -> Result<(), 
 /// Checks that the plan can run on these servers.
 pub fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
     check_load(&plan.load)?;
-    if plan.trace.is_none() {
-        within("hold", plan.load.hold.mean(), Duration::ZERO, HOLD_MAX)?;
+    if let Some(hold) = plan.drawn_hold() {
+        within("hold", hold.mean(), Duration::ZERO, HOLD_MAX)?;
     }
     within("poll", plan.poll, POLL_MIN, HOLD_MAX)?;
     within("latency", plan.latency, Duration::ZERO, LATENCY_MAX)?;
@@ -81,7 +81,8 @@ pub fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
         let pipes = if plan.lock.program.is_some() { 3 } else { 0 };
         allow_open_files(u64::from(nodes) * (u64::from(endpoints) * to_each + pipes) + OTHER_FILES)?;
     }
-    plan.load_cut_off().inspect(|what| log!("warning: {what}"));
+    // A part of a trace is the user's choice, and the run says how many rows it has.
+    plan.load_cut_off().filter(|_| plan.trace.is_none()).inspect(|what| log!("warning: {what}"));
     let dropped = dropped(&plan.load, endpoints, &plan.faults, plan.seed);
     if dropped > 0 {
         log!(
@@ -136,7 +137,7 @@ fn check_think(load: &Load) -> Result<(), Error> {
     let (think, hold, nodes) = (load.think, load.hold.mean(), load.nodes);
     Err(format!(
         "with --think {think:?} and --hold {hold:?}, {nodes} nodes can make {most_per_s:.1} acquisitions a second, and \
-         {rate_per_s:.1} are asked for; lower --rate, shorten --think, or use more --nodes"
+         {rate_per_s:.1} are asked for; lower the rate, shorten --think, or use more --nodes"
     )
     .into())
 }

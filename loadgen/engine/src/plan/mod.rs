@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::locks::{Driver, POLL, Setup};
 use crate::probe::Probe;
-use crate::scenario::{Fault, FaultKind, Load, PlannedFault, Profile, Scenario, Trace, planned};
+use crate::scenario::{Fault, FaultKind, Hold, Load, PlannedFault, Profile, Scenario, Trace, planned};
 use crate::servers::{ENDPOINTS, Topology};
 
 /// How long a program may be silent beyond a wait, a hold and a fault.
@@ -99,14 +99,21 @@ impl Plan {
             + SILENCE_MAX
     }
 
+    /// `None` if a trace has the holds.
+    pub(crate) fn drawn_hold(&self) -> Option<Hold> {
+        self.trace.as_ref().is_none_or(|trace| !trace.replay.own_holds).then_some(self.load.hold)
+    }
+
     pub(crate) fn longest_hold(&self) -> Duration {
-        self.trace.as_ref().map_or_else(|| self.load.hold.longest(), |trace| trace.longest_hold)
+        let recorded = self.trace.as_ref().map(|trace| trace.longest_hold);
+        self.drawn_hold().map(Hold::longest).or(recorded).unwrap_or_default()
     }
 
     /// Says if the run ends before its profile or its trace does.
     pub(crate) fn load_cut_off(&self) -> Option<String> {
         let Load { profile, duration, .. } = &self.load;
-        let end = profile.end().filter(|end| end > duration)?;
+        let end = self.trace.as_ref().map_or_else(|| profile.end(), |trace| trace.whole_length);
+        let end = end.filter(|end| end > duration)?;
         let what = match profile {
             Profile::Spike { at, .. } if at >= duration => "the spike never happens",
             Profile::Spike { .. } => "the spike is cut short",

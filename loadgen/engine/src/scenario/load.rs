@@ -8,7 +8,7 @@ use loadgen_record::Skew;
 use serde::{Deserialize, Serialize};
 
 use super::profile::fitted;
-use super::{Hold, Profile, Stretch, text};
+use super::{Columns, Hold, Profile, Stretch, Times, text};
 use crate::system::clock::duration_ns;
 
 /// The table `[load]` in a scenario file.
@@ -52,10 +52,16 @@ pub struct Load {
     #[serde(with = "text::percent")]
     pub min_granted: f64,
     pub log: LogReader,
-    /// A CSV file of acquisitions to replay, until it has been read.
+    /// A log of acquisitions to replay, until it has been read.
     pub trace: Option<PathBuf>,
     /// Divides its times. Shorter holds would hide timeouts and expired leases.
     pub speed: f64,
+    #[serde(with = "text::parsed")]
+    pub columns: Columns,
+    /// Where its replay begins: a time of the log, or a distance from its first row.
+    pub from: Option<String>,
+    /// By default, only dates, times of day and Unix times are spread.
+    pub times: Option<Times>,
 }
 
 /// How the log of the nodes' processes fails.
@@ -93,6 +99,9 @@ impl Default for Load {
             log: LogReader::None,
             trace: None,
             speed: 1.0,
+            columns: Columns::default(),
+            from: None,
+            times: None,
         }
     }
 }

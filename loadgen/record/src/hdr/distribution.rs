@@ -7,6 +7,7 @@ use hdrhistogram::Histogram;
 
 use super::read::{Contents, Series, Stated, TimeUnit, parse, rank};
 use crate::folder::{HLOG_FILE, read};
+use crate::text::whole;
 use crate::{Error, LONGEST_US, Phase, Run, is_run, read_run};
 
 /// A percentile with fewer samples beyond it depends more on chance than on the system.
@@ -89,7 +90,7 @@ pub struct HdrFile {
     pub is_table: bool,
     /// What the series without a tag measures, if the file says so.
     pub phase: Option<String>,
-    /// Why the run was invalid, if the file says so.
+    /// Why the run was invalid, if the file says so, or that the file lacks samples.
     pub invalid_because: Option<String>,
     /// Each tag with its samples. The empty tag stands for the lines without one.
     pub series: Vec<(String, Distribution)>,
@@ -98,8 +99,19 @@ pub struct HdrFile {
 impl HdrFile {
     fn new(path: &Path, contents: Contents, unit: TimeUnit) -> Self {
         let Contents { stated, is_table, mut series, .. } = contents;
-        let Stated { phase, invalid_because, not_granted, .. } = stated;
+        let Stated { phase, invalid_because, not_granted, attempted, .. } = stated;
         let not_granted = not_granted.filter(|_| phase.as_deref() == Some(Phase::Acquire.name()));
+        let untagged = series.iter().find(|series| series.tag.is_empty());
+        let timed = untagged.and_then(|series| series.steps.last()).map_or(0, |(_, count)| *count);
+        let granted = attempted.zip(not_granted).map(|(all, refused)| all.saturating_sub(refused));
+        let missing = granted.filter(|granted| timed < *granted).map(|granted| {
+            format!(
+                "the file has only {} of its run's {} samples, so lines are missing",
+                whole(timed),
+                whole(granted)
+            )
+        });
+        let invalid_because = missing.into_iter().chain(invalid_because).reduce(|a, b| format!("{a}; {b}"));
         if not_granted > Some(0) && series.iter().all(|series| !series.tag.is_empty()) {
             series.insert(0, Series { tag: String::new(), steps: Vec::new() });
         }
@@ -229,6 +241,7 @@ fn contents(path: &Path) -> Result<Contents, Error> {
         phase: Some(Phase::Acquire.name().to_owned()),
         invalid_because: run.unusable_because(),
         not_granted: Some(run.attempted.saturating_sub(run.granted)),
+        attempted: Some(run.attempted),
     };
     let folder = if path.is_dir() { path } else { path.parent().unwrap_or(path) };
     Ok(Contents { stated, ..parsed(&folder.join(HLOG_FILE))? })

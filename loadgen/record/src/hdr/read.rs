@@ -88,6 +88,8 @@ pub(crate) struct Stated {
     pub(crate) invalid_because: Option<String>,
     /// The run's acquisitions that have no time in the file, because they were not granted.
     pub(crate) not_granted: Option<u64>,
+    /// All of its acquisitions.
+    pub(crate) attempted: Option<u64>,
 }
 
 /// The samples of one tag in a log, or of one table.
@@ -158,7 +160,8 @@ fn stated(text: &str) -> Stated {
             "Phase" | "Logging for" => stated.phase = Some(shortened(value)),
             "Valid" => stated.invalid_because = value.strip_prefix("no; ").map(shortened),
             "Acquisitions not granted" => {
-                stated.not_granted = value.split(' ').next().and_then(|count| count.parse().ok());
+                let number = |at| value.split([' ', ';']).nth(at)?.parse().ok();
+                (stated.not_granted, stated.attempted) = (number(0), number(2));
             }
             _ => {}
         }

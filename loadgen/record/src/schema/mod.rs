@@ -31,12 +31,14 @@
 //! | run folders up to 0.1.1 | They lack `servers`, `valid_percentiles`, the perfect queue, and all fields of what really ran except `faults_left_out`. |
 //! | run folders up to 0.1.3 | They lack `safe`, `safety.expired_at_grant`, `usage.others_share`, `usage.steal_share` and `usage.request_bytes`. |
 //! | run folders up to 0.1.4 | They lack `leases_lost`, `kept`, `kept_lost` and `renewals.peak_per_100ms`. |
+//! | run folders up to 0.1.6 | They lack `parameters.replay`, `grantable` and `faults_off_plan`. |
 
 pub(crate) mod contention;
 pub(crate) mod findings;
 pub(crate) mod grant;
 pub(crate) mod lock;
 pub(crate) mod renewals;
+pub(crate) mod replay;
 pub(crate) mod shard;
 pub(crate) mod skew;
 pub(crate) mod stage;
@@ -47,8 +49,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::text::printable;
 use crate::{
-    Contention, Count, Latency, NameCounts, Objection, Phase, RenewalRate, Safety, Shard, Slack, Stage,
-    Timeline,
+    Contention, Count, Latency, NameCounts, Objection, Phase, RenewalRate, Replay, Safety, Shard, Slack,
+    Stage, Timeline,
 };
 
 /// The version of `run.json` that this program writes and reads.
@@ -126,6 +128,12 @@ pub struct Run {
     pub attempted: u64,
     /// Acquisitions that won a lease.
     pub granted: u64,
+    /// The share that a perfect queue would have granted, if that is below `bounds.min_granted`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grantable: Option<f64>,
+    /// How the faults missed their plan, if they therefore could not have exposed a lock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub faults_off_plan: Option<String>,
     /// Acquisitions that were not granted, by reason.
     pub failed: BTreeMap<String, u64>,
     /// The failures over time, and the replies of individual endpoints.
@@ -293,6 +301,9 @@ pub struct Parameters {
     /// The file that was replayed, with its rows and the speed. Empty without one.
     #[serde(default)]
     pub trace: String,
+    /// How it was read. Missing in older runs, which spread no rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay: Option<Replay>,
     /// What the end of the run did to the profile or the trace, in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_cut_off: Option<String>,
@@ -328,6 +339,17 @@ pub struct Parameters {
     pub targets_left_out: Vec<String>,
     /// Whether faults are simulated within this program, because the endpoints are in memory.
     pub faults_simulated: bool,
+}
+
+impl Parameters {
+    /// What a user changes for another rate.
+    pub fn rate_option(&self) -> &'static str {
+        match self.profile.split(':').next() {
+            Some("trace") => "--speed",
+            Some("stages") => "rate in --profile",
+            _ => "--rate",
+        }
+    }
 }
 
 /// A planned fault.
@@ -554,6 +576,11 @@ impl Run {
     pub fn grant_cpu_us(&self) -> Option<f64> {
         let (cpu_s, grants) = (self.usage.busiest_server_cpu_s?, self.safety.exclusion_violations.of);
         (cpu_s >= SERVER_CPU_S_MIN && grants > 0).then(|| cpu_s * 1e6 / grants as f64)
+    }
+
+    /// What became of the rows of a replayed log.
+    pub fn trace_account(&self) -> Option<String> {
+        Some(self.parameters.replay.as_ref()?.account(self.attempted))
     }
 
     /// The servers with an outage, and their numbers.

@@ -8,6 +8,7 @@
 //! | Nothing was granted. | 2, for `served`; also for any lock of a suite |
 //! | The scenario breaks servers or links, and an adapter's lock never used them. | 2, on any machine |
 //! | On several machines, holds lasted at most as long as the error of the clocks. | 2, on any machine |
+//! | A restart took too long for any hold, or no pause outlasted the TTL as planned. | unchanged |
 //! | The run is one shard of several. | unchanged; `loadgen merge` judges the whole |
 //! | No acquisition met a holder, most leases had expired when they were granted, or no lease was held during any of the scenario's faults. | unchanged, because you may have chosen a light load to measure speed |
 //!
@@ -18,19 +19,24 @@
 //! | passes | if it was served, and p99 is within the bound | if it was served, other programs used at most 25 % of the processor time, and the lag's p99 is at most 1 ms or a fifth of p99 |
 //! | misses | on a quiet machine, if it was not served, or p99 minus the lag's p99 is over the bound | on a quiet machine with such a lag, if it was not served |
 //!
+//! A run also misses, on any machine, if a perfect queue or the outages of its servers explain why it was not served.
 //! Any other run is undecided. So is one that was interrupted, or has the objection `not_sent` or `trouble`.
 
 pub(crate) mod not_shown;
+pub(crate) mod overload;
 pub(crate) mod validity;
 
 use std::process::ExitCode;
 
-use crate::text::{MAY_BE_OFF, UNDECIDED, counted, decimal, ms, per_second, percent, whole};
-use crate::{Doubt, LONGEST_US, Objection, PERCENTILES, Parameters, Run, Skew, title};
+use crate::text::{MAY_BE_OFF, UNDECIDED, counted, decimal, ms, percent, whole};
+use crate::{Doubt, LONGEST_US, Objection, PERCENTILES, Run, title};
 
 /// A run without a bound on latency stands unless its send lag is over this, and over this share of its p99.
 const LAG_HARMLESS_US: f64 = 1_000.0;
 const LAG_HARMLESS_SHARE: f64 = 0.2;
+
+/// How many acquisitions a run should have for a 99th percentile: 1,000, plus a margin for chance.
+pub const SAMPLES_FOR_P99: f64 = 1_200.0;
 
 /// The answer to one question about a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,15 +79,30 @@ pub fn conclusion(run: &Run) -> String {
         Exit::Undecided if run.was_served() && run.bounds.max_p99_us.is_none() => {
             undecided(&format!("{lock} served the load, but the machine was too busy to judge speed"))
         }
-        Exit::Undecided => undecided(&format!("{lock} missed a bound, but the machine may be the cause")),
-        Exit::Missed if run.was_served() && run.acquire_us(0.99).is_none() => {
-            "The run is too short for its bound on p99.".to_owned()
+        Exit::Undecided | Exit::Missed if run.was_served() && run.acquire_us(0.99).is_none() => {
+            too_short(run)
         }
+        Exit::Undecided if run.servers_with_outages().next().is_some() => {
+            undecided(&format!("{lock} missed a bound while servers were down, and the machine was busy too"))
+        }
+        Exit::Undecided => undecided(&format!("{lock} missed a bound, but the machine may be the cause")),
         Exit::Missed if run.was_served() => format!("{lock} missed the bound on p99."),
+        Exit::Missed if run.were_servers_down() => {
+            format!("{lock} granted too little, because its servers were down or did not vote.")
+        }
         Exit::Missed => format!("{lock} granted too little of this load."),
         Exit::Fine if safe(run).passed.is_some() => format!("{lock} passed, and was safe."),
         Exit::Fine => format!("{lock} passed, but this run does not show that it is safe."),
     }
+}
+
+fn too_short(run: &Run) -> String {
+    let remedy = if run.parameters.trace.is_empty() {
+        format!("use --duration {}s", (SAMPLES_FOR_P99 / run.parameters.rate_per_s).ceil())
+    } else {
+        "replay more rows".to_owned()
+    };
+    format!("The run is too short for its bound on p99, which needs 1,000 acquisitions: {remedy}.")
 }
 
 /// Whether enough acquisitions were granted, and at least one.
@@ -154,57 +175,6 @@ fn safe(run: &Run) -> Verdict {
     Verdict { question: "safe", passed: Some(unsafe_because.is_empty()), reason }
 }
 
-/// Explains why a run without faults fell behind: the leases were held for too much of the time, the servers did not
-/// answer, or the lock was too slow.
-pub fn overload(run: &Run) -> Option<String> {
-    if !run.parameters.faults.is_empty() || !run.complete {
-        return None;
-    }
-    if !run.parameters.trace.is_empty() {
-        let advice = "Acquisitions fail if they wait longer than --wait. A --speed above 1 multiplies the load on each name.";
-        return (!run.was_served()).then(|| advice.to_owned());
-    }
-    let Parameters { keys, hold_us, wait_ms, skew, duration_ms, .. } = &run.parameters;
-    let (hold, wait) = (ms(Some(*hold_us as f64)), ms(Some(*wait_ms as f64 * 1e3)));
-    let remedy = "Shorten --hold, or use more --keys.";
-    let popular_per_s = run.offered_per_s * skew.parse::<Skew>().ok()?.largest_share(*keys);
-    let possible_per_s = 1e6 / (*hold_us).max(1) as f64;
-    // With a long wait, such a run grants everything in the end.
-    if popular_per_s >= possible_per_s && run.lock != "none" {
-        let (popular, possible) = (per_second(popular_per_s), per_second(possible_per_s));
-        return Some(format!(
-            "No lock can serve this load: the most popular name is requested {popular}, and a hold time of {hold} ms \
-             allows at most {possible}. {remedy}"
-        ));
-    }
-    let due = run.offered_per_s * *duration_ms as f64 / 1e3;
-    if run.granted as f64 >= due * run.bounds.min_granted && run.was_served() {
-        return None;
-    }
-    let failed = |reason: &str| run.failed.get(reason).copied().unwrap_or(0);
-    let are_most = |count: u64| count > 0 && count >= run.attempted.saturating_sub(run.granted).div_ceil(2);
-    if are_most(failed("held")) && *hold_us >= wait_ms.saturating_mul(1_000) {
-        return Some(format!(
-            "{} gave up while somebody held the lease: leases are held for {hold} ms, and acquisitions wait for {wait} ms. \
-             Raise --wait. {remedy}",
-            counted(failed("held"), "acquisition"),
-        ));
-    }
-    if are_most(failed("no_quorum") + failed("unknown")) {
-        return Some(
-            "Servers did not vote in time: they were down, hung or overloaded. The report shows when.".into(),
-        );
-    }
-    let (granted, offered) = (per_second(run.achieved_per_s), per_second(run.offered_per_s));
-    // A run that a busy machine has spoilt says nothing about the lock.
-    (!run.is_undecided()).then(|| {
-        format!(
-            "The run offered more than this lock sustains here: {granted} of {offered} were granted. \
-             `loadgen capacity` finds the highest rate."
-        )
-    })
-}
-
 impl Run {
     /// The run, with its validity drawn from its objections, and its verdict on safety.
     pub fn judged(mut self) -> Self {
@@ -274,11 +244,10 @@ impl Exit {
     /// A disturbance makes a run slower, never faster. So it can put a miss in doubt, but not a bound that was met.
     fn about_speed(run: &Run) -> Self {
         let (is_bounded, fast) = (run.bounds.max_p99_us.is_some(), fast(run).passed);
-        if !run.has_whole_load() {
-            Self::Undecided
-        } else if is_bounded && run.was_served() && run.acquire_us(0.99).is_none() {
-            // The whole load is too small for a p99 on any machine.
+        if run.complete && !run.has(Objection::Trouble) && run.could_not_be_served() {
             Self::Missed
+        } else if !run.has_whole_load() {
+            Self::Undecided
         } else if !run.was_served() || fast == Some(false) {
             // No machine is so busy that it grants nothing.
             let is_excused = run.has(Objection::BusyMachine) || (run.was_busy() && run.granted > 0);

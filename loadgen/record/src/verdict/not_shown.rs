@@ -36,7 +36,9 @@ impl Doubt {
                     .map(|_| passing("a shard sees only its own holders; use `loadgen merge`".to_owned()))
             })
             .or_else(|| expired_leases(run).or_else(|| no_meeting(run)).map(blind))
-            .or_else(|| idle_faults(run).or_else(|| trouble(run)).map(passing))
+            .or_else(|| {
+                idle_faults(run).or_else(|| trouble(run)).or_else(|| run.faults_off_plan.clone()).map(passing)
+            })
     }
 }
 
@@ -83,7 +85,8 @@ fn expired_leases(run: &Run) -> Option<String> {
 
 fn no_meeting(run: &Run) -> Option<String> {
     let never_met = run.contention.met_a_holder.as_ref()?.count == 0;
-    never_met.then(|| "no acquisition met a holder. Use fewer --keys, or a longer --hold".to_owned())
+    let denser = if run.parameters.trace.is_empty() { "fewer --keys" } else { "a higher --speed" };
+    never_met.then(|| format!("no acquisition met a holder. Use {denser}, or a longer --hold"))
 }
 
 fn idle_faults(run: &Run) -> Option<String> {

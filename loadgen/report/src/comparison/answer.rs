@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use loadgen_record::text::{listed, percent};
 
 use super::workload::changes;
-use super::{Group, Metric, RUNS_MIN, Side, certainty, ends, median, pairs, ratio};
+use super::{Certainty, Group, Metric, RUNS_MIN, Side, certainty, ends, median, pairs, ratio};
 
 /// How far other programs' median share of the processor time may differ between sides that count as equally busy.
 const SHARE_GAP_MAX: f64 = 0.05;
@@ -41,7 +41,11 @@ fn refusals(before: &Group<'_>, after: &Group<'_>) -> Option<String> {
         [before, after].map(|side| percent(side.value(&Metric::GRANTED).map(|granted| 1.0 - granted)));
     // A lower rate does not help against a fault.
     let is_calm = after.runs.iter().all(|run| run.parameters.faults.is_empty());
-    let remedy = if is_calm { "; to compare p99, repeat both with a lower --rate" } else { "" };
+    let remedy = if is_calm {
+        format!("; to compare p99, repeat both with a lower {}", after.rate_option())
+    } else {
+        String::new()
+    };
     (is_refusing(before) || is_refusing(after))
         .then(|| format!("{to} of the acquisitions failed, against {from} for {}{remedy}", before.name))
 }
@@ -84,6 +88,12 @@ fn changed(before: &Group<'_>, after: &Group<'_>) -> Option<String> {
 
 /// Other programs cannot explain a difference if both sides met them alike.
 fn machine(sides: [&Group<'_>; 2]) -> &'static str {
+    if sides[0].turns_with(sides[1], &Metric::P99).is_some() {
+        return match certainty(&Metric::P99, sides[0], sides[1]) {
+            Certainty::Undecided => "the send lag may be the cause",
+            _ => "the runs took turns, and the machine was equally busy for both",
+        };
+    }
     let shares = sides.map(|side| {
         let busy =
             side.runs.iter().map(|run| run.usage.others_share.filter(|_| run.complete && run.was_busy()));

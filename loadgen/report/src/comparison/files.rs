@@ -4,7 +4,7 @@ use loadgen_record::Count;
 use loadgen_record::hdr::{Distribution, HdrFile};
 use loadgen_record::text::{MAY_BE_OFF, NOTHING, counted, ms, whole};
 
-use super::{Figure, Metric, Sample, Side, baseline, difference_cell, median};
+use super::{Figure, Metric, Reading, Sample, Side, baseline, difference_cell, median};
 use crate::table::Table;
 
 /// The columns of the table, with their quantiles.
@@ -91,6 +91,11 @@ impl Side for FileGroup<'_> {
             let value = samples.at_us(quantile).filter(|_| samples.has_samples_for(quantile));
             (file.invalid_because.is_none(), value)
         }))
+    }
+
+    fn reading(&self, metric: &Metric) -> Reading {
+        let Sample { valid, valid_runs, invalid, .. } = self.sample(metric);
+        Reading { values: if valid_runs > 0 { valid } else { invalid }, may_be_off: valid_runs == 0 }
     }
 
     /// The samples that have a time are the granted ones, if the files say how many have none.

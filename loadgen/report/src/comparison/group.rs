@@ -6,6 +6,7 @@
 
 use loadgen_record::{Count, Doubt, Exit, Run, disturbances, title};
 
+use super::turns::{Turns, turns};
 use super::workload::{NotComparable, are_repeats, distinctions};
 use super::{Figure, Metric, RUNS_MIN, Reading, Sample, Side, median};
 
@@ -146,6 +147,15 @@ impl Side for Group<'_> {
             Figure::Computed(_) | Figure::Counted(_) => Some(self.sample(metric).valid),
         };
         Reading { values: values.unwrap_or_default(), may_be_off }
+    }
+
+    fn turns_with(&self, other: &Self, metric: &Metric) -> Option<[Turns; 2]> {
+        let is_short = |side: &&Self| side.sample(metric).valid_runs < RUNS_MIN || side.is_undecided();
+        turns([self, other], metric.quantile().filter(|_| [self, other].iter().any(is_short))?)
+    }
+
+    fn rate_option(&self) -> &'static str {
+        self.runs[0].parameters.rate_option()
     }
 
     fn limits(&self, metric: &Metric) -> [Option<f64>; 2] {

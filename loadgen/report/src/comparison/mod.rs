@@ -5,6 +5,7 @@
 //!
 //! - `group`, `files`: the two kinds of sides. `workload`: whether runs can be compared.
 //! - `metric`: the figures. `statistics`: whether a difference is more than noise. `threshold`: `--fail-if`.
+//! - `turns`: when runs on a busy machine decide all the same.
 //! - `answer`: what changed, in one line. `text`: the comparison of runs for people. `export`: JSON and CSV.
 
 mod answer;
@@ -15,6 +16,7 @@ mod metric;
 mod statistics;
 mod text;
 mod threshold;
+mod turns;
 mod workload;
 
 pub use answer::answers;
@@ -35,6 +37,7 @@ use loadgen_record::Count;
 
 pub(crate) use statistics::Certainty;
 use statistics::{rise, shift};
+use turns::Turns;
 
 /// The fewest runs of each side that can show a difference.
 const RUNS_MIN: usize = 5;
@@ -50,8 +53,16 @@ pub trait Side {
     fn sample(&self, metric: &Metric) -> Sample;
 
     /// The values that people are shown.
-    fn reading(&self, metric: &Metric) -> Reading {
-        Reading { values: self.sample(metric).valid, may_be_off: false }
+    fn reading(&self, metric: &Metric) -> Reading;
+
+    /// All runs of both sides, if too few are valid, but they took turns and were disturbed alike.
+    fn turns_with(&self, _other: &Self, _metric: &Metric) -> Option<[Turns; 2]> {
+        None
+    }
+
+    /// What a user changes for another rate.
+    fn rate_option(&self) -> &'static str {
+        "rate"
     }
 
     /// What the lock's own percentile is at least, and at most, by the runs that can tell.
@@ -151,20 +162,36 @@ pub(crate) fn pairs<S: Side>(sides: &[S]) -> Vec<(&S, &S)> {
     sides.iter().enumerate().filter_map(|(at, side)| Some((baseline(sides, at)?, side))).collect()
 }
 
-/// The relative change from `a` to `b` in their valid runs. `None` if either has no value above zero, if both refused
+/// The values that decide about a difference: those of the valid runs, or of all that took turns.
+fn deciding<S: Side>(metric: &Metric, a: &S, b: &S) -> [Vec<f64>; 2] {
+    let valid = || [a, b].map(|side| side.sample(metric).valid);
+    a.turns_with(b, metric).map_or_else(valid, |both| both.map(|turns| turns.times_us))
+}
+
+/// The relative change from `a` to `b` in those values. `None` if either has no value above zero, if both refused
 /// too much to have one, or if they count differently.
 fn change<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
-    let both = [a, b].map(|side| side.sample(metric).valid);
+    let both = deciding(metric, a, b);
     let are_refused = both.iter().all(|values| median(values) == Some(f64::INFINITY));
     let has_ratio =
         !are_refused && both.concat().iter().all(|value| *value > 0.0) && count_alike(metric, a, b);
     shift(&logs(&both[0], 1.0, true), &logs(&both[1], 1.0, true)).filter(|_| has_ratio).map(f64::exp_m1)
 }
 
-/// Decides whether `b` is above, or else below, `factor` times `a`. Only valid runs count.
+/// Decides whether `b` is above, or else below, `factor` times `a`.
 fn decide<S: Side>(metric: &Metric, a: &S, b: &S, factor: f64, above: bool) -> Certainty {
-    let [of_a, of_b] = [a, b].map(|side| side.sample(metric).valid);
-    match rise(&logs(&of_a, factor, above), &logs(&of_b, 1.0, above)) {
+    let test = |a: &[f64], b: &[f64]| rise(&logs(a, factor, above), &logs(b, 1.0, above));
+    if let Some([a, b]) = a.turns_with(b, metric) {
+        let beyond_lag =
+            if above { test(&a.times_us, &b.without_lag_us) } else { test(&a.without_lag_us, &b.times_us) };
+        return match (test(&a.times_us, &b.times_us), beyond_lag) {
+            (Certainty::Noise, _) => Certainty::Noise,
+            (_, Certainty::Noise) => Certainty::Undecided,
+            _ => Certainty::Likely,
+        };
+    }
+    let [of_a, of_b] = deciding(metric, a, b);
+    match test(&of_a, &of_b) {
         _ if of_a.is_empty() || of_b.is_empty() || are_undecided(metric, a, b) => Certainty::Undecided,
         Certainty::Shown if a.reading(metric).may_be_off || b.reading(metric).may_be_off => Certainty::Likely,
         certainty => certainty,

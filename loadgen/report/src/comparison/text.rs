@@ -187,12 +187,14 @@ pub fn notes(groups: &[Group<'_>]) -> Vec<String> {
         if group.has_failed() {
             let failed = percent(group.value(&Metric::GRANTED).map(|granted| 1.0 - granted));
             add(format!(
-                "{} was not served: {failed} failed. Unless faults explain that, lower --rate.",
-                group.name
+                "{} was not served: {failed} failed. Unless faults explain that, lower {}.",
+                group.name,
+                group.rate_option()
             ));
         }
         for run in &group.runs {
             left_out(run).into_iter().chain(not_kept(run)).chain(debug_build(run)).for_each(&mut add);
+            run.trace_account().into_iter().for_each(|account| add(format!("Trace: {account}.")));
             if let Some(program) = &run.program {
                 add(format!("{} is {program}.", group.name));
             }

@@ -1,6 +1,7 @@
 //! The rules of `--fail-if`.
 //!
-//! Rules about a measured figure use only valid runs, except for an upper bound on a percentile.
+//! Rules about a measured figure use only valid runs, except for an upper bound on a percentile, and for a change
+//! of a percentile between runs that took turns.
 //!
 //! A change beyond its rule's bound fails, unless the comparison calls it noise or undecided.
 //!
@@ -146,9 +147,18 @@ impl Threshold {
             }
             Bound::Change(bound) => {
                 let change = self.change(first, side)?;
-                let fails = self.is_beyond(change, bound) && self.is_more_than_noise(first, side, bound);
-                let [from, to] = [self.value(first)?, self.value(side)?].map(|value| self.metric.show(value));
-                fails.then(|| format!("changed by {}, from {from} to {to}", changed(change)))
+                let [from, to] = self.values(first, side)?.map(|value| self.metric.show(value));
+                let text = format!("changed by {}, from {from} to {to}", changed(change));
+                match self.is_beyond(change, bound).then(|| self.certainty(first, side, bound)) {
+                    None | Some(Certainty::Noise) => None,
+                    Some(Certainty::Undecided) => {
+                        let name = side.name();
+                        return Err(Missed::Unknown(format!(
+                            "{self}: {name} {text}, but the send lag may be the cause"
+                        )));
+                    }
+                    Some(_) => Some(text),
+                }
             }
         };
         let untested = side.untested_because().filter(|_| self.metric.is_violation());
@@ -160,7 +170,7 @@ impl Threshold {
     pub fn doubt<S: Side>(&self, first: &S, side: &S) -> Option<String> {
         let Bound::Change(bound) = self.bound else { return None };
         let change = self.change(first, side).ok().filter(|change| self.is_beyond(*change, bound))?;
-        (!self.is_more_than_noise(first, side, bound)).then(|| {
+        (self.certainty(first, side, bound) == Certainty::Noise).then(|| {
             let (name, change) = (side.name(), changed(change));
             format!("passed as noise: {self}: {name} changed by {change}, but runs vary as much; more runs can tell")
         })
@@ -213,24 +223,31 @@ impl Threshold {
         ))
     }
 
+    /// The values of both sides in the runs that decide.
+    fn values<S: Side>(&self, first: &S, side: &S) -> Result<[f64; 2], Missed> {
+        let by_turns =
+            first.turns_with(side, &self.metric).map(|both| both.map(|turns| median(&turns.times_us)));
+        match (by_turns, self.value(first), self.value(side)) {
+            (Some([Some(before), Some(after)]), ..) => Ok([before, after]),
+            (_, _, Err(unknown @ Missed::Unknown(_))) | (_, Err(unknown), _) | (_, _, Err(unknown)) => {
+                Err(unknown)
+            }
+            _ if are_undecided(&self.metric, first, side) => Err(Missed::Unknown(format!(
+                "{self}: so are all runs of {} and its baseline; a quiet machine or a lower {} would tell more",
+                side.name(),
+                side.rate_option()
+            ))),
+            (_, Ok(before), Ok(after)) => Ok([before, after]),
+        }
+    }
+
     /// The relative change from `first` to `side`.
     fn change<S: Side>(&self, first: &S, side: &S) -> Result<f64, Missed> {
-        let (before, after) = match (self.value(first), self.value(side)) {
-            (Ok(before), Ok(after)) => (before, after),
-            (_, Err(unknown @ Missed::Unknown(_))) | (Err(unknown), _) | (_, Err(unknown)) => {
-                return Err(unknown);
-            }
-        };
-        let name = side.name();
-        if are_undecided(&self.metric, first, side) {
-            let because = "a quiet machine or a lower --rate would tell more";
-            return Err(Missed::Unknown(format!(
-                "{self}: so are all runs of {name} and its baseline; {because}"
-            )));
-        }
+        let [before, after] = self.values(first, side)?;
         if before.is_infinite() && after.is_infinite() {
+            let (name, rate) = (side.name(), side.rate_option());
             return Err(Missed::Failed(format!(
-                "{self}: {name} and its baseline both refused too much to have this figure; lower --rate"
+                "{self}: {name} and its baseline both refused too much to have this figure; lower {rate}"
             )));
         }
         Ok(match change(&self.metric, first, side) {
@@ -242,14 +259,15 @@ impl Threshold {
     }
 
     /// Tests this figure alone, and only in the direction of the rule.
-    fn is_more_than_noise<S: Side>(&self, first: &S, side: &S, bound: f64) -> bool {
+    fn certainty<S: Side>(&self, first: &S, side: &S, bound: f64) -> Certainty {
         // `p99 > -10%` asks for an improvement, so equal sides must fail it.
         let expected = 1.0 + if self.is_beyond(0.0, bound) { bound } else { 0.0 };
         if let (Some(a), Some(b)) = (first.pooled(&self.metric), side.pooled(&self.metric)) {
             let (lower, higher) = if self.above { (&a, &b) } else { (&b, &a) };
-            return self.metric.must_be_zero() || expected != 1.0 || share_rose(lower, higher);
+            let is_real = self.metric.must_be_zero() || expected != 1.0 || share_rose(lower, higher);
+            return if is_real { Certainty::Likely } else { Certainty::Noise };
         }
-        decide(&self.metric, first, side, expected, self.above) != Certainty::Noise
+        decide(&self.metric, first, side, expected, self.above)
     }
 }
 

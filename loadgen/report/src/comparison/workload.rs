@@ -7,7 +7,7 @@ use loadgen_record::text::{counted, percent, printable};
 use serde_json::{Map, Value, json};
 
 /// The parameters in which runs may differ on request, by the names of their options.
-const VARIABLE: [&str; 18] = [
+const VARIABLE: [&str; 22] = [
     "nodes",
     "rate",
     "profile",
@@ -26,9 +26,14 @@ const VARIABLE: [&str; 18] = [
     "scenario",
     "faults",
     "trace",
+    "speed",
+    "from",
+    "times",
+    "columns",
 ];
 /// The fields of `parameters` that depend on the lock, or follow from others. A comparison points them out.
-const NOT_WORK: [&str; 7] = [
+const NOT_WORK: [&str; 8] = [
+    "replay",
     "pairs",
     "pairs_left_out",
     "poll_us",
@@ -83,7 +88,11 @@ pub fn check_same_workload(runs: &[&Run], varied: &[Varied]) -> Result<(), NotCo
     let mut all: Vec<_> = others.iter().flat_map(|run| differing_work(first, run)).collect();
     all.sort();
     all.dedup();
-    let is_varied = |field: &str| varied.iter().any(|Varied(name)| *name == option_name(field));
+    let is_varied = |field: &str| {
+        // In `run.json`, the speed is a part of `trace`.
+        let is_of_trace = ["speed", "from_ms", "times", "columns"].contains(&field);
+        varied.iter().any(|Varied(name)| *name == option_name(field) || (*name == "trace" && is_of_trace))
+    };
     let mut options: Vec<String> = all.iter().map(|(field, _)| option_name(field)).collect();
     options.dedup();
     let differences: Vec<String> =
@@ -165,7 +174,38 @@ fn work(run: &Run, other: &Run) -> Map<String, Value> {
     work.insert("faults".to_owned(), faults(run, other));
     work.insert("scenario".to_owned(), run.scenario.as_str().into());
     work.insert("nodes".to_owned(), run.nodes.into());
+    let (own, others) = (replay(run), replay(other));
+    let is_cut_off = [run, other].iter().any(|run| run.parameters.load_cut_off.is_some());
+    if !own.is_empty() && !others.is_empty() {
+        let differs =
+            |field: &str| own.get(field).zip(others.get(field)).is_some_and(|(own, others)| own != others);
+        // These follow from the rows that were replayed, and from when they were due.
+        let is_timed_apart = ["speed", "from_ms", "times"].into_iter().any(differs);
+        let has_other_rows = is_timed_apart || is_cut_off || differs("columns");
+        let has_own_holds = |run: &Run| run.parameters.replay.as_ref().is_none_or(|replay| replay.own_holds);
+        work.retain(|field, _| match field.as_str() {
+            "duration_ms" => !is_timed_apart,
+            "rate_per_s" | "keys" | "skew" => !has_other_rows,
+            "hold_us" => !(has_other_rows && has_own_holds(run) && has_own_holds(other)),
+            _ => true,
+        });
+        work.extend(own);
+    }
     work
+}
+
+/// What the user chose about a replayed log. Empty without one.
+fn replay(run: &Run) -> Map<String, Value> {
+    let Some((trace, speed)) = run.parameters.trace.rsplit_once(", speed ") else { return Map::new() };
+    let replay = run.parameters.replay.as_ref();
+    let choices = [
+        ("trace", json!(trace)),
+        ("speed", json!(speed)),
+        ("from_ms", json!(replay.map_or(0, |replay| replay.from_ms))),
+        ("times", json!(if replay.is_some_and(|replay| replay.spread) { "spread" } else { "written" })),
+    ];
+    let columns = replay.map(|replay| ("columns", json!(replay.columns)));
+    choices.into_iter().chain(columns).map(|(field, value)| (field.to_owned(), value)).collect()
 }
 
 /// The faults of `run` as far as those of `other` must be equal.

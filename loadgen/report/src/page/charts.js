@@ -8,8 +8,14 @@ const time = (ms) => ms == null ? "" : ms < 1 ? +(ms * 1e3).toPrecision(3) + " Â
 const rate = (value) => value == null ? "" : +value.toPrecision(3) + "/s";
 // 2 nines are 99 %.
 const percentile = (nines) => nines == null ? "" : +(100 * (1 - 10 ** -nines)).toFixed(Math.max(0, Math.ceil(nines) - 1)) + " %";
+// The median, and as many whole nines as have room for their labels.
+function percentileTicks(plot, _axis, least, most) {
+  const gap = 48 * (most - least) / (plot.width - 90), ticks = [Math.log10(2)];
+  for (let nines = 1; nines <= most; nines++) if (nines - ticks.at(-1) >= gap) ticks.push(nines);
+  return ticks.filter((nines) => nines >= least);
+}
 const kinds = {
-  percentiles: { x: percentile, incrs: [1, 2, 3], y: time, log: true, title: "latency by percentile" },
+  percentiles: { x: percentile, splits: percentileTicks, y: time, log: true, title: "latency by percentile" },
   time: { x: (s) => s + " s", y: time, log: true, title: "latency over time", lanes: true },
   rate: { x: (s) => s + " s", y: rate, log: false, title: "acquisitions per second", lanes: true },
   renewals: { x: (s) => s + " s", y: rate, log: false, title: "renewals per second", lanes: true },
@@ -53,7 +59,7 @@ function draw(box) {
     title: box.dataset.title ?? kind.title,
     scales: { x: { time: false }, y: kind.log ? { distr: 3 } : { range: (_, low, high) => [0, Math.max(high, 1) * 1.05] } },
     axes: [
-      { ...axis, space: wide ? 60 : 56, ...(kind.incrs && { incrs: kind.incrs }), values: (_, ticks) => ticks.map(kind.x) },
+      { ...axis, space: wide ? 60 : 56, ...(kind.splits && { splits: kind.splits }), values: (_, ticks) => ticks.map(kind.x) },
       { ...axis, size: 64, values: (_, ticks) => ticks.map((tick) => tick == null ? "" : kind.y(tick)) },
     ],
     series: [

@@ -1,13 +1,13 @@
 //! What a late or disturbed run still decides.
 
-use loadgen_record::{Exit, Latency, Objection, Run, verdicts};
+use loadgen_record::{Exit, Latency, Objection, Outage, OutageKind, Run, conclusion, verdicts};
 
+use super::summary;
 use super::{run, safety};
 use crate::comparison::{Group, Missed, Threshold};
-use crate::summary;
 
 /// A run with this p99, this send lag, and these objections, whose sentences tell nothing.
-fn disturbed(p99_ms: f64, lag_ms: f64, objections: &[Objection]) -> Run {
+pub(super) fn disturbed(p99_ms: f64, lag_ms: f64, objections: &[Objection]) -> Run {
     let mut run = run();
     run.latency_us.acquire.p99 = Some(p99_ms * 1e3);
     run.latency_us.send_lag = Some(Latency { p99: Some(lag_ms * 1e3), ..Latency::default() });
@@ -66,8 +66,40 @@ fn a_run_and_a_rule_judge_a_bound_alike() {
 fn a_busy_machine_is_not_blamed_for_too_few_samples() {
     for mut run in [busy(1.0), crowded(1.0)] {
         (run.latency_us.acquire.p99, run.latency_us.acquire_of_sent) = (None, None);
-        assert_eq!(Exit::of(&within_12_ms(run)), Exit::Missed);
+        run.parameters.rate_per_s = 100.0;
+        let run = within_12_ms(run);
+        assert_eq!(Exit::of(&run), Exit::Undecided);
+        assert!(
+            conclusion(&run).starts_with("The run is too short")
+                && conclusion(&run).ends_with("--duration 12s.")
+        );
     }
+}
+
+#[test]
+fn a_busy_machine_is_not_blamed_for_a_load_that_no_queue_serves() {
+    let run = Run { granted: 30_000, grantable: Some(0.6), ..busy(1.0) };
+    assert_eq!(Exit::of(&run), Exit::Missed);
+    assert!(summary(&run).contains("a perfect queue would grant only 60.00 %"));
+}
+
+#[test]
+fn a_busy_machine_is_not_blamed_for_servers_that_were_down_together() {
+    let down_from = |starts_ms: [u64; 2]| {
+        let mut run = Run { granted: 50_000, ..busy(1.0) };
+        for (server, start_ms) in run.servers.iter_mut().flatten().zip(starts_ms) {
+            server.no_answer_ms = 8_000;
+            server.outages.push(Outage {
+                kind: OutageKind::NoAnswer,
+                start_ms,
+                end_ms: start_ms + 8_000,
+                cause: String::new(),
+            });
+        }
+        assert!(conclusion(&run).contains("servers were down"));
+        Exit::of(&run)
+    };
+    assert_eq!([[0, 1_000], [0, 7_000]].map(down_from), [Exit::Missed, Exit::Undecided]);
 }
 
 #[test]

@@ -2,12 +2,12 @@ use loadgen_engine::scenario::generator;
 use loadgen_record::{Count, Run};
 use rand::RngExt;
 
+use super::summary;
 use super::{compare, pause, run, runs, safety, sent_late};
 use crate::comparison::{
     Certainty, Group, Metric, NotComparable, Side, check_same_workload, csv, figures, json, notes, pairs,
     sentences,
 };
-use crate::summary;
 
 fn groups<'a>(a: &'a [Run], b: &'a [Run]) -> Vec<Group<'a>> {
     Group::sides(a, b, None).unwrap()

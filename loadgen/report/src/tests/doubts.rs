@@ -76,7 +76,7 @@ fn a_few_pings_are_no_use_of_the_servers() {
     run.usage.request_bytes = Some(vec![5_000, 0, 0]);
     assert_safe(&run);
     assert!(!fails(&run, "exclusion_violations > 0"));
-    assert!(crate::summary(&run).contains("The lock sent nothing to endpoint 1 or 2"));
+    assert!(super::summary(&run).contains("The lock sent nothing to endpoint 1 or 2"));
 }
 
 #[test]

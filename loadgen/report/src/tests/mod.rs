@@ -8,7 +8,9 @@ mod folder;
 mod formats;
 mod gates;
 mod percentile_chart;
+mod screen;
 mod sweep;
+mod turns;
 mod verdict;
 
 use std::collections::BTreeMap;
@@ -22,6 +24,7 @@ use loadgen_record::{
     Timeline, Usage, new_histogram,
 };
 
+use crate::Style;
 use crate::comparison::Group;
 
 /// 2026-11-22 12:21:53.25 UTC.
@@ -108,6 +111,7 @@ fn run() -> Run {
             hold_us: 2_000,
             hold_law: String::new(),
             trace: String::new(),
+            replay: None,
             load_cut_off: None,
             wait_ms: 2_000,
             ttl_ms: 5_000,
@@ -155,6 +159,8 @@ fn run() -> Run {
         granted_in_time: Some(59_961),
         attempted: 60_000,
         granted: 59_961,
+        grantable: None,
+        faults_off_plan: None,
         failed: BTreeMap::from([("held".to_owned(), 30), ("no_quorum".to_owned(), 9)]),
         failures: Failures::default(),
         bounds: Bounds { min_granted: 0.99, max_p99_us: None },
@@ -231,4 +237,9 @@ fn sent_late() -> Run {
 /// The comparison as it is written to a file.
 fn compare(groups: &[Group<'_>]) -> String {
     super::comparison::compare(groups, Layout::File)
+}
+
+/// The summary with all figures.
+fn summary(run: &Run) -> String {
+    Style { verbose: true, coloured: false }.summary(run)
 }

@@ -3,8 +3,8 @@ use loadgen_record::{
     Bounds, Conditions, Exit, FailureCause, Latency, Outage, OutageKind, Run, new_histogram, verdicts,
 };
 
+use super::summary;
 use super::{run, safety, sent_late};
-use crate::summary;
 use crate::summary::{latencies, remarks};
 
 /// A thousand samples with the same value.

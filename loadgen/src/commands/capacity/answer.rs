@@ -17,13 +17,14 @@ const QUEUE_SHARE_MAX: f64 = 0.25;
 pub(super) fn text(search: &Search<'_>, layout: Layout) -> String {
     let mut table = Table::new(["offered/s", "granted/s", "granted", "p99 in ms", "result"]);
     for run in search.trials.iter().flat_map(|trial| &trial.runs) {
-        let result = match Exit::of(run) {
-            Exit::Unsafe => "NOT SAFE".to_owned(),
-            Exit::NotShown => "not shown to be safe".to_owned(),
-            _ => Outcome::of(run).to_string(),
-        };
         let [offered, granted] = [run.parameters.rate_per_s, run.achieved_per_s].map(rate);
-        table.row([offered, granted, percent(run.granted_count().rate), percentile_cell(run, 0.99), result]);
+        table.row([
+            offered,
+            granted,
+            percent(run.granted_count().rate),
+            percentile_cell(run, 0.99),
+            result(run),
+        ]);
     }
     let is_marked = table.rows.iter().flatten().any(|cell| cell.ends_with(DOUBT));
     let legend = if is_marked { format!(" A time with {DOUBT} {MAY_BE_OFF}.") } else { String::new() };
@@ -37,6 +38,15 @@ pub(super) fn text(search: &Search<'_>, layout: Layout) -> String {
     let remarks = rule.into_iter().chain(warning).chain(search.runs.first().and_then(debug_build));
     let remarks = Some(layout.lines(remarks) + "\n").filter(|remarks| remarks != "\n").unwrap_or_default();
     format!("{}\n{remarks}{}", table.laid_out(layout), layout.lines(answer(search)))
+}
+
+/// The last cell of a run's row.
+pub(super) fn result(run: &Run) -> String {
+    match Exit::of(run) {
+        Exit::Unsafe => "NOT SAFE".to_owned(),
+        Exit::NotShown => "not shown to be safe".to_owned(),
+        _ => Outcome::of(run).to_string(),
+    }
 }
 
 /// What one run found.
@@ -143,6 +153,6 @@ fn length_s(run: &Run) -> f64 {
 }
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "saturates; never negative")]
-fn rate(per_s: f64) -> String {
+pub(super) fn rate(per_s: f64) -> String {
     if per_s < 100.0 { format!("{per_s:.1}") } else { whole(per_s.round() as u64) }
 }

@@ -16,7 +16,7 @@ pub(super) const PRECISION: f64 = 0.05;
 /// The same on a busy machine, where rates that are closer differ only by chance.
 const BUSY_PRECISION: f64 = 0.2;
 /// The search gives up if no rate has passed, down to this share of the first.
-const LOWEST_SHARE: f64 = 1.0 / 32.0;
+pub(super) const LOWEST_SHARE: f64 = 1.0 / 32.0;
 /// If a busy machine hides the bound at this rate, it would at lower ones, whose runs take longer.
 const HIDDEN_PER_S: f64 = 500.0;
 /// A lock keeps up if it grants this share of the load while it is offered. Otherwise a queue is growing.
@@ -164,6 +164,6 @@ impl<'a> Search<'a> {
 }
 
 /// A rate with three significant digits.
-fn rounded(rate_per_s: f64) -> f64 {
+pub(super) fn rounded(rate_per_s: f64) -> f64 {
     format!("{rate_per_s:.2e}").parse().unwrap_or(rate_per_s)
 }

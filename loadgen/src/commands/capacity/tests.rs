@@ -6,6 +6,7 @@ use loadgen_record::{Count, Latency, Run, read_run};
 
 use super::answer::{answer, text};
 use super::search::{Outcome, Search};
+use super::turns::Turns;
 
 /// A run on a quiet machine, with a bound of 12 ms on this p99.
 fn quiet(rate_per_s: f64, p99_ms: f64) -> Run {
@@ -152,4 +153,37 @@ fn the_answer_names_what_was_full() {
     assert!(full(|run| run.usage.busiest_server_cpu_s = Some(9.0)).contains("a server was full"));
     assert!(full(|run| run.parameters.keys = 2).contains("the names were full"));
     assert!(full(|_| {}).contains("no processor and no name was full"));
+}
+
+/// The text of a search by turns from 250 a second, and whether it has an answer. `limit` gets the position of the lock,
+/// and the number of the run.
+fn by_turns(limit_per_s: impl Fn(usize, usize) -> f64) -> (String, bool) {
+    let (mut runs, mut next) = (Vec::new(), vec![(0, 250.0), (1, 250.0)]);
+    while !next.is_empty() {
+        for (at, rate) in next {
+            let p99_ms = if rate <= limit_per_s(at, runs.len()) { 1.0 } else { 50.0 };
+            runs.push(Run { lock: ["quorum", "setnx"][at].to_owned(), ..quiet(rate, p99_ms) });
+        }
+        next = Turns::of(&runs, 2).next_turn();
+    }
+    (Turns::of(&runs, 2).text(Layout::File), Turns::of(&runs, 2).has_answer())
+}
+
+#[test]
+fn locks_that_take_turns_keep_their_ratio_on_a_host_that_drifts_or_stalls() {
+    let hosts: [fn(usize) -> f64; 3] =
+        [|_| 1.0, |run| 1.0 - run as f64 / 100.0, |run| if [3, 7].contains(&run) { 0.01 } else { 1.0 }];
+    for speed in hosts {
+        let (text, has_answer) = by_turns(|lock, run| [3_000.0, 9_000.0][lock] * speed(run));
+        let ratio = text.split_once(" times as many as leasehold").unwrap().0.rsplit(' ').next().unwrap();
+        assert!(has_answer && (2.7..3.3).contains(&ratio.parse::<f64>().unwrap()), "{text}");
+    }
+}
+
+#[test]
+fn turns_end_even_if_a_lock_passes_no_rate_or_every_rate() {
+    let (text, has_answer) = by_turns(|lock, _| [0.0, 900.0][lock]);
+    assert!(has_answer && text.contains("leasehold sustains none") && text.contains("a second ("), "{text}");
+    let (text, has_answer) = by_turns(|lock, _| [f64::INFINITY, 900.0][lock]);
+    assert!(!has_answer && text.contains("leasehold is undecided"), "{text}");
 }

@@ -264,3 +264,17 @@ fn the_files_of_several_operations_are_no_runs_of_one() {
     let (status, text) = loadgen_in(here.path(), "compare before after --unit ms --fail-if p95>+10%");
     assert!(status == 2 && text.ends_with(": READ changed by 45 times, from 2.000 ms to 90.00 ms"), "{text}");
 }
+
+#[test]
+fn a_log_that_lacks_lines_says_so_and_decides_no_rule() {
+    let here = tempfile::tempdir().unwrap();
+    let run = crate::Run::of("--lock none --nodes 2 --rate 50 --warm-up 0s --duration 2s --cool-down 0s");
+    let whole = fs::read_to_string(run.folder().join("intervals.hlog")).unwrap();
+    let last = whole.lines().rfind(|line| line.starts_with(|c: char| c.is_ascii_digit())).unwrap();
+    fs::write(here.path().join("cut.hlog"), whole.replace(last, "")).unwrap();
+    fs::write(here.path().join("whole.hlog"), whole).unwrap();
+    let (status, text) =
+        loadgen_in(here.path(), "compare whole.hlog cut.hlog --tag acquire --fail-if p50>+10%");
+    assert!(status == 4 && text.contains("cut.hlog may be off: the file has only"), "{text}");
+    assert!(text.contains("| difference") && !text.contains("whole.hlog may be off: the file"), "{text}");
+}

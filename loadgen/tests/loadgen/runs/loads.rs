@@ -1,11 +1,13 @@
 //! Stages, mixed holds and replayed traces.
 
 use std::fs;
+use std::io::Write as _;
+use std::process::Stdio;
 
 use serde_json::Value;
 
 use super::loadgen_in;
-use crate::{Run, count, only_folder};
+use crate::{Run, command, count, only_folder};
 
 #[test]
 fn a_trace_is_replayed_row_by_row_and_its_names_stay_text() {
@@ -16,7 +18,7 @@ fn a_trace_is_replayed_row_by_row_and_its_names_stay_text() {
     fs::write(here.path().join("day/locks.csv"), trace).unwrap();
     let scenario = r#"load = { trace = "locks.csv", speed = 10, nodes = 2, wait = "20s" }"#;
     fs::write(here.path().join("day/replay.toml"), scenario).unwrap();
-    let (_, summary) = loadgen_in(here.path(), "run -q --scenario day/replay.toml");
+    let (_, summary) = loadgen_in(here.path(), "run -q --verbose --scenario day/replay.toml");
     assert!(summary.contains(r"</script><b>\u{1b}[2J") && summary.contains("| 1 to 2 s"), "{summary}");
     let read = |file| fs::read_to_string(only_folder(&here.path().join("results")).join(file)).unwrap();
     assert!(
@@ -48,4 +50,45 @@ fn a_spike_after_the_end_is_named() {
         "{}",
         run.stderr
     );
+}
+
+#[test]
+fn a_log_without_holds_compares_by_its_speed_and_not_with_an_older_run_in_bursts() {
+    let here = tempfile::tempdir().unwrap();
+    let line =
+        |row| format!("::1 - - [30/Dec/2026:14:00:0{} +0000] \"GET /{row} HTTP/1.1\" 200 5\n", row / 5);
+    fs::write(here.path().join("access.log"), (0..20).map(line).collect::<String>()).unwrap();
+    for speed in [1, 2] {
+        let window = format!("--from 14:00:01 --duration 1s --speed {speed} --out {speed}");
+        let (_, summary) = loadgen_in(
+            here.path(),
+            &format!("run -q --memory --nodes 2 --trace access.log --hold 30ms {window}"),
+        );
+        assert!(summary.contains(&format!("20 rows read, {} replayed", 5 * speed)), "{summary}");
+    }
+    let compare = |options: &str| loadgen_in(here.path(), &format!("compare 1 2 {options}")).0;
+    assert_eq!(["", "--vary speed", "--vary trace"].map(compare), [1, 0, 0]);
+
+    let file = only_folder(&here.path().join("1")).join("run.json");
+    let mut run: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    assert!(run["latency_us"]["hold"]["max"].as_f64() >= Some(30e3));
+    assert_eq!(run["parameters"]["replay"].take()["spread"], true);
+    fs::write(file, run.to_string()).unwrap();
+    assert_eq!(["--vary speed,from", "--vary speed,from,times"].map(compare), [1, 0]);
+}
+
+#[test]
+fn a_read_that_is_killed_leaves_no_file() {
+    let temporary = tempfile::tempdir().unwrap();
+    let mut reading = command("run --trace /dev/stdin")
+        .env("TMPDIR", temporary.path())
+        .stdin(Stdio::piped())
+        .spawn()
+        .unwrap();
+    // More than the sample and the pipe hold, so rows have been taken when this returns.
+    let text = "time_s,name,hold_ms\n".to_owned() + &format!("1,{},1\n", "a".repeat(500)).repeat(2_000);
+    reading.stdin.as_mut().unwrap().write_all(text.as_bytes()).unwrap();
+    reading.kill().unwrap();
+    reading.wait().unwrap();
+    assert_eq!(fs::read_dir(&temporary).unwrap().count(), 0);
 }

@@ -107,8 +107,8 @@ fn a_bound_on_p99_needs_samples_and_granted_acquisitions() {
         let output =
             command(&format!("run {load} {rest}")).arg("--out").arg(results.path()).output().unwrap();
         let summary = text(&output.stdout);
-        // A busy machine may put a miss in doubt, but never a pass or a lack of samples.
-        let miss = verdict.strip_prefix("NO   ").filter(|miss| !miss.starts_with("too few"));
+        // A busy machine may put a miss in doubt, but never a pass.
+        let miss = verdict.strip_prefix("NO   ");
         let is_close = miss.is_some_and(|miss| summary.contains(&format!("\nfast   -    undecided: {miss}")));
         assert!(is_close || summary.contains(&format!("\nfast   {verdict}")), "{rest}: {summary}");
         let is_in_doubt = is_close || (status == 2 && summary.contains("(status 4)"));

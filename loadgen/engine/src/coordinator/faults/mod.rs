@@ -24,7 +24,7 @@ use crate::coordinator::recorder::{RunRecorder, watch_servers};
 use crate::plan::Plan;
 use crate::scenario::{FaultKind, PlannedFault};
 use crate::servers::Servers;
-use crate::system::clock::time_until;
+use crate::system::clock::{now_ns, time_until};
 use crate::system::process;
 
 pub(crate) struct FaultInjector<'a> {
@@ -104,7 +104,9 @@ impl FaultInjector<'_> {
         let changed_ns = || self.servers.own().ok()?.changed_ns(silenced?);
         let ended = match begun {
             Ok(undo) => {
-                self.recorder.borrow_mut().fault_observed(number, changed_ns(), None);
+                // A kill may have waited for the restart of another server.
+                let killed_ns = matches!(undo, Undo::Restart(..)).then(now_ns);
+                self.recorder.borrow_mut().fault_observed(number, changed_ns().or(killed_ns), None);
                 sleep(time_until(self.start_ns.saturating_add(planned.end_ns))).await;
                 self.end(undo).await.map_err(FailedFault::Failed)
             }

@@ -1,5 +1,6 @@
 //! Turns the records of a run into its results.
 
+mod off_plan;
 mod perfect_queue;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,8 @@ use crate::plan::Plan;
 use crate::scenario::{FaultKind, Hold, Load, PlannedFault, cut_off, targets_left_out};
 use crate::servers::ENDPOINTS;
 use crate::system::clock::{duration_ns, now_ns};
+use off_plan::off_plan;
+pub(super) use perfect_queue::grantable;
 use perfect_queue::perfect_queue;
 
 /// Further facts about a run, in addition to its records.
@@ -100,6 +103,8 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
         granted_in_time: Some(recorder.granted_in_time),
         attempted: counts.sent,
         granted: recorder.granted,
+        grantable: if all_served || recorder.interrupted { None } else { grantable(plan, usize::MAX) },
+        faults_off_plan: off_plan(plan, &faults).filter(|_| !recorder.interrupted),
         failed,
         failures,
         bounds: Bounds {
@@ -203,6 +208,7 @@ fn parameters(plan: &Plan, in_memory: bool) -> Parameters {
             plan.load.hold.to_string()
         },
         trace: plan.trace.iter().map(|trace| format!("{}, speed {}", trace.about, plan.load.speed)).collect(),
+        replay: plan.trace.as_ref().map(|trace| trace.replay.clone()),
         load_cut_off: plan.load_cut_off(),
         wait_ms: ms(plan.load.wait),
         ttl_ms: ms(plan.load.ttl),

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use loadgen_record::{Interval, Phase, Timeline, new_histogram};
 
-use crate::arrivals::Arrival;
+use crate::arrivals::{Arrival, Schedule};
+use crate::locks::Needs;
 use crate::plan::Plan;
 use crate::system::clock::duration_ns;
 
@@ -50,10 +51,34 @@ pub(super) fn perfect_queue(
     Some(timeline)
 }
 
+/// The share of the measured arrivals that a perfect queue grants, if that is less than the plan demands. It looks at
+/// `arrivals_max` of them, and takes any others as granted.
+pub(crate) fn grantable(plan: &Plan, arrivals_max: usize) -> Option<f64> {
+    let load = &plan.load;
+    if plan.lock.needs == Needs::Nothing || !load.think.is_zero() {
+        return None;
+    }
+    let (mut arrivals, mut free_at_ns) = (Schedule::new(plan).ok()?, vec![0; load.keys as usize]);
+    let (mut due, mut refused) = (0.0, 0.0);
+    for Arrival { due_ns, key, hold, .. } in arrivals.by_ref().take(arrivals_max) {
+        let free_at_ns = free_at_ns.get_mut(key as usize)?;
+        let (granted_ns, weight) = (due_ns.max(*free_at_ns), f64::from(load.measures(due_ns)));
+        due += weight;
+        if granted_ns - due_ns > duration_ns(load.wait) {
+            refused += weight;
+        } else {
+            *free_at_ns = granted_ns + duration_ns(hold);
+        }
+    }
+    if arrivals.next().is_some() {
+        due = f64::max(due, load.mean_per_s() * load.duration.as_secs_f64());
+    }
+    Some((due - refused) / due).filter(|share| *share < load.min_granted)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::arrivals::Schedule;
     use crate::locks::LEASEHOLD;
     use crate::scenario::Scenario;
 
@@ -103,6 +128,16 @@ mod tests {
             .total(Phase::Acquire);
         // Pollaczek and Khinchine, for constant holds: busy / (2 x (1 - busy)) holds.
         assert!((waits.mean() / 1e6 - 1.0).abs() < 0.05, "{} ns", waits.mean());
+    }
+
+    #[test]
+    fn a_name_that_is_wanted_for_twice_the_time_is_granted_to_half() {
+        let plan = |hold| {
+            plan(&format!(r#"load = {{ keys = 1, rate = 100, hold = "{hold}", arrivals = "constant" }}"#))
+        };
+        assert!((grantable(&plan("20ms"), usize::MAX).unwrap() - 0.5).abs() < 0.01);
+        assert!((grantable(&plan("20ms"), 1_700).unwrap() - 0.75).abs() < 0.01, "half were looked at");
+        assert_eq!(grantable(&plan("9ms"), usize::MAX), None);
     }
 
     #[test]

@@ -17,7 +17,11 @@ use crate::system::clock::now_ns;
 const LINES_MAX: usize = 1_024;
 
 /// Answers the requests on standard input until it ends.
-pub async fn adapt(lock: Driver) -> Result<(), Error> {
+pub fn adapt(lock: Driver) -> Result<(), Error> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(answer_requests(lock))
+}
+
+async fn answer_requests(lock: Driver) -> Result<(), Error> {
     let (sender, mut lines) = mpsc::channel(LINES_MAX);
     std::thread::spawn(move || io::stdin().lines().try_for_each(|line| sender.blocking_send(line)));
     let mut client = None;

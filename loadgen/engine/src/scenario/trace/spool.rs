@@ -1,14 +1,17 @@
 //! A trace's rows in a temporary file. Logs are seldom in order, so it has sorted chunks, which readers merge.
+//!
+//! The file has no name, so it vanishes however loadgen ends. Workers inherit its descriptor.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fs::File;
-use std::io::{self, BufReader, Read, Seek as _, SeekFrom, Write as _};
-use std::path::PathBuf;
+use std::io::{self, BufReader, Read, Write as _};
+use std::os::fd::{AsRawFd as _, RawFd};
+use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
+use rustix::io::{FdFlags, fcntl_setfd};
 use serde::{Deserialize, Serialize};
-use tempfile::{NamedTempFile, TempPath};
 
 const ROW_BYTES: usize = 20;
 const CHUNK_ROWS: usize = if cfg!(test) { 3 } else { 1 << 20 };
@@ -40,13 +43,13 @@ impl Row {
 }
 
 pub(super) struct SpoolWriter {
-    file: NamedTempFile,
+    file: File,
     chunk: Vec<Row>,
 }
 
 impl SpoolWriter {
     pub(super) fn new() -> io::Result<Self> {
-        Ok(Self { file: NamedTempFile::new()?, chunk: Vec::new() })
+        Ok(Self { file: tempfile::tempfile()?, chunk: Vec::new() })
     }
 
     pub(super) fn push(&mut self, row: Row) -> io::Result<()> {
@@ -56,12 +59,13 @@ impl SpoolWriter {
 
     pub(super) fn finish(mut self) -> io::Result<Spool> {
         self.write_chunk()?;
-        Ok(Spool { path: self.file.path().to_owned(), _removal: Some(Arc::new(self.file.into_temp_path())) })
+        fcntl_setfd(&self.file, FdFlags::empty())?;
+        Ok(Spool { descriptor: self.file.as_raw_fd(), _owner: Some(Arc::new(self.file)) })
     }
 
     fn write_chunk(&mut self) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(self.chunk.len() * ROW_BYTES);
-        self.chunk.sort_unstable();
+        self.chunk.sort_by_key(|row| row.time_ns);
         self.chunk.drain(..).for_each(|row| row.write(&mut bytes));
         self.file.write_all(&bytes)
     }
@@ -69,34 +73,46 @@ impl SpoolWriter {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Spool {
-    path: PathBuf,
-    /// Only the process that wrote the file removes it.
+    descriptor: RawFd,
+    /// Keeps the file open in the process that wrote it.
     #[serde(skip)]
-    _removal: Option<Arc<TempPath>>,
+    _owner: Option<Arc<File>>,
 }
 
 impl PartialEq for Spool {
     fn eq(&self, other: &Self) -> bool {
-        self.path == other.path
+        self.descriptor == other.descriptor
     }
 }
 
 impl Spool {
-    /// All rows, by their times.
+    /// All rows, by their times, and then in the order of the log.
     pub(super) fn sorted(&self) -> io::Result<impl Iterator<Item = Row> + use<>> {
         const CHUNK_BYTES: usize = CHUNK_ROWS * ROW_BYTES;
+        let file = Arc::new(File::open(format!("/dev/fd/{}", self.descriptor))?);
         let (mut chunks, mut firsts) = (Vec::new(), BinaryHeap::new());
-        for start in (0..self.path.metadata()?.len()).step_by(CHUNK_BYTES) {
-            let mut file = File::open(&self.path)?;
-            file.seek(SeekFrom::Start(start))?;
-            let mut chunk = BufReader::new(file.take(CHUNK_BYTES as u64));
-            firsts.extend(Row::read(&mut chunk).map(|row| Reverse((row, chunks.len()))));
+        for position in (0..file.metadata()?.len()).step_by(CHUNK_BYTES) {
+            let mut chunk =
+                BufReader::new(Cursor { file: Arc::clone(&file), position }.take(CHUNK_BYTES as u64));
+            firsts.extend(Row::read(&mut chunk).map(|row| Reverse((row.time_ns, chunks.len(), row))));
             chunks.push(chunk);
         }
         Ok(std::iter::from_fn(move || {
-            let Reverse((row, at)) = firsts.pop()?;
-            firsts.extend(Row::read(&mut chunks[at]).map(|next| Reverse((next, at))));
+            let Reverse((_, at, row)) = firsts.pop()?;
+            firsts.extend(Row::read(&mut chunks[at]).map(|next| Reverse((next.time_ns, at, next))));
             Some(row)
         }))
+    }
+}
+
+/// Has its own position, because on some systems all readers share that of the file.
+struct Cursor {
+    file: Arc<File>,
+    position: u64,
+}
+
+impl Read for Cursor {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.file.read_at(buffer, self.position).inspect(|count| self.position += *count as u64)
     }
 }

@@ -1,0 +1,117 @@
+//! Finds faults that missed their plan by so much that they could not have exposed a lock.
+
+use loadgen_record::FaultLine;
+
+use crate::locks::Needs;
+use crate::plan::Plan;
+
+/// How much of the planned time between a restart and the end of a hold must be left. A rival needs some to reconnect.
+const SHARE_LEFT_MIN: f64 = 0.25;
+/// That of a hold and of a TTL.
+const LONGEST_S: f64 = 30.0;
+
+/// The reason, and the options that would test the lock.
+pub(super) fn off_plan(plan: &Plan, faults: &[FaultLine]) -> Option<String> {
+    slow_restarts(plan, faults).or_else(|| short_pauses(plan, faults))
+}
+
+/// A restart exposes a lock only if a lease outlasts it, and somebody asks for that name afterwards. The shortest ones
+/// are planned for that.
+fn slow_restarts(plan: &Plan, faults: &[FaultLine]) -> Option<String> {
+    let hold_ms = plan.longest_hold().as_secs_f64() * 1e3;
+    let end_ms = (plan.load.duration + plan.load.cool_down).as_secs_f64() * 1e3;
+    let is_used = |fault: &&FaultLine| plan.lock.needs != Needs::First || fault.target == "endpoint 0";
+    let restarts =
+        of_kind(faults, "kill-endpoint").filter(is_used).filter(|fault| fault.planned_end_ms < end_ms);
+    let shortest_ms = restarts.clone().map(planned_ms).reduce(f64::min).filter(|ms| *ms < hold_ms)?;
+    let in_time = restarts.filter(|fault| {
+        planned_ms(fault) == shortest_ms && fault.actual_end_ms.is_some_and(|ms| ms < end_ms)
+    });
+    let Some(took_ms) = in_time.map(actual_ms).reduce(f64::min) else {
+        return Some("the load ended before a killed server was back. Use a longer --duration".to_owned());
+    };
+    (hold_ms - took_ms < (hold_ms - shortest_ms) * SHARE_LEFT_MIN).then(|| {
+        let hold_s = (took_ms * 2.0 / 1e3).ceil().min(LONGEST_S);
+        let ttl_s = (hold_s * 2.5).ceil().min(LONGEST_S);
+        // The names stay as busy as they were.
+        let rate = (plan.load.profile.end().is_none())
+            .then(|| format!(" --rate {}", (plan.load.rate_per_s * hold_ms / 1e3 / hold_s).ceil()));
+        format!(
+            "a restart took {:.1} s instead of {} s, too long for holds of {:.1} s to outlast it. Use --hold {hold_s}s --ttl {ttl_s}s{}",
+            took_ms / 1e3,
+            shortest_ms / 1e3,
+            hold_ms / 1e3,
+            rate.unwrap_or_default()
+        )
+    })
+}
+
+/// A pause exposes a lock only if it outlasts the TTL. One that begins late still ends on time.
+fn short_pauses(plan: &Plan, faults: &[FaultLine]) -> Option<String> {
+    let ttl_ms = plan.load.ttl.as_secs_f64() * 1e3;
+    let pauses = of_kind(faults, "pause-node").filter(|fault| planned_ms(fault) > ttl_ms);
+    let took_ms = pauses.map(actual_ms).reduce(f64::max).filter(|ms| *ms <= ttl_ms)?;
+    Some(format!(
+        "no pause outlasted the TTL as planned; the longest took {:.1} s. Use a shorter --ttl",
+        took_ms / 1e3
+    ))
+}
+
+fn of_kind<'a>(faults: &'a [FaultLine], kind: &'a str) -> impl Iterator<Item = &'a FaultLine> + Clone {
+    faults.iter().filter(move |fault| fault.fault == kind && !fault.detail.contains("left out"))
+}
+
+fn planned_ms(fault: &FaultLine) -> f64 {
+    (fault.planned_end_ms - fault.planned_start_ms).round()
+}
+
+fn actual_ms(fault: &FaultLine) -> f64 {
+    fault.actual_end_ms.unwrap_or(f64::INFINITY) - fault.actual_start_ms
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::locks::LEASEHOLD;
+    use crate::scenario::{Hold, find};
+
+    /// What is said if each fault lasts so much longer than planned.
+    fn longer_by(plan: &Plan, delay_ms: f64) -> Option<String> {
+        let ms = |at_ns: u64| (at_ns - plan.load.measured_ns().0) as f64 / 1e6;
+        let lines = plan.planned_for_all().into_iter().map(|fault| FaultLine {
+            fault: fault.kind.name().to_owned(),
+            target: fault.target(),
+            detail: fault.kind.detail(),
+            simulated: false,
+            planned_start_ms: ms(fault.start_ns),
+            planned_end_ms: ms(fault.end_ns),
+            actual_start_ms: ms(fault.start_ns),
+            actual_end_ms: Some(ms(fault.end_ns) + delay_ms),
+        });
+        off_plan(plan, &lines.collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_restart_that_no_hold_outlasts_names_a_load_that_would() {
+        for lock in [LEASEHOLD, "setnx".parse().unwrap()] {
+            let mut plan = Plan::of(find("restart-amnesia").unwrap(), lock, 1);
+            assert_eq!(longer_by(&plan, 900.0), None);
+            assert!(longer_by(&plan, 2_900.0).unwrap().ends_with("Use --hold 6s --ttl 15s --rate 8"));
+            plan.load.hold = Hold::Constant(Duration::from_secs(6));
+            assert_eq!(longer_by(&plan, 4_000.0), None);
+            plan.load.duration = Duration::from_secs(7);
+            assert!(longer_by(&plan, 4_000.0).unwrap().ends_with("--duration"));
+        }
+    }
+
+    #[test]
+    fn pauses_that_end_within_the_ttl_show_nothing() {
+        let plan = Plan::of(find("gc-pause").unwrap(), LEASEHOLD, 1);
+        let pause = &plan.planned_for_all()[0];
+        assert_eq!(longer_by(&plan, 0.0), None);
+        let almost_all_ms = (pause.end_ns - pause.start_ns) as f64 / 1e6 - 100.0;
+        assert!(longer_by(&plan, -almost_all_ms).unwrap().contains("the longest took 0.1 s"));
+    }
+}

@@ -1,0 +1,250 @@
+//! Reads the numbers, dates and lengths of a trace. A cell that could mean two things follows the file's other cells,
+//! or is refused.
+
+use std::time::Duration;
+
+use jiff::civil::{Date, DateTime, Time};
+use jiff::fmt::{rfc2822, strtime, temporal};
+use jiff::tz::Offset;
+
+use crate::scenario::duration;
+use crate::scenario::trace::columns::TICK_NS;
+
+const HALF_A_DAY_NS: u64 = 12 * 60 * 60 * 1_000_000_000;
+/// A smaller number counts from the start of its log, and not from 1970.
+const UNIX_NS_MIN: i64 = 100_000_000_000_000_000;
+/// Windows counts from 1601.
+const TICKS_UNTIL_1970: f64 = 116_444_736e9;
+const NO_TIME: &str =
+    "is no time such as 2026-12-30 14:05:09.250; --columns time=COLUMN names another column";
+pub(super) const NO_UNIT: &str = "has no unit";
+
+/// The end of a sentence about a cell.
+type Complaint = &'static str;
+
+/// The time of a row.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stamp {
+    /// Since an origin that all rows share.
+    pub(super) ns: i64,
+    /// Whether it is a date, a time of day or a Unix time, and not a distance from the start of the log.
+    pub(super) is_of_clock: bool,
+    /// That of its time zone, if the cell states one.
+    pub(super) offset: Option<Offset>,
+}
+
+impl Stamp {
+    fn of_clock((time, offset): (DateTime, Option<Offset>)) -> Result<Self, Complaint> {
+        Ok(Self { ns: civil_ns(time, offset.unwrap_or(Offset::UTC))?, is_of_clock: true, offset })
+    }
+
+    fn of_number(number: f64, unit_ns: Option<f64>) -> Result<Self, Complaint> {
+        let ns = |unit_ns: f64| match number - TICKS_UNTIL_1970 {
+            ticks @ 0.0.. if unit_ns == TICK_NS => ticks * unit_ns,
+            _ => number * unit_ns,
+        };
+        // Only one unit puts a time between 2001 and 2096.
+        let likely =
+            || [1e9, 1e6, 1e3, TICK_NS, 1.0].map(ns).into_iter().find(|ns| (1e18..4e18).contains(ns));
+        whole_ns(unit_ns.map(ns).or_else(likely).ok_or(NO_UNIT)?).map(Self::of_ns)
+    }
+
+    const fn of_ns(ns: i64) -> Self {
+        Self { ns, is_of_clock: ns >= UNIX_NS_MIN, offset: None }
+    }
+}
+
+/// How a file spells its cells.
+#[derive(Clone, Default)]
+pub(super) struct Spelling {
+    /// Spreadsheets use them where a point separates thousands.
+    has_semicolons: bool,
+    decimal_mark: Option<char>,
+    /// For dates with slashes.
+    is_day_first: Option<bool>,
+    /// While that is unknown, all rows must have this date.
+    only_date: Option<[i16; 3]>,
+    /// The last time of day that had no date.
+    undated_ns: Option<i64>,
+}
+
+impl Spelling {
+    pub(super) fn new(has_semicolons: bool) -> Self {
+        Self { has_semicolons, ..Self::default() }
+    }
+
+    /// Takes note of a cell that can be read in only one way.
+    pub(super) fn learn(&mut self, cell: &str) {
+        if let [Some(_), None] | [None, Some(_)] = ['.', ','].map(|mark| number(cell, mark)) {
+            self.decimal_mark.get_or_insert_with(|| if number(cell, '.').is_some() { '.' } else { ',' });
+        }
+        match cell.split(' ').next().and_then(date_fields) {
+            Some([13..=31, _, _]) => self.is_day_first = Some(true),
+            Some([_, 13..=31, _]) => self.is_day_first = Some(false),
+            _ => {}
+        }
+    }
+
+    pub(super) fn hold(&self, cell: &str, unit_ns: Option<f64>) -> Result<Duration, Complaint> {
+        let Some(number) = self.number(cell)? else {
+            return duration(cell)
+                .map_err(|_| "is no length such as 20ms; correct it, or give all rows one --hold");
+        };
+        let unit_ns = unit_ns.ok_or(NO_UNIT)?;
+        let ns = whole_ns(number * unit_ns)?;
+        u64::try_from(ns).map(Duration::from_nanos).map_err(|_| "is negative; correct or remove the row")
+    }
+
+    pub(super) fn time(&mut self, cell: &str, unit_ns: Option<f64>) -> Result<Stamp, Complaint> {
+        if let Some(number) = self.number(cell)? {
+            let stamp = Stamp::of_number(number, unit_ns)?;
+            // Spreadsheets keep six digits, which tell only the hour.
+            return match cell.split_once("E+") {
+                Some((digits, _)) if stamp.is_of_clock && digits.len() < 8 => Err(
+                    "was rounded by a spreadsheet; use the original file, or format the column as a number",
+                ),
+                _ => Ok(stamp),
+            };
+        }
+        if !cell.contains(':') {
+            if let Some(time) = cell.split_once(' ').and_then(|(date, time)| compact_time(date, time)) {
+                return Stamp::of_clock((time, None));
+            }
+            let ns = duration(cell).ok().and_then(|since| since.as_nanos().try_into().ok());
+            return ns.map(Stamp::of_ns).ok_or(NO_TIME);
+        }
+        let named = match cell.bytes().position(|byte| byte.is_ascii_alphabetic()) {
+            Some(0..=3) => access_time(cell).or_else(|| worded_time(cell)),
+            _ => zoned_time(cell),
+        };
+        if let Some(time) = named {
+            return Stamp::of_clock(time);
+        }
+        let cell = cell.trim_end_matches(" UTC");
+        if let Some(time) = time_of_day(cell) {
+            let stamp = Stamp::of_clock((Date::constant(1970, 1, 1).to_datetime(time), None))?;
+            let last_ns = self.undated_ns.replace(stamp.ns);
+            return if last_ns.is_some_and(|last_ns| last_ns.abs_diff(stamp.ns) > HALF_A_DAY_NS) {
+                Err("may be of another day than the row above; add the dates")
+            } else {
+                Ok(stamp)
+            };
+        }
+        let (date, time) = cell.split_once([' ', 'T']).ok_or(NO_TIME)?;
+        let time = time_of_day(time.trim()).ok_or_else(|| {
+            if time.matches(':').count() == 1 {
+                "has no seconds; format the column as yyyy-mm-dd hh:mm:ss.000"
+            } else {
+                NO_TIME
+            }
+        })?;
+        Stamp::of_clock((self.date(date)?.to_datetime(time), None))
+    }
+
+    /// Whether the cell is meant as a time, even if it is ambiguous.
+    pub(super) fn is_time(cell: &str) -> bool {
+        Self::default().time(cell, Some(1.0)).err() != Some(NO_TIME)
+    }
+
+    fn date(&mut self, text: &str) -> Result<Date, Complaint> {
+        let fields = date_fields(text).ok_or(NO_TIME)?;
+        let [year, month, day] =
+            match (fields, self.is_day_first.or_else(|| text.contains('.').then_some(true))) {
+                ([1000..=9999, _, _], _) => fields,
+                ([day, month, year], Some(true)) | ([month, day, year], Some(false)) => [year, month, day],
+                ([month, day, year], None) if *self.only_date.get_or_insert(fields) == fields => {
+                    [year, month, day]
+                }
+                _ => return Err("may begin with the day or with the month; write dates as 2026-12-30"),
+            };
+        let year = if year < 100 { year + 2_000 } else { year };
+        let date = || Date::new(year, month.try_into().ok()?, day.try_into().ok()?).ok();
+        date().ok_or(NO_TIME)
+    }
+
+    /// `None` if the cell is no plain number.
+    fn number(&self, cell: &str) -> Result<Option<f64>, Complaint> {
+        if cell.contains(':') {
+            return Ok(None);
+        }
+        match (['.', ','].map(|mark| number(cell, mark)), self.decimal_mark) {
+            ([Some(_), comma @ Some(_)], Some(',')) => Ok(comma),
+            ([Some(point), Some(comma)], None)
+                if point != comma && (self.has_semicolons || cell.contains(',')) =>
+            {
+                Err(
+                    "may have a decimal mark or a separator of thousands; save the column without such separators, \
+                     and with one more decimal",
+                )
+            }
+            ([point, comma], _) => Ok(point.or(comma)),
+        }
+    }
+}
+
+/// The number, if it can have this decimal mark. Any other separator must part thousands.
+fn number(cell: &str, mark: char) -> Option<f64> {
+    let (whole, fraction) = cell.split_once(mark).unwrap_or((cell, ""));
+    let groups: Vec<&str> = whole.split(['.', ',', ' ', '\'', '\u{a0}', '\u{202f}', '\u{2019}']).collect();
+    let (first, others) = groups.split_first()?;
+    let leads = (1..=3).contains(&first.len()) && !first.starts_with('0');
+    let are_thousands = others.iter().all(|group| group.len() == 3 && group.parse::<u16>().is_ok());
+    let point = if fraction.is_empty() { "" } else { "." };
+    let number: f64 = format!("{}{point}{fraction}", groups.concat()).parse().ok()?;
+    (number.is_finite() && (others.is_empty() || leads && are_thousands)).then_some(number)
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "its range is checked")]
+fn whole_ns(ns: f64) -> Result<i64, Complaint> {
+    if ns.abs() < 9e18 { Ok(ns.round() as i64) } else { Err("is too large; check its unit") }
+}
+
+fn date_fields(text: &str) -> Option<[i16; 3]> {
+    let fields = text.trim_end_matches(',').split(['-', '/', '.']).map(|field| field.parse().ok());
+    fields.collect::<Option<Vec<i16>>>()?.try_into().ok()
+}
+
+/// Without seconds, a minute's rows would come at once.
+pub(super) fn time_of_day(text: &str) -> Option<Time> {
+    let text = text.replace(',', ".").replace('\u{202f}', " ");
+    ["%H:%M:%S%.f", "%I:%M:%S%.f %p"].into_iter().find_map(|format| Time::strptime(format, &text).ok())
+}
+
+/// The time in a web server's log, as in `10/Oct/2000:13:55:36 -0700`.
+pub(super) fn access_time(text: &str) -> Option<(DateTime, Option<Offset>)> {
+    let formats = ["%d/%b/%Y:%H:%M:%S%.f %z", "%d/%b/%Y:%H:%M:%S%.f", "%d/%b/%Y %H:%M:%S%.f"];
+    let time = formats.into_iter().find_map(|format| strtime::parse(format, text).ok())?;
+    Some((time.to_datetime().ok()?, time.offset()))
+}
+
+/// A date and a time without separators, as in `081109 203615`.
+pub(super) fn compact_time(date: &str, time: &str) -> Option<DateTime> {
+    let format = match (date.len(), time.len()) {
+        (6, 6) => "%y%m%d%H%M%S",
+        (8, 6) => "%Y%m%d%H%M%S",
+        _ => return None,
+    };
+    DateTime::strptime(format, [date, time].concat()).ok()
+}
+
+/// A time by RFC 3339, with its offset.
+fn zoned_time(text: &str) -> Option<(DateTime, Option<Offset>)> {
+    let pieces = temporal::Pieces::parse(text).ok()?;
+    Some((pieces.date().to_datetime(pieces.time()?), Some(pieces.to_numeric_offset()?)))
+}
+
+/// A time as mail, C, Redis and syslog write it. Syslog omits the year.
+fn worded_time(text: &str) -> Option<(DateTime, Option<Offset>)> {
+    let of_mail = rfc2822::parse(text).ok().map(|time| (time.datetime(), Some(time.offset())));
+    let with_year = || {
+        ["%a %b %d %H:%M:%S%.f %Y", "%d %b %Y %H:%M:%S%.f"]
+            .into_iter()
+            .find_map(|format| DateTime::strptime(format, text).ok())
+    };
+    let of_syslog = || DateTime::strptime("%Y %b %d %H:%M:%S%.f", format!("1972 {text}")).ok();
+    of_mail.or_else(|| Some((with_year().or_else(of_syslog)?, None)))
+}
+
+pub(super) fn civil_ns(time: DateTime, offset: Offset) -> Result<i64, Complaint> {
+    offset.to_timestamp(time).ok().and_then(|instant| instant.as_nanosecond().try_into().ok()).ok_or(NO_TIME)
+}

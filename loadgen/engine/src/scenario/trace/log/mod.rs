@@ -1,0 +1,229 @@
+//! Reads the user's log.
+//!
+//! - `source`: its text. `dialect`: its records. `layout`: its columns. `cell`: its times and lengths.
+//! - `window`: the part to replay.
+
+mod cell;
+mod dialect;
+mod layout;
+mod source;
+mod window;
+
+use std::collections::HashMap;
+use std::io::Read as _;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use loadgen_record::text::{counted, printable};
+use loadgen_record::{Error, Replay};
+
+use super::spool::{Row, SpoolWriter};
+use super::spread::SECOND_NS;
+use super::{Choices, Times, Trace};
+use crate::scenario::Load;
+use crate::system::clock::duration_ns;
+use cell::Stamp;
+use dialect::Record;
+use layout::Layout;
+use source::Source;
+use window::{shown, window};
+
+/// How much of a file decides about its format, its header and its spelling.
+const SAMPLE_BYTES: u64 = 256 << 10;
+const ROWS_MAX: u64 = 100_000_000;
+const NAMES_MAX: u32 = 5_000_000;
+/// The checker keeps all other grants until a lease ends.
+const HOLD_MAX: Duration = Duration::from_secs(15 * 60);
+/// That of the replay, at its speed.
+const LENGTH_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+const A_PART: &str = "replay a part with --from and --duration";
+
+/// Errors name the file and the line.
+pub(super) fn read(path: &Path, load: &Load, choices: Choices) -> Result<Trace, Error> {
+    let has_window = load.from.is_some() || choices.length.is_some();
+    let source = Source::open(path, has_window, choices.quiet).map_err(|error| unreadable(path, &error))?;
+    let log = Log { path, source, load, choices };
+    // A window depends on the earliest row, which is usually the first.
+    let mut pass = log.pass(None)?;
+    if let Some([earliest, _]) = pass.ends
+        && pass.window_ns != Some(log.window(earliest, &pass.layout)?)
+    {
+        drop(pass);
+        pass = log.pass(Some(earliest))?;
+    }
+    pass.finish()
+}
+
+fn unreadable(path: &Path, error: &dyn std::fmt::Display) -> String {
+    format!("cannot read the trace {}: {error}", path.display())
+}
+
+struct Log<'a> {
+    path: &'a Path,
+    source: Source,
+    load: &'a Load,
+    choices: Choices,
+}
+
+impl Log<'_> {
+    /// Reads the whole file once.
+    fn pass(&self, earliest: Option<Stamp>) -> Result<Pass<'_>, Error> {
+        let (file, mut sample) = (self.path.display(), Vec::new());
+        let mut text = self.source.text().map_err(|error| unreadable(self.path, &error))?;
+        text.by_ref()
+            .take(SAMPLE_BYTES)
+            .read_to_end(&mut sample)
+            .map_err(|error| unreadable(self.path, &error))?;
+        let layout = self.layout(&sample).map_err(|error| format!("{file}: {error}"))?;
+        let mut pass = Pass {
+            log: self,
+            window_ns: earliest.map(|earliest| self.window(earliest, &layout)).transpose()?,
+            layout,
+            ends: None,
+            has_fractions: false,
+            replay: Replay::default(),
+            spool: SpoolWriter::new()?,
+            keys: HashMap::new(),
+            kept_ns: (i64::MAX, i64::MIN),
+            longest_hold: Duration::ZERO,
+        };
+        for record in pass.layout.dialect.records(Box::new(sample.chain(text))) {
+            let record = record.map_err(|error| unreadable(self.path, &error))?;
+            pass.take(&record).map_err(|error| format!("{file}:{}: {error}", record.line))?;
+        }
+        Ok(pass)
+    }
+
+    fn layout(&self, sample: &[u8]) -> Result<Layout, String> {
+        // The last line of a full sample may be cut off.
+        let last_end = sample.iter().rposition(|byte| b"\r\n".contains(byte));
+        let sample =
+            last_end.filter(|_| sample.len() as u64 == SAMPLE_BYTES).map_or(sample, |end| &sample[..end]);
+        let mut layout = Layout::of(sample, &self.load.columns)?;
+        layout.hold.take_if(|_| self.choices.replaces_holds);
+        if layout.hold.is_none() && self.choices.hold.is_none() {
+            return Err(
+                "found no column called hold; add one such as --hold 20ms, or hold=COLUMN:UNIT to --columns"
+                    .to_owned(),
+            );
+        }
+        Ok(layout)
+    }
+
+    fn window(&self, earliest: Stamp, layout: &Layout) -> Result<Range<i64>, String> {
+        let length = self.choices.length.map(|length| length.mul_f64(self.load.speed));
+        window(self.load.from.as_deref(), length, earliest, layout)
+    }
+}
+
+/// What has been read of a log.
+struct Pass<'a> {
+    log: &'a Log<'a>,
+    layout: Layout,
+    /// The earliest and the latest of all rows.
+    ends: Option<[Stamp; 2]>,
+    /// Whether any time is no whole second.
+    has_fractions: bool,
+    replay: Replay,
+    /// Known from the first row on. The fields below are about the rows within it.
+    window_ns: Option<Range<i64>>,
+    spool: SpoolWriter,
+    keys: HashMap<String, u32>,
+    /// The earliest and the latest time.
+    kept_ns: (i64, i64),
+    longest_hold: Duration,
+}
+
+impl Pass<'_> {
+    fn take(&mut self, record: &Record) -> Result<(), Error> {
+        self.layout.check_quotes(record)?;
+        if !self.layout.is_row(record) {
+            return Ok(());
+        }
+        let Some(stamp) = self.layout.time(&record.cells)? else {
+            self.replay.lines_skipped += 1;
+            self.replay.first_skipped_line.get_or_insert(record.line);
+            return Ok(());
+        };
+        self.replay.rows_read += 1;
+        self.has_fractions |= stamp.ns % SECOND_NS != 0;
+        match self.ends.get_or_insert([stamp; 2]) {
+            [earliest, _] if stamp.ns < earliest.ns => *earliest = stamp,
+            [_, latest] if stamp.ns > latest.ns => *latest = stamp,
+            _ => {}
+        }
+        let window_ns = match &self.window_ns {
+            Some(window_ns) => window_ns,
+            None => self.window_ns.insert(self.log.window(stamp, &self.layout)?),
+        };
+        if !window_ns.contains(&stamp.ns) {
+            return Ok(());
+        }
+        let (name, hold) = self.layout.name_and_hold(&record.cells)?;
+        self.keep(stamp.ns, &name, hold)
+    }
+
+    fn keep(&mut self, time_ns: i64, name: &str, hold: Duration) -> Result<(), Error> {
+        let next = u32::try_from(self.keys.len())?;
+        let key =
+            self.keys.get(name).copied().unwrap_or_else(|| *self.keys.entry(name.to_owned()).or_insert(next));
+        self.replay.rows_in_window += 1;
+        self.kept_ns = (self.kept_ns.0.min(time_ns), self.kept_ns.1.max(time_ns));
+        self.longest_hold = self.longest_hold.max(hold);
+        if self.replay.rows_in_window > ROWS_MAX || key >= NAMES_MAX {
+            return Err(format!("the limits are {ROWS_MAX} rows and {NAMES_MAX} names; {A_PART}").into());
+        }
+        if self.until(self.kept_ns.0, self.kept_ns.1) >= LENGTH_MAX {
+            return Err(format!(
+                "with this time, the replay would take over 24 hours; raise --speed, or {A_PART}"
+            )
+            .into());
+        }
+        if hold > HOLD_MAX {
+            return Err("the hold is over 15 minutes; check its unit, or give all rows one --hold".into());
+        }
+        Ok(self.spool.push(Row { time_ns, key, hold_ns: duration_ns(hold) })?)
+    }
+
+    /// How long the replay takes from one time of the log to another.
+    fn until(&self, from_ns: i64, to_ns: i64) -> Duration {
+        Duration::from_nanos(to_ns.abs_diff(from_ns)).div_f64(self.log.load.speed)
+    }
+
+    fn finish(self) -> Result<Trace, Error> {
+        let Log { path, load, .. } = self.log;
+        let (Some([earliest, latest]), Some(window_ns)) = (self.ends, &self.window_ns) else {
+            return Err(format!("{} has no rows below its header", path.display()).into());
+        };
+        if self.replay.rows_in_window == 0 {
+            let (file, from, to) = (path.display(), shown(earliest), shown(latest));
+            return Err(format!("{file} has no row in that window; its times go from {from} to {to}").into());
+        }
+        let spread =
+            !self.has_fractions && load.times.map_or(earliest.is_of_clock, |times| times == Times::Spread);
+        let start_ns = window_ns.start.max(earliest.ns);
+        let end_ns = latest.ns.saturating_add(if spread { SECOND_NS - 1 } else { 0 });
+        let until = |to_ns| Duration::from_secs(self.until(start_ns, to_ns).as_secs() + 1);
+        let file = printable(&path.file_name().unwrap_or_default().to_string_lossy());
+        Ok(Trace {
+            start_ns,
+            speed: load.speed,
+            length: until(end_ns.min(window_ns.end - 1)),
+            whole_length: load.from.is_none().then(|| until(end_ns)),
+            longest_hold: self.longest_hold,
+            about: format!("{file}, {}", counted(self.replay.rows_read, "row")),
+            replay: Replay {
+                columns: self.layout.columns(),
+                from_ms: start_ns.abs_diff(earliest.ns) / 1_000_000,
+                whole_seconds: !self.has_fractions,
+                spread,
+                own_holds: self.layout.hold.is_some(),
+                ..self.replay
+            },
+            keys: Arc::new(self.keys),
+            spool: self.spool.finish()?,
+        })
+    }
+}
