@@ -7,7 +7,7 @@ ARG BASE_IMAGE=debian:bookworm-slim
 FROM ${BUILD_IMAGE} AS build
 WORKDIR /src
 COPY . .
-RUN CARGO_PROFILE_RELEASE_DEBUG=0 cargo build --release --locked -p loadgen -p leasehold-cli
+RUN cargo build --release --locked -p loadgen -p leasehold-cli
 
 FROM ${BASE_IMAGE}
 # The roots for rediss:// endpoints.
