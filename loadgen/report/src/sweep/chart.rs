@@ -1,10 +1,11 @@
 //! The chart of a sweep, as SVG.
 
+use loadgen_record::Run;
 use loadgen_record::text::{counted, whole};
 use maud::{Markup, html};
 
 use super::{Axis, PERFECT_QUEUE, Point, Sweep};
-use crate::comparison::{Group, Metric, ends};
+use crate::comparison::{Metric, ends};
 use crate::svg::{BAD, COLOURS, GRID, INK, MUTED, Scale, WIDTH, as_time};
 
 const PLOT_HEIGHT: f64 = 330.0;
@@ -76,7 +77,8 @@ impl Sweep<'_> {
                 "○ may be off: the machine was busy",
             ),
             (
-                self.lines(&Metric::P99).iter().any(|line| line.points.iter().any(Option::is_none)),
+                !self.is_search()
+                    && self.lines(&Metric::P99).iter().any(|line| line.points.iter().any(Option::is_none)),
                 BAD,
                 "points are missing",
             ),
@@ -107,6 +109,11 @@ impl Sweep<'_> {
     /// The bound on p99, if the runs have one.
     fn bound_us(&self) -> Option<f64> {
         self.groups.first()?.runs.first()?.bounds.max_p99_us.filter(|us| *us > 0.0)
+    }
+
+    /// Whether each lock has its own levels, so that a gap in its line means nothing.
+    fn is_search(&self) -> bool {
+        self.bound_us().is_some() && self.groups.len() > 1
     }
 
     /// A line for each group. Each lock has a colour, and each of its polling intervals has its dashes.
@@ -159,7 +166,7 @@ impl Sweep<'_> {
             @for (at, line) in lines.iter().enumerate() {
                 // Spread them a little, so that no bar hides another.
                 @let shift = (at as f64 - (lines.len() - 1) as f64 / 2.0) * (margin / 6.0).round();
-                (line.draw(&self.levels.iter().map(|level| (x.at(*level) + shift).round()).collect::<Vec<_>>(), y))
+                (line.draw(&self.levels.iter().map(|level| (x.at(*level) + shift).round()).collect::<Vec<_>>(), y, self.is_search()))
             }
         }
     }
@@ -169,8 +176,10 @@ impl Sweep<'_> {
         let Some(run) = self.groups.first().and_then(|group| group.runs.first()) else {
             return Default::default();
         };
-        let turns = |group: &Group<'_>| {
-            let mut seeds: Vec<u64> = group.runs.iter().map(|run| run.seed).collect();
+        let points =
+            self.groups.iter().flat_map(|group| self.levels.iter().map(|level| self.runs_at(group, *level)));
+        let turns = |runs: Vec<&Run>| {
+            let mut seeds: Vec<u64> = runs.iter().map(|run| run.seed).collect();
             seeds.sort_unstable();
             seeds.dedup();
             seeds.len() as u64
@@ -180,7 +189,7 @@ impl Sweep<'_> {
             if self.axis == Axis::Rate { String::new() } else { format!("{}/s, ", parameters.rate_per_s) };
         let load = format!(
             "Median of up to {}, with bars from the least to the most. {} nodes, {rate}{} names, each held for {} ms.",
-            counted(self.groups.iter().map(turns).max().unwrap_or(0), "run"),
+            counted(points.map(turns).max().unwrap_or(0), "run"),
             run.nodes,
             whole(parameters.keys.into()),
             parameters.hold_us as f64 / 1e3,
@@ -227,10 +236,11 @@ fn legend(lines: &[Line]) -> Markup {
 
 impl Line {
     /// Draws the points at these positions.
-    fn draw(&self, xs: &[f64], y: &Scale) -> Markup {
+    fn draw(&self, xs: &[f64], y: &Scale, bridges_gaps: bool) -> Markup {
         let height = |value: f64| if value.is_finite() { y.at(value) } else { y.positions.1 - UNSERVED };
-        let placed: Vec<Option<(f64, Point)>> =
+        let mut placed: Vec<Option<(f64, Point)>> =
             xs.iter().zip(&self.points).map(|(x, point)| point.map(|point| (*x, point))).collect();
+        placed.retain(|point| point.is_some() || !bridges_gaps);
         html! {
             g stroke=(self.colour) fill=(self.colour) stroke-width="2" {
                 @for pair in placed.windows(2) {

@@ -3,6 +3,7 @@ use std::path::Path;
 use loadgen_engine::checker::{Checker, Machines};
 use loadgen_record::text::Layout;
 use loadgen_record::{Count, Latency, Run, read_run};
+use loadgen_report::{Axis, Sweep};
 
 use super::answer::{answer, text};
 use super::search::{Outcome, Search};
@@ -166,6 +167,7 @@ fn by_turns(limit_per_s: impl Fn(usize, usize) -> f64) -> (String, bool) {
         }
         next = Turns::of(&runs, 2).next_turn();
     }
+    assert!(!Sweep::new(Axis::Rate, &runs).svg().contains("points are missing"));
     (Turns::of(&runs, 2).text(Layout::File), Turns::of(&runs, 2).has_answer())
 }
 

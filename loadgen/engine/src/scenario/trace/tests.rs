@@ -78,6 +78,7 @@ fn an_error_names_its_line_and_nothing_is_guessed() {
         ("Date,@account_id,@held_ms\n", "no column called name. It has 1 \"Date\", 2 \"@acc"),
         ("time,name,hold\n", "no rows"),
         ("", "it is empty"),
+        ("9:00:00 started\n9:00:01 no time to lock it\n", "Choose by title or number"),
         ("{\"time\":1}\n", "jq -r"),
         ("2015-10-18 18:01:47,978 INFO [main] a\n", "2 \"18:01:47,978\", 3 \"INFO\""),
         ("haproxy: 10.0.0.1:5 [26/Feb/2019:23:08:47.266] front back/a 0/1 200\n", "no column called time"),

@@ -144,7 +144,12 @@ impl Layout {
             return Self::with_header(dialect, 0, &titles, columns).filter(|_| is_access_log(records));
         }
         let Some(numbered) = Self::with_header(dialect, 0, &[], columns) else {
-            return records.iter().find_map(below);
+            // Any later line of free text may have the words "time" and "name".
+            let comments = records
+                .iter()
+                .take_while(|record| record.cells.first().is_none_or(|cell| cell.starts_with('#')));
+            let lines = if dialect.format == Format::Words { comments.count() + 1 } else { records.len() };
+            return records.iter().take(lines).find_map(below);
         };
         let first_row = records.iter().position(|record| numbered.looks_like_row(&record.cells))?;
         let is_header = |record: &&Record| {
