@@ -160,13 +160,7 @@ fn without_a_majority_each_endpoint_and_its_reason_are_named() {
         assert_eq!(cause["reason"], "no_quorum");
         assert!(!cause["cause"].as_str().unwrap().is_empty());
     }
-    // A send lag makes the run invalid, but cannot excuse refusals. A busy machine can, or a load that was not sent.
-    let json = &faulty.run.json;
-    let is_over = |share: &str, max: f64| json["usage"][share].as_f64().is_some_and(|share| share > max);
-    let is_excused = is_over("others_share", 0.25)
-        || is_over("steal_share", 0.1)
-        || json["invalid_codes"].as_array().unwrap().contains(&"not_sent".into());
-    assert_eq!(faulty.run.code, if is_excused { 4 } else { 2 }, "it was not served: {json}");
+    assert_eq!(faulty.run.code, 2, "no machine serves without a majority: {}", faulty.run.json);
 }
 
 #[test]

@@ -268,7 +268,7 @@ fn the_files_of_several_operations_are_no_runs_of_one() {
 #[test]
 fn a_log_that_lacks_lines_says_so_and_decides_no_rule() {
     let here = tempfile::tempdir().unwrap();
-    let run = crate::Run::of("--lock none --nodes 2 --rate 50 --warm-up 0s --duration 2s --cool-down 0s");
+    let run = Run::of("--lock none --nodes 2 --rate 50 --warm-up 0s --duration 2s --cool-down 0s");
     let whole = fs::read_to_string(run.folder().join("intervals.hlog")).unwrap();
     let last = whole.lines().rfind(|line| line.starts_with(|c: char| c.is_ascii_digit())).unwrap();
     fs::write(here.path().join("cut.hlog"), whole.replace(last, "")).unwrap();
