@@ -64,6 +64,13 @@ fn a_request_waits_for_the_replies_that_admit_its_endpoint() {
     assert!(violations.is_empty(), "{violations:?}");
 }
 
+/// A move from three members to one fails six times, and a late request starts the set of an earlier attempt. Clients
+/// ask for the move to be repeated, and must be served after that.
+#[test]
+fn a_repeated_move_repairs_a_set_that_a_late_request_has_started() {
+    assert_eq!(simulate(&Plan::draw(2_027_010_302_808), Options::default()).violations, []);
+}
+
 /// A connection breaks just before a release, and takes longer to return than the check for leftover locks waits.
 #[test]
 fn a_release_may_wait_for_its_connection() {

@@ -98,7 +98,10 @@ impl World<'_> {
     /// Whether a host's list has a small set, and a server that a move has taken out of its rival.
     pub(super) fn is_union_interrupted(&self) -> bool {
         self.hosts.iter().enumerate().any(|(host, Host { list, .. })| {
-            let is_small = |set: &&SetRecord| (1..=list.len() / 2).contains(&self.listed_in(host, set.set));
+            // A server that the set has left out has its record too, but clients count only members.
+            let is_small = |set: &&SetRecord| {
+                (1..=list.len() / 2).contains(&self.listed_in(host, set.set).min(set.members.len()))
+            };
             let unites = |record: &SetRecord| {
                 record.from.len() > 1
                     && self.voting_sets().filter(is_small).any(|set| record.from.contains(&set.set))
