@@ -60,11 +60,16 @@ pub fn overload(run: &Run) -> Option<String> {
         );
     }
     let (granted, offered) = (per_second(run.achieved_per_s), per_second(run.offered_per_s));
+    // That command refuses stages.
+    let advice = if run.parameters.rate_option() == "--rate" {
+        " `loadgen capacity` finds the highest rate."
+    } else {
+        ""
+    };
     // A run that a busy machine has spoilt says nothing about the lock.
     (!run.is_undecided()).then(|| {
         format!(
-            "The run offered more than this lock sustains here: {granted} of {offered} were granted. \
-             `loadgen capacity` finds the highest rate."
+            "The run offered more than this lock sustains here: {granted} of {offered} were granted.{advice}"
         )
     })
 }

@@ -1,7 +1,7 @@
 //! The rules of `--fail-if`.
 //!
-//! Rules about a measured figure use only valid runs, except for an upper bound on a percentile, and for a change
-//! of a percentile between runs that took turns.
+//! Rules about a measured figure use only valid runs. Percentiles have two exceptions: an upper bound, and a change
+//! between runs that took turns.
 //!
 //! A change beyond its rule's bound fails, unless the comparison calls it noise or undecided.
 //!

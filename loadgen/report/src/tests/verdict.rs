@@ -303,3 +303,13 @@ fn a_run_with_a_dead_server_does_not_say_no_faults() {
     );
     assert!(!text.contains("no faults"), "{text}");
 }
+
+#[test]
+fn a_run_with_stages_is_not_sent_to_a_command_that_refuses_them() {
+    for (profile, is_advised) in [("constant", true), ("stages:30s@2000", false)] {
+        let mut run = run();
+        (run.granted, run.parameters.profile) = (30_000, profile.to_owned());
+        run.parameters.faults.clear();
+        assert_eq!(loadgen_record::overload(&run).unwrap().contains("loadgen capacity"), is_advised);
+    }
+}
