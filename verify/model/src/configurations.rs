@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use stateright::{Checker as _, HasDiscoveries, Model};
 
 use crate::continuity::{Continuity, EARNED};
+use crate::directory::{self, Directory};
 use crate::failovers::Failovers;
 use crate::membership::{self, Membership};
 use crate::processes::Processes;
@@ -41,6 +42,7 @@ pub enum Subject {
     Processes(Processes),
     Failovers(Failovers),
     Records(Records),
+    Directory(Directory),
 }
 
 /// A mutation, and where it must be found.
@@ -117,6 +119,9 @@ impl ModelConfig {
                 explore(Failovers { mutation, ..*failovers }, self.depth, threads)
             }
             Subject::Records(records) => explore(Records { mutation, ..*records }, self.depth, threads),
+            Subject::Directory(directory) => {
+                explore(Directory { mutation, ..*directory }, self.depth, threads)
+            }
             Subject::Processes(processes) => {
                 explore(Processes { mutation, ..*processes }, self.depth, threads)
             }
@@ -168,7 +173,13 @@ pub fn configurations() -> Vec<ModelConfig> {
         quick,
         subject: Subject::Records(records),
     });
-    [asking(), waiting(), membership.chain(records).collect()].concat()
+    let directories = directory::configurations().into_iter().map(|(name, quick, directory)| ModelConfig {
+        name,
+        depth: None,
+        quick,
+        subject: Subject::Directory(directory),
+    });
+    [asking(), waiting(), membership.chain(records).chain(directories).collect()].concat()
 }
 
 /// Configurations with a wait queue. They begin with an earlier holder's lock and its pending release.
@@ -361,6 +372,7 @@ pub fn mutation_tests() -> Vec<MutationTest> {
     let of_sets = membership::configurations::mutations()
         .into_iter()
         .chain(records::configurations::mutations())
+        .chain(directory::mutations())
         .map(|(mutation, configuration, property)| test(mutation, configuration, property));
     let processes =
         |mutation| MutationTest { mutation, configuration: "processes, one round", property: EXCLUSION };

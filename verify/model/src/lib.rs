@@ -23,6 +23,7 @@
 //! | `processes` | two servers that run with the data of one member | |
 //! | `failovers` | three members, each of which gets a new primary while the old one may keep running; clients may propose any roster | |
 //! | `records` | up to three sets in turn, with different longest TTLs; repeated losses of all data; disks and replicas that miss a set | Grants resume if a majority names the latest set. |
+//! | `directory` | up to three records in turn, with a list of sets or without; permits, moves, failovers, lost and old data, and drift | |
 //! | `membership` | up to five endpoints, clients with different lists, the creation and moves of sets, lost and old data | The set can always grant again. |
 //!
 //! # What it assumes and leaves out
@@ -40,6 +41,7 @@
 //!   and does not check progress; the simulator covers those.
 //! * `records` makes each move and each change of the roster a single step, and watches one lease. If a move
 //!   replaces servers, the members that stay keep their record.
+//! * `directory` has no tokens, and does not check progress.
 //! * `world` ignores whether a waiter listens for notifications, and how long a queue may be. Most configurations
 //!   with a queue begin while an earlier holder's release is under way.
 //!
@@ -57,11 +59,13 @@
 //! * [`processes`]: two servers with the same member's data.
 //! * [`failovers`]: the same in a set that is made for failovers.
 //! * [`records`]: servers whose record is out of date, because they have missed a later set.
+//! * [`directory`]: a set that lists other sets, and gives permits for them.
 //! * [`configurations`]: what to explore, and where each mutation must be found.
 
 pub mod attempt;
 pub mod configurations;
 pub mod continuity;
+pub mod directory;
 pub mod endpoint;
 pub mod failovers;
 pub mod lease;

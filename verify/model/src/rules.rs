@@ -101,6 +101,16 @@ pub enum ModelMutation {
     FollowsAnyMajority,
     FollowsOnlyConfirmed,
     FollowsOnlyMoves,
+    NoPermit,
+    PermitFromReply,
+    RenewsWithoutPermit,
+    PermitByOneVote,
+    PermitInQuarantine,
+    PermitForAnyList,
+    ListedTtlLong,
+    DirectoryTtlShort,
+    DirectoryGrants,
+    DirectoryDeclaredNew,
 }
 
 impl ModelMutation {
@@ -202,6 +212,16 @@ impl ModelMutation {
             Self::FollowsAnyMajority => "a process follows any majority",
             Self::FollowsOnlyConfirmed => "a process follows only a confirmed majority",
             Self::FollowsOnlyMoves => "a process follows only a moved set",
+            Self::NoPermit => "a list needs no permit",
+            Self::PermitFromReply => "a permit counts from the reply",
+            Self::RenewsWithoutPermit => "renewals need no permit",
+            Self::PermitByOneVote => "one vote gives a permit",
+            Self::PermitInQuarantine => "members in quarantine give a permit",
+            Self::PermitForAnyList => "a permit holds for an earlier list too",
+            Self::ListedTtlLong => "listed sets grant the longest TTL",
+            Self::DirectoryTtlShort => "a directory has the TTL of its sets",
+            Self::DirectoryGrants => "a directory grants leases",
+            Self::DirectoryDeclaredNew => "an emptied directory is declared new",
             Self::RoundOfTwoProcesses => "a round mixes votes for two processes",
         }
     }
