@@ -12,7 +12,7 @@
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
 --   lh_batch   runs a batch, in less server time if it acquires or releases locks (fast_batch.lua)
 --   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
---   lh_show, lh_copies   show who holds which lock, for operators (show.lua)
+--   lh_show, lh_copies, lh_spaces   show who holds which lock, and which spaces are in use, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)
 --
 -- The first argument of each function names the space: namespace and database, lh@0 by default. Keys of the space lh@0, in database 0:
@@ -1826,7 +1826,16 @@ local function scan_copies(arguments)
   return {tostring(cursor < SHARDS and cursor or 0), keys}
 end
 
-functions.lh_show, functions.lh_copies = show, scan_copies
+-- lh_spaces PREFIX: returns the spaces with this prefix that clients have used since this process started.
+local function list_spaces(arguments)
+  local names = {}
+  for name, of in pairs(spaces) do
+    if find(name, arguments[1], 1, true) == 1 and redis.acl_check_cmd('GET', of.member) then names[#names + 1] = name end
+  end
+  return names
+end
+
+functions.lh_show, functions.lh_copies, functions.lh_spaces = show, scan_copies, list_spaces
 end
 
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
@@ -1947,5 +1956,6 @@ register('lh_ready', {'allow-oom'})
 register('lh_new', {'allow-oom'})
 register('lh_show', {'no-writes', 'allow-oom'})
 register('lh_copies', {'no-writes', 'allow-oom'})
+register('lh_spaces', {'no-writes', 'allow-oom'})
 register('lh_depart', {'allow-oom'})
 register('lh_arrive', {'allow-oom'})

@@ -4,7 +4,7 @@
 #
 # usage: ready.sh [options of redis-cli]
 #   SPACE   the namespace and the database, by default lh@0
-#   TAGS    in a cluster, the hash tags in its members' keys; by default those of the default slots
+#   TAGS    in a cluster, the hash tags in its members' keys; by default those of the default slots. Listed sets need none
 #   CLI     another command than redis-cli
 #
 # Mount it from a ConfigMap, and give the StatefulSet these settings:
@@ -16,13 +16,14 @@
 #         containers:
 #           - name: redis
 #             readinessProbe:
+#               timeoutSeconds: 5 # in a cluster, it may ask other nodes
 #               exec:
 #                 command: [sh, /probe/ready.sh] # options of redis-cli may follow
 #
 # The Service needs `publishNotReadyAddresses: true`. With passwords, the probe needs `--user leasehold-operator` and
 # `REDISCLI_AUTH`. Until a client has restored a server that lost its data, the probe says "Function not found".
 set -eu
-space="${SPACE:-lh@0}"
+space="${SPACE:-lh@0}" limit=
 
 # With --askpass, each call of redis-cli reads the password. So read it once, and repeat it.
 password=
@@ -38,7 +39,7 @@ for option; do
     break
 done
 
-ask() { printf '%s\n' "$password" 2>/dev/null | "${CLI:-redis-cli}" --no-auth-warning "$@" 2>&1 | tr -d '\r'; }
+ask() { printf '%s\n' "$password" 2>/dev/null | ${limit:+"$limit" 1} "${CLI:-redis-cli}" --no-auth-warning "$@" 2>&1 | tr -d '\r'; }
 field() { echo "$info" | sed -n "s/^$1://p"; }
 fail() {
     echo "$1"
@@ -47,6 +48,16 @@ fail() {
 expect_ready() {
     reply="$(ask "$@")"
     [ "$reply" = ready ] || fail "$reply"
+}
+
+# expect_member NAMESPACE OPTION...: sets `record`, if this server has that member.
+expect_member() {
+    member="$1"
+    shift
+    found="$(ask "$@" GET "$member:member")"
+    case "$found" in MOVED*) return ;; esac
+    expect_ready "$@" FCALL lh_ready 0 "$member@0"
+    record="$found"
 }
 
 info="$(ask "$@" INFO replication cluster)"
@@ -65,10 +76,22 @@ if [ "$(field cluster_enabled)" != 1 ]; then
     expect_ready "$@" FCALL lh_ready 0 "$space"
     exit
 fi
-for tag in ${TAGS:-41402 5405 39296}; do
-    member="${space%@*}:{$tag}"
-    case "$(ask "$@" EXISTS "$member:member")" in
-        MOVED*) ;; # another node has this member
-        *) expect_ready "$@" FCALL lh_ready 0 "$member@0" ;;
-    esac
+
+# The server's members of the URL's set. One of them tells whether that set lists others.
+namespace="${space%@*}" tags="${TAGS:-41402 5405 39296}" record=
+for tag in $tags; do
+    expect_member "$namespace:{$tag}" "$@"
+done
+for tag in $tags; do
+    case "$record" in *" started=1 "*) break ;; esac
+    # A node that hangs must not make the others unready.
+    record="$(limit="$(command -v timeout)" ask "$@" -c GET "$namespace:{$tag}:member")"
+done
+case "$record" in *" started=1 "*) ;; *) fail "no member of its cluster says which sets there are; see \`leasehold doctor\`" ;; esac
+directory="$(echo "$record" | sed -n 's/.* set=\([0-9a-f]*\) .*/\1/p')" number=0
+for set in $(echo "$record" | sed -n 's/.*;sets=[0-9]*:\([^;]*\);.*/\1/p' | tr + ' '); do
+    number=$((number + 1))
+    for tag in $(echo "$set" | tr . ' '); do
+        expect_member "$namespace:$directory:$number:{$tag}" "$@"
+    done
 done

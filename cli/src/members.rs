@@ -32,6 +32,24 @@ pub(crate) enum MembersCommand {
         /// Make the set fit for failovers, so that its servers may have replicas
         #[arg(long, conflicts_with = "force")]
         failovers: bool,
+        /// Spread the names over so many sets in a Redis Cluster, each on three primaries of its own
+        ///
+        /// With several sets, TTLs longer than 20 s fail, and clients older than 0.1.7 are refused.
+        #[arg(long, value_name = "N", default_value_t = 1, conflicts_with = "force")]
+        sets: usize,
+    },
+    /// Spread the names over several sets in a Redis Cluster, or go back to one
+    ///
+    /// All leases end, none is granted for 31 s, and a scheduled job may be repeated or skipped. With several sets, TTLs longer
+    /// than 20 s fail, and clients older than 0.1.7 are refused. Clients need no restart. If the command is interrupted, run it again.
+    Spread {
+        /// How many sets; each needs three primaries of its own
+        #[arg(long, value_name = "N")]
+        sets: usize,
+        #[command(flatten)]
+        endpoints: Endpoints,
+        #[command(flatten)]
+        ttl: MaxTtl,
     },
     /// Make the set fit for failovers, so that its servers may have replicas, or undo that
     ///
@@ -74,7 +92,7 @@ pub(crate) enum MembersCommand {
 #[derive(Debug, Args)]
 pub(crate) struct MaxTtl {
     /// The longest TTL that the set grants, in seconds. After a restart, an endpoint does not vote for
-    /// slightly longer
+    /// slightly longer. With several sets, more than 20 counts as 20
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=30))]
     max_ttl: u64,
 }
@@ -88,37 +106,8 @@ impl MaxTtl {
 /// Runs a subcommand.
 pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError> {
     match command {
-        MembersCommand::Show(args) => {
-            let reports = admin::members(&args.builder()?).await?;
-            for report in &reports {
-                say!("{report}");
-            }
-            if reports.iter().any(|report| report.failovers) {
-                say!("the set is made for failovers");
-            }
-            if let Some(max_ttl) = reports.iter().filter_map(|report| report.max_ttl).max() {
-                say!("the longest TTL is {} s", max_ttl.as_secs_f64());
-            }
-            let members = reports.iter().map(|report| report.members.len()).max().unwrap_or_default();
-            let votes = reports.iter().filter(|report| report.votes).count();
-            let has_majority = members > 0 && votes > members / 2;
-            let problem = list_problem(&reports).inspect(|problem| say!("{problem}"));
-            match members {
-                0 => say!("no reachable endpoint belongs to a set"),
-                // "A majority" would pass for one of the list.
-                _ if problem.is_some() && members < reports.len() => {}
-                _ => say!(
-                    "{votes} of {members} members vote: {}",
-                    if has_majority {
-                        "a majority".to_owned()
-                    } else {
-                        complete("no majority; `leasehold doctor` says what to do")
-                    }
-                ),
-            }
-            Ok(if has_majority { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-        }
-        MembersCommand::New { endpoints, ttl, force, failovers } => {
+        MembersCommand::Show(args) => Ok(show(&admin::members(&args.builder()?).await?)),
+        MembersCommand::New { endpoints, ttl, force, failovers, sets } => {
             let builder = endpoints.builder()?.max_ttl(ttl.get());
             if force {
                 let longest = admin::force_new(builder.clone()).await?;
@@ -128,16 +117,32 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
                     );
                 }
             } else {
-                declare_new(&builder, failovers).await?;
+                declare_new(&builder, failovers, sets).await?;
             }
             // A server that has forgotten a set keeps its quarantine, and all members share the longest.
-            if admin::members(&builder).await?.iter().any(|report| report.votes) {
+            let reports = admin::members(&builder).await?;
+            tell_sets(&reports);
+            if reports.iter().any(|report| report.votes && report.set.is_none()) {
                 say!("the set is new, so clients can acquire leases at once");
             } else {
                 let doctor = complete("`leasehold doctor --wait`");
                 say!(
                     "the set is made, but a server has voted before; {doctor} returns when it grants leases"
                 );
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+        MembersCommand::Spread { sets, endpoints, ttl } => {
+            let builder = endpoints.builder()?.max_ttl(ttl.get());
+            match admin::spread(&builder, sets).await? {
+                Some(pause) => say!(
+                    "all leases end, and grants resume in {} s; a scheduled job may be repeated or skipped",
+                    pause.as_secs() + 2
+                ),
+                None => say!("nothing had to change"),
+            }
+            if !tell_sets(&admin::members(&builder).await?) {
+                say!("one set grants all names; the longest TTL is {} s", ttl.max_ttl);
             }
             Ok(ExitCode::SUCCESS)
         }
@@ -163,9 +168,12 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
                      run this again at once, with those in --endpoints"
                 );
             }
-            let pause = admin::move_set(&old, &old.clone().endpoints(&to), &gone).await?;
+            let new = old.clone().endpoints(&to);
+            let pause = admin::move_set(&old, &new, &gone).await?;
             say!("moved to the new endpoints; they grant leases in {} s", pause.as_secs() + 2);
-            say!("the longest TTL is {} s", ttl.max_ttl);
+            if !tell_sets(&admin::members(&new).await?) {
+                say!("the longest TTL is {} s", ttl.max_ttl);
+            }
             Ok(ExitCode::SUCCESS)
         }
         MembersCommand::Forget(args) => {
@@ -180,6 +188,9 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
                 );
             }
             say!("the endpoints forgot their set; the next client adds them to one");
+            if let Some(sets) = reports.last().and_then(|report| report.set) {
+                say!("that set grants all names, until you run `leasehold members spread --sets {sets}`");
+            }
             say!(
                 "a new set waits 31 s, gets that client's longest TTL, and is made for failovers only with its consent"
             );
@@ -188,8 +199,69 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError>
     }
 }
 
-async fn declare_new(builder: &ClientBuilder, failovers: bool) -> Result<(), AdminError> {
-    let outcome = if failovers {
+fn show(reports: &[EndpointReport]) -> ExitCode {
+    for report in reports {
+        say!("{report}");
+    }
+    if reports.iter().any(|report| report.failovers) {
+        say!("the set is made for failovers");
+    }
+    let is_spread = tell_sets(reports);
+    if let Some(max_ttl) = reports.iter().filter_map(|report| report.max_ttl).max() {
+        say!("the longest TTL is {} s", max_ttl.as_secs_f64());
+    }
+    for set in each_set(reports) {
+        let name = match set[0].set {
+            Some(number) => &format!("set {number}: "),
+            None if is_spread => "directory: ",
+            None => "",
+        };
+        let problem = list_problem(set).inspect(|problem| say!("{problem}"));
+        match count_votes(set) {
+            (_, 0) => say!("{name}no reachable endpoint belongs to a set"),
+            // "A majority" would pass for one of the list.
+            (_, members) if problem.is_some() && members < set.len() => {}
+            (votes, members) if has_majorities(set) => {
+                say!("{name}{votes} of {members} members vote: a majority")
+            }
+            (votes, members) => {
+                let remedy = complete("`leasehold doctor` says what to do");
+                say!("{name}{votes} of {members} members vote: no majority; {remedy}");
+            }
+        }
+    }
+    if has_majorities(reports) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Says what several sets cost, if there are several. Returns whether there are.
+fn tell_sets(reports: &[EndpointReport]) -> bool {
+    let Some(sets) = reports.last().and_then(|report| report.set) else { return false };
+    let ttl_s = reports.iter().find_map(|report| report.max_ttl).unwrap_or_default().as_secs_f64();
+    say!(
+        "names are spread over {sets} sets: TTLs longer than {ttl_s} s fail, and clients older than 0.1.7 are refused"
+    );
+    true
+}
+
+fn each_set(reports: &[EndpointReport]) -> impl Iterator<Item = &[EndpointReport]> {
+    reports.chunk_by(|one, next| one.set == next.set)
+}
+
+/// How many members of a set vote, and how many it has.
+fn count_votes(set: &[EndpointReport]) -> (usize, usize) {
+    let members = set.iter().map(|report| report.members.len()).max().unwrap_or_default();
+    (set.iter().filter(|report| report.votes).count(), members)
+}
+
+/// Whether a majority votes in every set.
+pub(crate) fn has_majorities(reports: &[EndpointReport]) -> bool {
+    each_set(reports).map(count_votes).all(|(votes, members)| votes > members / 2)
+}
+
+async fn declare_new(builder: &ClientBuilder, failovers: bool, sets: usize) -> Result<(), AdminError> {
+    let outcome = if sets != 1 {
+        admin::declare_new_sets(builder.clone(), sets).await
+    } else if failovers {
         admin::declare_new_for_failovers(builder.clone()).await
     } else {
         admin::declare_new(builder.clone()).await
@@ -206,8 +278,11 @@ async fn declare_new(builder: &ClientBuilder, failovers: bool) -> Result<(), Adm
     // That reason offers --force only if the servers may be new.
     let reason =
         reports.into_iter().find(|report| report.endpoint == endpoint).and_then(|report| report.reason);
-    let state = reason
-        .map_or_else(|| "It needs no declaration".to_owned(), |reason| format!("It does not vote: {reason}"));
+    let state = match reason {
+        _ if sets != 1 => format!("Run `leasehold members spread --sets {sets}` instead"),
+        Some(reason) => format!("It does not vote: {reason}"),
+        None => "It needs no declaration".to_owned(),
+    };
     Err(AdminError::NotNew { endpoint, members: format!("{members}. {state}") })
 }
 

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::endpoints::Endpoints;
 use crate::holder::{holder, is_held};
-use crate::members::list_problem;
+use crate::members::{has_majorities, list_problem};
 use crate::other_lease;
 
 /// The exit status for a free lease, like that of `systemctl is-active`.
@@ -70,7 +70,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
     Ok(match status.leases.first().filter(|_| args.exit_code) {
         Some(_) if status.leases.iter().any(is_held) => ExitCode::SUCCESS,
         Some(LeaseReport { standing: LeaseStanding::Free, .. }) => FREE.into(),
-        None if has_majority(&status.endpoints) => ExitCode::SUCCESS,
+        None if has_majorities(&status.endpoints) => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
     })
 }
@@ -85,14 +85,9 @@ pub(crate) async fn find_slots(builder: &ClientBuilder, name: &str) -> Vec<Lease
     all.unwrap_or_default().into_iter().filter(is_slot).collect()
 }
 
-fn has_majority(endpoints: &[EndpointReport]) -> bool {
-    let members = endpoints.iter().map(|endpoint| endpoint.members.len()).max().unwrap_or_default();
-    members > 0 && endpoints.iter().filter(|endpoint| endpoint.votes).count() > members / 2
-}
-
 fn print_leases(status: &Status) {
     if status.leases.is_empty() {
-        let is_known = has_majority(&status.endpoints);
+        let is_known = has_majorities(&status.endpoints);
         say!(
             "no lease {}",
             if is_known { "is held" } else { "was found, but too few endpoints vote to be sure" }
@@ -223,8 +218,8 @@ fn timestamp(at: SystemTime) -> String {
 
 fn in_json(status: &Status) -> Value {
     let endpoint = |report: &EndpointReport| {
-        let EndpointReport { endpoint, members, votes, reason, .. } = report;
-        json!({ "endpoint": endpoint, "votes": votes, "reason": reason, "members": members })
+        let EndpointReport { endpoint, members, votes, reason, set, .. } = report;
+        json!({ "endpoint": endpoint, "votes": votes, "reason": reason, "members": members, "set": set })
     };
     let lease = |lease: &LeaseReport| {
         json!({

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_proto::engine::{Command, LeaseId, LeaseTerms, Refusal};
+use leasehold_proto::engine::{Command, LeaseId, LeaseTerms, NO_PERMIT, Refusal};
 use leasehold_proto::wire::operation::Reply;
 use leasehold_proto::{AttemptFailure, LeaseName, Renewal};
 use tracing::Instrument as _;
@@ -14,11 +14,16 @@ use crate::error::{AcquireError, EndpointReasons, HELD_HERE, LEFT_HERE};
 use crate::lease::Lease;
 use crate::runtime::acquisition::Acquisition;
 use crate::runtime::inner::ClientInner;
+use crate::runtime::router::Router;
+use crate::status::EndpointState;
+
+/// How often a caller goes to another set. Each time takes a new list.
+const REROUTES_MAX: u32 = 16;
 
 /// A client, and the terms on which it acquires leases for one caller.
 #[derive(Clone)]
 pub(crate) struct Acquirer {
-    pub(crate) client: Arc<ClientInner>,
+    pub(crate) router: Arc<Router>,
     /// `None` for the client's default.
     pub(crate) ttl: Option<Duration>,
     pub(crate) renewal: Renewal,
@@ -34,9 +39,9 @@ struct CancelOnDrop<'a> {
 }
 
 impl Acquirer {
-    pub(crate) fn new(client: &Arc<ClientInner>) -> Self {
+    pub(crate) fn new(router: &Arc<Router>) -> Self {
         Self {
-            client: Arc::clone(client),
+            router: Arc::clone(router),
             ttl: None,
             renewal: Renewal::default(),
             hold_min: Duration::ZERO,
@@ -51,10 +56,10 @@ impl Acquirer {
     where
         F: Future<Output = Result<Lease, AcquireError>>,
     {
-        if self.client.is_forked() {
+        if self.router.root.is_forked() {
             return Err(AcquireError::Forked);
         }
-        let acquisition = Acquisition::begin(&self.client, name);
+        let acquisition = Acquisition::begin(&self.router.root, name);
         let outcome = acquire().instrument(acquisition.span.clone()).await;
         match &outcome {
             Ok(lease) => acquisition.granted(lease.fencing_token()),
@@ -70,31 +75,37 @@ impl Acquirer {
         wait: Duration,
         seniority: Duration,
     ) -> Result<Lease, AcquireError> {
-        let began = self.client.clock.now();
-        let mut waited = Duration::ZERO;
+        let began = self.router.root.clock.now();
+        let elapsed = || Duration::from_nanos(self.router.root.clock.now().ns_since(began));
+        let (mut waited, mut reroutes) = (Duration::ZERO, 0);
         loop {
             let terms = self.terms(name, wait.saturating_sub(waited), seniority + waited)?;
-            let lease = self.client.submit(terms);
-            let cancel = CancelOnDrop { client: &self.client, lease: lease.id };
+            let set = self.router.route(name);
+            let lease = set.submit(terms);
+            let cancel = CancelOnDrop { client: &set, lease: lease.id };
             let outcome = poll_fn(|context| lease.poll_outcome(context)).await;
             // Nothing is left to cancel: from here on, the lease releases itself when dropped.
             std::mem::forget(cancel);
             if let Err(refusal) = outcome {
+                if refusal == Refusal::OtherSet && reroutes < REROUTES_MAX {
+                    (waited, reroutes) = (elapsed(), reroutes + 1);
+                    continue;
+                }
                 if let Refusal::Attempt { failure: AttemptFailure::NoQuorum, replies, .. } = &refusal {
                     // Boxed, so that every other acquisition's future is smaller.
-                    Box::pin(self.client.learn_reasons(replies)).await;
+                    Box::pin(set.learn_reasons(replies)).await;
                 }
-                return Err(self.error(name, refusal));
+                return Err(self.error(&set, name, refusal));
             }
-            let lease = Lease::new(&self.client, lease);
-            if self.client.is_closed() {
+            let lease = Lease::new(set, lease);
+            if self.router.root.is_closed() {
                 return Err(AcquireError::Shutdown);
             }
             if lease.loss().is_none() {
                 return Ok(lease);
             }
             // The lease expired between the grant and this poll, or was released because nobody took it.
-            waited = Duration::from_nanos(self.client.clock.now().ns_since(began));
+            waited = elapsed();
             if waited >= wait {
                 return Err(self.too_late(name));
             }
@@ -108,20 +119,20 @@ impl Acquirer {
             Ok(LeaseTerms { ttl, .. }) => AcquireError::ValidityExhausted {
                 name: name.to_string(),
                 ttl: Duration::from_millis(ttl.ms_min().into()),
-                endpoints: self.client.reasons(&[]),
+                endpoints: self.router.route(name).reasons(&[]),
             },
         }
     }
 
     /// Checks everything that needs no endpoint.
     fn terms(&self, name: &LeaseName, wait: Duration, waited: Duration) -> Result<LeaseTerms, AcquireError> {
-        if self.client.is_closed() {
+        if self.router.root.is_closed() {
             return Err(AcquireError::Shutdown);
         }
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         Ok(LeaseTerms {
             name: name.clone(),
-            ttl: config::lease_ttl(self.ttl, &self.client.limits)?,
+            ttl: config::lease_ttl(self.ttl, &self.router.root.limits)?,
             wait_ns: nanos(wait),
             waited_ns: nanos(waited),
             renewal: self.renewal,
@@ -131,16 +142,19 @@ impl Acquirer {
         })
     }
 
-    fn error(&self, name: &LeaseName, refusal: Refusal) -> AcquireError {
+    fn error(&self, set: &ClientInner, name: &LeaseName, refusal: Refusal) -> AcquireError {
         let (failure, replies, ttl_ms) = match refusal {
             Refusal::Attempt { failure, replies, ttl_ms } => (failure, replies, ttl_ms),
+            Refusal::OtherSet => (AttemptFailure::NoQuorum, Vec::new(), 0),
             Refusal::Overloaded => return AcquireError::Overloaded { name: name.to_string() },
             Refusal::Shutdown => return AcquireError::Shutdown,
         };
-        let endpoints = self.client.reasons(&replies);
-        let key = self.client.space.lock_key(name);
-        let own =
-            matches!(failure, AttemptFailure::Held { .. }).then(|| self.client.blocking(name)).flatten();
+        let mut endpoints = set.reasons(&replies);
+        if replies.iter().flatten().any(|reply| matches!(reply, Reply::NotSent(why) if **why == *NO_PERMIT)) {
+            endpoints.0.extend(self.router.root.endpoints_where(|state| *state != EndpointState::Ready).0);
+        }
+        let key = set.space.lock_key(name);
+        let own = matches!(failure, AttemptFailure::Held { .. }).then(|| set.blocking(name)).flatten();
         let name = name.to_string();
         match failure {
             AttemptFailure::Held { left_ms } => {

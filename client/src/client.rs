@@ -5,19 +5,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::time;
 
 use crate::config::{ClientBuilder, Config, Endpoints};
 use crate::endpoint::Endpoint;
 #[cfg(doc)]
 use crate::error::AcquireError;
-use crate::error::{ConfigError, ConnectError, ReauthenticateError};
+use crate::error::{ConfigError, ConnectError, EndpointReasons, ReauthenticateError};
 use crate::recipes::election::Election;
 use crate::redis::Connector;
 use crate::request::LeaseRequest;
 use crate::runtime::inbox::Input;
 use crate::runtime::inner::{ClientInner, Runtimes};
 use crate::runtime::metrics::Metrics;
+use crate::runtime::router::Router;
 use crate::status::{EndpointState, EndpointStatus};
 use crate::system::log_thread;
 
@@ -43,7 +45,7 @@ const READY_CHECK_EVERY: Duration = Duration::from_millis(200);
 ///   before the first client is safe from all of these.
 #[derive(Clone)]
 pub struct Client {
-    pub(crate) inner: Arc<ClientInner>,
+    pub(crate) router: Arc<Router>,
 }
 
 impl Client {
@@ -72,20 +74,24 @@ impl Client {
 
     /// The same. Returns `false` if the time has ended while a small set waits for the rest of the list.
     async fn admitted(&self, within: Duration) -> Result<bool, ConnectError> {
-        if self.inner.is_forked() {
+        if self.router.root.is_forked() {
             return Err(ConnectError::Forked);
         }
         let begun = time::Instant::now();
-        let answer = self.in_time(within, self.inner.ask(Input::WhenConnected)).await?;
+        let answer = self.in_time(within, self.router.root.ask(Input::WhenConnected)).await?;
         if answer == Some(Some(true)) {
+            // Their states are known after this. One that is down must not keep callers from the names of the others.
+            drop(time::timeout(within.saturating_sub(begun.elapsed()), self.router.listed_sets_vote()).await);
             return Ok(true);
         }
         let is_member =
             |state: &EndpointState| matches!(state, EndpointState::Ready | EndpointState::Quarantined { .. });
-        if answer.is_none() && self.inner.endpoints_where(is_member).0.len() >= self.inner.majority() {
+        if answer.is_none()
+            && self.router.root.endpoints_where(is_member).0.len() >= self.router.root.majority()
+        {
             return Ok(false);
         }
-        let endpoints = self.inner.endpoints_where(|state| !is_member(state));
+        let endpoints = self.router.root.endpoints_where(|state| !is_member(state));
         Err(ConnectError::NoQuorum { after: begun.elapsed().min(within), endpoints })
     }
 
@@ -103,12 +109,15 @@ impl Client {
                 Err(ConnectError::NoQuorum { .. }) => false,
                 outcome => outcome.map(|()| !self.is_shut_down())?,
             };
-            if may_vote && self.inner.has_voting_majority().await {
+            if may_vote
+                && self.router.root.has_voting_majority().await
+                && self.router.listed_sets_vote().await
+            {
                 return Ok(());
             }
             let left = within.saturating_sub(begun.elapsed());
             if left.is_zero() || !may_vote {
-                let endpoints = self.inner.endpoints_where(|state| *state != EndpointState::Ready);
+                let endpoints = self.router.endpoints_where(|state| *state != EndpointState::Ready);
                 return Err(ConnectError::NoQuorum { after: begun.elapsed().min(within), endpoints });
             }
             time::sleep(left.min(READY_CHECK_EVERY)).await;
@@ -122,11 +131,11 @@ impl Client {
     /// # Errors
     /// [`ConnectError::NotAll`] names the endpoints that do not vote `within` this time, and why.
     pub async fn wait_until_all_vote(&self, within: Duration) -> Result<(), ConnectError> {
-        if self.inner.is_forked() {
+        if self.router.root.is_forked() {
             return Err(ConnectError::Forked);
         }
-        let voting = self.in_time(within, self.inner.all_vote()).await?;
-        let endpoints = || self.inner.endpoints_where(|state| *state != EndpointState::Ready);
+        let voting = self.in_time(within, self.router.all_vote()).await?;
+        let endpoints = || self.router.endpoints_where(|state| *state != EndpointState::Ready);
         voting.ok_or_else(|| ConnectError::NotAll { after: within, endpoints: endpoints() })
     }
 
@@ -136,9 +145,9 @@ impl Client {
         within: Duration,
         event: impl Future<Output = T>,
     ) -> Result<Option<T>, ConnectError> {
-        let begun = self.inner.clock.now();
+        let begun = self.router.root.clock.now();
         let outcome = time::timeout(within, event).await.ok();
-        let took = Duration::from_nanos(self.inner.clock.now().ns_since(begun));
+        let took = Duration::from_nanos(self.router.root.clock.now().ns_since(begun));
         // Endpoints in memory follow tokio's clock, which a test may pause and advance.
         if outcome.is_none() && took < within / 2 { Err(ConnectError::PausedTime) } else { Ok(outcome) }
     }
@@ -149,7 +158,7 @@ impl Client {
     /// Names are compared byte by byte, so `cus_A` and `cus_a` are two leases, and so are two Unicode forms of `ü`.
     /// [`LeaseName::key`](crate::LeaseName::key) shows how a name stands in keys.
     pub fn lease(&self, name: impl AsRef<str>) -> LeaseRequest {
-        LeaseRequest::new(&self.inner, name.as_ref())
+        LeaseRequest::new(&self.router, name.as_ref())
     }
 
     /// Elects one instance at a time to do the work `name`. Names follow the rules of
@@ -173,13 +182,14 @@ impl Client {
     /// # }
     /// ```
     pub fn elect(&self, name: impl AsRef<str>) -> Election {
-        Election::new(&self.inner, name.as_ref())
+        Election::new(&self.router, name.as_ref())
     }
 
-    /// The state of each endpoint as this client sees it, in the order of the configuration.
+    /// The state of each endpoint as this client sees it, in the order of the configuration. If names are
+    /// [spread](crate::admin::spread), the three members of each listed set follow.
     #[must_use]
     pub fn endpoints(&self) -> Vec<EndpointStatus> {
-        self.inner.status()
+        self.router.sets().iter().flat_map(|set| set.status()).collect()
     }
 
     /// Whether no majority can vote until somebody acts. Endpoints then refuse this client's password or certificate,
@@ -188,27 +198,27 @@ impl Client {
     /// A service that starts before its servers can keep waiting for [`connected`](Self::connected) while this is false.
     #[must_use]
     pub fn needs_operator(&self) -> bool {
-        self.inner.needs_operator()
+        self.router.sets().iter().any(|set| set.needs_operator())
     }
 
     /// Whether so many endpoints refuse this client's password, rights, certificate or database number that no majority is
     /// left, by their latest answers. The client keeps trying, and its callers keep waiting, as a rotation of passwords needs.
     #[must_use]
     pub fn is_denied(&self) -> bool {
-        self.inner.is_denied()
+        self.router.sets().iter().any(|set| set.is_denied())
     }
 
     /// For the command, which has no log: the warnings about servers that may evict keys, or are no members.
     #[doc(hidden)]
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        self.inner.warnings()
+        self.router.sets().iter().flat_map(|set| set.warnings()).collect()
     }
 
     /// This client's metrics, as numbers and as text for Prometheus.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
-        self.inner.metrics()
+        self.router.metrics()
     }
 
     /// Fetches new [credentials](ClientBuilder::credentials) and authenticates open connections with
@@ -221,10 +231,11 @@ impl Client {
     /// [`ReauthenticateError`] names each endpoint that did not accept the credentials. Its connection stays
     /// open.
     pub async fn reauthenticate(&self) -> Result<(), ReauthenticateError> {
-        if self.inner.is_forked() {
+        if self.router.root.is_forked() {
             return Err(ReauthenticateError::Forked);
         }
-        let endpoints = self.inner.reauthenticate().await;
+        let failed = join_all(self.router.sets().iter().map(|set| set.reauthenticate())).await;
+        let endpoints = EndpointReasons(failed.into_iter().flat_map(|of_set| of_set.0).collect());
         if endpoints.0.is_empty() { Ok(()) } else { Err(ReauthenticateError::Failed { endpoints }) }
     }
 
@@ -232,7 +243,7 @@ impl Client {
     #[doc(hidden)]
     #[must_use]
     pub fn is_shut_down(&self) -> bool {
-        self.inner.is_closed()
+        self.router.root.is_closed()
     }
 
     /// Shuts down all clones of this client, and waits until endpoints have answered every release.
@@ -251,17 +262,19 @@ impl Client {
     /// Returns the names of the leases that were still held after `drain`. Call this before the process
     /// exits: otherwise the locks of leases dropped at the end may remain until their TTL has passed.
     pub async fn shutdown(&self, drain: Duration) -> Vec<String> {
-        if self.inner.is_forked() {
+        if self.router.root.is_forked() {
             return Vec::new();
         }
-        self.inner.close();
+        let sets = self.router.close(ClientInner::close);
+        let idle = || join_all(sets.iter().map(|set| set.ask(Input::WhenIdle)));
         // Each request has a timeout. This one matters if the driver is blocked or work does not stop.
-        let answers = Duration::from_millis(self.inner.limits.request_timeout_ms.into()) * 2;
+        let answers = Duration::from_millis(self.router.root.limits.request_timeout_ms.into()) * 2;
         let mut held = Vec::new();
-        if time::timeout(drain, self.inner.ask(Input::WhenIdle)).await.is_err() {
-            let released = time::timeout(answers, self.inner.ask(Input::ReleaseAll)).await;
-            held = released.ok().flatten().unwrap_or_default();
-            drop(time::timeout(answers, self.inner.ask(Input::WhenIdle)).await);
+        if time::timeout(drain, idle()).await.is_err() {
+            let released =
+                time::timeout(answers, join_all(sets.iter().map(|set| set.ask(Input::ReleaseAll)))).await;
+            held = released.unwrap_or_default().into_iter().flatten().flatten().collect();
+            drop(time::timeout(answers, idle()).await);
         }
         // The process may exit now. Write the last log lines first.
         drop(time::timeout(answers, log_thread::flush()).await);
@@ -273,8 +286,8 @@ impl Client {
     ///
     /// Nothing is granted, renewed or released afterwards. [`metrics`](Self::metrics) keeps its last values.
     pub fn disconnect(&self) {
-        if !self.inner.is_forked() {
-            self.inner.disconnect();
+        if !self.router.root.is_forked() {
+            self.router.close(ClientInner::disconnect);
         }
     }
 }
@@ -291,7 +304,7 @@ impl ClientBuilder {
     /// The error names each missing endpoint, and why.
     pub async fn connect(self) -> Result<Client, ConnectError> {
         let client = self.connect_lazy()?;
-        let timeout = Duration::from_millis(client.inner.limits.connect_timeout_ms.into());
+        let timeout = Duration::from_millis(client.router.root.limits.connect_timeout_ms.into());
         if !client.admitted(timeout).await? {
             client.connected(timeout).await?;
         }
@@ -312,8 +325,7 @@ impl ClientBuilder {
             let _runtime = runtimes.tasks.enter();
             endpoints(&self, &config)?
         };
-        let inner = ClientInner::start(&config, self.observer, endpoints, &runtimes).map_err(no_thread)?;
-        Ok(Client { inner: Arc::new(inner) })
+        Ok(Client { router: Router::start(config, self.observer, endpoints, runtimes).map_err(no_thread)? })
     }
 
     /// Reads the system's root certificates, if these settings need them. All later clients of this process and its forks

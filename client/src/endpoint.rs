@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use leasehold_proto::engine::{CallId, Notification, Silence};
+use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::BatchReply;
@@ -120,6 +121,17 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
         Box::pin(async { None })
     }
 
+    /// Starts to connect to the members of each listed set, in this endpoint's cluster. Empty outside a cluster. They take the
+    /// keys of this endpoint's space, and store them in their own. Must be called on the runtime for connections.
+    fn connect_listed(&self, _list: &SetList) -> Vec<Vec<Arc<dyn Endpoint>>> {
+        Vec::new()
+    }
+
+    /// Asks every node of this endpoint's cluster, and changes nothing there. Empty outside a cluster, and until one is known.
+    fn survey(&self) -> BoxFuture<'_, Vec<ClusterNode>> {
+        Box::pin(async { Vec::new() })
+    }
+
     /// Makes the server write its data to disk, and waits until it has. Each call to the server ends within
     /// `timeout_ms`.
     fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<(), CallError>>;
@@ -174,6 +186,18 @@ pub(crate) struct ServerFacts {
     pub(crate) sentinels: Vec<Trouble>,
     /// Why this user's waiters would not be notified.
     pub(crate) notifications: Option<Trouble>,
+}
+
+/// A node of a cluster.
+pub(crate) struct ClusterNode {
+    /// Host and port.
+    pub(crate) label: String,
+    /// A hash tag of its highest slot, if it is a primary. Rebalancing moves that slot last.
+    pub(crate) tag: Option<u32>,
+    /// Its reply to `INFO memory`.
+    pub(crate) info: Result<String, Trouble>,
+    /// Whether it has a member of a listed set of this namespace, from any list.
+    pub(crate) has_listed_set: bool,
 }
 
 /// A field of a reply to `INFO`.

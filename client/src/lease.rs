@@ -6,6 +6,7 @@ use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::TryFutureExt as _;
 use futures::future::{join_all, select_all, try_join_all};
 use leasehold_proto::engine::{Command, LeaseId};
 use leasehold_proto::{FencingToken, LeaseName, LossReason, Moment};
@@ -43,10 +44,24 @@ pub struct Lease {
 /// A reference to a lease, for the work done under it. It does not keep the lease alive.
 #[derive(Clone)]
 pub struct LeaseHandle {
-    client: Arc<ClientInner>,
-    shared: Arc<SharedLease>,
+    shared: Part,
     /// The leases on all names that were taken at the same time, if there are several.
-    joined: Option<Arc<[Arc<SharedLease>]>>,
+    joined: Option<Arc<[Part]>>,
+}
+
+/// The lease on one name, and the set that has granted it.
+#[derive(Clone)]
+struct Part {
+    set: Arc<ClientInner>,
+    state: Arc<SharedLease>,
+}
+
+impl Deref for Part {
+    type Target = SharedLease;
+
+    fn deref(&self) -> &SharedLease {
+        &self.state
+    }
 }
 
 /// A lease that its caller has not got yet. If this is dropped, the names are free at once, whatever the minimum hold time.
@@ -72,14 +87,14 @@ pub enum LeaseState {
 }
 
 impl Lease {
-    pub(crate) fn new(client: &Arc<ClientInner>, shared: Arc<SharedLease>) -> Self {
-        let handle = LeaseHandle { client: Arc::clone(client), shared, joined: None };
+    pub(crate) fn new(set: Arc<ClientInner>, state: Arc<SharedLease>) -> Self {
+        let handle = LeaseHandle { shared: Part { set, state }, joined: None };
         Self { handle, others: Vec::new() }
     }
 
     /// Makes one lease of several, which end together. It is called by the given name.
     pub(crate) fn joined(mut leases: Vec<Self>, name: &LeaseName) -> Self {
-        let joined = leases.iter().map(|lease| Arc::clone(&lease.shared)).collect();
+        let joined = leases.iter().map(|lease| lease.shared.clone()).collect();
         let place = leases.iter().position(|lease| lease.shared.name == *name).unwrap_or_default();
         let mut lease = leases.swap_remove(place);
         lease.handle.joined = Some(joined);
@@ -100,7 +115,7 @@ impl Lease {
         self.each().iter().for_each(|lease| lease.set_work(work));
         // After a shutdown the lease is over, but its locks were kept for the work: release them.
         let is_shut_down = self.loss() == Some(LossReason::Released);
-        let has_resigned = work == Work::Resigned && self.client.is_closed();
+        let has_resigned = work == Work::Resigned && self.set().is_closed();
         self.end(LossReason::Released);
         self.command(if is_shut_down || has_resigned { Command::Cancel } else { Command::Abandon });
     }
@@ -157,7 +172,7 @@ impl Lease {
     /// with another holder's. What it has committed remains, so do not repeat it. If one of several names was lost, the
     /// others are released all the same.
     pub async fn release(self) -> Result<(), ReleaseError> {
-        if self.client.is_forked() {
+        if self.set().is_forked() {
             return Err(ReleaseError::Forked { name: self.name().to_owned() });
         }
         let lost = |reason| ReleaseError::Lost { name: self.name_for_loss(), reason };
@@ -226,34 +241,39 @@ impl LeaseHandle {
 
     /// A handle for each name of the lease, in the order of their bytes. They differ in name, generation and fencing token.
     pub fn each_name(&self) -> impl Iterator<Item = Self> {
-        self.all().iter().map(|lease| Self { shared: Arc::clone(lease), ..self.clone() })
+        self.all().iter().map(|lease| Self { shared: lease.clone(), joined: self.joined.clone() })
     }
 
     /// The handle for one name of the lease, with that name's fencing token. `None` if the lease has no such name.
     #[must_use]
     pub fn by_name(&self, name: impl AsRef<str>) -> Option<Self> {
         let lease = self.all().iter().find(|lease| lease.name.as_str() == name.as_ref())?;
-        Some(Self { shared: Arc::clone(lease), ..self.clone() })
+        Some(Self { shared: lease.clone(), joined: self.joined.clone() })
+    }
+
+    /// The set that has granted the lease's own name.
+    pub(crate) fn set(&self) -> &ClientInner {
+        &self.shared.set
     }
 
     /// The state of each name's lease.
-    fn all(&self) -> &[Arc<SharedLease>] {
+    fn all(&self) -> &[Part] {
         self.joined.as_deref().unwrap_or_else(|| slice::from_ref(&self.shared))
     }
 
     /// The states that this process may lock. A fork has none, because a thread of its parent may have held them.
-    fn each(&self) -> &[Arc<SharedLease>] {
-        if self.client.is_forked() { &[] } else { self.all() }
+    fn each(&self) -> &[Part] {
+        if self.set().is_forked() { &[] } else { self.all() }
     }
 
     /// Sends a command for each name. Returns `false` if the driver has ended.
     fn command(&self, command: impl Fn(LeaseId) -> Command) -> bool {
-        self.each().iter().filter(|lease| !self.client.command(command(lease.id))).count() == 0
+        self.each().iter().filter(|lease| !lease.set.command(command(lease.id))).count() == 0
     }
 
     /// Ends the lease.
     fn end(&self, reason: LossReason) {
-        let now = self.client.clock.now();
+        let now = self.set().clock.now();
         self.each().iter().for_each(|lease| _ = lease.end(now, reason));
     }
 
@@ -320,8 +340,8 @@ impl LeaseHandle {
     #[must_use]
     pub fn valid_until(&self) -> Instant {
         // Read the clocks in this order: a pause between them makes the answer too early, never too late.
-        let instant = self.client.clock.instant();
-        let now = self.client.clock.now();
+        let instant = self.set().clock.instant();
+        let now = self.set().clock.now();
         let end = if self.loss().is_some() { self.ends_at().min(now) } else { self.ends_at() };
         let ahead = Duration::from_nanos(end.ns_since(now));
         let behind = Duration::from_nanos(now.ns_since(end));
@@ -338,7 +358,7 @@ impl LeaseHandle {
     /// The time until the lease ends, unless a renewal succeeds. Zero once the lease is over.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        let now = self.client.clock.now();
+        let now = self.set().clock.now();
         let left_ns = match self.loss() {
             None => self.ends_at().ns_since(now),
             Some(_) => 0,
@@ -382,7 +402,7 @@ impl LeaseHandle {
     /// # Errors
     /// [`ValidateError`] distinguishes a lost lease from an unconfirmed one.
     pub async fn validate(&self) -> Result<(), ValidateError> {
-        if self.client.is_forked() {
+        if self.set().is_forked() {
             return Err(ValidateError::Forked { name: self.name().to_owned() });
         }
         let lost = |reason| ValidateError::Lost { name: self.name_for_loss(), reason };
@@ -390,7 +410,12 @@ impl LeaseHandle {
             return Err(lost(reason));
         }
         let each = self.each().iter();
-        let each = each.map(|lease| self.client.validate(|id| Command::Validate(lease.id, id)));
+        let each = each.map(|lease| {
+            lease
+                .set
+                .validate(|id| Command::Validate(lease.id, id))
+                .map_err(|replies| lease.set.reasons(&replies))
+        });
         let confirmed = tokio::select! {
             confirmed = try_join_all(each) => confirmed,
             reason = self.lost() => return Err(lost(reason)),
@@ -398,10 +423,9 @@ impl LeaseHandle {
         if let Some(reason) = self.loss() {
             return Err(lost(reason));
         }
-        confirmed.map(drop).map_err(|replies| ValidateError::NoQuorum {
-            name: self.name().to_owned(),
-            endpoints: self.client.reasons(&replies),
-        })
+        confirmed
+            .map(drop)
+            .map_err(|endpoints| ValidateError::NoQuorum { name: self.name().to_owned(), endpoints })
     }
 
     /// Renews the lease now, without waiting for the next automatic renewal, and waits for the outcome.
@@ -410,10 +434,10 @@ impl LeaseHandle {
     /// # Errors
     /// [`RenewError`]. Without a majority, the lease keeps its old deadline.
     pub async fn renew(&self) -> Result<(), RenewError> {
-        if self.client.is_forked() {
+        if self.set().is_forked() {
             return Err(RenewError::Forked { name: self.name().to_owned() });
         }
-        let asked = self.client.clock.now();
+        let asked = self.set().clock.now();
         self.command(Command::Renew);
         let ended = |shared: &SharedLease| match self.loss() {
             Some(reason) => Some(Err(reason)),
@@ -452,7 +476,7 @@ impl LeaseHandle {
     pub fn heartbeat(&self) {
         // Only the first report since the last renewal matters.
         for lease in self.each().iter().filter(|lease| lease.report_progress()) {
-            self.client.command(Command::Heartbeat(lease.id));
+            lease.set.command(Command::Heartbeat(lease.id));
         }
     }
 
@@ -493,14 +517,13 @@ impl LeaseHandle {
     /// Records the exit status of the scheduled job that ran under this lease. `leasehold status` shows it.
     #[doc(hidden)]
     pub async fn record_exit(&self, status: u8) {
-        drop(self.client.record_run(&self.shared.name, self.fencing_token(), Some(status)).await);
+        drop(self.set().record_run(&self.shared.name, self.fencing_token(), Some(status)).await);
     }
 
     /// The reason that an operator gave for revoking the lease. `None` if it was not revoked.
     #[must_use]
     pub fn revocation(&self) -> Option<String> {
-        let revocation =
-            |lease: &Arc<SharedLease>| lease.read(|view| view.revocation.as_deref().map(str::to_owned));
+        let revocation = |lease: &Part| lease.read(|view| view.revocation.as_deref().map(str::to_owned));
         self.each().iter().find_map(revocation)
     }
 
@@ -517,31 +540,29 @@ impl LeaseHandle {
 
     /// The reason if the lease is over. If its deadline has just passed, this call ends the lease.
     pub(crate) fn loss(&self) -> Option<LossReason> {
-        if self.client.is_forked() {
+        if self.set().is_forked() {
             // The lease belongs to the parent process, and this one cannot learn when it ends.
             return Some(LossReason::Expired);
         }
-        let now = self.client.clock.now();
-        let (lost, reason) = self.each().iter().find_map(|lease| {
+        let now = self.set().clock.now();
+        let reason = self.each().iter().find_map(|lease| {
             let (loss, is_news) = lease.loss(now);
             if is_news {
-                self.client.command(Command::Expire(lease.id));
+                lease.set.command(Command::Expire(lease.id));
             }
-            Some((lease.id, loss?))
+            loss
         })?;
-        for other in
-            self.each().iter().filter(|lease| lease.id != lost && lease.read(|view| view.loss.is_none()))
-        {
+        for other in self.each().iter().filter(|lease| lease.read(|view| view.loss.is_none())) {
             // The holder may need some time to stop, so this lock remains until its TTL is over.
             other.end(now, reason);
-            self.client.command(Command::Abandon(other.id));
+            other.set.command(Command::Abandon(other.id));
         }
         Some(reason)
     }
 
     /// Ends the leases on all names as soon as one is over, even if nobody looks at them.
     fn end_together(self) {
-        let tasks = match self.client.clock {
+        let tasks = match self.set().clock {
             Clock::Machine => threads::clients().ok(),
             // Endpoints in memory use the caller's runtime.
             Clock::Runtime(_) => Handle::try_current().ok(),

@@ -1,6 +1,7 @@
 //! Asks who holds a lease, on the client's open connections.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -50,13 +51,19 @@ impl Client {
     /// [`HolderError::NoQuorum`] if no majority of endpoints answers within the request timeout. A client that is
     /// still making its first connections waits for them, up to the connect timeout.
     pub async fn holder(&self, name: impl AsRef<str>) -> Result<Option<LeaseHolder>, HolderError> {
-        if self.inner.is_forked() {
+        if self.router.root.is_forked() {
             return Err(HolderError::Forked);
         }
         let name = LeaseName::from_text(name.as_ref())?;
         let mut pauses = DESCRIPTION_PAUSES.into_iter();
         loop {
-            match (read_holder(&self.inner, &name).await?, pauses.next()) {
+            let set = self.router.route(&name);
+            let mut holder = read_holder(&set, &name).await;
+            // A new client learns of a list with the first answers.
+            if let Some(set) = Some(self.router.route(&name)).filter(|now| !Arc::ptr_eq(now, &set)) {
+                holder = read_holder(&set, &name).await;
+            }
+            match (holder?, pauses.next()) {
                 (Some(LeaseHolder { client: None, .. }), Some(pause)) => sleep(pause).await,
                 (holder, _) => return Ok(holder),
             }

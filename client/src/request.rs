@@ -12,7 +12,7 @@ use crate::lease::{Lease, LeaseHandle};
 use crate::recipes::holders::take_slot;
 use crate::recipes::schedule::{OnUnknown, Schedule, StartGate, take_to_start};
 use crate::recipes::several_names::{Names, take_all};
-use crate::runtime::inner::ClientInner;
+use crate::runtime::router::Router;
 use crate::work::{RunOutcome, WorkKind, run_under};
 
 /// A request for a lease.
@@ -31,13 +31,13 @@ pub struct LeaseRequest {
 }
 
 impl LeaseRequest {
-    pub(crate) fn new(client: &Arc<ClientInner>, name: &str) -> Self {
+    pub(crate) fn new(router: &Arc<Router>, name: &str) -> Self {
         Self {
-            acquirer: Acquirer::new(client),
+            acquirer: Acquirer::new(router),
             name: LeaseName::from_text(name),
             others: Vec::new(),
             holders: 1,
-            wait: client.limits.wait,
+            wait: router.root.limits.wait,
             once_per: None,
             on_unknown: OnUnknown::default(),
         }

@@ -16,9 +16,13 @@ groups:
       - alert: LeaseholdNoQuorum
         # This requires more than a quarter of the clients, because fewer have a problem of their own. An
         # endpoint in quarantine votes again within 31 s, so it only counts as missing after two minutes.
+        # The sum is for clients before 0.1.7. It would miss one of several sets.
         expr: |
           count by (job) (
               sum by (job, instance) (leasehold_endpoint_state{state!~"unreachable|refused"})
+                < max by (job, instance) (leasehold_endpoints_needed)
+            or
+              max by (job, instance) (leasehold_endpoints_answering)
                 < max by (job, instance) (leasehold_endpoints_needed)
             or
               max by (job, instance) (max_over_time(leasehold_endpoints_voting[2m]))
@@ -159,6 +163,17 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: endpoint {{ $labels.endpoint }} keeps failing, and votes only {{ $value | humanizePercentage }} of the time"
           runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdendpointunstable
+
+      - alert: LeaseholdSetsLost
+        # A client that reaches no majority knows no list either.
+        expr: |
+          max by (job) (leasehold_sets) == 1 and max by (job) (max_over_time(leasehold_sets[1d])) > 1
+          unless on (job) ALERTS{alertname="LeaseholdNoQuorum"}
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: names are no longer spread over several sets, so three primaries have all the load"
+          runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdsetslost
 
       - alert: LeaseholdGrantsSlow
         expr: |

@@ -42,6 +42,31 @@ tests:
       - { eval_time: 30s, alertname: LeaseholdEndpointLost, exp_alerts: [] }
       - { eval_time: 30s, alertname: LeaseholdEndpointQuarantined, exp_alerts: [] }
 
+  - name: one of several sets is down, and later the list is lost
+    interval: 5s
+    input_series:
+      - { series: 'leasehold_endpoints_answering{job="shop", instance="a"}', values: "3x3 1x10 3x100" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a"}', values: "2x115" }
+      - { series: 'leasehold_endpoint_state{job="shop", instance="a", endpoint="slot/1", state="ready"}', values: "1x115" }
+      - { series: 'leasehold_endpoint_state{job="shop", instance="a", endpoint="slot/2", state="ready"}', values: "1x115" }
+      - { series: 'leasehold_sets{job="shop", instance="a"}', values: "2x20 1x94" }
+      - { series: 'leasehold_sets{job="small", instance="b"}', values: "1x115" }
+    alert_rule_test:
+      - eval_time: 60s
+        alertname: LeaseholdNoQuorum
+        exp_alerts:
+          - exp_labels: { job: shop, severity: page }
+            exp_annotations:
+              summary: "shop: too few endpoints vote for 100% of the clients, so these get no leases"
+              runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdnoquorum
+      - eval_time: 8m
+        alertname: LeaseholdSetsLost
+        exp_alerts:
+          - exp_labels: { job: shop, severity: ticket }
+            exp_annotations:
+              summary: "shop: names are no longer spread over several sets, so three primaries have all the load"
+              runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdsetslost
+
   - name: a payment with an unknown outcome
     interval: 5s
     input_series:

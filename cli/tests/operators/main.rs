@@ -8,6 +8,7 @@ mod lists;
 mod members;
 mod names;
 mod remedies;
+mod sets;
 
 use std::process::Output;
 

@@ -14,7 +14,7 @@ use leasehold_proto::{Action, ClientId, LeaseName, Moment, Operation, OwnerId, R
 use super::AdminError;
 use super::servers::Servers;
 use crate::config::{ClientBuilder, NAMESPACE, UNVERIFIED};
-use crate::endpoint::{CallError, Endpoint, ServerFacts, eviction_policy, field};
+use crate::endpoint::{CallError, ClusterNode, Endpoint, ServerFacts, eviction_policy, field};
 use crate::status::cost_of_cache;
 use crate::system::clock;
 
@@ -73,19 +73,24 @@ pub(super) struct Checkup {
 /// [`AdminError::Config`]. Problems with endpoints are findings, not errors.
 pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminError> {
     let servers = Servers::connect(builder)?;
-    servers.restore_members().await;
-    let checkups = join_all(servers.endpoints.iter().map(|endpoint| servers.check_up(endpoint))).await;
-    let mut findings = check_votes(&checkups, servers.membership());
-    for checkup in &checkups {
-        check_server(checkup, &mut findings);
-        if servers.unverified.iter().any(|label| label == checkup.endpoint.label()) {
-            let remedy = "if you can get its certificate or its root, name that with LEASEHOLD_TLS_CA, in place of \
-                          LEASEHOLD_TLS_INSECURE or ssl_cert_reqs=none";
-            findings.push(Finding::advice(checkup, UNVERIFIED, remedy));
+    let (checkups, mut findings) = servers.diagnose_set().await;
+    let listed = servers.listed(checkups.iter().map(|checkup| &checkup.reply));
+    let spread = format!("`leasehold members spread --sets {}`", listed.len());
+    for mut finding in
+        join_all(listed.iter().map(Servers::diagnose_set)).await.into_iter().flat_map(|(_, found)| found)
+    {
+        // Those commands would act on the directory.
+        if ["members move", "members forget"].iter().any(|command| finding.remedy.contains(command)) {
+            finding.remedy = format!(
+                "if this lasts, make new sets with {spread} and your --max-ttl, which ends all leases"
+            );
         }
+        finding.remedy = finding.remedy.replace("`leasehold members spread --sets N`", &spread);
+        findings.push(finding);
     }
-    servers.check_twins(&checkups, &mut findings);
-    servers.check_keys(&checkups, &mut findings).await;
+    if !listed.is_empty() {
+        findings.extend(servers.endpoints[0].survey().await.iter().filter_map(find_eviction));
+    }
     for finding in &mut findings {
         finding.remedy = servers.command_line.complete(&finding.remedy);
     }
@@ -114,6 +119,23 @@ impl Finding {
 }
 
 impl Servers {
+    async fn diagnose_set(&self) -> (Vec<Checkup>, Vec<Finding>) {
+        self.restore_members().await;
+        let checkups = join_all(self.endpoints.iter().map(|endpoint| self.check_up(endpoint))).await;
+        let mut findings = check_votes(&checkups, self.membership());
+        for checkup in &checkups {
+            check_server(checkup, &mut findings);
+            if self.unverified.iter().any(|label| label == checkup.endpoint.label()) {
+                let remedy = "if you can get its certificate or its root, name that with LEASEHOLD_TLS_CA, in place of \
+                              LEASEHOLD_TLS_INSECURE or ssl_cert_reqs=none";
+                findings.push(Finding::advice(checkup, UNVERIFIED, remedy));
+            }
+        }
+        self.check_twins(&checkups, &mut findings);
+        self.check_keys(&checkups, &mut findings).await;
+        (checkups, findings)
+    }
+
     async fn check_up(&self, endpoint: &Arc<dyn Endpoint>) -> Checkup {
         let connected = self.wait_for(endpoint).await;
         let sent = self.clock.now();
@@ -231,6 +253,19 @@ impl Servers {
         let quote = if url.contains('?') { "'" } else { "" };
         format!(" --endpoints {quote}{url}{quote}{namespace}")
     }
+}
+
+/// Finds a node that may evict keys, in a cluster with several sets.
+pub(super) fn find_eviction(node: &ClusterNode) -> Option<Finding> {
+    let policy = eviction_policy(node.info.as_ref().ok()?)?;
+    Some(Finding {
+        endpoint: Some(node.label.clone()),
+        is_fault: false,
+        finding: format!(
+            "it may evict keys (maxmemory-policy {policy}), and with several sets, lost records would often pause grants"
+        ),
+        remedy: "set maxmemory-policy noeviction on every node, or use one set".to_owned(),
+    })
 }
 
 /// Checks whether each endpoint votes, by the same rules as a client.

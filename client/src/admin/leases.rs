@@ -7,11 +7,11 @@ use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
 use leasehold_proto::LeaseName;
-use leasehold_proto::membership::join::{JoinReply, JoinRequest};
+use leasehold_proto::membership::join::JoinReply;
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::lock_record::{Lock, LockRecord, possible_holders};
 
-use super::servers::{Servers, failed};
+use super::servers::{Seen, Servers, failed};
 use super::{AdminError, EndpointReport, Holder, JobRun};
 use crate::config::ClientBuilder;
 use crate::endpoint::{CallError, Endpoint, KeySource, NAMES_LEN_MAX};
@@ -91,28 +91,36 @@ pub async fn status(
     len_max: usize,
 ) -> Result<Status, AdminError> {
     let name = name.map(LeaseName::from_text).transpose()?;
-    let servers = Servers::connect(builder)?;
-    let replies = servers.ask_all(&JoinRequest::Look).await;
-    let last_run = match &name {
-        Some(name) => servers.last_run(name).await,
-        None => None,
-    };
-    let (names, is_cut) = match name {
-        Some(name) => (vec![name], false),
-        None => servers.held_names(&replies, len_max).await?,
-    };
-    let members = member_count(&replies);
-    let mut leases = Vec::with_capacity(names.len());
-    for names in names.chunks(NAMES_LEN_MAX) {
-        let shown = servers.show(&replies, names).await;
-        for (at, name) in names.iter().enumerate() {
-            leases.push(LeaseReport::new(name, &records_at(at, &replies, &shown), members));
+    let sets = Servers::connect(builder)?.look_at_sets().await;
+    let mut status = Status { endpoints: sets.reports(), leases: Vec::new(), is_cut: false };
+    if let Some(name) = name {
+        let set = sets.route(&name);
+        let last_run = set.servers.last_run(&name).await;
+        status.leases.extend(set.leases(&[name]).await.pop().map(|lease| LeaseReport { last_run, ..lease }));
+        return Ok(status);
+    }
+    for set in sets.granting() {
+        let (names, is_cut) = set.servers.held_names(&set.replies, len_max).await?;
+        status.leases.extend(set.leases(&names).await);
+        status.is_cut |= is_cut || status.leases.len() > len_max;
+    }
+    status.leases.sort_by(|one, other| one.name.cmp(&other.name));
+    status.leases.truncate(len_max);
+    Ok(status)
+}
+
+impl Seen {
+    async fn leases(&self, names: &[LeaseName]) -> Vec<LeaseReport> {
+        let members = member_count(&self.replies);
+        let mut leases = Vec::with_capacity(names.len());
+        for names in names.chunks(NAMES_LEN_MAX) {
+            let shown = self.servers.show(&self.replies, names).await;
+            for (at, name) in names.iter().enumerate() {
+                leases.push(LeaseReport::new(name, &records_at(at, &self.replies, &shown), members));
+            }
         }
+        leases
     }
-    if let Some(lease) = leases.first_mut().filter(|_| last_run.is_some()) {
-        lease.last_run = last_run;
-    }
-    Ok(Status { endpoints: servers.reports(&replies), leases, is_cut })
 }
 
 /// The number of members in the set that these endpoints belong to.

@@ -12,6 +12,7 @@
 //!   client has created their set.
 //! * [`move_set`]: other endpoints replace these.
 //! * [`set_failovers`], [`declare_new_for_failovers`]: replicas of these servers may be promoted.
+//! * [`spread`], [`declare_new_sets`]: several sets in a large cluster share the names.
 //! * [`forget`]: the other members of the set are gone for good.
 //!
 //! Never call them from a start-up script: it would repeat the declaration after a loss of data, when it is no
@@ -23,6 +24,7 @@ mod leases;
 mod revocation;
 mod runs;
 mod servers;
+mod spread;
 
 use std::fmt;
 use std::sync::Arc;
@@ -38,7 +40,8 @@ pub use self::diagnosis::{Finding, diagnose};
 pub use self::leases::{LeaseReport, LeaseStanding, Status, status};
 pub use self::revocation::revoke;
 pub use self::runs::JobRun;
-use self::servers::{Servers, addresses, failed};
+use self::servers::{Servers, Sets, addresses, failed};
+pub use self::spread::{declare_new_sets, spread};
 use crate::config::ClientBuilder;
 use crate::endpoint::{CallError, Endpoint};
 use crate::error::{ConfigError, ConnectError, EndpointReasons};
@@ -115,6 +118,12 @@ pub enum AdminError {
         /// The sets, and the command that makes one set of the endpoints.
         problem: String,
     },
+    /// The endpoints cannot have that many sets, or have several already. Nothing has been written.
+    #[error("{problem}")]
+    Sets {
+        /// The reason, and what to do.
+        problem: String,
+    },
 }
 
 leasehold_proto::debug_as_display!(AdminError);
@@ -143,6 +152,8 @@ pub struct EndpointReport {
     /// The problem and its remedy if the endpoints belong to separate sets, or only some belong to their set. It is the same
     /// in each endpoint's report.
     pub list_problem: Option<String>,
+    /// If names are [`spread`]: the number of the endpoint's set, from 1. `None` for the URL's own members.
+    pub set: Option<usize>,
 }
 
 impl fmt::Display for EndpointReport {
@@ -177,6 +188,7 @@ impl EndpointReport {
                     votes: false,
                     reason,
                     list_problem: None,
+                    set: None,
                 };
             }
         };
@@ -193,7 +205,7 @@ impl EndpointReport {
             reply.obstacle(failovers).map(|trouble| trouble.to_string()).or(unconfirmed).or(quarantine);
         let votes = reply.voter.is_some() && reason.is_none();
         let members = addresses(reply.record.as_ref());
-        let max_ttl = reply.record.as_ref().map(|record| Duration::from_millis(record.ttl_ms.into()));
+        let max_ttl = reply.record.as_ref().map(|record| Duration::from_millis(record.lease_ttl_ms().into()));
         Self {
             endpoint,
             answers: true,
@@ -204,18 +216,17 @@ impl EndpointReport {
             votes,
             reason,
             list_problem: None,
+            set: None,
         }
     }
 }
 
-/// Asks each endpoint for its set, and whether it votes.
+/// Asks each endpoint for its set, and whether it votes. The members of any [listed](spread) sets follow.
 ///
 /// # Errors
 /// [`AdminError::Config`]. An endpoint that does not answer is part of the report, with the reason.
 pub async fn members(builder: &ClientBuilder) -> Result<Vec<EndpointReport>, AdminError> {
-    let servers = Servers::connect(builder)?;
-    let replies = servers.ask_all(&JoinRequest::Look).await;
-    Ok(servers.reports(&replies))
+    Ok(Servers::connect(builder)?.look_at_sets().await.reports())
 }
 
 /// Declares that these servers have never voted, and creates their set. Clients then get their first lease at
@@ -240,7 +251,7 @@ pub async fn declare_new_for_failovers(builder: ClientBuilder) -> Result<(), Adm
     servers.check_blank().await?;
     // First, or a running client would start the set in quarantine.
     servers.tell_all(&JoinRequest::DeclareNew).await?;
-    servers.begin_set_for_failovers().await?;
+    servers.begin_set_for_failovers(None).await?;
     servers.start_new(builder).await
 }
 
@@ -256,6 +267,7 @@ pub async fn force_new(builder: ClientBuilder) -> Result<Duration, AdminError> {
     let mut ttl_ms = servers.ttl_ms_max;
     let replies = servers.tell_all(&JoinRequest::Look).await?;
     servers.check_list(&replies)?;
+    servers.check_never_spread().await?;
     for (endpoint, reply) in servers.endpoints.iter().zip(replies) {
         if let Some(trace) =
             servers.find_trace(endpoint, &reply).await.map_err(|error| failed(endpoint, &error))?
@@ -275,14 +287,27 @@ pub async fn force_new(builder: ClientBuilder) -> Result<Duration, AdminError> {
     Ok(Duration::from_millis(ttl_ms.into()))
 }
 
+impl Sets {
+    fn reports(&self) -> Vec<EndpointReport> {
+        [&self.root]
+            .into_iter()
+            .chain(&self.listed)
+            .flat_map(|set| set.servers.reports(&set.replies))
+            .collect()
+    }
+}
+
 impl Servers {
     /// Describes each endpoint by its reply to a look.
     fn reports(&self, replies: &[Result<JoinReply, CallError>]) -> Vec<EndpointReport> {
         let membership = self.membership_after(replies.iter().map(|reply| reply.as_ref().ok()));
         let list_problem = membership.list_trouble().map(|trouble| trouble.to_string());
         let report = |(id, (endpoint, reply))| {
-            let mut report =
-                EndpointReport { list_problem: list_problem.clone(), ..EndpointReport::new(endpoint, reply) };
+            let mut report = EndpointReport {
+                list_problem: list_problem.clone(),
+                set: self.number,
+                ..EndpointReport::new(endpoint, reply)
+            };
             let advice = if report.members.is_empty() { String::new() } else { membership.advice_if_new(id) };
             report.reason = report.reason.map(|reason| membership.complete(&reason) + &advice);
             if report.votes && membership.is_stranger(id) {
@@ -310,7 +335,7 @@ impl Servers {
             }
         }
         Quorum::new(self.endpoints.len()).map_err(ConfigError::from)?;
-        Ok(())
+        self.check_never_spread().await
     }
 
     /// Declares the servers new, and creates their set unless they have one.
@@ -359,6 +384,8 @@ impl Servers {
 /// set answers. This function returns that time. Clients need the new list only if their old one does not contain a majority of the new
 /// members.
 ///
+/// Names stay [`spread`] over the same slots, with TTLs of up to 20 s, if the new endpoints are a cluster.
+///
 /// # Errors
 /// [`AdminError::Move`] unless every new endpoint answers, and every old one that is not `gone`. After an
 /// error, endpoints may not vote until the command has been run again and succeeds.
@@ -395,7 +422,7 @@ pub async fn move_set(
     let listed = listed.map(|(place, endpoint)| (endpoint.label().into(), place < members)).collect();
     let gone = gone.iter().map(|address| address.as_str().into()).collect();
     let command = SetMove::new(SetId::new(rand::random()), servers.ttl_ms_max, listed, gone)?;
-    run_move(&servers, members, command).await
+    run_move(&servers, members, command, true).await
 }
 
 /// Makes a set fit for failovers, or an ordinary set again. In a set for failovers, members may have replicas, and a
@@ -418,7 +445,7 @@ pub async fn set_failovers(builder: &ClientBuilder, failovers: bool) -> Result<O
             return Ok(None);
         }
         // The servers may have lost their data, so the set begins in quarantine.
-        servers.begin_set_for_failovers().await?;
+        servers.begin_set_for_failovers(None).await?;
         builder.clone().connect().await?;
         let replies = servers.tell_all(&JoinRequest::Look).await?;
         let left_ms = replies.iter().filter_map(|reply| Some(reply.quarantine.as_ref()?.left_ms)).max();
@@ -437,12 +464,17 @@ pub async fn set_failovers(builder: &ClientBuilder, failovers: bool) -> Result<O
         return Ok(None);
     }
     let listed = servers.endpoints.iter().map(|endpoint| (endpoint.label().into(), true)).collect();
-    let command = SetMove::new(SetId::new(rand::random()), record.ttl_ms, listed, Vec::new())?;
-    run_move(&servers, replies.len(), command.with_failovers(failovers)).await.map(Some)
+    let command = SetMove::new(SetId::new(rand::random()), record.lease_ttl_ms(), listed, Vec::new())?;
+    run_move(&servers, replies.len(), command.with_failovers(failovers), true).await.map(Some)
 }
 
-/// Carries out a move. The first `members` endpoints form the new set.
-async fn run_move(servers: &Servers, members: usize, mut command: SetMove) -> Result<Duration, AdminError> {
+/// Carries out a move. The first `members` endpoints form the new set. Unless they `must_save` their data, they only try.
+async fn run_move(
+    servers: &Servers,
+    members: usize,
+    mut command: SetMove,
+    must_save: bool,
+) -> Result<Duration, AdminError> {
     loop {
         match command.poll_step() {
             Step::Ask(calls) => {
@@ -463,7 +495,9 @@ async fn run_move(servers: &Servers, members: usize, mut command: SetMove) -> Re
             Step::Save(places) => {
                 for place in places {
                     let endpoint = &servers.endpoints[place];
-                    endpoint.save(servers.timeout_ms).await.map_err(|error| failed(endpoint, &error))?;
+                    if let (Err(error), true) = (endpoint.save(servers.timeout_ms).await, must_save) {
+                        return Err(failed(endpoint, &error));
+                    }
                 }
                 command.handle_saved();
             }
@@ -472,6 +506,9 @@ async fn run_move(servers: &Servers, members: usize, mut command: SetMove) -> Re
                 if record.failovers {
                     servers.restore_members().await;
                 }
+                // They are not declared new, so the last start of each scheduled job is unknown there.
+                let listed = record.list.map(|list| servers.of_list(&list)).unwrap_or_default();
+                join_all(listed.iter().map(Servers::create_set)).await;
                 // Data without the start would make clients wait for an operator, should all members restart from it.
                 let save = async |endpoint: &Arc<dyn Endpoint>| {
                     if let Err(error) = endpoint.save(servers.timeout_ms).await {

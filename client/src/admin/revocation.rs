@@ -1,13 +1,13 @@
 //! Revocation: an operator takes a lease away from its holder.
 
 use futures::future::join_all;
-use leasehold_proto::membership::join::{JoinReply, JoinRequest};
+use leasehold_proto::membership::join::JoinReply;
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::lock_record::{REVOCATION_MS, possible_holders};
 use leasehold_proto::{LeaseName, OwnerId};
 
 use super::leases::{member_count, records_at};
-use super::servers::Servers;
+use super::servers::{Seen, Servers};
 use super::{AdminError, LeaseReport, LeaseStanding};
 use crate::config::ClientBuilder;
 use crate::endpoint::CallError;
@@ -35,11 +35,11 @@ pub async fn revoke(builder: &ClientBuilder, name: &str, reason: &str) -> Result
     let reason: String =
         reason.chars().map(|c| if c.is_control() { ' ' } else { c }).take(REASON_LEN_MAX).collect();
     let reason = if reason.trim().is_empty() { "no reason was given".to_owned() } else { reason };
-    let servers = Servers::connect(builder)?;
-    let replies = servers.ask_all(&JoinRequest::Look).await;
-    let members = member_count(&replies);
+    let sets = Servers::connect(builder)?.look_at_sets().await;
+    let Seen { servers, replies } = sets.route(&name);
+    let members = member_count(replies);
     let majority = members / 2 + 1;
-    let replies: Vec<_> = replies.into_iter().map(check_version).collect();
+    let replies: Vec<_> = replies.iter().cloned().map(check_version).collect();
     let shown = servers.show(&replies, std::slice::from_ref(&name)).await;
     servers.check_majority(majority, &shown)?;
     let records = records_at(0, &replies, &shown);

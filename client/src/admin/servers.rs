@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use leasehold_proto::membership::directory::{SetList, set_of};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetRecord};
 use leasehold_proto::membership::{CommandLine, Membership, NextStep};
 use leasehold_proto::trouble::Trouble;
-use leasehold_proto::{EndpointId, Space};
+use leasehold_proto::{EndpointId, LeaseName, Space};
 use tokio::time::{Instant, timeout_at};
 
 use super::AdminError;
@@ -19,10 +20,11 @@ use crate::system::clock::{self, Clock};
 /// How long to keep trying an endpoint that refuses connections.
 const REFUSED_MS_MAX: u32 = 1_000;
 
-/// A member that lost its data is restored after four calls.
+/// A member that lost its data is restored after four calls, and a new set takes about ten.
 const RESTORE_STEPS_MAX: usize = 16;
 
 /// The endpoints that an operator's command talks to.
+#[derive(Clone)]
 pub(super) struct Servers {
     pub(super) endpoints: Vec<Arc<dyn Endpoint>>,
     /// It has no URLs for endpoints in memory.
@@ -34,6 +36,32 @@ pub(super) struct Servers {
     pub(super) timeout_ms: u32,
     pub(super) ttl_ms_max: u32,
     pub(super) failovers: bool,
+    /// The number of the set, from 1, if a directory lists it.
+    pub(super) number: Option<usize>,
+}
+
+/// A set, and its endpoints' replies to a look.
+pub(super) struct Seen {
+    pub(super) servers: Servers,
+    pub(super) replies: Vec<Result<JoinReply, CallError>>,
+}
+
+/// A URL's set, and those that it lists.
+pub(super) struct Sets {
+    pub(super) root: Seen,
+    pub(super) listed: Vec<Seen>,
+}
+
+impl Sets {
+    /// The set that grants a name.
+    pub(super) fn route(&self, name: &LeaseName) -> &Seen {
+        set_of(name, &self.listed).unwrap_or(&self.root)
+    }
+
+    /// The sets that grant leases.
+    pub(super) fn granting(&self) -> &[Seen] {
+        if self.listed.is_empty() { std::slice::from_ref(&self.root) } else { &self.listed }
+    }
 }
 
 impl Servers {
@@ -49,7 +77,34 @@ impl Servers {
             timeout_ms: config.limits.connect_timeout_ms,
             ttl_ms_max: config.limits.ttl_ms_max,
             failovers: config.failovers,
+            number: None,
         })
+    }
+
+    /// Connects to each set of a list.
+    pub(super) fn of_list(&self, list: &SetList) -> Vec<Self> {
+        let sets = (1..).zip(self.endpoints[0].connect_listed(list));
+        let ttl_ms_max = list.ttl_ms();
+        sets.map(|(number, endpoints)| Self { endpoints, ttl_ms_max, number: Some(number), ..self.clone() })
+            .collect()
+    }
+
+    /// Connects to each set that the endpoints with these replies list. Empty unless they are a directory.
+    pub(super) fn listed<'a>(
+        &self,
+        replies: impl Iterator<Item = &'a Result<JoinReply, CallError>> + Clone,
+    ) -> Vec<Self> {
+        let membership = self.membership_after(replies.clone().map(|reply| reply.as_ref().ok()));
+        // During a move, no set votes.
+        let record = membership.set().or_else(|| replies.flatten().find_map(|reply| reply.record.as_ref()));
+        record.and_then(|record| record.list.as_ref()).map(|list| self.of_list(list)).unwrap_or_default()
+    }
+
+    /// Looks at these endpoints, and then at each set that they list.
+    pub(super) async fn look_at_sets(self) -> Sets {
+        let look = async |servers: Self| Seen { replies: servers.ask_all(&JoinRequest::Look).await, servers };
+        let root = look(self).await;
+        Sets { listed: join_all(root.servers.listed(root.replies.iter()).into_iter().map(look)).await, root }
     }
 
     pub(super) async fn ask_all(&self, request: &JoinRequest) -> Vec<Result<JoinReply, CallError>> {
@@ -76,6 +131,7 @@ impl Servers {
         let addresses = self.endpoints.iter().map(|endpoint| endpoint.label().into()).collect();
         Membership::new(addresses, self.ttl_ms_max)
             .for_failovers(self.failovers)
+            .listed(self.number.is_some())
             .with_command_line(self.command_line.clone())
     }
 
@@ -97,6 +153,15 @@ impl Servers {
     /// data, and introduces a restarted server to the other members. Never creates a set, and does not choose
     /// between two servers with the same data.
     pub(super) async fn restore_members(&self) {
+        self.follow_rules(false).await;
+    }
+
+    /// Creates a set as a client would, and restores its members. The next client does whatever fails here.
+    pub(super) async fn create_set(&self) {
+        self.follow_rules(true).await;
+    }
+
+    async fn follow_rules(&self, may_create: bool) {
         let mut membership = self.membership();
         let ids: Vec<EndpointId> = membership.quorum().ids().collect();
         let look_at_all = || ids.iter().map(|&id| (id, JoinRequest::Look)).collect();
@@ -115,7 +180,9 @@ impl Servers {
                 }
             }
             let next = |&id: &EndpointId| match membership.next_step(self.clock.now(), id) {
-                NextStep::Join(request) if restores(&membership, &ids, &request) => Some((id, request)),
+                NextStep::Join(request) if may_create || restores(&membership, &ids, &request) => {
+                    Some((id, request))
+                }
                 _ => None,
             };
             calls = ids.iter().filter(|id| membership.reply(**id).is_some()).filter_map(next).collect();
@@ -132,10 +199,10 @@ impl Servers {
         }
     }
 
-    /// Makes these endpoints accept a first set that is made for failovers. Any client does the rest. If
+    /// Makes these endpoints accept a first set that is made for failovers, with any list. Any client does the rest. If
     /// they may not accept it, a client reports why.
-    pub(super) async fn begin_set_for_failovers(&self) -> Result<(), AdminError> {
-        let mut membership = self.membership().for_failovers(true);
+    pub(super) async fn begin_set_for_failovers(&self, list: Option<SetList>) -> Result<(), AdminError> {
+        let mut membership = self.membership().for_failovers(true).with_list(list);
         let sent = self.clock.now();
         let replies = self.tell_all(&JoinRequest::Look).await?;
         let now = self.clock.now();

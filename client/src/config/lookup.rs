@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use leasehold_proto::membership::address::{SERVICE, SLOT};
+use leasehold_proto::membership::address::{SERVICE, SET, SLOT};
 
 use super::Credentials;
 use super::address::{Address, DEFAULT_PORT, Location, decoded, login, named, redact, tcp};
@@ -41,6 +41,12 @@ impl Address {
             Target::Slot { slot, .. } => Some(slot),
             Target::Service { .. } => None,
         }
+    }
+
+    /// The member in this slot of the listed set with this index, in the same cluster.
+    pub(crate) fn listed(&self, index: usize, slot: u16, all: [u16; 3]) -> Self {
+        let (label, target) = (format!("{SLOT}{slot}{SET}{}", index + 1), Target::Slot { slot, all });
+        Self { lookup: self.lookup.clone().map(|lookup| Lookup { label, target, ..lookup }), ..self.clone() }
     }
 
     /// The endpoints of a list of URLs. A cluster's URL stands for three.

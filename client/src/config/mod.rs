@@ -288,8 +288,8 @@ impl ClientBuilder {
 
     /// An asynchronous source of credentials, used instead of those in the URLs. The client calls it for
     /// every new connection, so the next connection uses a rotated password. The argument is the endpoint's
-    /// label: its host and port, the path of its socket, `slot/10922` in a cluster, or `sentinel/NAME`. For the server
-    /// behind such a label, use [`credentials_for`](Self::credentials_for).
+    /// label: its host and port, the path of its socket, `slot/10922` or `slot/2730/set1` in a cluster, or `sentinel/NAME`. For
+    /// the server behind such a label, use [`credentials_for`](Self::credentials_for).
     ///
     /// The source must answer within the connect timeout. If it fails, no connection is made. Its error is
     /// shown, so it must not contain a password.

@@ -216,7 +216,7 @@ pub enum AcquireError {
     #[error(
         "lease {name:?} was requested with a TTL of {ttl:?}, but its endpoints allow at most {max:?}; request less, since renewals \
          let the work take longer, or raise the limit with `leasehold members move --max-ttl SECONDS --to URL,...` \
-         and the present URLs, which ends all leases"
+         and the present URLs, which ends all leases; several sets allow 20 s at most"
     )]
     TtlTooLong {
         /// The name.

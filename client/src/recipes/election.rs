@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use crate::acquirer::Acquirer;
 use crate::error::AcquireError;
 use crate::lease::LeaseHandle;
-use crate::runtime::inner::ClientInner;
+use crate::runtime::router::Router;
 use crate::work::{RunOutcome, WorkKind, run_under};
 
 /// How long one attempt waits for the lease. The next attempt follows at once, and keeps the place in the queue.
@@ -26,8 +26,8 @@ pub struct Election {
 }
 
 impl Election {
-    pub(crate) fn new(client: &Arc<ClientInner>, name: &str) -> Self {
-        Self { acquirer: Acquirer::new(client), name: name.to_owned() }
+    pub(crate) fn new(router: &Arc<Router>, name: &str) -> Self {
+        Self { acquirer: Acquirer::new(router), name: name.to_owned() }
     }
 
     /// How long the other instances wait after the leader crashes. Default: the client's TTL.

@@ -59,7 +59,7 @@ impl Caller<'_> {
             Ok(Names { first, others: names.others.iter().map(name_of).collect::<Result<_, _>>()? })
         };
         let mut slots = (1..=count).map(slot).collect::<Result<Vec<_>, _>>()?;
-        let client = &self.acquirer.client;
+        let client = &self.acquirer.router.root;
         let begin = client.clock.wall_us().wrapping_add(client.next_serial());
         slots.rotate_left(usize::try_from(begin % u64::from(count)).unwrap_or_default());
         Ok(slots)
@@ -114,10 +114,13 @@ impl Caller<'_> {
 
     /// Whether an acquisition would succeed at this moment, as far as a read can tell.
     async fn seems_free(&self, slot: &Names) -> bool {
-        let client = &self.acquirer.client;
-        let reads = join_all(slot.iter().map(|name| client.validate(|id| Command::IsFree(name.clone(), id))));
+        let router = &self.acquirer.router;
+        let read = async |name: &LeaseName| {
+            router.route(name).validate(|id| Command::IsFree(name.clone(), id)).await
+        };
+        let reads = join_all(slot.iter().map(read));
         let (has_started, reads) =
-            tokio::join!(schedule::has_started(client, &slot.first, self.schedule), reads);
+            tokio::join!(schedule::has_started(router, &slot.first, self.schedule), reads);
         !has_started && reads.iter().all(Result::is_ok)
     }
 }

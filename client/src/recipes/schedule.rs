@@ -32,6 +32,7 @@ use crate::config;
 use crate::error::{AcquireError, ConfigError, EndpointReasons};
 use crate::lease::{Lease, Untaken};
 use crate::runtime::inner::ClientInner;
+use crate::runtime::router::Router;
 
 /// The longest period: 31 days.
 pub(crate) const PERIOD_MS_MAX: u32 = 31 * 24 * 3_600_000;
@@ -91,7 +92,7 @@ pub(crate) struct StartGate(Mutex<Option<AcquireError>>);
 
 /// One request to start a job.
 struct StartRequest {
-    client: Arc<ClientInner>,
+    router: Arc<Router>,
     name: LeaseName,
     period_ms: u32,
     on_unknown: OnUnknown,
@@ -99,12 +100,8 @@ struct StartRequest {
 }
 
 /// Whether the job has started in this period, as far as a read can tell.
-pub(super) async fn has_started(
-    client: &Arc<ClientInner>,
-    name: &LeaseName,
-    schedule: Option<Schedule>,
-) -> bool {
-    match schedule.map(|schedule| StartRequest::new(client, name, schedule)) {
+pub(super) async fn has_started(router: &Arc<Router>, name: &LeaseName, schedule: Option<Schedule>) -> bool {
+    match schedule.map(|schedule| StartRequest::new(router, name, schedule)) {
         Some(Ok(start)) => start.check().await.is_err(),
         Some(Err(_)) | None => false,
     }
@@ -118,7 +115,7 @@ pub(crate) async fn take_to_start(
     wait: Duration,
     gate: &StartGate,
 ) -> Result<Lease, AcquireError> {
-    let start = StartRequest::new(&acquirer.client, &names.first, schedule)?;
+    let start = StartRequest::new(&acquirer.router, &names.first, schedule)?;
     loop {
         // Check before waiting for the lease: the job may run for a long time on another machine.
         start.check().await?;
@@ -150,19 +147,24 @@ pub(crate) async fn take_to_start(
 }
 
 impl StartRequest {
-    fn new(client: &Arc<ClientInner>, name: &LeaseName, schedule: Schedule) -> Result<Self, ConfigError> {
+    fn new(router: &Arc<Router>, name: &LeaseName, schedule: Schedule) -> Result<Self, ConfigError> {
         Ok(Self {
-            client: Arc::clone(client),
+            router: Arc::clone(router),
             name: name.clone(),
             period_ms: config::millis("once_per", schedule.period, 1_000, PERIOD_MS_MAX)?,
             on_unknown: schedule.on_unknown,
-            begun: client.clock.now(),
+            begun: router.root.clock.now(),
         })
+    }
+
+    /// The set that has all records of the job. The names of its marks would lead to others.
+    fn set(&self) -> Arc<ClientInner> {
+        self.router.route(&self.name)
     }
 
     /// The time since the job was requested.
     fn waited(&self) -> Duration {
-        Duration::from_nanos(self.client.clock.now().ns_since(self.begun))
+        Duration::from_nanos(self.router.root.clock.now().ns_since(self.begun))
     }
 
     fn waited_ms(&self) -> u64 {
@@ -273,7 +275,7 @@ impl StartRequest {
         let is_first = matches!(last_tick, Record::Missing) && waited_ms < self.part_ms(1);
         let open_tenths = if is_first { FIRST_OPEN_TENTHS } else { OPEN_TENTHS };
         drop(self.set_mark(OPEN, self.part_ms(open_tenths)));
-        drop(self.client.record_run(&self.name, lease.fencing_token(), None));
+        drop(lease.set().record_run(&self.name, lease.fencing_token(), None));
         Ok(())
     }
 
@@ -283,9 +285,9 @@ impl StartRequest {
         let until = Instant::now() + lease.remaining();
         loop {
             let record = |id| Command::RecordStart(lease.id(), id, self.start_ms());
-            let Err(replies) = self.client.validate(record).await else { return Ok(()) };
+            let Err(replies) = lease.set().validate(record).await else { return Ok(()) };
             if !lease.is_valid() || Instant::now() >= until {
-                return Err(AcquireError::of_unconfirmed_start(&self.name, self.client.reasons(&replies)));
+                return Err(AcquireError::of_unconfirmed_start(&self.name, lease.set().reasons(&replies)));
             }
             sleep(WRITE_EVERY).await;
         }
@@ -293,7 +295,8 @@ impl StartRequest {
 
     /// Asks the endpoints for a record. An endpoint that lost data within the period may have forgotten it.
     async fn record(&self, name: LeaseName) -> Record {
-        let replies = match self.client.validate(|id| Command::LastStart(name, id, self.start_ms())).await {
+        let set = self.set();
+        let replies = match set.validate(|id| Command::LastStart(name, id, self.start_ms())).await {
             Ok(()) => return Record::Missing,
             Err(replies) => replies,
         };
@@ -307,10 +310,10 @@ impl StartRequest {
         let answers = replies.iter().flatten();
         let answers =
             answers.filter(|reply| matches!(reply, Reply::Granted { .. } | Reply::Quarantined { .. }));
-        if answers.count() >= self.client.majority() {
+        if answers.count() >= set.majority() {
             Record::Unknown
         } else {
-            Record::NoQuorum(self.client.reasons(&replies))
+            Record::NoQuorum(set.reasons(&replies))
         }
     }
 
@@ -322,7 +325,7 @@ impl StartRequest {
     /// Writes `@tick` or `@open`, to be kept for `ttl_ms`. If this fails, the last start blocks the job
     /// for its full time.
     fn set_mark(&self, mark: &str, ttl_ms: u64) -> JoinHandle<()> {
-        let key = self.client.space.started_key(&marked(&self.name, mark));
-        self.client.write(key, "1", ttl_ms)
+        let key = self.router.root.space.started_key(&marked(&self.name, mark));
+        self.set().write(key, "1", ttl_ms)
     }
 }

@@ -59,6 +59,7 @@ use fred::prelude::Value;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use leasehold_proto::engine::{Notification, Silence};
+use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::server::library::Library;
 use leasehold_proto::trouble::Trouble;
@@ -83,7 +84,9 @@ use self::tls::Encryption;
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
 pub(crate) use self::tls::to_rustls;
 use crate::config::{Address, Config, TlsParts, UNVERIFIED};
-use crate::endpoint::{Batches, CallError, Connection, Endpoint, KeySource, READING_TIME, ServerFacts};
+use crate::endpoint::{
+    Batches, CallError, ClusterNode, Connection, Endpoint, KeySource, READING_TIME, ServerFacts,
+};
 use crate::error::ConfigError;
 
 /// The number of keys that a server checks in one step of a scan. A step takes less than a millisecond.
@@ -112,6 +115,7 @@ pub(crate) struct RedisEndpoint {
     library_version: AtomicU32,
     uploads: Mutex<Uploads>,
     dialer: Dialer,
+    cluster: Option<Arc<Cluster>>,
     /// The open connection, if there is one.
     command_connection: watch::Receiver<Option<Arc<CommandConnection>>>,
     /// The state of that connection.
@@ -149,7 +153,6 @@ impl<'a> Connector<'a> {
     /// Starts to connect in the background. Must be called on a runtime.
     pub(crate) fn connect(&mut self, address: &Address) -> RedisEndpoint {
         let Config { limits, space, credentials, .. } = self.config;
-        let label = address.label();
         let (namespace, mut space) = (space.namespace.clone(), space.clone());
         if let Some(slot) = address.slot() {
             space.namespace = format!("{namespace}:{{{}}}", finder::hash_tag(slot));
@@ -171,29 +174,7 @@ impl<'a> Connector<'a> {
             origin: self.config.origin,
             timeout,
         };
-        let (command_sender, command_connection) = watch::channel(None);
-        let (state_sender, state) = watch::channel(Connection::Connecting);
-        let finder = Finder::new(&dialer, &mut self.cluster);
-        let (silence, silences) = watch::channel(Silence::Over);
-        let connect = keep_connected(dialer.clone(), finder, silences, command_sender, state_sender);
-        let refresh = credentials.as_ref().and_then(|source| source.refresh).map(|every| {
-            AbortOnDropHandle::new(tokio::spawn(keep_authenticated(every, command_connection.clone())))
-        });
-        RedisEndpoint {
-            label,
-            space_text: space.to_string(),
-            namespace,
-            space,
-            library: self.config.library,
-            library_version: AtomicU32::new(0),
-            uploads: Mutex::default(),
-            dialer,
-            command_connection,
-            state,
-            silence,
-            connect: AbortOnDropHandle::new(tokio::spawn(connect)),
-            refresh,
-        }
+        RedisEndpoint::start(dialer, namespace, space, self.config.library, &mut self.cluster)
     }
 }
 
@@ -223,6 +204,39 @@ fn tls_options(config: &Config) -> Vec<&TlsParts> {
 }
 
 impl RedisEndpoint {
+    fn start(
+        dialer: Dialer,
+        namespace: String,
+        space: Space,
+        library: Library,
+        cluster: &mut Option<Arc<Cluster>>,
+    ) -> Self {
+        let (command_sender, command_connection) = watch::channel(None);
+        let (state_sender, state) = watch::channel(Connection::Connecting);
+        let finder = Finder::new(&dialer, cluster);
+        let (silence, silences) = watch::channel(Silence::Over);
+        let connect = keep_connected(dialer.clone(), finder, silences, command_sender, state_sender);
+        let refresh = dialer.login.as_ref().and_then(|login| login.source.refresh).map(|every| {
+            AbortOnDropHandle::new(tokio::spawn(keep_authenticated(every, command_connection.clone())))
+        });
+        Self {
+            label: dialer.address.label(),
+            space_text: space.to_string(),
+            namespace,
+            space,
+            library,
+            library_version: AtomicU32::new(0),
+            uploads: Mutex::default(),
+            dialer,
+            cluster: cluster.clone(),
+            command_connection,
+            state,
+            silence,
+            connect: AbortOnDropHandle::new(tokio::spawn(connect)),
+            refresh,
+        }
+    }
+
     async fn call(&self, words: &[&str], timeout_ms: u32) -> Result<Value, CallError> {
         self.call_all(&[Command::new(words)], timeout_ms).await
     }
@@ -427,6 +441,35 @@ impl Endpoint for RedisEndpoint {
 
     fn memory_info(&self, timeout_ms: u32) -> BoxFuture<'_, Option<String>> {
         async move { self.call(&["INFO", "memory"], timeout_ms).await.ok()?.into_string() }.boxed()
+    }
+
+    fn connect_listed(&self, list: &SetList) -> Vec<Vec<Arc<dyn Endpoint>>> {
+        let member = |index, tag, tags: [u32; 3]| -> Arc<dyn Endpoint> {
+            let address = self.dialer.address.listed(index, finder::slot_of(tag), tags.map(finder::slot_of));
+            let login = self.dialer.login.clone().map(|login| Login { refusals: Arc::default(), ..login });
+            let dialer = Dialer { address, login, ..self.dialer.clone() };
+            let space = Space {
+                namespace: format!("{}:{{{tag}}}", list.namespace(&self.namespace, index)),
+                ..self.space
+            };
+            // All share the cluster, so that no set is looked for in another one than its directory.
+            Arc::new(Self::start(
+                dialer,
+                self.namespace.clone(),
+                space,
+                self.library,
+                &mut self.cluster.clone(),
+            ))
+        };
+        let sets = list.sets().iter().enumerate().filter(|_| self.cluster.is_some());
+        sets.map(|(index, &tags)| tags.map(|tag| member(index, tag, tags)).into()).collect()
+    }
+
+    fn survey(&self) -> BoxFuture<'_, Vec<ClusterNode>> {
+        match &self.cluster {
+            Some(cluster) => cluster.survey(&self.dialer, &self.namespace).boxed(),
+            None => async { Vec::new() }.boxed(),
+        }
     }
 
     fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<(), CallError>> {

@@ -1,4 +1,4 @@
-//! The driver: the one task of each client. It passes inputs to the engine and carries out its outputs. It
+//! The driver: the one task of each engine. It passes inputs to the engine and carries out its outputs. It
 //! holds no protocol state. A caller that has gone needs no reply, so failed sends are ignored.
 
 use std::collections::{BTreeSet, HashMap};
@@ -12,7 +12,8 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use leasehold_proto::engine::{
-    Answer, Ask, Call, CallId, Command, Engine, Event, LeaseId, SessionState, ValidationId,
+    Answer, Ask, Call, CallId, Command, DirectoryEvent, Engine, Event, LeaseId, NO_PERMIT, Refusal,
+    SessionState, ValidationId,
 };
 use leasehold_proto::{EndpointId, LeaseEvent, LossReason, Moment};
 use tokio::sync::{oneshot, watch};
@@ -71,6 +72,8 @@ pub(crate) struct Driver {
     is_quiet: bool,
     reports: Reports,
     descriptions: Descriptions,
+    /// Gets what the engine tells of listed sets.
+    pub(crate) on_directory: Box<dyn FnMut(DirectoryEvent) + Send>,
     timer: Pin<Box<Sleep>>,
     /// When the timer fires.
     timer_at: Option<Moment>,
@@ -115,6 +118,7 @@ impl Driver {
             is_quiet: config.is_quiet,
             reports,
             descriptions,
+            on_directory: Box::new(drop),
             timer: Box::pin(sleep_until(Instant::now())),
             timer_at: None,
             is_ending: false,
@@ -155,7 +159,7 @@ impl Driver {
 
     fn handle_answer(&mut self, endpoint: EndpointId, call: CallId, asked: Moment, answer: Answer) {
         let now = self.clock.now();
-        self.reports.counters.count_request(endpoint.index(), now.ns_since(asked));
+        self.reports.of_set.count_request(endpoint.index(), now.ns_since(asked));
         if answer.is_unknown() {
             // A connection that ends also ends its calls. The engine must learn of the connection first, or
             // it takes a healthy endpoint for one that does not answer.
@@ -300,7 +304,10 @@ impl Driver {
             }
             Event::NotGranted { lease, refusal } => {
                 if let Some(state) = self.leases.remove(lease) {
-                    self.reports.refused((&refusal).into());
+                    // A caller that goes to another set is counted there.
+                    if refusal != Refusal::OtherSet {
+                        self.reports.refused((&refusal).into());
+                    }
                     state.conclude(Err(refusal));
                 } else {
                     log_missing_state(Location::caller());
@@ -343,6 +350,7 @@ impl Driver {
                 self.reports.attempted(&summary);
             }
             Event::Session { endpoint, state } => self.publish_session(endpoint, state),
+            Event::Directory(event) => (self.on_directory)(event),
             Event::Listen => self.listen(),
             Event::Silence(endpoint, silence) => self.endpoints[endpoint.index()].handle_silence(silence),
             Event::ClockFault(endpoint) => {
@@ -355,7 +363,7 @@ impl Driver {
                 );
             }
             Event::ListDiffers(trouble) => {
-                self.reports.counters.list_warning.get_or_init(|| trouble.to_string());
+                self.reports.of_set.list_warning.get_or_init(|| trouble.to_string());
                 tracing::warn!("{trouble}");
             }
             Event::MissingState(at) => log_missing_state(at),
@@ -385,7 +393,7 @@ impl Driver {
             LeaseEvent::RenewalFailed { t0 } => self.record_renewal(lease, t0, None),
             LeaseEvent::ExpiringSoon => {
                 if let Some(state) = self.leases.get(lease) {
-                    self.note_quarantines(&state);
+                    self.note_outage(&state);
                     state.warn();
                 }
             }
@@ -408,7 +416,7 @@ impl Driver {
         let Some(state) = self.leases.get(lease) else { return };
         state.note_renewal(t0, confirmed.is_some());
         if confirmed.is_none() {
-            self.note_quarantines(&state);
+            self.note_outage(&state);
         }
         let now = self.clock.now();
         self.reports.renewed(now, &state, t0, confirmed);
@@ -417,9 +425,12 @@ impl Driver {
         }
     }
 
-    /// Records why a lease is not renewed, if quarantines are among the causes. They may be over when its holder asks.
-    fn note_quarantines(&self, lease: &SharedLease) {
+    /// Records why a lease is not renewed, if quarantines or a missing permit are the cause. That may be over when its holder asks.
+    fn note_outage(&self, lease: &SharedLease) {
         let now = self.clock.now();
+        if self.engine.lacks_permit(now) {
+            return lease.note_outage(format!("{NO_PERMIT}; so {}", LossReason::Expired).into());
+        }
         let is_quarantined = |session: &watch::Sender<SessionState>| matches!(*session.borrow(), SessionState::Member { quarantined_until, .. } if quarantined_until > now);
         if !self.sessions.iter().any(is_quarantined) {
             return;

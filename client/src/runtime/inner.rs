@@ -1,4 +1,4 @@
-//! The state that all handles of a client share.
+//! The state that all handles of a client share, for one set.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,6 +11,7 @@ use futures::{FutureExt as _, Stream};
 use leasehold_proto::engine::{
     Command, Engine, EngineParams, LeaseId, LeaseTerms, SessionState, ValidationId,
 };
+use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::JoinRequest;
 use leasehold_proto::wire::operation::Reply;
 use leasehold_proto::{ClientId, FencingToken, LeaseName, LockRecord, Space};
@@ -21,10 +22,9 @@ use tokio::task::JoinHandle;
 use crate::config::{Config, Endpoints, Limits};
 use crate::endpoint::Endpoint;
 use crate::error::{self, ConnectError, EndpointReason, EndpointReasons};
-use crate::observer::Observer;
 use crate::runtime::driver::Driver;
 use crate::runtime::inbox::{Inbox, Input, Validated};
-use crate::runtime::metrics::{Counters, Metrics};
+use crate::runtime::metrics::{Counters, SetCounters, SetView};
 use crate::runtime::observer_queue::ObserverQueue;
 use crate::runtime::registry::Registry;
 use crate::runtime::reports::Reports;
@@ -40,16 +40,16 @@ use crate::system::threads;
 /// How long endpoints remember who ran a scheduled job. Longer than the longest period.
 const RUN_TTL_MS: u64 = 40 * 24 * 3_600_000;
 
-/// The shared state of a client. Its driver ends after the last handle and the last lease are dropped.
+/// The shared state of a client for one set. Its driver ends after the last handle and the last lease are dropped.
 pub(crate) struct ClientInner {
     pub(crate) limits: Limits,
     pub(crate) clock: Clock,
     pub(crate) space: Space,
     identity: Identity,
     endpoints: Vec<EndpointHandle>,
-    inbox: Arc<Inbox>,
+    pub(super) inbox: Arc<Inbox>,
     leases: Arc<Registry>,
-    counters: Arc<Counters>,
+    counters: Arc<SetCounters>,
     pub(crate) observer: ObserverQueue,
     /// The runtime for calls to endpoints.
     tasks: Handle,
@@ -73,7 +73,7 @@ pub(crate) struct Runtimes {
     /// The runtime for connections, timers and the driver.
     pub(crate) tasks: Handle,
     /// The runtime for the user's callbacks.
-    callbacks: Handle,
+    pub(super) callbacks: Handle,
 }
 
 impl Runtimes {
@@ -86,21 +86,28 @@ impl Runtimes {
     }
 }
 
+/// What the sets of a client have in common.
+pub(super) struct Common {
+    pub(super) config: Config,
+    pub(super) counters: Arc<Counters>,
+    pub(super) observer: ObserverQueue,
+    pub(super) tasks: Handle,
+}
+
 impl ClientInner {
-    /// Starts the driver.
-    pub(crate) fn start(
-        config: &Config,
-        observer: Option<Arc<dyn Observer>>,
+    /// Returns the state, and its driver to spawn. `list` is the one that has this set, if any.
+    pub(super) fn new(
+        Common { config, counters, observer, tasks }: &Common,
         endpoints: Vec<Arc<dyn Endpoint>>,
-        runtimes: &Runtimes,
-    ) -> io::Result<Self> {
+        list: Option<&SetList>,
+    ) -> io::Result<(Arc<Self>, Driver)> {
         let Config { limits, clock, random, .. } = config;
         let engine = Engine::new(
             clock.now(),
             clock.wall_us(),
             EngineParams {
                 endpoints: endpoints.iter().map(|endpoint| endpoint.label().into()).collect(),
-                ttl_ms_max: limits.ttl_ms_max,
+                ttl_ms_max: list.map_or(limits.ttl_ms_max, SetList::ttl_ms),
                 failovers: config.failovers,
                 request_timeout_ms: limits.request_timeout_ms,
                 connect_timeout_ms: limits.connect_timeout_ms,
@@ -112,6 +119,7 @@ impl ClientInner {
             },
         )
         .with_command_line(config.command_line());
+        let engine = if list.is_some() { engine.listed() } else { engine };
         let inbox = Arc::new(Inbox::default());
         let leases = Arc::new(Registry::default());
         // Endpoints in memory may use a clock that a test advances, and their client runs on the user's runtime.
@@ -124,7 +132,7 @@ impl ClientInner {
         for (id, endpoint) in engine.quorum().ids().zip(&endpoints) {
             let mut connection = endpoint.connection();
             let inbox = Arc::clone(&inbox);
-            runtimes.tasks.spawn(async move {
+            tasks.spawn(async move {
                 loop {
                     let state = connection.borrow_and_update().clone();
                     if inbox.push(Input::Connection(id, state)).is_err()
@@ -145,13 +153,12 @@ impl ClientInner {
         let handles: Vec<_> = endpoints.iter().zip(receivers).map(handle).collect();
         for EndpointHandle { server, session, eviction } in handles.iter().filter(|_| !config.is_quiet) {
             let (server, timeout_ms) = (Arc::downgrade(server), limits.request_timeout_ms);
-            runtimes.tasks.spawn(eviction::check(server, session.clone(), timeout_ms, Arc::clone(eviction)));
+            tasks.spawn(eviction::check(server, session.clone(), timeout_ms, Arc::clone(eviction)));
         }
-        let counters = Arc::new(Counters::new(endpoints.len()));
-        let observer = ObserverQueue::start(observer, clock, &runtimes.callbacks);
+        let of_set = Arc::new(SetCounters::new(endpoints.len()));
         let driver = {
             // The driver's timer belongs to its runtime.
-            let _runtime = runtimes.tasks.enter();
+            let _runtime = tasks.enter();
             Driver::new(
                 engine,
                 config,
@@ -159,11 +166,10 @@ impl ClientInner {
                 Arc::clone(&leases),
                 watchdog,
                 endpoints.into_iter().zip(senders).collect(),
-                Reports::new(Arc::clone(&counters), observer.clone()),
+                Reports::new(Arc::clone(counters), Arc::clone(&of_set), observer.clone()),
             )
         };
-        runtimes.tasks.spawn(driver);
-        Ok(Self {
+        let inner = Self {
             limits: *limits,
             clock: clock.clone(),
             space: config.space.clone(),
@@ -171,16 +177,21 @@ impl ClientInner {
             endpoints: handles,
             inbox,
             leases,
-            counters,
-            observer,
-            tasks: runtimes.tasks.clone(),
+            counters: of_set,
+            observer: observer.clone(),
+            tasks: tasks.clone(),
             process: Process::current(),
             serial: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
-        })
+        };
+        Ok((Arc::new(inner), driver))
     }
 
-    /// A number that no other lease or validation of this client has.
+    pub(super) fn first_endpoint(&self) -> &dyn Endpoint {
+        &*self.endpoints[0].server
+    }
+
+    /// A number that no other lease or validation of this set has.
     pub(crate) fn next_serial(&self) -> u64 {
         self.serial.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -289,11 +300,7 @@ impl ClientInner {
 
     /// How many endpoints make a majority. The set may have more or fewer members than this client lists.
     pub(crate) fn majority(&self) -> usize {
-        match self.metrics().endpoints_needed() {
-            // The driver has not run yet.
-            0 => self.endpoints.len() / 2 + 1,
-            of_set => usize::try_from(of_set).unwrap_or(usize::MAX),
-        }
+        usize::try_from(self.counters.majority.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
     }
 
     /// Records who runs a scheduled job, when it started, and how it ended if it has. `leasehold status`
@@ -407,12 +414,16 @@ impl ClientInner {
         self.endpoints.iter().map(status).collect()
     }
 
-    pub(crate) fn metrics(&self) -> Metrics {
+    pub(super) fn view(&self, lacks_permit: bool) -> SetView {
+        SetView { counters: Arc::clone(&self.counters), endpoints: self.status(), lacks_permit }
+    }
+
+    /// How many endpoints are on the same server as another.
+    pub(super) fn sharing(&self) -> u64 {
         let connected = self.endpoints.iter().filter(|_| !self.is_forked());
         let servers: Vec<String> = connected.filter_map(|endpoint| endpoint.server.server()).collect();
         let is_shared = |server: &&String| servers.iter().filter(|other| other == server).count() > 1;
-        let sharing = servers.iter().filter(is_shared).count() as u64;
-        Metrics { counters: Arc::clone(&self.counters), endpoints: self.status(), sharing }
+        servers.iter().filter(is_shared).count() as u64
     }
 
     /// Authenticates all connections again. Returns the endpoints where this failed.

@@ -1,8 +1,9 @@
 //! Drives `leasehold_proto::Engine`: carries its messages and sets its timers, and reports what it does.
 //!
+//! * `router`: a client's sets, which is only one unless that is a directory. Each has an engine.
 //! * `driver`: the task that drives the engine. `inbox`: its queue of commands.
-//! * `inner`, `shared_lease`: the state that all handles of a client, or of a lease, share. `registry`: all
-//!   leases of a client.
+//! * `inner`, `shared_lease`: the state that all handles of a set, or of a lease, share. `registry`: all
+//!   leases of a set.
 //! * `watchdog`: notifies holders if a driver is blocked. `exit`: completes releases when the process exits.
 //! * `reports`: passes events on to `metrics`, to the log and to the [`Observer`](crate::Observer)
 //!   (`observer_queue`). `acquisition`: reports a caller's whole wait. `descriptions`: tells the endpoints who
@@ -23,5 +24,6 @@ pub(crate) mod metrics;
 mod observer_queue;
 mod registry;
 mod reports;
+pub(crate) mod router;
 pub(crate) mod shared_lease;
 mod watchdog;

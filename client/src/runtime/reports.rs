@@ -12,7 +12,7 @@ use leasehold_proto::{AttemptFailure, EndpointId, LossReason, Moment, validity};
 
 use crate::loss_text;
 use crate::observer::{AttemptOutcome, AttemptReport, LossReport, RenewalReport};
-use crate::runtime::metrics::{Counters, Outcome, RenewalOutcome};
+use crate::runtime::metrics::{Copied, Counters, Outcome, RenewalOutcome, SetCounters};
 use crate::runtime::observer_queue::{ObserverQueue, Report};
 use crate::runtime::shared_lease::{SharedLease, View};
 use crate::system::identity;
@@ -39,7 +39,9 @@ macro_rules! log {
 
 /// Sends events to the metrics, the observer and the log.
 pub(crate) struct Reports {
-    pub(crate) counters: Arc<Counters>,
+    counters: Arc<Counters>,
+    copied: Copied,
+    pub(crate) of_set: Arc<SetCounters>,
     /// Leases that depend on grace locks.
     degraded: BTreeSet<LeaseId>,
     /// Leases that a voting endpoint keeps refusing.
@@ -53,9 +55,11 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
-    pub(crate) fn new(counters: Arc<Counters>, observer: ObserverQueue) -> Self {
+    pub(crate) fn new(counters: Arc<Counters>, of_set: Arc<SetCounters>, observer: ObserverQueue) -> Self {
         Self {
             counters,
+            copied: Copied::default(),
+            of_set,
             degraded: BTreeSet::new(),
             short: BTreeSet::new(),
             observer,
@@ -231,12 +235,13 @@ impl Reports {
     }
 
     pub(crate) fn copy_denial(&self, engine: &Engine) {
-        self.counters.is_denied.store(engine.is_denied(), Ordering::Relaxed);
+        self.of_set.is_denied.store(engine.is_denied(), Ordering::Relaxed);
     }
 
     /// Copies the engine's counts, and those of leases in danger, to the metrics.
-    pub(crate) fn copy_counters(&self, engine: &Engine) {
-        self.counters.copy(engine, self.degraded.len(), self.short.len());
+    pub(crate) fn copy_counters(&mut self, engine: &Engine) {
+        self.counters.copy(engine, self.degraded.len(), self.short.len(), &mut self.copied);
+        self.of_set.majority.store(engine.quorum().majority().into(), Ordering::Relaxed);
     }
 }
 

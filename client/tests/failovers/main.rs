@@ -18,6 +18,8 @@ mod outdated_replicas;
 mod recovery;
 mod replication_rights;
 mod sentinel;
+mod set_changes;
+mod several_sets;
 mod stable_addresses;
 mod stale_sentinels;
 mod urls;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, EndpointState, admin};
-use leasehold_test_servers::{Proxy, RedisServers, Server, isolated};
+use leasehold_test_servers::{Proxy, RedisServers, Server};
 
-use crate::support::{self, PATIENCE, TTL, builder, command, replica_of, start_cluster};
+use crate::support::{self, PATIENCE, TTL, builder, command, probe, replica_of, start_cluster};
 use crate::{common, library};
 
 const TTL_MAX: Duration = Duration::from_secs(30);
@@ -69,13 +69,6 @@ async fn an_idle_client_finds_the_successor_of_a_primary_that_keeps_its_connecti
     address.set_target(new.port());
     quarantine(&client, 0).await;
     common::eventually("it votes", || probe(&new).is_ok()).await;
-}
-
-/// Runs `deploy/ready.sh`. `Err` is what it says.
-fn probe(server: &Server) -> Result<(), String> {
-    let mut probe = isolated(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/ready.sh"));
-    let output = probe.args(["-p", &server.port().to_string()]).output().unwrap();
-    output.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, EndpointState, Lease};
-use leasehold_test_servers::{ClusterShape, RedisCluster, Server, ServerOptions};
+use leasehold_test_servers::{ClusterShape, RedisCluster, Server, ServerOptions, isolated};
 use tokio::task::JoinHandle;
 
 /// The set's longest TTL, which every lease uses. One new primary waits 5 s. Two at once, or the only one, wait 31 s.
@@ -37,9 +37,10 @@ pub(crate) fn create_users(server: &Server, list: &str) {
 pub(crate) fn start_cluster(primaries: usize, has_replicas: bool, spares: usize) -> RedisCluster {
     // Without replicas, nothing is gained by noticing failures early.
     let node_timeout = Duration::from_secs(if has_replicas { 3 } else { 15 });
+    // A node keeps its place when it loses its data.
     RedisCluster::start(
         ClusterShape { primaries, has_replicas, spares, node_timeout },
-        &ServerOptions::default(),
+        &ServerOptions::default().setting("cluster-config-file", "../nodes.conf"),
     )
     .unwrap()
 }
@@ -47,6 +48,13 @@ pub(crate) fn start_cluster(primaries: usize, has_replicas: bool, spares: usize)
 /// Whether no client has loaded a library into a server, or written a key there.
 pub(crate) fn is_untouched(server: &Server) -> bool {
     command(server, "DBSIZE") == "0" && !command(server, "FUNCTION LIST").contains("leasehold")
+}
+
+/// Runs `deploy/ready.sh`. `Err` is what it says.
+pub(crate) fn probe(server: &Server) -> Result<(), String> {
+    let mut probe = isolated(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/ready.sh"));
+    let output = probe.args(["-p", &server.port().to_string()]).output().unwrap();
+    output.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Starts a replica that has the primary's data.

@@ -57,6 +57,7 @@ pub(crate) fn remarks(run: &Run) -> Vec<String> {
     remarks.extend(losses(run));
     remarks.extend(not_kept(run));
     remarks.extend(unused_endpoints(run));
+    remarks.extend(shares(run));
     remarks.extend(outages(run));
     remarks.extend(left_out(run));
     remarks.extend(sharing(run));
@@ -100,6 +101,15 @@ fn unused_endpoints(run: &Run) -> Option<String> {
     let unused = unused.map(|(endpoint, _)| endpoint.to_string()).collect::<Vec<_>>().join(" or ");
     (!unused.is_empty() && !run.parameters.faults.is_empty())
         .then(|| format!("The lock sent nothing to endpoint {unused}, so a fault there has missed it."))
+}
+
+/// Says how the primaries of a cluster have shared the work.
+fn shares(run: &Run) -> Option<String> {
+    let shares: Vec<String> =
+        run.primary_shares().iter().map(|share| format!("{:.1}", 100.0 * share)).collect();
+    (!shares.is_empty()).then(|| {
+        format!("The {} primaries got these shares of the calls, in %: {}.", shares.len(), shares.join(", "))
+    })
 }
 
 /// Says how long each server did not answer or vote.

@@ -342,6 +342,7 @@ fn sum(
             client_cpu_s: summed(|run| run.usage.client_cpu_s),
             server_cpu_s: None,
             busiest_server_cpu_s: None,
+            primary_calls: None,
             docker_cpu_s: None,
             other_cpu_s: None,
             others_share: runs().filter_map(|run| run.usage.others_share).reduce(f64::max),

@@ -82,6 +82,18 @@ fn a_member_of_a_cluster_fails_over_and_another_one_moves() {
 
 #[test]
 #[ignore = "trial: make trials"]
+fn twelve_primaries_share_the_calls() {
+    let run = Run::with(&mut command(
+        "run --servers cluster-12 --nodes 2 --rate 300 --keys 100000 --hold 2ms --duration 10s",
+    ));
+    let calls: Vec<u64> =
+        run.json["usage"]["primary_calls"].as_object().unwrap().values().map(count).collect();
+    assert!(calls.len() == 12 && calls.iter().all(|own| 9 * own < calls.iter().sum()), "{calls:?}");
+    run.assert_safe();
+}
+
+#[test]
+#[ignore = "trial: make trials"]
 fn servers_that_cannot_have_a_fault_are_refused() {
     for (args, remedy) in [
         ("--scenario failover --servers single", "needs --servers replicas or sentinel or cluster"),

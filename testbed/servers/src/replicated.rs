@@ -20,8 +20,10 @@ pub enum Discovery {
         /// Whether they ask for [`Sentinel::PASSWORD`].
         has_password: bool,
     },
-    /// Each has a third of a cluster's slots.
+    /// Each has a part of a cluster's slots.
     Cluster {
+        /// For how many sets the cluster has three primaries each.
+        sets: usize,
         /// How many further primaries have no slots.
         spares: usize,
     },
@@ -79,11 +81,16 @@ impl ReplicatedSet {
                 let others = more_nodes(set.sentinels[1..].iter().map(Sentinel::port));
                 set.urls = services.map(|service| set.sentinels[0].url(service) + &others).into();
             }
-            Discovery::Cluster { spares } => {
-                let shape =
-                    ClusterShape { primaries: MEMBERS, has_replicas, spares, node_timeout: down_after };
+            Discovery::Cluster { sets, spares } => {
+                let shape = ClusterShape {
+                    primaries: MEMBERS * sets,
+                    has_replicas,
+                    spares,
+                    node_timeout: down_after,
+                };
                 let cluster = RedisCluster::start(shape, options)?;
-                let others = more_nodes(cluster.nodes()[1..MEMBERS + spares].iter().map(Server::port));
+                let others =
+                    more_nodes(cluster.nodes()[1..shape.primaries + spares].iter().map(Server::port));
                 set.urls = vec![cluster.url() + &others.replacen('&', "?", 1)];
                 (set.nodes, set.buses) = cluster.into_parts();
             }

@@ -11,7 +11,7 @@ const DOWN_AFTER: Duration = Duration::from_secs(60);
 pub const SENTINEL: Discovery =
     Discovery::Sentinels { count: 1, services: ["a", "b", "c"], has_password: true };
 /// Each member is a hash slot.
-pub const CLUSTER: Discovery = Discovery::Cluster { spares: 0 };
+pub const CLUSTER: Discovery = Discovery::Cluster { sets: 1, spares: 0 };
 
 /// Starts three empty primaries. A set's record names them differently for each kind of discovery.
 pub fn start_set(discovery: Discovery, options: &ServerOptions) -> Result<ReplicatedSet, StartError> {

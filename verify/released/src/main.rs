@@ -16,7 +16,7 @@ use std::process::{Child, ChildStdout, Command, ExitCode, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
-use leasehold::LeaseName;
+use leasehold::{Client, LeaseName, admin};
 use leasehold_released::{CLUSTER, SENTINEL, start_set};
 use leasehold_test_servers::{Discovery, Fsync, Persistence, PostgresServer, RedisServers, ServerOptions};
 
@@ -24,13 +24,18 @@ type Outcome = Result<(), Box<dyn Error>>;
 
 /// The access control list that old instances were set up with.
 const RULES: &str = include_str!("../e3ac7e3/data/leasehold.acl");
+/// The last release that cannot use several sets.
+const BEFORE_SETS: &str = "d557f4f2";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let outcome = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["rollout", old, new] => [Memory::Kept, Memory::Evicted]
             .into_iter()
-            .try_for_each(|memory| rollout(Path::new(old), Path::new(new), memory)),
+            .try_for_each(|memory| rollout(Path::new(old), Path::new(new), memory))
+            .and_then(|()| {
+                if old.contains(BEFORE_SETS) { spread(Path::new(old), Path::new(new)) } else { Ok(()) }
+            }),
         ["write", old, to] => write(Path::new(old), Path::new(to)),
         ["write-failovers", old, to] => write_failovers(Path::new(old), Path::new(to)),
         _ => Err("rollout OLD NEW, write OLD DIR, or write-failovers OLD DIR".into()),
@@ -52,14 +57,9 @@ struct Instance {
 }
 
 impl Instance {
-    fn start(
-        programs: &Path,
-        name: &str,
-        servers: &RedisServers,
-        database: &str,
-    ) -> Result<Self, Box<dyn Error>> {
+    fn start(programs: &Path, name: &str, urls: &[String], database: &str) -> Result<Self, Box<dyn Error>> {
         let mut command = Command::new(programs.join("instance"));
-        command.args([database, name]).env("LEASEHOLD_ENDPOINTS", servers.urls().join(","));
+        command.args([database, name]).env("LEASEHOLD_ENDPOINTS", urls.join(","));
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let output = process.stdout.take().ok_or("no output")?;
         Ok(Self { process, output: BufReader::new(output), name: name.to_owned() })
@@ -130,7 +130,12 @@ fn rollout(old: &Path, new: &Path, memory: Memory) -> Outcome {
         ("new", new),
     ];
     for (place, (version, programs)) in versions.into_iter().enumerate() {
-        running.push(Instance::start(programs, &format!("{version}-{place}"), &servers, &database.url())?);
+        running.push(Instance::start(
+            programs,
+            &format!("{version}-{place}"),
+            &servers.urls(),
+            &database.url(),
+        )?);
         for instance in &mut running {
             instance.work(50)?;
             caches().try_for_each(|server| server.ask("FLUSHALL").map(drop))?;
@@ -150,6 +155,48 @@ fn rollout(old: &Path, new: &Path, memory: Memory) -> Outcome {
     sql(old, "check")?;
     println!(
         "PASSED (keys: {memory:?}): old and new instances replaced each other; nobody paid twice, no lease had two holders"
+    );
+    Ok(())
+}
+
+/// Spreads an old version's set in a cluster, which that version must then refuse, and goes back for a rollback.
+fn spread(old: &Path, new: &Path) -> Outcome {
+    let rules = include_str!("../d557f4f2/data/leasehold.acl")
+        .lines()
+        .find_map(|line| line.strip_prefix("user leasehold "));
+    let options =
+        ServerOptions::default().setting("user", format!("leasehold {} >word", rules.ok_or("no user")?));
+    let (cluster, database) =
+        (start_set(Discovery::Cluster { sets: 2, spares: 0 }, &options)?, PostgresServer::start()?);
+    let old_error = |task: &str| {
+        let mut command = Command::new(old.join("instance"));
+        let output =
+            command.args([&database.url(), task]).env("LEASEHOLD_ENDPOINTS", &cluster.urls[0]).output()?;
+        std::io::Result::Ok(
+            (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned()),
+        )
+    };
+    let (builder, runtime) = (Client::builder().endpoints(&cluster.urls), tokio::runtime::Runtime::new()?);
+    old_error("create")?.map_or(Ok(()), Err)?;
+    for (sets, second) in [(2, new), (1, old)] {
+        runtime.block_on(admin::spread(&builder, sets))?;
+        runtime.block_on(async {
+            builder.clone().connect().await?.wait_until_ready(Duration::from_secs(60)).await
+        })?;
+        if sets > 1 && !old_error("old")?.is_some_and(|error| error.contains("does not follow the protocol"))
+        {
+            return Err("the old version has not refused several sets".into());
+        }
+        let start = |programs, name| {
+            Instance::start(programs, &format!("{name}-on-{sets}"), &cluster.urls, &database.url())
+        };
+        let mut running = [start(new, "first")?, start(second, "second")?];
+        running.iter_mut().try_for_each(|instance| instance.work(100))?;
+        running.into_iter().try_for_each(Instance::end)?;
+    }
+    old_error("check")?.map_or(Ok(()), Err)?;
+    println!(
+        "PASSED (several sets): the old version refused them, and worked again with one; nobody paid twice"
     );
     Ok(())
 }

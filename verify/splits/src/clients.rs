@@ -23,7 +23,7 @@ pub(crate) const CLIENTS: usize = 9;
 const CONTENDED: [&str; 4] = ["a", "b", "c", "d"];
 const LONG: [&str; 3] = ["long:a", "long:b", "long:c"];
 /// The longest TTL that still has the shortest quarantine, of 5 s.
-const TTL_MS: u64 = 3_900;
+pub(crate) const TTL_MS: u64 = 3_900;
 /// Longer than any run.
 const ALWAYS_MS: u64 = 1 << 40;
 /// How long all members may take to vote after the servers have settled. An empty one waits for 31 s.
@@ -83,10 +83,14 @@ impl Clients {
         &self.workers[client].process
     }
 
-    /// Creates the set, and sets the clients to work. The idle ones wait once, so that they listen for hand-overs.
-    pub(crate) fn begin(&mut self) -> Outcome {
+    /// Lets the first client create the set.
+    pub(crate) fn declare(&mut self) -> Outcome {
         self.order(0, "declare")?;
-        self.await_answers()?;
+        self.await_answers()
+    }
+
+    /// Sets the clients to work. The idle ones wait once, so that they listen for hand-overs.
+    pub(crate) fn begin(&mut self) -> Outcome {
         self.await_votes(0..CLIENTS)?;
         for client in 0..ACTIVE {
             // Some leases end before they have spread to the third member, and some outlast several faults.

@@ -1,12 +1,13 @@
 //! Splits the network of real servers with replicas, and judges the leases of their clients.
 //!
-//! `splits` starts three primaries with a replica each, and nine clients. It then plays faults that a seed
+//! `splits` starts three or six primaries with a replica each, and nine clients. It then plays faults that a seed
 //! determines, and judges the clients' leases. It needs Linux and `cc`, but no privileges. All traffic stays on
 //! loopback.
 //!
 //! ```text
 //! make splits                                     # 12 faults on each kind of servers, about 4 minutes each
 //! make splits SERVERS=cluster ROUNDS=90 SEED=7    # about half an hour
+//! make splits SERVERS=sets ROUNDS=16              # two sets and their directory, about ten minutes
 //! make splits CLIENTS="this b795f8ed"             # released clients among new ones; needs git history
 //! SERVERS=stable CLIENTS=b795f8ed scripts/splits --faults planned    # finds the two holders of 0.1.3
 //! cargo test -p leasehold-splits                  # the short form, which is part of `make trials`
@@ -27,7 +28,7 @@
 //!
 //! | servers | a primary that is silent for 2 s is replaced by |
 //! |---|---|
-//! | `cluster` | the other nodes |
+//! | `cluster`, `sets` | the other nodes |
 //! | `sentinel` | two of three Sentinels |
 //! | `stable` | this program, as a provider would. An address changes only for new connections, and not for clients beside the old primary |
 //!
@@ -101,8 +102,8 @@ struct Args {
     /// How many faults to play, one after the other. Each takes about 20 s
     #[arg(long, default_value_t = 12)]
     rounds: usize,
-    /// The faults to draw from
-    #[arg(long, value_delimiter = ',', default_value = "planned,kill,stop,restart,split,clients")]
+    /// The faults to draw from [default: all that fit the servers, except split-two]
+    #[arg(long, value_delimiter = ',')]
     faults: Vec<Fault>,
     /// A program for the clients. Several take turns, and the first creates the set [default: splits-worker]
     #[arg(long = "worker", value_name = "PROGRAM")]
@@ -133,10 +134,13 @@ fn play(mut args: Args) -> Outcome {
     if args.workers.is_empty() {
         args.workers.push(env::current_exe()?.with_file_name("splits-worker"));
     }
+    if args.faults.is_empty() {
+        args.faults = Fault::usual(args.servers.sets());
+    }
     let logs = tempfile::Builder::new().prefix("leasehold-splits-").tempdir()?;
     let begun = Instant::now();
     let mut run = Run::start(args.servers, &args.workers, logs.path())?;
-    let played = run.play(&plan::draw(seed, &args.faults, args.rounds));
+    let played = run.play(&plan::draw(seed, &args.faults, args.rounds, args.servers.sets()));
     let reported = run.clients.catch_up();
 
     let (counts, history) = (&run.counts, &run.clients.history);

@@ -23,15 +23,28 @@ pub(crate) enum Fault {
     Split,
     /// Each client loses its links to some servers, and one hangs
     Clients,
+    /// On `sets`: an operator makes new sets, while some clients are cut off from the directory
+    Spread,
+    /// On `sets`: the directory loses all its data while some clients are cut off from it. `spread` follows
+    LoseDirectory,
     /// Negative control: a split of two primaries, which is beyond the promise and must give two holders
     SplitTwo,
+}
+
+impl Fault {
+    /// The faults of a run on so many sets, unless others are named.
+    pub(crate) fn usual(sets: usize) -> Vec<Self> {
+        let of_sets: &[Self] = if sets > 1 { &[Self::Spread, Self::LoseDirectory] } else { &[] };
+        [&[Self::Planned, Self::Kill, Self::Stop, Self::Restart, Self::Split, Self::Clients], of_sets]
+            .concat()
+    }
 }
 
 /// One fault, and what follows when it has ended.
 #[derive(Clone, Debug)]
 pub(crate) struct Round {
     pub(crate) fault: Fault,
-    /// The members in some order. The fault hits the first.
+    /// The members of one set, in some order. The fault hits the first.
     pub(crate) members: [usize; 3],
     /// How long the fault lasts after any failover.
     pub(crate) length: Duration,
@@ -54,7 +67,7 @@ pub(crate) struct Round {
 /// Whom a client reaches in a split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
-    /// The old primary and the second member.
+    /// The old primary and the second member. In a fault of the directory, all other servers.
     Old,
     /// The new primary and the third member.
     New,
@@ -65,21 +78,25 @@ pub(crate) enum Side {
 }
 
 /// Draws rounds so that each of `faults` occurs once before any occurs again. More rounds only add to the end.
-pub(crate) fn draw(seed: u64, faults: &[Fault], count: usize) -> Vec<Round> {
+pub(crate) fn draw(seed: u64, faults: &[Fault], count: usize, sets: usize) -> Vec<Round> {
     let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
     let mut rounds = Vec::new();
     for _ in 0..count.div_ceil(faults.len()) {
         let mut faults = faults.to_vec();
         faults.shuffle(&mut random);
-        rounds.extend(faults.into_iter().map(|fault| round(fault, &mut random)));
+        rounds.extend(faults.into_iter().map(|fault| round(fault, sets, &mut random)));
     }
     rounds.truncate(count);
     rounds
 }
 
-fn round(fault: Fault, random: &mut Xoshiro256PlusPlus) -> Round {
+fn round(fault: Fault, sets: usize, random: &mut Xoshiro256PlusPlus) -> Round {
     let mut members = [0, 1, 2];
     members.shuffle(random);
+    if sets > 1 {
+        let set = random.random_range(0..sets);
+        members = members.map(|member| member * sets + set);
+    }
     let choices = match fault {
         // A client that reached an old and a new primary could make the old one give up the other old one.
         Fault::SplitTwo => &[Side::Old, Side::AllButOld],
@@ -96,7 +113,7 @@ fn round(fault: Fault, random: &mut Xoshiro256PlusPlus) -> Round {
     // A split must outlast the new primary's quarantine, which would hide everything else: 5 s, or 31 s for two at once.
     let length_ms = match fault {
         Fault::Split => 8_000..14_000,
-        Fault::SplitTwo => 42_000..44_000,
+        Fault::SplitTwo | Fault::Spread | Fault::LoseDirectory => 42_000..44_000,
         Fault::Clients => 2_000..14_000,
         _ => 0..6_000,
     };

@@ -7,11 +7,14 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
+use std::time::Duration;
 
+use leasehold::admin::{self, AdminError};
+use leasehold::{Client, ClientBuilder};
 use leasehold_test_servers::{Data, Host, Network, Server};
 
 use crate::Outcome;
-use crate::clients::{ACTIVE, CLIENTS, Clients};
+use crate::clients::{ACTIVE, CLIENTS, Clients, TTL_MS};
 use crate::history::time_of_day;
 use crate::plan::{Fault, Round, Side};
 use crate::servers::{Kind, Servers};
@@ -51,6 +54,10 @@ impl Run {
     /// Plays the rounds, up to the first that breaks a promise.
     pub(crate) fn play(&mut self, rounds: &[Round]) -> Outcome {
         self.servers.settle(&self.clients.hosts())?;
+        match self.servers.kind.sets() {
+            1 => self.clients.declare()?,
+            sets => self.administer(|builder| admin::declare_new_sets(builder, sets))?,
+        }
         self.clients.begin()?;
         for round in rounds {
             self.counts.rounds += 1;
@@ -102,6 +109,7 @@ impl Run {
                     self.servers.primary_mut(second).restart(Data::Keep)?;
                 }
             }
+            Fault::Spread | Fault::LoseDirectory => self.replace_list(round)?,
             Fault::Split => self.split(round, &[first])?,
             Fault::SplitTwo => self.split(round, &[first, second])?,
             Fault::Clients => {
@@ -113,6 +121,40 @@ impl Run {
             }
         }
         Ok(())
+    }
+
+    /// Replaces the list behind the back of some clients. They still reach the first of its sets, and want its names.
+    fn replace_list(&mut self, round: &Round) -> Outcome {
+        let directory: Vec<Host> = self.servers.directory().filter_map(|node| node.host()).collect();
+        for (client, _) in
+            self.clients.hosts().into_iter().zip(round.sides).filter(|(_, side)| *side == Side::Old)
+        {
+            self.network.cut(&[client], &directory);
+        }
+        if round.fault == Fault::LoseDirectory {
+            self.servers.directory().try_for_each(Server::kill)?;
+            self.servers.directory().try_for_each(|node| node.restart(Data::Discard))?;
+            self.counts.failovers += self.servers.settle(&[])?;
+            sleep(round.length);
+        }
+        let sets = self.servers.kind.sets();
+        self.administer(async |builder| admin::spread(&builder, sets).await)?
+            .ok_or("`spread` changed nothing")?;
+        self.note("the names are spread anew")?;
+        if round.fault == Fault::Spread {
+            sleep(round.length);
+        }
+        Ok(())
+    }
+
+    /// Runs an operator's command. Its longest TTL differs a little from round to round, so that `spread` has work to do.
+    fn administer<T>(&self, command: impl AsyncFnOnce(ClientBuilder) -> Result<T, AdminError>) -> Outcome<T> {
+        let ttl = Duration::from_millis(TTL_MS + self.counts.rounds as u64 % 50);
+        let builder = Client::builder()
+            .endpoints(self.servers.urls())
+            .max_ttl(ttl)
+            .connect_timeout(Duration::from_secs(30));
+        Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command(builder))?)
     }
 
     /// Cuts the primaries of these members and one Sentinel off from the other servers.

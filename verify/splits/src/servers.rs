@@ -1,4 +1,4 @@
-//! Three primaries with a replica each, and whatever replaces a primary: the cluster, Sentinels or a provider.
+//! Three or six primaries with a replica each, and whatever replaces a primary: the cluster, Sentinels or a provider.
 
 use std::path::Path;
 use std::thread::sleep;
@@ -24,21 +24,30 @@ const SERVICES: [&str; 3] = ["m0", "m1", "m2"];
 pub(crate) enum Kind {
     /// One Redis Cluster
     Cluster,
+    /// A Redis Cluster of six primaries, whose names are spread over two sets
+    Sets,
     /// Three Sentinels, of which two decide
     Sentinel,
     /// Stable addresses. This program is the provider that promotes replicas and moves the addresses
     Stable,
 }
 
-/// Member `m` has the nodes `m` and `m + 3`.
+impl Kind {
+    /// The number of sets. Members belong to them in turn.
+    pub(crate) const fn sets(self) -> usize {
+        if matches!(self, Self::Sets) { 2 } else { 1 }
+    }
+}
+
+/// Of `n` members, member `m` has the nodes `m` and `m + n`.
 pub(crate) struct Servers {
-    kind: Kind,
+    pub(crate) kind: Kind,
     set: ReplicatedSet,
     /// The stable address of each member, if it has one.
     addresses: Vec<ReservedPort>,
     network: Network,
     /// Each member's primary when the servers last settled.
-    primaries: [usize; 3],
+    primaries: Vec<usize>,
 }
 
 impl Servers {
@@ -53,12 +62,12 @@ impl Servers {
         let mut options = options.setting("auto-aof-rewrite-min-size", "1mb");
         let mut addresses = Vec::new();
         let discovery = match kind {
-            Kind::Cluster => {
+            Kind::Cluster | Kind::Sets => {
                 // A node keeps its identity when it loses its data, and a replica may be behind by any amount.
                 options = options
                     .setting("cluster-config-file", "../nodes.conf")
                     .setting("cluster-replica-validity-factor", "0");
-                Discovery::Cluster { spares: 0 }
+                Discovery::Cluster { sets: kind.sets(), spares: 0 }
             }
             Kind::Sentinel => Discovery::Sentinels { count: 3, services: SERVICES, has_password: true },
             Kind::Stable => {
@@ -75,7 +84,7 @@ impl Servers {
         for sentinel in &set.sentinels {
             sentinel.command(&periods.split(' ').collect::<Vec<_>>())?;
         }
-        Ok(Self { kind, set, addresses, network: network.clone(), primaries: [0, 1, 2] })
+        Ok(Self { kind, set, addresses, network: network.clone(), primaries: (0..3 * kind.sets()).collect() })
     }
 
     pub(crate) fn urls(&self) -> Vec<String> {
@@ -92,7 +101,12 @@ impl Servers {
     }
 
     pub(crate) fn replica(&self, member: usize) -> &Server {
-        &self.set.nodes[(self.primaries[member] + 3) % 6]
+        &self.set.nodes[(self.primaries[member] + self.primaries.len()) % self.set.nodes.len()]
+    }
+
+    /// The primaries and replicas that have the URL's slots. They have the last set too.
+    pub(crate) fn directory(&mut self) -> impl Iterator<Item = &mut Server> {
+        self.set.nodes.iter_mut().skip(self.kind.sets() - 1).step_by(self.kind.sets())
     }
 
     pub(crate) fn sentinels(&self) -> &[Sentinel] {
@@ -116,7 +130,7 @@ impl Servers {
         // A refusal or an attempt that times out is followed by another.
         await_that("a planned failover", PATIENCE, || {
             match self.kind {
-                Kind::Cluster => drop(self.replica(member).ask("CLUSTER FAILOVER")),
+                Kind::Cluster | Kind::Sets => drop(self.replica(member).ask("CLUSTER FAILOVER")),
                 Kind::Sentinel => {
                     drop(self.sentinels()[0].command(&["SENTINEL", "FAILOVER", SERVICES[member]]));
                 }
@@ -143,8 +157,8 @@ impl Servers {
 
     /// Waits until each member has one primary and one replica, and all agree. Returns how many primaries changed.
     pub(crate) fn settle(&mut self, clients: &[Host]) -> Outcome<usize> {
-        let before = self.primaries;
-        for member in 0..3 {
+        let (before, members) = (self.primaries.clone(), self.primaries.len());
+        for member in 0..members {
             let [old, new] = [self.primary(member), self.replica(member)];
             let is_replaced = new.is_primary();
             self.route(member, if is_replaced { new } else { old }, clients)?;
@@ -153,11 +167,12 @@ impl Servers {
             }
         }
         await_that("the servers agree on their roles", PATIENCE, || {
-            self.primaries =
-                [0, 1, 2].map(|member| member + if self.set.nodes[member].is_primary() { 0 } else { 3 });
-            (0..3).all(|member| self.is_settled(member))
+            self.primaries = (0..members)
+                .map(|member| member + if self.set.nodes[member].is_primary() { 0 } else { members })
+                .collect();
+            (0..members).all(|member| self.is_settled(member))
         })?;
-        Ok((0..3).filter(|&member| self.primaries[member] != before[member]).count())
+        Ok((0..members).filter(|&member| self.primaries[member] != before[member]).count())
     }
 
     /// Copies the logs to files that are named after the ports.
@@ -174,7 +189,9 @@ impl Servers {
     fn is_settled(&self, member: usize) -> bool {
         let (primary, replica) = (self.primary(member), self.replica(member));
         let node_agrees = |node: &Server| {
-            let is_calm = |known: String| known.matches("slave").count() == 3 && !known.contains("fail");
+            let is_calm = |known: String| {
+                known.matches("slave").count() == self.primaries.len() && !known.contains("fail")
+            };
             node.says("CLUSTER INFO", "cluster_state:ok") && node.ask("CLUSTER NODES").is_ok_and(is_calm)
         };
         let sentinel_agrees = |sentinel: &Sentinel| {
@@ -188,7 +205,8 @@ impl Servers {
         };
         primary.says("INFO replication", &format!("port={},state=online", replica.port()))
             && replica.says("INFO replication", "master_link_status:up")
-            && (self.kind != Kind::Cluster || [primary, replica].into_iter().all(node_agrees))
+            && (!matches!(self.kind, Kind::Cluster | Kind::Sets)
+                || [primary, replica].into_iter().all(node_agrees))
             && self.sentinels().iter().all(sentinel_agrees)
     }
 }

@@ -6,7 +6,7 @@
 //! | order | the worker |
 //! |---|---|
 //! | `declare` | creates the set |
-//! | `votes WITHIN` | takes leases until all three members vote for one |
+//! | `votes WITHIN` | takes leases until all three members vote for one, and those of any other sets are ready |
 //! | `take NAME TTL HOLD FOR` | waits for the name, holds it and releases it, again and again; it must get it once |
 //! | `free NAME` | must get the name without waiting |
 //! | `stop` | ends all `take`s |
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{env, io, process, thread};
 
-use leasehold::{AcquireError, Client, ClientBuilder, Lease, admin};
+use leasehold::{AcquireError, Client, ClientBuilder, EndpointState, Lease, admin};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::sleep;
@@ -166,7 +166,9 @@ async fn votes(client: &Client, within: Duration) -> Outcome {
             for _ in 0..4 {
                 let _ = lease.renew().await;
                 sleep(RETRY_AFTER).await;
-                if lease.votes() == 3 {
+                if lease.votes() == 3
+                    && client.endpoints().iter().all(|endpoint| endpoint.state == EndpointState::Ready)
+                {
                     return Ok(());
                 }
             }

@@ -27,6 +27,11 @@ fn a_cluster_that_is_split_has_one_holder() {
 }
 
 #[test]
+fn two_sets_whose_directory_loses_its_data_have_one_holder() {
+    splits("sets --seed 1 --rounds 2 --faults planned,lose-directory", 0, "PASSED");
+}
+
+#[test]
 fn sentinels_that_are_split_have_one_holder() {
     passes("sentinel");
 }

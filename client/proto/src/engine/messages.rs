@@ -9,6 +9,7 @@ use crate::attempt::AttemptFailure;
 use crate::fence::{ClientId, FencingToken};
 use crate::lease::{LeaseEvent, LossReason, Renewal};
 use crate::membership::MembershipError;
+use crate::membership::directory::SetList;
 use crate::membership::join::{JoinReply, JoinRequest};
 use crate::name::LeaseName;
 use crate::quorum::{EndpointId, EndpointSet};
@@ -18,6 +19,9 @@ use crate::trouble::{Kind, Trouble};
 use crate::wire::BatchReply;
 use crate::wire::call::CallError;
 use crate::wire::operation::{HandOver, Operation, Reply};
+
+/// Why a listed set is not asked.
+pub const NO_PERMIT: &str = "no majority of the directory confirms its list of sets";
 
 /// The parameters of an engine.
 #[derive(Clone, Debug)]
@@ -61,7 +65,7 @@ pub enum Smoothing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId(pub u64);
 
-/// Identifies one question about a lease. The caller assigns these numbers, and must not reuse one.
+/// Identifies one question about a lease. The caller assigns these numbers, below 2^63, and must not reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ValidationId(pub u64);
 
@@ -123,6 +127,28 @@ pub enum Command {
     /// Release every held lease except these. They are no longer renewed, because work that cannot be stopped
     /// still runs under them.
     ReleaseAll(BTreeSet<LeaseId>),
+    /// For the engine of a [listed](super::Engine::listed) set: what its directory has said.
+    Permit(Permit),
+}
+
+/// Whether a client may use the sets of a [directory](crate::membership::directory).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permit {
+    /// It may send requests before this moment. Later ones wait for the directory's next answer.
+    Until(Moment),
+    /// No majority has voted. Requests fail once the last permit has ended.
+    Refused,
+    /// The list was replaced. Leases end, and callers get [`Refusal::OtherSet`].
+    Retired,
+}
+
+/// What the engine of a URL's set tells about the sets that it lists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DirectoryEvent {
+    /// The set has another list, or none any more. [Retire](Permit::Retired) the engines of the last one.
+    List(Option<Arc<SetList>>),
+    /// Pass this on to the engines of the present list.
+    Permit(Permit),
 }
 
 /// Identifies a call of one engine.
@@ -231,6 +257,8 @@ pub enum Refusal {
     Overloaded,
     /// The client is shut down.
     Shutdown,
+    /// Another set grants this name: this one is a directory, or no longer listed. A [`DirectoryEvent::List`] came first.
+    OtherSet,
 }
 
 /// An output of the engine. Events are in order.
@@ -310,6 +338,8 @@ pub enum Event {
         /// That of the new set.
         new_ttl_ms: u32,
     },
+    /// The set is a directory, or was one.
+    Directory(DirectoryEvent),
     /// The engine has a defect: it lacked state that it relies on at this line, and has skipped a step. Log it.
     MissingState(&'static Location<'static>),
 }

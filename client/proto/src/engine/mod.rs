@@ -43,14 +43,15 @@
 //! |---|---|---|
 //! | `acquisitions` | callers, their queues and attempts, the limit on attempts | queues requests on `links`, records in `timing`, draws `stamps` |
 //! | `leases` | held leases, the token bucket | the same |
-//! | `validations` | questions about a lease or a name | queues requests on `links`, draws `stamps` |
-//! | `links` | membership, sessions, queued requests, calls in flight, round trips, awaited dials | |
+//! | `validations` | questions about a lease or a name; a `directory`'s list and its requests for permits | queues requests on `links`, draws `stamps` |
+//! | `links` | membership, sessions, queued requests, calls in flight, round trips, awaited dials, a listed set's permit | |
 //! | `timing` | times of rounds, the hedge delay, pauses of this process; it computes the timeouts | |
 //! | `stamps` | the time of day, random bits | |
 //! | `timers`, `events` | what is due, and what the driver must be told; parts add their own | |
 
 mod acquisitions;
 mod context;
+mod directory;
 mod events;
 mod leases;
 mod links;
@@ -67,8 +68,9 @@ use self::context::Context;
 use self::leases::Leases;
 use self::links::{Joined, ReplyTo, Requesters};
 pub use self::messages::{
-    Answer, Ask, AttemptSummary, Call, CallId, Command, EngineParams, Event, LeaseId, LeaseStatus,
-    LeaseTerms, Notification, Refusal, SessionState, Silence, Smoothing, ValidationId,
+    Answer, Ask, AttemptSummary, Call, CallId, Command, DirectoryEvent, EngineParams, Event, LeaseId,
+    LeaseStatus, LeaseTerms, NO_PERMIT, Notification, Permit, Refusal, SessionState, Silence, Smoothing,
+    ValidationId,
 };
 use self::timers::{Timer, earlier};
 use self::validations::Validations;
@@ -114,6 +116,20 @@ impl Engine {
     pub fn with_command_line(mut self, command_line: CommandLine) -> Self {
         self.cx.links = self.cx.links.with_command_line(command_line);
         self
+    }
+
+    /// Makes this the engine of a set that a [directory](crate::membership::directory) lists. It then needs
+    /// [permits](Command::Permit), and asks for no lock beyond [`EngineParams::ttl_ms_max`], whatever the endpoints allow.
+    #[must_use]
+    pub fn listed(mut self) -> Self {
+        self.cx.links = self.cx.links.listed();
+        self
+    }
+
+    /// Whether the set is listed, and may not be asked at this moment.
+    #[must_use]
+    pub fn lacks_permit(&self, now: Moment) -> bool {
+        self.cx.links.lacks_permit(now)
     }
 
     /// The endpoints that vote now, and how many make a majority.
@@ -186,10 +202,13 @@ impl Engine {
     }
 
     /// Whether there is no acquisition, no held lease, and no request that is queued or in flight. Releases kept for an
-    /// endpoint that is down do not count.
+    /// endpoint that is down do not count, and neither do requests for permits.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.waiting_count() == 0 && self.held_count() == 0 && self.cx.links.is_idle()
+        let asks_only_for_permits = || self.work.validations.directory.has_list() && !self.is_releasing();
+        self.waiting_count() == 0
+            && self.held_count() == 0
+            && (self.cx.links.is_idle() || asks_only_for_permits())
     }
 
     /// Whether a release is queued or in flight, to an endpoint that is neither down nor known to be silent. That includes
@@ -242,6 +261,17 @@ impl Engine {
             }
             Command::Close => acquisitions.close(cx),
             Command::ReleaseAll(at_work) => leases.release_all(cx, &at_work),
+            Command::Permit(permit) => {
+                let lacked_permit = cx.links.lacks_permit(now);
+                cx.links.handle_permit(permit);
+                if permit == Permit::Retired {
+                    acquisitions.redirect(cx, true);
+                    leases.drive_all(cx, HeldLease::handle_set_replaced);
+                } else if lacked_permit && !cx.links.lacks_permit(now) {
+                    leases.resume(cx);
+                    acquisitions.resume(cx);
+                }
+            }
         }
     }
 
@@ -292,6 +322,7 @@ impl Engine {
                 Timer::Acquisition(id) => acquisitions.handle_timeout(cx, leases, id),
                 Timer::Lease(id) => leases.handle_timeout(cx, id),
                 Timer::Validation(id) => validations.handle_timeout(cx, id),
+                Timer::Permit => validations.ask_for_permit(cx),
             }
             self.hold_grants();
         }
@@ -414,6 +445,9 @@ impl Engine {
             work.leases.drive_all(cx, HeldLease::handle_contradiction);
             cx.links.handle_contradiction(cx.now, work, endpoint);
         }
+        if work.validations.directory.follow(cx) {
+            work.acquisitions.redirect(cx, work.validations.directory.has_list());
+        }
         if let Some(old_ttl_ms) = replaced_ttl_ms {
             cx.events.push_back(Event::SetReplaced { old_ttl_ms, new_ttl_ms: cx.links.ttl_ms_longest() });
             self.invalidate(HeldLease::handle_set_replaced);
@@ -428,9 +462,10 @@ impl Engine {
         }
     }
 
-    /// Invalidates all votes so far: no current attempt can win, and every lease is told why.
+    /// Invalidates all votes so far: no current attempt can win, the permit ends, and every lease is told why.
     fn invalidate(&mut self, notify: fn(&mut HeldLease)) {
         self.work.acquisitions.invalidate();
+        self.work.validations.directory.invalidate(&mut self.cx);
         self.work.leases.drive_all(&mut self.cx, notify);
     }
 }

@@ -11,6 +11,7 @@ pub(super) enum Timer {
     Acquisition(LeaseId),
     Lease(LeaseId),
     Validation(ValidationId),
+    Permit,
 }
 
 /// The timers of one engine. The owner of a timer remembers its time, and [changes](Timers::set) it.

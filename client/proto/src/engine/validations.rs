@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::context::Context;
+use super::directory::{self, Directory};
 use super::events::Expected as _;
 use super::links::{Lane, ReplyTo, Subject};
 use super::messages::{Event, ValidationId};
@@ -17,6 +18,8 @@ use crate::validation::{Question, Validation};
 #[derive(Debug, Default)]
 pub(super) struct Validations {
     pending: BTreeMap<ValidationId, (Validation, Option<Moment>)>,
+    /// It gets the outcomes of its own questions.
+    pub(super) directory: Directory,
 }
 
 impl Validations {
@@ -57,6 +60,11 @@ impl Validations {
         );
     }
 
+    pub(super) fn ask_for_permit(&mut self, cx: &mut Context) {
+        let (name, id) = self.directory.begin(cx.now);
+        self.ask_about_name(cx, name, id, directory::QUESTION);
+    }
+
     fn ask(&mut self, cx: &mut Context, lane: Lane, subject: &Subject, id: ValidationId, question: Question) {
         let timeout_ms = timing::vote_timeout_ms(subject.timeout_ms);
         let sent_by = cx.links.needs_dials_until(cx.now).unwrap_or(cx.now);
@@ -89,7 +97,11 @@ impl Validations {
                 Err(cx.links.explain(ReplyTo::Validation(id), replies, Moment::default(), is_timed_out))
             }
         };
-        cx.events.push_back(Event::Validated { validation: id, outcome });
+        if self.directory.has_asked(id) {
+            self.directory.handle_outcome(cx, id, outcome.is_ok());
+        } else {
+            cx.events.push_back(Event::Validated { validation: id, outcome });
+        }
         self.pending.remove(&id);
     }
 }

@@ -2,6 +2,8 @@
 
 /// The address of a member in a cluster begins with this, followed by its hash slot.
 pub const SLOT: &str = "slot/";
+/// In a listed set, this follows the slot, and then the number of the set: `slot/2730/set1`.
+pub const SET: &str = "/set";
 /// The address of a member under Sentinels begins with this, followed by its service.
 pub const SERVICE: &str = "sentinel/";
 

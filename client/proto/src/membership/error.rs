@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::address::{SET, SLOT};
 use crate::trouble::Trouble;
 
 const MOVE: &str =
@@ -162,7 +163,7 @@ impl MembershipError {
             ),
             Self::Unconfirmed { missing: Some(missing) } => (
                 format!("it is a new primary, and votes only after every member has given up the old one; {missing} has not"),
-                format!("let this client reach {missing}, start an empty server in its place, or run `leasehold members move --gone {missing}`"),
+                format!("let this client reach {missing}, start an empty server in its place, or run {}", leave_out(missing)),
             ),
             Self::Unconfirmed { missing: None } => (
                 "the other members count another primary in its place".to_owned(),
@@ -228,5 +229,14 @@ impl MembershipError {
                 | Self::Unnamed
                 | Self::Unlisted { .. }
         )
+    }
+}
+
+/// The command that does without a member.
+fn leave_out(address: &str) -> String {
+    if address.starts_with(SLOT) && address.contains(SET) {
+        "`leasehold members spread --sets N`".to_owned()
+    } else {
+        format!("`leasehold members move --gone {address}`")
     }
 }

@@ -7,12 +7,16 @@ use std::fmt::{self, Write as _};
 use std::sync::Arc;
 
 use super::address::is_same;
+use super::directory::SetList;
 pub use super::ids::{MemberId, ProcessId, SetId};
 use super::roster::{AcceptedRoster, Roster};
 use crate::trouble::Trouble;
+use crate::validity::TTL_MS_MAX;
 
 /// The members of a set for failovers begin with this in a record. Released clients cannot parse it, and so stay out.
 const FAILOVERS: &str = "failovers;";
+/// In a directory, this follows, and then its list and a semicolon.
+const LIST: &str = "sets=";
 /// The first version of the function library that has rosters.
 const ROSTERS_SINCE: u32 = 7;
 
@@ -40,6 +44,8 @@ pub struct SetRecord {
     pub from: Vec<SetId>,
     /// Whether the set is made for failovers. Its members may then have replicas, and vote by their rosters.
     pub failovers: bool,
+    /// The sets that grant the leases, if this one is a [directory](super::directory).
+    pub list: Option<Arc<SetList>>,
 }
 
 /// A client's request to an endpoint about its membership. Each is atomic, and safe to repeat.
@@ -305,7 +311,26 @@ impl SetRecord {
     /// The record of a first set that is not made for failovers.
     #[must_use]
     pub const fn first(set: SetId, ttl_ms: u32, members: Vec<Member>) -> Self {
-        Self { set, ttl_ms, members, from: Vec::new(), failovers: false }
+        Self { set, ttl_ms, members, from: Vec::new(), failovers: false, list: None }
+    }
+
+    /// Makes this the record of a directory, if there is a list.
+    #[must_use]
+    pub fn with_list(self, list: Option<SetList>) -> Self {
+        let Some(list) = list else { return self };
+        Self {
+            set: list.directory(),
+            ttl_ms: TTL_MS_MAX,
+            failovers: true,
+            list: Some(Arc::new(list)),
+            ..self
+        }
+    }
+
+    /// The longest TTL of a lease: that of the listed sets, if there are any.
+    #[must_use]
+    pub fn lease_ttl_ms(&self) -> u32 {
+        self.list.as_ref().map_or(self.ttl_ms, |list| list.ttl_ms())
     }
 
     /// Whether the members of both sets have the same addresses.
@@ -320,7 +345,8 @@ impl SetRecord {
     #[must_use]
     pub fn members_text(&self) -> String {
         let members: Vec<String> = self.members.iter().map(ToString::to_string).collect();
-        [if self.failovers { FAILOVERS } else { "" }, &members.join(",")].concat()
+        let list = self.list.as_ref().map(|list| format!("{LIST}{list};")).unwrap_or_default();
+        [if self.failovers { FAILOVERS } else { "" }, &list, &members.join(",")].concat()
     }
 
     /// The replaced sets in the format of a record: separated by commas, or `-` if there are none.
@@ -333,17 +359,22 @@ impl SetRecord {
     /// Parses the fields of a record.
     #[must_use]
     pub fn parse(set: &str, ttl_ms: u32, members: &str, from: &str) -> Option<Self> {
-        let marked = members.strip_prefix(FAILOVERS);
+        let (set, marked) = (SetId::from_hex(set)?, members.strip_prefix(FAILOVERS));
+        let (list, members) = match marked.and_then(|rest| rest.strip_prefix(LIST)?.split_once(';')) {
+            Some((list, members)) => (Some(Arc::new(SetList::parse(set, list)?)), members),
+            None => (None, marked.unwrap_or(members)),
+        };
         Some(Self {
-            set: SetId::from_hex(set)?,
+            set,
             ttl_ms,
-            members: marked.unwrap_or(members).split(',').map(Member::parse).collect::<Option<_>>()?,
+            members: members.split(',').map(Member::parse).collect::<Option<_>>()?,
             from: if from == "-" {
                 Vec::new()
             } else {
                 from.split(',').map(SetId::from_hex).collect::<Option<_>>()?
             },
             failovers: marked.is_some(),
+            list,
         })
     }
 }

@@ -163,7 +163,8 @@ impl Membership {
         let new = join_urls(&old[..listed - usize::from(listed.is_multiple_of(2))]);
         let mut words = vec![("--endpoints", join_urls(&old)), ("--to", new)];
         words.extend(namespace.clone().map(|namespace| ("--namespace", namespace)));
-        let ttl_ms = self.voting_sets().map(|set| set.ttl_ms).max().filter(|&ttl_ms| ttl_ms < TTL_MS_MAX);
+        let ttl_ms =
+            self.voting_sets().map(SetRecord::lease_ttl_ms).max().filter(|&ttl_ms| ttl_ms < TTL_MS_MAX);
         words.extend(ttl_ms.map(|ttl_ms| ("--max-ttl", ttl_ms.div_ceil(1_000).to_string())));
         let options: String =
             words.iter().map(|(name, value)| format!(" {name} {}", quoted(value))).collect();

@@ -8,7 +8,7 @@
 //! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`set_move`]: moves endpoints to
 //! another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
 //! for failovers, it uses a [`roster`]. `lists`: whether the client's list fits its set. [`address`]: compares
-//! addresses. `remedies`: commands for messages. `ids`: random ids.
+//! addresses. `remedies`: commands for messages. `ids`: random ids. [`directory`]: a set that lists other sets.
 //!
 //! # Rules
 //!
@@ -61,6 +61,7 @@
 //! is never that old. `docs/guarantees.md` names that exception.
 
 pub mod address;
+pub mod directory;
 mod error;
 mod ids;
 pub mod join;
@@ -74,6 +75,7 @@ mod succession;
 use std::mem::discriminant;
 use std::sync::Arc;
 
+use self::directory::SetList;
 pub use self::error::MembershipError;
 use self::join::{JoinReply, JoinRequest, Member, MemberId, ProcessId, SetId, SetRecord};
 pub use self::remedies::CommandLine;
@@ -111,6 +113,8 @@ pub struct Membership {
     ttl_ms_max: u32,
     /// Whether such a set is made for failovers.
     creates_for_failovers: bool,
+    /// Its list, if an operator wants a directory.
+    creates_list: Option<SetList>,
     succession: Succession,
     endpoints: Vec<KnownEndpoint>,
     /// Servers that vote as an endpoint, or did until recently.
@@ -184,6 +188,7 @@ impl Membership {
             // With a single primary, a failover is a risk that only an operator may accept.
             creates_for_failovers: addresses.len() > 1
                 && addresses.iter().any(|address| address::is_found(address)),
+            creates_list: None,
             succession: Succession::default(),
             addresses,
             command_line: CommandLine::default(),
@@ -201,6 +206,19 @@ impl Membership {
     #[must_use]
     pub const fn for_failovers(mut self, has_consent: bool) -> Self {
         self.creates_for_failovers |= has_consent;
+        self
+    }
+
+    /// Makes a set that this client creates a directory, if there is a list.
+    #[must_use]
+    pub fn with_list(self, creates_list: Option<SetList>) -> Self {
+        Self { creates_list, ..self }
+    }
+
+    /// Says whether a directory lists this set. No remedy then offers to declare it new.
+    #[must_use]
+    pub const fn listed(mut self, is_listed: bool) -> Self {
+        self.has_seen_votes |= is_listed;
         self
     }
 
@@ -275,6 +293,8 @@ impl Membership {
         reply: JoinReply,
     ) {
         self.has_seen_votes |= reply.has_voted || reply.voter.is_some() && reply.quarantine.is_none();
+        // A directory's votes leave no trace.
+        self.has_seen_votes |= reply.record.as_ref().is_some_and(|record| record.list.is_some());
         let known = &mut self.endpoints[endpoint.index()];
         let moved_on = known.reply.as_ref().is_some_and(|before| {
             (before.id, &before.record, &before.voter) != (reply.id, &reply.record, &reply.voter)

@@ -191,10 +191,9 @@ impl Membership {
             }
             members.push(Member { id: reply.id, address: Arc::clone(address) });
         }
-        self.accept(
-            id,
-            SetRecord { failovers, ..SetRecord::first(SetId::of(&members), self.ttl_ms_max, members) },
-        )
+        let record =
+            SetRecord { failovers, ..SetRecord::first(SetId::of(&members), self.ttl_ms_max, members) };
+        self.accept(id, record.with_list(self.creates_list.clone()))
     }
 
     /// Accepts a first set. Members accept in the order of their ids. Otherwise, clients with different lists

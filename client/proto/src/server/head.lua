@@ -12,7 +12,7 @@
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
 --   lh_batch   runs a batch, in less server time if it acquires or releases locks (fast_batch.lua)
 --   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
---   lh_show, lh_copies   show who holds which lock, for operators (show.lua)
+--   lh_show, lh_copies, lh_spaces   show who holds which lock, and which spaces are in use, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)
 --
 -- The first argument of each function names the space: namespace and database, lh@0 by default. Keys of the space lh@0, in database 0:

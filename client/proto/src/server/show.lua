@@ -52,5 +52,14 @@ local function scan_copies(arguments)
   return {tostring(cursor < SHARDS and cursor or 0), keys}
 end
 
-functions.lh_show, functions.lh_copies = show, scan_copies
+-- lh_spaces PREFIX: returns the spaces with this prefix that clients have used since this process started.
+local function list_spaces(arguments)
+  local names = {}
+  for name, of in pairs(spaces) do
+    if find(name, arguments[1], 1, true) == 1 and redis.acl_check_cmd('GET', of.member) then names[#names + 1] = name end
+  end
+  return names
+end
+
+functions.lh_show, functions.lh_copies, functions.lh_spaces = show, scan_copies, list_spaces
 end

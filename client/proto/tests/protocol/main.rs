@@ -5,6 +5,7 @@ mod attempt;
 mod attempt_orders;
 mod clock_watch;
 mod degraded;
+mod directories;
 mod engine;
 mod hand_over;
 mod lease;

@@ -445,10 +445,7 @@ fn voting(space: &Space) -> Store {
     let mut join = |request| store.join(space, &request, T - DAY_US).unwrap();
     let id = join(JoinRequest::Look).id;
     let members = vec![Member { id, address: "10.0.0.1:6379".into() }];
-    join(JoinRequest::Accept {
-        id,
-        record: SetRecord { set: SET, ttl_ms: TTL_MAX_MS, members, from: Vec::new(), failovers: false },
-    });
+    join(JoinRequest::Accept { id, record: SetRecord::first(SET, TTL_MAX_MS, members) });
     join(JoinRequest::Start { set: SET, quarantine_ms: 0 });
     for owner in [A, B, C, D] {
         store.listen(owner.client());

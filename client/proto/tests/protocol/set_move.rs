@@ -18,6 +18,7 @@ fn record(set: u64, members: &[(&str, u64)], from: &[u64]) -> SetRecord {
         members: members.iter().map(member).collect(),
         from: from.iter().copied().map(SetId::new).collect(),
         failovers: false,
+        list: None,
     }
 }
 

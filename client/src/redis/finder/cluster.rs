@@ -7,7 +7,7 @@
 //! |---|---|
 //! | it starts | takes the cluster of a majority of the URL's nodes. If no majority answers within half of the connect timeout, it follows the nodes that did, provided they agree |
 //! | it asks a node, or connects to a primary | accepts the node only if its reply lists at least half of the nodes that the client saw last. Each connection refreshes that list every 10 s |
-//! | it reconnects, and finds a majority of the URL's nodes in another cluster and none in its own | switches all three members to that cluster, and logs a warning |
+//! | it reconnects, and finds a majority of the URL's nodes in another cluster and none in its own | switches all members to that cluster, and logs a warning |
 //!
 //! If a cluster prefers host names, a node without one announces `?`. Clients then connect to that node's IP
 //! address.
@@ -47,7 +47,7 @@ impl Cluster {
         Self { seeds, map: watch::Sender::new(None), identified: Mutex::new(None) }
     }
 
-    fn known(&self) -> Option<Arc<SlotMap>> {
+    pub(super) fn known(&self) -> Option<Arc<SlotMap>> {
         self.map.borrow().clone()
     }
 
@@ -222,6 +222,10 @@ impl SlotFinder {
         let turn = self.turn;
         self.turn = turn.saturating_add(1);
         let Some(known) = self.cluster.known() else { return self.cluster.identify(&self.dialer).await };
+        if turn == 0 {
+            // Another member has just asked, or keeps the map fresh.
+            return Ok(known);
+        }
         let mut nodes: Vec<&Location> = self.cluster.seeds.iter().collect();
         for node in known.nodes() {
             if nodes.len() < 2 * NODES_LEN_MAX && !nodes.contains(&node) {

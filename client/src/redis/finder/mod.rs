@@ -1,5 +1,6 @@
 //! Connects to a member's primary, which the nodes of its `cluster` or its `sentinels` name. `poll` asks several of
-//! them. `slot_map`: the answer of a node. `logins`: whether Sentinels can log in to their primary.
+//! them. `slot_map`: the answer of a node. `logins`: whether Sentinels can log in to their primary. `survey` asks all
+//! nodes of a cluster.
 //!
 //! Rosters decide which process of a set votes, so an outdated answer costs a set of three only time. They cannot help
 //! if the answer leads to another set, or if the set has a single member. So no server decides alone while others answer.
@@ -13,6 +14,7 @@ mod logins;
 mod poll;
 mod sentinels;
 mod slot_map;
+mod survey;
 
 use std::sync::Arc;
 
@@ -22,7 +24,7 @@ use leasehold_proto::trouble::Trouble;
 pub(super) use self::cluster::Cluster;
 use self::cluster::SlotFinder;
 use self::sentinels::Sentinels;
-pub(super) use self::slot_map::hash_tag;
+pub(super) use self::slot_map::{hash_tag, slot_of};
 use super::connection::CommandConnection;
 use super::dial::Dialer;
 use crate::config::{Location, Target};

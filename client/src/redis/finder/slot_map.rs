@@ -84,6 +84,12 @@ impl SlotMap {
         self.ranges.iter().find(|(slots, _)| slots.contains(&slot.into()))?.1.first()
     }
 
+    /// `None` unless the node is a primary.
+    pub(super) fn highest_slot_of(&self, node: &Location) -> Option<u16> {
+        let own = self.ranges.iter().filter(|(_, nodes)| nodes.first() == Some(node));
+        own.map(|(slots, _)| *slots.end()).max()?.try_into().ok()
+    }
+
     /// Each node, once for each of its ranges.
     pub(super) fn nodes(&self) -> impl Iterator<Item = &Location> {
         self.ranges.iter().flat_map(|(_, nodes)| nodes)
@@ -96,5 +102,9 @@ pub(in crate::redis) fn hash_tag(slot: u16) -> u32 {
     const END: u32 = 110_000;
     // Those of the default slots come first, because a search takes milliseconds.
     let mut tags = [41_402, 5_405, 39_296].into_iter().chain(0..END);
-    tags.find(|tag| fred::util::redis_keyslot(tag.to_string().as_bytes()) == slot).unwrap_or(END)
+    tags.find(|&tag| slot_of(tag) == slot).unwrap_or(END)
+}
+
+pub(in crate::redis) fn slot_of(tag: u32) -> u16 {
+    fred::util::redis_keyslot(tag.to_string().as_bytes())
 }

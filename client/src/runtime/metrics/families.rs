@@ -1,9 +1,10 @@
 //! The metric families, with their names and help texts. `docs/observability.md` lists them too.
 
 use std::fmt;
+use std::sync::Arc;
 
 use super::text::{self, Kind, Samples};
-use super::{Counters, Loss, Outcome, RenewalOutcome, read};
+use super::{Counters, Loss, Outcome, RenewalOutcome, SetCounters, read};
 use crate::status::{EndpointState, EndpointStatus};
 
 /// The metrics of one client.
@@ -11,9 +12,46 @@ pub(super) struct Source<'a> {
     /// The value of the label `client`, if there are several.
     pub(super) client: Option<&'a str>,
     pub(super) counters: &'a Counters,
-    pub(super) endpoints: &'a [EndpointStatus],
-    /// How many of them are on the same server as another.
+    /// The URL's set, followed by any that it lists.
+    pub(super) sets: &'a [SetView],
+    /// How many endpoints are on the same server as another of their set.
     pub(super) sharing: u64,
+}
+
+/// The state of one set at some moment.
+#[derive(Clone, Debug)]
+pub(crate) struct SetView {
+    pub(crate) counters: Arc<SetCounters>,
+    pub(crate) endpoints: Vec<EndpointStatus>,
+    /// Whether there is a list, and the client may not use it.
+    pub(crate) lacks_permit: bool,
+}
+
+impl Source<'_> {
+    pub(super) fn needed(&self) -> u64 {
+        read(&self.sets[0].counters.majority)
+    }
+
+    pub(super) fn voting(&self) -> u64 {
+        self.fewest(|set, state| *state == EndpointState::Ready && !set.lacks_permit)
+    }
+
+    fn answering(&self) -> u64 {
+        self.fewest(|_, state| {
+            !matches!(state, EndpointState::Unreachable { .. } | EndpointState::Refused { .. })
+        })
+    }
+
+    /// The sets that grant leases. A directory is none of them.
+    pub(super) fn granting_sets(&self) -> u64 {
+        (self.sets.len() as u64 - 1).max(1)
+    }
+
+    /// The number of such endpoints in the set that has the fewest.
+    fn fewest(&self, counts: fn(&SetView, &EndpointState) -> bool) -> u64 {
+        let count = |set: &SetView| set.endpoints.iter().filter(|one| counts(set, &one.state)).count() as u64;
+        self.sets.iter().map(count).min().unwrap_or_default()
+    }
 }
 
 struct Family {
@@ -142,13 +180,25 @@ const FAMILIES: &[Family] = &[
         kind: Kind::Gauge,
         name: "endpoints_needed",
         help: "Endpoints that must vote to grant or renew a lease: a majority.",
-        write: |out, of| out.number(read(&of.counters.majority)),
+        write: |out, of| out.number(of.needed()),
     },
     Family {
         kind: Kind::Gauge,
         name: "endpoints_voting",
-        help: "Endpoints that vote.",
-        write: |out, of| out.number(voting(of.endpoints)),
+        help: "Endpoints that vote, in the set that has the fewest.",
+        write: |out, of| out.number(of.voting()),
+    },
+    Family {
+        kind: Kind::Gauge,
+        name: "endpoints_answering",
+        help: "Endpoints that are neither unreachable nor refused, in the set that has the fewest.",
+        write: |out, of| out.number(of.answering()),
+    },
+    Family {
+        kind: Kind::Gauge,
+        name: "sets",
+        help: "Sets over which the names are spread.",
+        write: |out, of| out.number(of.granting_sets()),
     },
     Family {
         kind: Kind::Gauge,
@@ -175,20 +225,17 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, sources: &[Source<'_>]) -> fmt::
     Ok(())
 }
 
-/// The number of endpoints that vote.
-pub(super) fn voting(endpoints: &[EndpointStatus]) -> u64 {
-    endpoints.iter().filter(|endpoint| endpoint.state == EndpointState::Ready).count() as u64
-}
-
 fn request_durations(out: &mut Samples<'_, '_>, of: &Source<'_>) -> fmt::Result {
-    for (endpoint, histogram) in of.endpoints.iter().zip(&of.counters.request_ns) {
+    for (endpoint, histogram) in
+        of.sets.iter().flat_map(|set| set.endpoints.iter().zip(&set.counters.request_ns))
+    {
         out.histogram(Some(("endpoint", &endpoint.label)), histogram)?;
     }
     Ok(())
 }
 
 fn endpoint_states(out: &mut Samples<'_, '_>, of: &Source<'_>) -> fmt::Result {
-    for endpoint in of.endpoints {
+    for endpoint in of.sets.iter().flat_map(|set| &set.endpoints) {
         for state in EndpointState::NAMES {
             let is_current = u64::from(endpoint.state.name() == state);
             out.sample("", &[("endpoint", &endpoint.label), ("state", state)], is_current)?;

@@ -1,6 +1,6 @@
 //! The metrics of one client, for Prometheus.
 //!
-//! Only the driver writes them, with relaxed atomics. Any thread may read them. `histogram`: fixed buckets.
+//! Only its drivers write them, with relaxed atomics. Any thread may read them. `histogram`: fixed buckets.
 //! `view`: what users read. `families`: names and help texts. `text`: the output format.
 
 mod families;
@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use leasehold_proto::engine::Refusal;
 use leasehold_proto::{AttemptFailure, Engine, LossReason};
 
+pub(crate) use self::families::SetView;
 use self::histogram::{Histogram, RATIO_BOUNDS, TIME_BOUNDS_NS};
 pub use self::view::Metrics;
 
@@ -85,14 +86,22 @@ pub(crate) struct Counters {
     hold_ns: Histogram,
     renewal_ns: Histogram,
     renewal_slack: Histogram,
-    /// One histogram per endpoint, in the order of the configuration.
-    request_ns: Vec<Histogram>,
     held: AtomicU64,
     degraded: AtomicU64,
     short: AtomicU64,
     waiters: AtomicU64,
     renewals_due: AtomicU64,
-    majority: AtomicU64,
+}
+
+/// What one engine has last added to the [`Counters`], which the engines of a directory and its sets share.
+pub(crate) type Copied = [u64; 7];
+
+/// The metrics of one set.
+#[derive(Debug)]
+pub(crate) struct SetCounters {
+    /// One histogram per endpoint, in the order of the configuration.
+    request_ns: Vec<Histogram>,
+    pub(super) majority: AtomicU64,
     /// Whether refused passwords, rights, certificates or databases leave no majority.
     pub(super) is_denied: AtomicBool,
     /// The first warning of listed endpoints that are no members.
@@ -107,9 +116,29 @@ fn read(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
-impl Counters {
+fn times() -> Histogram {
+    Histogram::new(&TIME_BOUNDS_NS, 1e9)
+}
+
+impl SetCounters {
     pub(crate) fn new(endpoints: usize) -> Self {
-        let times = || Histogram::new(&TIME_BOUNDS_NS, 1e9);
+        Self {
+            request_ns: (0..endpoints).map(|_| times()).collect(),
+            // Zero until the driver's first turn would make a client without any endpoint look ready.
+            majority: AtomicU64::new(endpoints as u64 / 2 + 1),
+            is_denied: AtomicBool::default(),
+            list_warning: OnceLock::new(),
+        }
+    }
+
+    /// Records how long an endpoint took to answer a batch, or how long the client waited for it.
+    pub(crate) fn count_request(&self, endpoint: usize, took_ns: u64) {
+        self.request_ns[endpoint].record(took_ns);
+    }
+}
+
+impl Counters {
+    pub(crate) fn new() -> Self {
         Self {
             acquisitions: Default::default(),
             attempts: Default::default(),
@@ -124,16 +153,11 @@ impl Counters {
             hold_ns: times(),
             renewal_ns: times(),
             renewal_slack: Histogram::new(&RATIO_BOUNDS, 1e3),
-            request_ns: (0..endpoints).map(|_| times()).collect(),
-            is_denied: AtomicBool::default(),
-            list_warning: OnceLock::new(),
             held: AtomicU64::default(),
             degraded: AtomicU64::default(),
             short: AtomicU64::default(),
             waiters: AtomicU64::default(),
             renewals_due: AtomicU64::default(),
-            // Zero until the driver's first turn would make a client without any endpoint look ready.
-            majority: AtomicU64::new(endpoints as u64 / 2 + 1),
         }
     }
 
@@ -193,22 +217,23 @@ impl Counters {
         add(&self.unconfirmed_releases);
     }
 
-    /// Records how long an endpoint took to answer a batch, or how long the client waited for it.
-    pub(crate) fn count_request(&self, endpoint: usize, took_ns: u64) {
-        self.request_ns[endpoint].record(took_ns);
-    }
-
     /// Copies what the engine counts itself, and the numbers of degraded leases and of those short of a lock.
-    pub(crate) fn copy(&self, engine: &Engine, degraded: usize, short: usize) {
+    pub(crate) fn copy(&self, engine: &Engine, degraded: usize, short: usize, copied: &mut Copied) {
         let delays = engine.renewal_delays();
-        self.held.store(engine.held_count() as u64, Ordering::Relaxed);
-        self.degraded.store(degraded as u64, Ordering::Relaxed);
-        self.short.store(short as u64, Ordering::Relaxed);
-        self.waiters.store(engine.waiting_count() as u64, Ordering::Relaxed);
-        self.majority.store(engine.quorum().majority().into(), Ordering::Relaxed);
-        self.renewals_due.store(engine.due_renewal_count() as u64, Ordering::Relaxed);
-        self.renewals_delayed.store(delays.renewals, Ordering::Relaxed);
-        self.renewal_delay_ns.store(delays.total_ns, Ordering::Relaxed);
+        let values = [
+            (&self.held, engine.held_count() as u64),
+            (&self.degraded, degraded as u64),
+            (&self.short, short as u64),
+            (&self.waiters, engine.waiting_count() as u64),
+            (&self.renewals_due, engine.due_renewal_count() as u64),
+            (&self.renewals_delayed, delays.renewals),
+            (&self.renewal_delay_ns, delays.total_ns),
+        ];
+        for (&(counter, value), last) in values.iter().zip(copied) {
+            if value != *last {
+                counter.fetch_add(value.wrapping_sub(std::mem::replace(last, value)), Ordering::Relaxed);
+            }
+        }
     }
 }
 
@@ -228,6 +253,7 @@ impl From<&Refusal> for Outcome {
     fn from(refusal: &Refusal) -> Self {
         match refusal {
             Refusal::Attempt { failure, .. } => (*failure).into(),
+            Refusal::OtherSet => Self::NoQuorum,
             Refusal::Overloaded => Self::Overloaded,
             Refusal::Shutdown => Self::Shutdown,
         }

@@ -5,9 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::families::{self, Source};
+use super::families::{self, SetView, Source};
 use super::{Counters, Outcome, RenewalOutcome, read};
-use crate::status::EndpointStatus;
 
 /// The metrics of one client since it was created. `Display` writes them in the text format of Prometheus,
 /// ready to be served as `/metrics`:
@@ -32,7 +31,7 @@ use crate::status::EndpointStatus;
 #[derive(Clone, Debug)]
 pub struct Metrics {
     pub(crate) counters: Arc<Counters>,
-    pub(crate) endpoints: Vec<EndpointStatus>,
+    pub(crate) sets: Vec<SetView>,
     pub(crate) sharing: u64,
 }
 
@@ -154,13 +153,19 @@ impl Metrics {
     /// Endpoints that must vote to grant or renew a lease: a majority.
     #[must_use]
     pub fn endpoints_needed(&self) -> u64 {
-        read(&self.counters.majority)
+        self.source(None).needed()
     }
 
-    /// Endpoints that voted when this value was made.
+    /// Endpoints that voted when this value was made. With several [sets](Self::sets), those of the set that had the fewest.
     #[must_use]
     pub fn endpoints_voting(&self) -> u64 {
-        families::voting(&self.endpoints)
+        self.source(None).voting()
+    }
+
+    /// The sets over which the names were [spread](crate::admin::spread) when this value was made. Usually one.
+    #[must_use]
+    pub fn sets(&self) -> u64 {
+        self.source(None).granting_sets()
     }
 
     /// Endpoints that were on the same server as another when this value was made. In a cluster, one failover
@@ -171,7 +176,7 @@ impl Metrics {
     }
 
     fn source<'a>(&'a self, client: Option<&'a str>) -> Source<'a> {
-        Source { client, counters: &self.counters, endpoints: &self.endpoints, sharing: self.sharing }
+        Source { client, counters: &self.counters, sets: &self.sets, sharing: self.sharing }
     }
 }
 

@@ -116,6 +116,7 @@ impl Record {
             members: vec![member(1), member(2)],
             from,
             failovers: self.failovers,
+            list: None,
         }
     }
 }

@@ -27,7 +27,7 @@ use crate::checker::HistoryWriter;
 use crate::locks::Needs;
 use crate::plan::Plan;
 use crate::probe::Probe;
-use crate::servers::{Servers, Topology, without_password};
+use crate::servers::{Servers, without_password};
 use crate::shards::{ClockLog, ClockWatch, HISTORY_FILE, SHARD_FILE, ShardFile, StartAt};
 use crate::system::Interrupted;
 use crate::system::clock::{now_ns, time_until};
@@ -80,7 +80,7 @@ async fn coordinate(
     let links = Links::start(&mut plan, servers)?;
     let plan = Arc::new(plan);
     let is_one_of_own =
-        plan.lock.needs == Needs::First && !servers.are_given() && plan.topology != Topology::Cluster;
+        plan.lock.needs == Needs::First && !servers.are_given() && plan.topology.cluster_sets().is_none();
     let which = if is_one_of_own && plan.endpoints.len() > 1 { "the first of " } else { "" };
     watch.tell(format_args!("{} lock on {which}{servers}", plan.lock.title));
     if let Some(trace) = &plan.trace {

@@ -1,5 +1,6 @@
 //! Measures the resources that a run uses, and how busy other programs keep the machine.
 
+use std::collections::BTreeMap;
 use std::io::stderr;
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,7 @@ const LOOK: Duration = Duration::from_millis(200);
 
 /// What was used before the run.
 pub(crate) struct UsageMeter {
+    calls: Option<BTreeMap<String, u64>>,
     servers: Option<ProcessorTimes>,
     docker: Option<DockerTimes>,
     began: Instant,
@@ -29,6 +31,7 @@ pub(crate) struct UsageMeter {
 impl UsageMeter {
     pub(crate) async fn start(servers: &Servers, links: &Links) -> Self {
         Self {
+            calls: servers.primary_calls().await,
             servers: servers.processor_times().await,
             docker: servers.docker_times(),
             began: Instant::now(),
@@ -70,10 +73,18 @@ impl UsageMeter {
         let sent = links.request_bytes(servers.urls().len()).zip(self.request_bytes.as_ref());
         // A cluster's endpoint may have moved to a server that has had fewer.
         let since = |(all, before): (&u64, &u64)| all.saturating_sub(*before);
+        let times = self.split(servers, workers_cpu_ns, recorder.ended_servers_cpu_s, cores).await;
+        let calls = servers.primary_calls().await.zip(self.calls);
+        // A restart resets a server's count.
+        let calls = calls
+            .filter(|(all, before)| all.keys().eq(before.keys()) && times.busiest_server_cpu_s.is_some());
         Usage {
+            primary_calls: calls.map(|(all, before)| {
+                all.keys().cloned().zip(all.values().zip(before.values()).map(since)).collect()
+            }),
             client_rss_mib: rss_kib as f64 / 1024.0,
             request_bytes: sent.map(|(all, before)| all.iter().zip(before).map(since).collect()),
-            ..self.split(servers, workers_cpu_ns, recorder.ended_servers_cpu_s, cores).await
+            ..times
         }
     }
 

@@ -32,7 +32,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use self::leasehold::{LEASEHOLD, Mutation, REQUEST_TIMEOUT};
 use crate::probe::Probe;
 use crate::scenario::FaultKind;
-use crate::servers::{Backend, ConnectError};
+use crate::servers::{Backend, ConnectError, Topology};
 use crate::system::left_out;
 pub(crate) use exec::ExecOption;
 pub use exec::adapt;
@@ -113,8 +113,8 @@ pub struct Setup {
     pub(crate) memory: Option<MemoryEndpoints>,
     /// Whether this program has started the servers.
     pub(crate) own_servers: bool,
-    /// Whether those servers have replicas.
-    pub(crate) replicated: bool,
+    /// How those servers are arranged.
+    pub(crate) topology: Topology,
     /// leasehold's namespace, unless it is the default.
     pub(crate) namespace: Option<String>,
     pub(crate) ttl: Duration,

@@ -211,7 +211,7 @@ mod tests {
             endpoints: servers.urls().into(),
             memory: None,
             own_servers: true,
-            replicated: false,
+            topology: Default::default(),
             namespace: None,
             ttl: Duration::from_secs(10),
             poll: POLL,

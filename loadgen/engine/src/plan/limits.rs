@@ -176,6 +176,7 @@ fn check_topology(fault: FaultKind, topology: Topology) -> Result<(), Error> {
         FaultKind::CopyEndpoint => &[Topology::Single],
         // A Sentinel and a cluster tell the old primary or its clients at once.
         FaultKind::Failover { splits: true, .. } => &[Topology::Replicas],
+        FaultKind::Failover { .. } if topology.has_replicas() => return Ok(()),
         FaultKind::Failover { .. } => &[Topology::Replicas, Topology::Sentinel, Topology::Cluster],
         FaultKind::FillCache => {
             &[Topology::Single, Topology::Compose, Topology::Replicas, Topology::Sentinel]

@@ -142,7 +142,7 @@ impl Plan {
             endpoints: endpoints.to_vec(),
             memory: None,
             own_servers: self.prefix.is_empty(),
-            replicated: self.topology.has_replicas(),
+            topology: self.topology,
             namespace: self.namespace.clone(),
             ttl: self.load.ttl,
             poll: self.poll,

@@ -96,6 +96,12 @@ pub enum Topology {
     Sentinel,
     /// a Redis Cluster of four primaries with replicas; one primary has no slots at first
     Cluster,
+    /// a Redis Cluster of six primaries with replicas, on which leasehold has two sets
+    #[value(name = "cluster-6")]
+    Cluster6,
+    /// the same with twelve primaries and four sets
+    #[value(name = "cluster-12")]
+    Cluster12,
     /// the three containers of docker-compose.yml, as a new project on free ports; LEASEHOLD_IMAGE names their image
     Compose,
 }
@@ -105,12 +111,24 @@ impl Topology {
         !matches!(self, Self::Single | Self::Compose)
     }
 
+    /// For how many sets it has three primaries each. `None` unless it is a cluster.
+    pub(crate) const fn cluster_sets(self) -> Option<usize> {
+        match self {
+            Self::Cluster => Some(1),
+            Self::Cluster6 => Some(2),
+            Self::Cluster12 => Some(4),
+            Self::Single | Self::Replicas | Self::Sentinel | Self::Compose => None,
+        }
+    }
+
     pub const fn name(self) -> &'static str {
         match self {
             Self::Single => "single",
             Self::Replicas => "replicas",
             Self::Sentinel => "sentinel",
             Self::Cluster => "cluster",
+            Self::Cluster6 => "cluster-6",
+            Self::Cluster12 => "cluster-12",
             Self::Compose => "compose",
         }
     }
@@ -318,6 +336,11 @@ impl Servers {
             return redis::processor_times(urls).await;
         }
         ProcessorTimes::of_own(self.own().ok()?.all_cpu_s().into_iter())
+    }
+
+    /// How many functions each primary has run so far, by host and port. `None` unless all primaries of a cluster tell.
+    pub(crate) async fn primary_calls(&self) -> Option<BTreeMap<String, u64>> {
+        redis::primary_calls(self.urls().first().filter(|url| url.contains("-cluster://"))?).await
     }
 
     /// The processor time of Docker's own processes, if they serve these servers.

@@ -122,6 +122,21 @@ async fn processor_times_at(url: &str) -> Option<Vec<(String, ProcessorTime)>> {
     times.into_iter().collect()
 }
 
+/// How many functions each primary of a cluster has run.
+pub(super) async fn primary_calls(url: &str) -> Option<BTreeMap<String, u64>> {
+    let client = &connection::connect(url).await.ok()?;
+    let ask = |server: fred::types::config::Server| async move {
+        let info: String =
+            client.with_cluster_node(&server).custom(command("INFO"), vec!["commandstats"]).await.ok()?;
+        let calls =
+            field(&info, "cmdstat_fcall").and_then(|text| text.split(['=', ',']).nth(1)?.parse().ok());
+        Some((server.to_string(), calls.unwrap_or_default()))
+    };
+    let calls = join_all(client.active_connections().into_iter().map(ask)).await;
+    client.quit().await.unwrap_or_default();
+    calls.into_iter().collect()
+}
+
 /// Only an address of this machine can be bound.
 async fn is_on_this_machine(host: &str) -> bool {
     let addresses = lookup_host((host, 0)).await;

@@ -509,6 +509,9 @@ pub struct Usage {
     /// The most that one of them used. Missing in older runs, and if a server ended or began during the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub busiest_server_cpu_s: Option<f64>,
+    /// In a cluster, how many functions each primary ran, by host and port. Missing in older runs, and if primaries changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub primary_calls: Option<BTreeMap<String, u64>>,
     /// Processor time of Docker's engine and proxies, if the servers are behind them on this machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub docker_cpu_s: Option<f64>,
@@ -576,6 +579,15 @@ impl Run {
     pub fn grant_cpu_us(&self) -> Option<f64> {
         let (cpu_s, grants) = (self.usage.busiest_server_cpu_s?, self.safety.exclusion_violations.of);
         (cpu_s >= SERVER_CPU_S_MIN && grants > 0).then(|| cpu_s * 1e6 / grants as f64)
+    }
+
+    /// Each primary's share of the calls, the largest first. Empty unless leasehold ran on a cluster.
+    pub fn primary_shares(&self) -> Vec<f64> {
+        let mut calls: Vec<u64> =
+            self.usage.primary_calls.iter().flat_map(BTreeMap::values).copied().collect();
+        calls.sort_unstable();
+        let all: u64 = calls.iter().sum();
+        calls.iter().rev().filter(|_| all > 0).map(|&own| own as f64 / all as f64).collect()
     }
 
     /// What became of the rows of a replayed log.

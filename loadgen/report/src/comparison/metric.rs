@@ -101,7 +101,7 @@ impl Metric {
     pub(crate) const RETRIES: Self =
         Self::measured("retries", "retries per grant", Unit::Plain, |run| run.contention.retries_per_grant);
 
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::GRANTED,
         Self::DOUBLE,
         Self::counted("stale_holder_overlaps", "stale-holder overlaps", |run| {
@@ -138,6 +138,9 @@ impl Metric {
             run.usage.server_cpu_s
         }),
         Self::measured("grant_cpu", "busiest server, per grant", Unit::Time, Run::grant_cpu_us),
+        Self::measured("primary_share", "busiest primary, of calls", Unit::Share, |run| {
+            run.primary_shares().first().copied()
+        }),
         Self::measured("round_trip", "round trip p50", Unit::Time, |run| run.round_trip_us),
     ];
 

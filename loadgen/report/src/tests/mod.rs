@@ -195,6 +195,7 @@ fn run() -> Run {
             client_cpu_s: 21.5,
             server_cpu_s: Some(9.25),
             busiest_server_cpu_s: None,
+            primary_calls: None,
             other_cpu_s: Some(0.5),
             others_share: Some(0.01),
             steal_share: None,

@@ -149,6 +149,7 @@ impl World<'_> {
                 self.note(|_| format!("host {host}: {told:?}"));
             }
             Told::Cancelled(_) => {}
+            Told::Directory(event) => panic!("no simulated operator makes a directory: {event:?}"),
             Told::MissingState(at) => panic!("the engine lacks state that it relies on at {at}"),
         }
     }

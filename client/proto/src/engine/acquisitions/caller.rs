@@ -348,7 +348,9 @@ impl Caller {
             }
             None => return None,
             Some(Ok(_)) if attempt.is_invalid => AttemptFailure::ValidityExhausted,
-            Some(Ok(grant)) if !cx.links.may_grant(grant.voters) => AttemptFailure::NoQuorum,
+            Some(Ok(grant)) if !cx.links.may_grant(grant.voters) || cx.links.lacks_permit(grant.t0) => {
+                AttemptFailure::NoQuorum
+            }
             Some(Ok(grant)) => {
                 let (subject, handed_over) = (attempt.subject.clone(), machine.was_handed_over());
                 common.attempts.record(cx, id, None);

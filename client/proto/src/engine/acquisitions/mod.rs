@@ -22,6 +22,7 @@ use super::links::{AttemptId, Delivery, Lane, ReplyTo, Subject};
 use super::messages::{Event, LeaseId, LeaseTerms, Notification, Refusal};
 use crate::attempt::{Attempt, AttemptFailure};
 use crate::quorum::{EndpointId, EndpointSet};
+use crate::round_times::Ttl;
 use crate::time::Moment;
 use crate::wire::operation::{Action, HandOver, Request, Round};
 
@@ -32,12 +33,20 @@ pub(super) struct Acquisitions {
     common: Common,
     granted: VecDeque<NewLease>,
     is_closed: bool,
+    /// Whether other sets grant the leases.
+    redirects: bool,
 }
 
 impl Acquisitions {
     pub(super) fn new() -> Self {
         let common = Common { attempts: Attempts::new(), queues: Queues::default() };
-        Self { callers: BTreeMap::new(), common, granted: VecDeque::new(), is_closed: false }
+        Self {
+            callers: BTreeMap::new(),
+            common,
+            granted: VecDeque::new(),
+            is_closed: false,
+            redirects: false,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -75,11 +84,18 @@ impl Acquisitions {
     }
 
     pub(super) fn start(&mut self, cx: &mut Context, id: LeaseId, terms: Box<LeaseTerms>) {
-        if self.is_closed {
-            cx.events.push_back(Event::NotGranted { lease: id, refusal: Refusal::Shutdown });
-        } else {
-            self.callers.insert(id, Caller::start(cx, &mut self.common, id, terms));
-        }
+        let ttl_ms_max = cx.params.ttl_ms_max;
+        let refusal = match terms.ttl {
+            _ if self.is_closed => Refusal::Shutdown,
+            _ if self.redirects => Refusal::OtherSet,
+            // Exclusion depends on this limit, so it is not left to the endpoints.
+            Ttl::Fixed { ms } if ms > ttl_ms_max && cx.links.is_listed() => {
+                let failure = AttemptFailure::TtlTooLong { max_ms: ttl_ms_max.into() };
+                Refusal::Attempt { failure, replies: Vec::new(), ttl_ms: ms }
+            }
+            _ => return drop(self.callers.insert(id, Caller::start(cx, &mut self.common, id, terms))),
+        };
+        cx.events.push_back(Event::NotGranted { lease: id, refusal });
     }
 
     /// Handles a caller that left.
@@ -91,9 +107,19 @@ impl Acquisitions {
     /// Shuts down: no lease is granted from here on.
     pub(super) fn close(&mut self, cx: &mut Context) {
         self.is_closed = true;
+        self.refuse_all(cx, &Refusal::Shutdown);
+    }
+
+    /// Begins or ends sending all callers to other sets. Those that wait give back what they have got.
+    pub(super) fn redirect(&mut self, cx: &mut Context, redirects: bool) {
+        self.redirects = redirects;
+        self.refuse_all(cx, &Refusal::OtherSet);
+    }
+
+    fn refuse_all(&mut self, cx: &mut Context, refusal: &Refusal) {
         while let Some((&id, caller)) = self.callers.first_key_value() {
             caller.cancel(cx, &mut self.common);
-            self.end(cx, id, Outcome::Refused(Refusal::Shutdown));
+            self.end(cx, id, Outcome::Refused(refusal.clone()));
         }
     }
 

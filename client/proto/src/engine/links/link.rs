@@ -12,12 +12,13 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::calls::{Calls, Flight};
+use super::gate::Gate;
 use super::request::{Delivery, QueuedRequest, ReplyTo, Requesters};
 use super::request_queue::{Displaced, RequestQueue};
 use super::session::{Readiness, Session, Verdict};
 use crate::clocks::ClockAlarm;
 use crate::engine::events::Events;
-use crate::engine::messages::{Ask, Call, CallId, Event, SessionState, Silence, ValidationId};
+use crate::engine::messages::{Ask, Call, CallId, Event, NO_PERMIT, SessionState, Silence, ValidationId};
 use crate::engine::timers::earlier;
 use crate::engine::timing::{self, Timing};
 use crate::fence::OwnerId;
@@ -49,6 +50,8 @@ const NEEDLESS: &str = "nobody waits for it any more";
 pub(super) struct Common {
     pub(super) membership: Membership,
     pub(super) clock_alarm: ClockAlarm,
+    /// `None` unless a directory lists the set.
+    pub(super) gate: Option<Gate>,
     /// Replies that have not reached their state machines yet.
     pub(super) deliveries: VecDeque<Delivery>,
     pub(super) last_call: CallId,
@@ -178,7 +181,9 @@ impl Link {
             return None;
         }
         let is_hung = self.calls.has_batches() && self.calls.answered_at() < asked;
-        Some(if is_open && !is_hung {
+        Some(if is_open && common.gate.as_ref().is_some_and(Gate::has_waiting) {
+            Reply::NotSent(NO_PERMIT.into())
+        } else if is_open && !is_hung {
             Reply::Dropped("this machine, or the endpoint, was too busy".into())
         } else if is_open || self.session.is_silent() || is_timed_out && self.session.is_joining() {
             Reply::NotSent(self.session.silence())
@@ -195,7 +200,7 @@ impl Link {
         }
     }
 
-    fn put_back(&mut self, common: &mut Common, request: QueuedRequest) {
+    pub(super) fn put_back(&mut self, common: &mut Common, request: QueuedRequest) {
         if let Some(displaced) = self.queue.put_back(request) {
             self.answer_displaced(common, displaced);
         }
@@ -281,10 +286,14 @@ impl Link {
         while requests.len() < len_max
             && let Some(request) = self.queue.pop(now)
         {
-            if !request.is_outlived(now) && request.is_wanted(self.id, requesters) {
-                requests.push(request);
-            } else {
+            if request.is_outlived(now) || !request.is_wanted(self.id, requesters) {
                 common.deliveries.push_back(request.answer(self.id, Reply::Dropped(NEEDLESS.into())));
+            } else if let Some(gate) = common.gate.as_mut().filter(|gate| gate.is_closed(now))
+                && request.operation.action != Action::Release
+            {
+                common.deliveries.extend(gate.stop(self.id, request));
+            } else {
+                requests.push(request);
             }
         }
         if requests.is_empty() && !is_probe {

@@ -4,11 +4,12 @@
 //! * `link`: one endpoint, with its `session` (whether it may be asked), its `request_queue` (in which order), and its
 //!   `calls` (when), which measure its `round_trip`.
 //! * `distances`: which endpoints to ask first. `dials`: which connections are worth waiting for. `roll_call`: whether a
-//!   small set may grant leases.
+//!   small set may grant leases. `gate`: whether a listed set may be asked.
 
 mod calls;
 mod dials;
 mod distances;
+mod gate;
 mod link;
 mod request;
 mod request_queue;
@@ -24,17 +25,18 @@ use std::sync::Arc;
 
 use self::dials::Dials;
 use self::distances::Distances;
+use self::gate::Gate;
 use self::link::{Common, Link};
 use self::request::QueuedRequest;
 pub(super) use self::request::{AttemptId, Delivery, Lane, ReplyTo, Requesters, Subject};
 use self::roll_call::{Finding, RollCall};
 use super::events::Events;
-use super::messages::{Call, CallId, EngineParams, Event, LeaseId, SessionState, ValidationId};
+use super::messages::{Call, CallId, EngineParams, Event, LeaseId, Permit, SessionState, ValidationId};
 use super::timers::earlier;
 use super::timing::Timing;
 use crate::clocks::ClockAlarm;
 use crate::fence::OwnerId;
-use crate::membership::join::JoinReply;
+use crate::membership::join::{JoinReply, SetRecord};
 use crate::membership::{CommandLine, Membership};
 use crate::quorum::{EndpointId, EndpointSet, Quorum};
 use crate::time::Moment;
@@ -52,6 +54,7 @@ pub(super) struct Links {
     /// The endpoints that were responsive at the last check.
     were_responsive: EndpointSet,
     ttl_ms_max: u32,
+    connect_timeout_ms: u32,
 }
 
 /// What a reply to a request to join means for the votes so far.
@@ -97,7 +100,27 @@ impl Links {
 
     /// The longest TTL that the set allows, as far as the client knows.
     pub(super) fn ttl_ms_longest(&self) -> u32 {
-        self.common.membership.set().map_or(self.ttl_ms_max, |set| set.ttl_ms)
+        let ttl_ms = self.set().map_or(self.ttl_ms_max, SetRecord::lease_ttl_ms);
+        if self.is_listed() { ttl_ms.min(self.ttl_ms_max) } else { ttl_ms }
+    }
+
+    pub(super) const fn set(&self) -> Option<&SetRecord> {
+        self.common.membership.set()
+    }
+
+    pub(super) const fn is_listed(&self) -> bool {
+        self.common.gate.is_some()
+    }
+
+    pub(super) fn lacks_permit(&self, now: Moment) -> bool {
+        self.common.gate.as_ref().is_some_and(|gate| gate.is_closed(now))
+    }
+
+    /// When a majority is out of quarantine.
+    pub(super) fn majority_votes_at(&self) -> Moment {
+        let until = |link: &Link| self.common.membership.quarantined_until(link.id());
+        let ends = self.links.iter().map(until);
+        ends.filter(|&end| self.is_majority(|link| until(link) <= end)).min().unwrap_or_default()
     }
 
     pub(super) fn is_for_failovers(&self) -> bool {
@@ -174,10 +197,13 @@ impl Links {
     }
 
     /// The latest end of the awaited dials, if a majority is possible with them, and not without them. Or that of a
-    /// roll call.
+    /// roll call, or of the wait for a permit.
     pub(super) fn needs_dials_until(&self, now: Moment) -> Option<Moment> {
         if let Some(end) = self.roll_call.poll_timeout() {
             return Some(end.max(now));
+        }
+        if self.common.gate.as_ref().is_some_and(|gate| gate.is_awaited(now)) {
+            return Some(now.plus_ms(self.connect_timeout_ms.into()));
         }
         let end = self.dials.deadlines().max().filter(|&end| end > now)?;
         let is_ready = self.is_majority(|link| self.is_promising(now, link) && link.is_responsive());
@@ -219,6 +245,7 @@ impl Links {
             common: Common {
                 membership: membership.for_failovers(params.failovers),
                 clock_alarm: ClockAlarm::default(),
+                gate: None,
                 deliveries: VecDeque::new(),
                 last_call: CallId(0),
                 request_timeout_ms: params.request_timeout_ms,
@@ -226,12 +253,26 @@ impl Links {
             roll_call: RollCall::new(params.connect_timeout_ms),
             were_responsive: EndpointSet::EMPTY,
             ttl_ms_max: params.ttl_ms_max,
+            connect_timeout_ms: params.connect_timeout_ms,
         }
     }
 
     pub(super) fn with_command_line(mut self, command_line: CommandLine) -> Self {
         self.common.membership = self.common.membership.with_command_line(command_line);
         self
+    }
+
+    pub(super) fn listed(mut self) -> Self {
+        self.common.membership = self.common.membership.listed(true);
+        self.common.gate = Some(Gate::default());
+        self
+    }
+
+    pub(super) fn handle_permit(&mut self, permit: Permit) {
+        let Some(gate) = &mut self.common.gate else { return };
+        for (endpoint, request) in gate.handle_permit(permit) {
+            self.links[endpoint.index()].put_back(&mut self.common, request);
+        }
     }
 
     pub(super) fn session(&self, endpoint: EndpointId) -> SessionState {

@@ -22,7 +22,7 @@ impl World {
     }
 
     /// Grants the lock for each of these requests to wait, and returns what the client sends in response.
-    fn hand_over(&mut self, queued: &[(EndpointId, Operation)]) -> Vec<(EndpointId, Operation)> {
+    pub(super) fn hand_over(&mut self, queued: &[(EndpointId, Operation)]) -> Vec<(EndpointId, Operation)> {
         let earlier = self.run.len();
         for (endpoint, Operation { name, owner, action }) in queued.iter().cloned() {
             let Action::AcquireOrWait { proposal, .. } = action else { panic!("{action:?}") };

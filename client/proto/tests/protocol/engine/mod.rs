@@ -2,6 +2,7 @@
 
 mod dials;
 mod hand_overs;
+mod permits;
 mod small_sets;
 
 use std::sync::Arc;
@@ -30,6 +31,8 @@ struct World {
     engine: Engine,
     /// The members of each endpoint's set, numbered from 1. None if it is blank.
     sets: [Vec<u64>; 3],
+    /// Changes each endpoint's record.
+    record: fn(SetRecord) -> SetRecord,
     now: Moment,
     /// How much longer than 0.1 ms each answer takes.
     delay_ms: u64,
@@ -59,9 +62,13 @@ impl World {
 
     /// A client that lists three endpoints of a set with this many members.
     fn new(members: u64, request_timeout_ms: u32) -> Self {
+        Self::with_ttl(members, request_timeout_ms, 30_000)
+    }
+
+    fn with_ttl(members: u64, request_timeout_ms: u32, ttl_ms_max: u32) -> Self {
         let params = EngineParams {
             endpoints: ["redis1", "redis2", "redis3"].map(Arc::from).to_vec(),
-            ttl_ms_max: 30_000,
+            ttl_ms_max,
             request_timeout_ms,
             failovers: false,
             connect_timeout_ms: 2_000,
@@ -75,6 +82,7 @@ impl World {
         Self {
             engine,
             sets: [(); 3].map(|()| (1..=members).collect()),
+            record: |record| record,
             now: T0,
             delay_ms: 0,
             hung,
@@ -147,7 +155,8 @@ impl World {
         let member = |id| Member { id: MemberId::new(id), address: format!("redis{id}").into() };
         let set = &self.sets[endpoint.index()];
         let members = set.iter().copied().map(member).collect();
-        let record = set.first().map(|&first| SetRecord::first(SetId::new(first), 30_000, members));
+        let record =
+            set.first().map(|&first| SetRecord::first(SetId::new(first), 30_000, members)).map(self.record);
         JoinReply {
             server_time_us: self.now.as_nanos() / 1_000,
             library_version: 4,

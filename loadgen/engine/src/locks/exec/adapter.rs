@@ -54,7 +54,7 @@ fn setup(lock: Driver, node: u32, endpoints: Vec<String>, ttl_ms: u64) -> Setup 
         endpoints,
         memory: None,
         own_servers: false,
-        replicated: false,
+        topology: Default::default(),
         namespace: variable("LEASEHOLD_NAMESPACE"),
         ttl: Duration::from_millis(ttl_ms),
         poll: POLL,

@@ -127,15 +127,16 @@ impl Lock for Quorum {
             Err(AcquireError::ValidityExhausted { endpoints, .. }) => (Failure::ValidityExhausted, endpoints),
             Err(_) => return Err(Failure::Refused.into()),
         };
-        let endpoints = (0..).zip(endpoints.0).zip(self.client.endpoints());
-        let refusals = endpoints.filter(|((_, vote), _)| vote.reason != "granted");
-        let causes = refusals.map(|((endpoint, vote), status)| {
+        // With several sets, only some endpoints have voted.
+        let causes = (0..).zip(self.client.endpoints()).filter_map(|(endpoint, status)| {
+            let vote =
+                endpoints.0.iter().find(|vote| vote.endpoint == status.label && vote.reason != "granted")?;
             // Leave the time out, so that equal causes are counted together.
             let reason = match status.state {
                 EndpointState::Quarantined { reason, .. } => format!("in quarantine: {reason}"),
-                _ => vote.reason,
+                _ => vote.reason.clone(),
             };
-            Cause { endpoint, reason }
+            Some(Cause { endpoint, reason })
         });
         Err(NotGranted { failure, causes: causes.collect() })
     }

@@ -24,7 +24,9 @@ pub(in crate::locks) async fn prepare(setup: &Setup) -> Result<(), ConnectError>
     }
     // The servers have never voted, except in an earlier run of this command.
     let builder = builder(setup, &setup.urls())?;
-    let declared = if setup.replicated {
+    let declared = if let Some(sets @ 2..) = setup.topology.cluster_sets() {
+        admin::declare_new_sets(builder, sets).await
+    } else if setup.topology.has_replicas() {
         admin::declare_new_for_failovers(builder).await
     } else {
         admin::declare_new(builder).await

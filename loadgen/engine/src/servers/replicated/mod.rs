@@ -40,9 +40,11 @@ enum Directory {
     },
 }
 
-/// Three primaries, each with a replica. A cluster has a fourth pair, to which a member's slot can move.
+/// Three primaries, each with a replica. A cluster has a fourth pair, to which a member's slot can move, or
+/// three for each further set.
 #[derive(Debug)]
 pub(super) struct Replicated {
+    topology: Topology,
     directory: Directory,
     pairs: Vec<Pair>,
     urls: Vec<String>,
@@ -55,11 +57,12 @@ pub(super) struct Replicated {
 impl Replicated {
     pub(super) fn start(topology: Topology) -> Result<Self, Error> {
         let mut options = ServerOptions::default();
+        let sets = topology.cluster_sets().unwrap_or(1);
         let discovery = match topology {
-            Topology::Cluster => {
+            _ if topology.cluster_sets().is_some() => {
                 // Outside the folder of the data, so that a node that loses its data keeps its place.
                 options = options.setting("cluster-config-file", "../nodes.conf");
-                Discovery::Cluster { spares: 1 }
+                Discovery::Cluster { sets, spares: usize::from(sets == 1) }
             }
             Topology::Sentinel => Discovery::Sentinels { count: 1, services: SERVICES, has_password: false },
             _ => Discovery::Addresses,
@@ -72,7 +75,7 @@ impl Replicated {
             nodes.into_iter().zip(replicas).map(|(first, second)| Pair::new(first, second)).collect();
         let directory = if let Some(sentinel) = sentinels.pop() {
             Directory::Sentinel(sentinel)
-        } else if topology == Topology::Cluster {
+        } else if topology.cluster_sets().is_some() {
             // A run has a URL for each endpoint.
             urls.resize(ENDPOINTS as usize, urls[0].clone());
             Directory::Cluster { _buses: buses }
@@ -82,19 +85,12 @@ impl Replicated {
             urls = addresses.iter().map(Proxy::url).collect();
             Directory::Addresses(addresses)
         };
-        Ok(Self { directory, pairs, urls, homes: Mutex::new([0, 1, 2]), resharding: Mutex::default() })
+        let homes = Mutex::new([1, 2, 3].map(|third| third * sets - 1));
+        Ok(Self { topology, directory, pairs, urls, homes, resharding: Mutex::default() })
     }
 
     fn pair(&self, endpoint: u32) -> &Pair {
         &self.pairs[locked(&self.homes)[endpoint as usize]]
-    }
-
-    fn topology(&self) -> Topology {
-        match self.directory {
-            Directory::Addresses(_) => Topology::Replicas,
-            Directory::Sentinel(_) => Topology::Sentinel,
-            Directory::Cluster { .. } => Topology::Cluster,
-        }
     }
 }
 
@@ -111,7 +107,7 @@ impl Cluster for Replicated {
             }
             Directory::Sentinel(_) => format!("three primaries of {program} with replicas, under a Sentinel"),
             Directory::Cluster { .. } => {
-                format!("a cluster of {program} with four primaries and their replicas")
+                format!("a cluster of {program} with {} primaries and their replicas", self.pairs.len())
             }
         }
     }
@@ -152,7 +148,7 @@ impl Cluster for Replicated {
     }
 
     fn settings(&self) -> BTreeMap<String, String> {
-        BTreeMap::from([("topology".to_owned(), self.topology().name().to_owned())])
+        BTreeMap::from([("topology".to_owned(), self.topology.name().to_owned())])
     }
 
     fn ports(&self, endpoint: u32) -> Vec<u16> {

@@ -1,0 +1,48 @@
+//! Several sets in a cluster: the commands say what those cost, and refuse what cannot work.
+
+use std::time::Duration;
+
+use leasehold_test_servers::{ClusterShape, RedisCluster, Server, ServerOptions};
+
+use crate::lists::run;
+
+#[test]
+fn spreading_says_its_price_and_names_the_way_out_of_each_refusal() {
+    let shape =
+        ClusterShape { primaries: 6, has_replicas: false, spares: 0, node_timeout: Duration::from_secs(15) };
+    let cluster = RedisCluster::start(shape, &ServerOptions::default()).unwrap();
+    let expect = |words: &str, succeeds: bool, text: &str| {
+        let (has_succeeded, told) = run(words, &cluster.url());
+        assert!(has_succeeded == succeeds && told.contains(text), "{words}: {told}");
+    };
+    let set_policy = |policy| {
+        cluster.nodes()[2].ask(&format!("CONFIG SET maxmemory 1gb maxmemory-policy {policy}")).unwrap()
+    };
+    set_policy("volatile-lru");
+    expect("members new --sets 2", false, "noeviction");
+    set_policy("noeviction");
+    expect("members new --sets 0", false, "1 to 32");
+    expect("members new --sets 3", false, "use --sets 2");
+    expect(
+        "members new --sets 2",
+        true,
+        "TTLs longer than 20 s fail, and clients older than 0.1.7 are refused",
+    );
+    expect("members new --sets 2", false, "members spread --sets 2");
+    expect("members show", true, "set 2: 3 of 3 members vote");
+    expect("run job --nonblock -- echo ran", true, "ran");
+    expect("members spread --sets 2", true, "nothing had to change");
+    set_policy("volatile-lru");
+    expect("doctor", true, "with several sets");
+    expect("members spread --sets 2 --max-ttl 5", false, "noeviction");
+    expect("members spread --sets 1", true, "may be repeated or skipped");
+}
+
+#[test]
+fn only_a_cluster_is_spread() {
+    let server = Server::start(ServerOptions::default()).unwrap();
+    for words in ["members new --sets 2", "members spread --sets 2"] {
+        let (has_succeeded, told) = run(words, &server.url());
+        assert!(!has_succeeded && told.contains("redis-cluster://"), "{told}");
+    }
+}

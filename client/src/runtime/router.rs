@@ -1,0 +1,191 @@
+//! Leads each name to the set that grants it: the URL's set, unless that is a
+//! [directory](leasehold_proto::membership::directory).
+//!
+//! The engines keep the rules, so a caller with an outdated route is only sent back. This module must do one thing for
+//! exclusion: pass each permit to the sets of its own list, and to no others.
+
+use std::io;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::join_all;
+use leasehold_proto::engine::{Command, DirectoryEvent, Permit};
+use leasehold_proto::membership::directory::{SetList, set_of};
+use leasehold_proto::{LeaseName, Moment};
+
+use crate::config::Config;
+use crate::endpoint::Endpoint;
+use crate::error::EndpointReasons;
+use crate::observer::Observer;
+use crate::runtime::inbox::{Inbox, Input};
+use crate::runtime::inner::{ClientInner, Common, Runtimes};
+use crate::runtime::metrics::{Counters, Metrics};
+use crate::runtime::observer_queue::ObserverQueue;
+use crate::status::EndpointState;
+use crate::system::sync::lock;
+
+/// How often to look whether all listed sets vote. The list itself may change meanwhile.
+const CHECK_EVERY: Duration = Duration::from_millis(20);
+
+/// The sets of one client.
+pub(crate) struct Router {
+    /// The URL's set.
+    pub(crate) root: Arc<ClientInner>,
+    listed: Mutex<Listed>,
+    common: Common,
+}
+
+#[derive(Default)]
+struct Listed {
+    /// All are connected from the start: metrics must show each, and only a client lets a restarted member vote again.
+    sets: Vec<Arc<ClientInner>>,
+    permit_until: Moment,
+    /// Sets of earlier lists, whose holders may still be cleaning up.
+    retired: Vec<Weak<ClientInner>>,
+}
+
+/// Runs in the directory's driver. It outlasts the router, because a lease may outlast its client.
+struct Follower {
+    router: Weak<Router>,
+    /// The queues of the listed sets' drivers.
+    inboxes: Vec<Arc<Inbox>>,
+}
+
+impl Router {
+    /// Starts the driver of the URL's set.
+    pub(crate) fn start(
+        config: Config,
+        observer: Option<Arc<dyn Observer>>,
+        endpoints: Vec<Arc<dyn Endpoint>>,
+        runtimes: Runtimes,
+    ) -> io::Result<Arc<Self>> {
+        let observer = ObserverQueue::start(observer, &config.clock, &runtimes.callbacks);
+        let common = Common { config, counters: Arc::new(Counters::new()), observer, tasks: runtimes.tasks };
+        let (root, mut driver) = ClientInner::new(&common, endpoints, None)?;
+        let router = Arc::new(Self { root, listed: Mutex::default(), common });
+        let mut follower = Follower { router: Arc::downgrade(&router), inboxes: Vec::new() };
+        driver.on_directory = Box::new(move |event| follower.handle(event));
+        router.common.tasks.spawn(driver);
+        Ok(router)
+    }
+
+    /// Reads the listed sets. A fork has none, because a thread of its parent may have held the mutex.
+    fn read<T: Default>(&self, read: impl FnOnce(&Listed) -> T) -> T {
+        if self.root.is_forked() { T::default() } else { read(&lock(&self.listed)) }
+    }
+
+    /// The set that grants a name, as far as the client knows.
+    pub(crate) fn route(&self, name: &LeaseName) -> Arc<ClientInner> {
+        self.read(|listed| set_of(name, &listed.sets).cloned()).unwrap_or_else(|| Arc::clone(&self.root))
+    }
+
+    pub(crate) fn listed(&self) -> Vec<Arc<ClientInner>> {
+        self.read(|listed| listed.sets.clone())
+    }
+
+    /// The URL's set, followed by those that it lists.
+    pub(crate) fn sets(&self) -> Vec<Arc<ClientInner>> {
+        [vec![Arc::clone(&self.root)], self.listed()].concat()
+    }
+
+    /// Closes every set that may have leases in this way, and returns them.
+    pub(crate) fn close(&self, close: fn(&ClientInner)) -> Vec<Arc<ClientInner>> {
+        // First, so that a later list starts no sets.
+        close(&self.root);
+        let mut sets: Vec<_> = self.read(|listed| {
+            listed.retired.iter().filter_map(Weak::upgrade).chain(listed.sets.iter().cloned()).collect()
+        });
+        sets.iter().for_each(|set| close(set));
+        sets.push(Arc::clone(&self.root));
+        sets
+    }
+
+    /// The endpoints of all sets that are in certain states, with their states as reasons.
+    pub(crate) fn endpoints_where(&self, is_listed: impl Fn(&EndpointState) -> bool) -> EndpointReasons {
+        EndpointReasons(self.sets().iter().flat_map(|set| set.endpoints_where(&is_listed).0).collect())
+    }
+
+    /// Asks whether a majority votes in each listed set. That needs a permit too.
+    pub(crate) async fn listed_sets_vote(&self) -> bool {
+        !join_all(self.listed().iter().map(|set| set.has_voting_majority())).await.contains(&false)
+    }
+
+    /// Waits until every endpoint of every set votes.
+    pub(crate) async fn all_vote(&self) {
+        self.root.all_vote().await;
+        while self.lacks_permit()
+            || !self.endpoints_where(|state| *state != EndpointState::Ready).0.is_empty()
+        {
+            tokio::time::sleep(CHECK_EVERY).await;
+        }
+    }
+
+    fn lacks_permit(&self) -> bool {
+        self.read(|listed| !listed.sets.is_empty() && listed.permit_until <= self.root.clock.now())
+    }
+
+    pub(crate) fn metrics(&self) -> Metrics {
+        let (sets, lacks_permit) = (self.sets(), self.lacks_permit());
+        Metrics {
+            counters: Arc::clone(&self.common.counters),
+            sharing: sets.iter().map(|set| set.sharing()).sum(),
+            sets: sets.iter().map(|set| set.view(lacks_permit)).collect(),
+        }
+    }
+
+    /// Starts the sets of a new list. Those of the old one end with their last handles.
+    fn replace(&self, list: Option<&SetList>) {
+        let start = |endpoints| {
+            // Only a process's first client can fail here, for lack of a thread.
+            let (set, driver) = ClientInner::new(&self.common, endpoints, list).ok()?;
+            // The directory must run for as long as this set has leases.
+            let directory = Arc::clone(&self.root);
+            self.common.tasks.spawn(driver.map(|()| drop(directory)));
+            Some(set)
+        };
+        let mut listed = lock(&self.listed);
+        let list = list.filter(|_| !self.root.is_closed());
+        let endpoints = list.into_iter().flat_map(|list| self.root.first_endpoint().connect_listed(list));
+        let sets = endpoints.map(start).collect::<Option<_>>().unwrap_or_default();
+        let old = std::mem::replace(&mut listed.sets, sets);
+        listed.retired.retain(|set| set.strong_count() > 0);
+        listed.retired.extend(old.iter().map(Arc::downgrade));
+    }
+}
+
+impl Follower {
+    fn handle(&mut self, event: DirectoryEvent) {
+        let router = self.router.upgrade();
+        match event {
+            DirectoryEvent::Permit(permit) => {
+                tell(&self.inboxes, permit);
+                if let (Some(router), Permit::Until(until)) = (router, permit) {
+                    lock(&router.listed).permit_until = until;
+                }
+            }
+            DirectoryEvent::List(list) => {
+                // Their drivers share this thread, so their callers find the new route.
+                tell(&std::mem::take(&mut self.inboxes), Permit::Retired);
+                let Some(router) = router else { return };
+                router.replace(list.as_deref());
+                self.inboxes = router.listed().iter().map(|set| Arc::clone(&set.inbox)).collect();
+                match list {
+                    Some(list) => {
+                        tracing::info!(sets = list.sets().len(), "names are spread over several sets")
+                    }
+                    None => tracing::warn!(
+                        "one set grants all names again; `leasehold members spread` spreads them"
+                    ),
+                }
+            }
+        }
+    }
+}
+
+fn tell(inboxes: &[Arc<Inbox>], permit: Permit) {
+    for inbox in inboxes {
+        // A driver that has ended needs no permit.
+        let _ = inbox.push(Input::Command(Command::Permit(permit)));
+    }
+}

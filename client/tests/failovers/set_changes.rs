@@ -1,0 +1,141 @@
+//! Tests that a list of sets can come, change and go under a held lease.
+
+use std::time::Duration;
+
+use leasehold::admin::{self, AdminError};
+use leasehold::{AcquireError, Client, ClientBuilder, OnUnknown};
+use leasehold_test_servers::{Data, RedisCluster};
+
+use crate::common;
+use crate::several_sets::{DIRECTORY, FIRST, names, two_sets};
+use crate::support::{self, PATIENCE, builder, command, start_cluster};
+
+const LONGEST: Duration = Duration::from_secs(20);
+
+/// Makes a change of which a holder cannot learn, because it is shut out of the URL's members. It still reaches the first
+/// listed set. Checks that a caller which has waited since before gets the lease after it, and returns that client.
+async fn change_behind_a_holder(
+    cluster: &mut RedisCluster,
+    rival: &ClientBuilder,
+    change: impl AsyncFnOnce(&mut RedisCluster),
+) -> Client {
+    cluster.nodes().iter().for_each(|node| support::create_users(node, support::LIST));
+    let holder = rival.clone().endpoints([cluster.url().replace("://", "://leasehold:word@")]);
+    let (holder, rival, [name, _]) =
+        (common::connect(holder).await, common::connect(rival.clone()).await, names());
+    let job = || rival.lease("report").once_per(10 * PATIENCE).on_unknown(OnUnknown::Skip).acquire();
+    job().await.unwrap().release().await.unwrap();
+    let held = holder.lease(&name).ttl(LONGEST).acquire().await.unwrap();
+    let (first, waiting) = (held.handle(), rival.lease(&name).wait(2 * PATIENCE).acquire());
+    let waiting = tokio::spawn(async move { (waiting.await.unwrap(), first.is_valid()) });
+    // It makes the most of its last permit.
+    let first = held.handle();
+    tokio::spawn(async move {
+        while tokio::time::timeout(Duration::from_millis(200), first.lost()).await.is_err() {
+            drop(first.renew().await);
+        }
+    });
+    for node in DIRECTORY {
+        command(&cluster.nodes()[node], "ACL DELUSER leasehold");
+    }
+    change(cluster).await;
+    let (next, overlaps) = waiting.await.unwrap();
+    assert!(!overlaps && next.fencing_token() > held.fencing_token(), "{held:?} {next:?}");
+    rival.wait_until_ready(PATIENCE).await.unwrap();
+    let again = job().await;
+    assert!(matches!(again, Err(AcquireError::StartUnknown { .. })), "{again:?}");
+    assert_eq!(rival.metrics().waiters(), 0);
+    rival
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_set_is_spread() {
+    let mut cluster = start_cluster(6, false, 0);
+    let builder = builder([cluster.url()]).max_ttl(LONGEST);
+    admin::declare_new(builder.clone()).await.unwrap();
+    let spread = async |cluster: &mut RedisCluster| {
+        assert!(FIRST.iter().all(|&node| support::is_untouched(&cluster.nodes()[node])));
+        assert!(admin::spread(&builder, 2).await.unwrap().unwrap() >= Duration::from_secs(30));
+    };
+    assert_eq!(change_behind_a_holder(&mut cluster, &builder, spread).await.metrics().sets(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_way_back_needs_no_bgsave() {
+    let (mut cluster, builder) = two_sets(false).await;
+    let go_back = async |cluster: &mut RedisCluster| {
+        for node in cluster.nodes() {
+            command(node, "BGSAVE");
+            command(node, "ACL SETUSER default -bgsave -bgrewriteaof -config");
+        }
+        let refusal = admin::move_set(&builder, &builder, &[]).await.unwrap_err().to_string();
+        assert!(refusal.contains("BGSAVE did not run"), "{refusal}");
+        admin::spread(&builder.clone().max_ttl(support::TTL), 1).await.unwrap().unwrap();
+    };
+    assert_eq!(change_behind_a_holder(&mut cluster, &builder, go_back).await.metrics().sets(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_keeps_the_list_and_gives_its_ttl_only_to_the_listed_sets() {
+    let (mut cluster, builder) = two_sets(false).await;
+    let shorten = async |cluster: &mut RedisCluster| {
+        admin::move_set(&builder, &builder.clone().max_ttl(support::TTL), &[]).await.unwrap();
+        let record = command(&cluster.nodes()[DIRECTORY[0]], "GET lh:{41402}:member");
+        assert!(record.contains(" ttl=30000 members=failovers;sets=3900:"), "{record}");
+    };
+    assert_eq!(change_behind_a_holder(&mut cluster, &builder, shorten).await.metrics().sets(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_is_forgotten() {
+    let (mut cluster, builder) = two_sets(false).await;
+    let forget = async |_: &mut RedisCluster| admin::forget(&builder).await.unwrap();
+    assert_eq!(change_behind_a_holder(&mut cluster, &builder, forget).await.metrics().sets(), 1);
+}
+
+async fn empty_directory(cluster: &mut RedisCluster) {
+    DIRECTORY.iter().for_each(|&node| cluster.nodes_mut()[node].kill().unwrap());
+    DIRECTORY.iter().for_each(|&node| cluster.nodes_mut()[node].restart(Data::Discard).unwrap());
+    common::eventually("it is up", || {
+        cluster.nodes().iter().all(|node| node.says("CLUSTER INFO", "state:ok"))
+    })
+    .await;
+}
+
+fn assert_names_spread(refusal: Option<AdminError>) {
+    assert!(
+        refusal.as_ref().is_some_and(|error| error.to_string().contains("members spread")),
+        "{refusal:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_loses_its_data() {
+    let (mut cluster, builder) = two_sets(false).await;
+    let lose = async |cluster: &mut RedisCluster| {
+        empty_directory(cluster).await;
+        assert_names_spread(admin::force_new(builder.clone()).await.err());
+    };
+    assert_eq!(change_behind_a_holder(&mut cluster, &builder, lose).await.metrics().sets(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_directory_is_not_declared_new_but_spread() {
+    let (mut cluster, builder) = two_sets(false).await;
+    empty_directory(&mut cluster).await;
+    // First only the libraries can tell, and then only the keys.
+    for step in ["ACL SETUSER default -scan", "ACL SETUSER default +scan", "FUNCTION FLUSH"] {
+        FIRST.iter().for_each(|&node| drop(command(&cluster.nodes()[node], step)));
+        assert_names_spread(admin::declare_new(builder.clone()).await.err());
+        assert_names_spread(admin::declare_new_for_failovers(builder.clone()).await.err());
+        assert_names_spread(admin::declare_new_sets(builder.clone(), 2).await.err());
+    }
+    admin::declare_new(builder.clone().namespace("l")).await.unwrap();
+    admin::spread(&builder, 2).await.unwrap().unwrap();
+    // No client has to come for the wait to begin.
+    let reports = admin::members(&builder).await.unwrap();
+    let waits = |report: &&admin::EndpointReport| {
+        report.reason.as_ref().is_some_and(|why| why.starts_with("in quarantine"))
+    };
+    assert_eq!(reports.iter().filter(waits).count(), 9, "{reports:?}");
+}
