@@ -40,7 +40,7 @@ pub(crate) enum MembersCommand {
     },
     /// Spread the names over several sets in a Redis Cluster, or go back to one
     ///
-    /// All leases end, none is granted for 31 s, and a scheduled job may be repeated or skipped. With several sets, TTLs longer
+    /// All leases end, none is granted for about 33 s whatever the TTL is, and a scheduled job may be repeated or skipped. With several sets, TTLs longer
     /// than 20 s fail, and clients older than 0.1.7 are refused. Clients need no restart. If the command is interrupted, run it again.
     Spread {
         /// How many sets; each needs three primaries of its own
@@ -222,7 +222,7 @@ fn show(reports: &[EndpointReport]) -> ExitCode {
             // "A majority" would pass for one of the list.
             (_, members) if problem.is_some() && members < set.len() => {}
             (votes, members) if has_majorities(set) => {
-                say!("{name}{votes} of {members} members vote: a majority")
+                say!("{name}{votes} of {members} members vote: a majority");
             }
             (votes, members) => {
                 let remedy = complete("`leasehold doctor` says what to do");

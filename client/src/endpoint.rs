@@ -196,6 +196,8 @@ pub(crate) struct ClusterNode {
     pub(crate) tag: Option<u32>,
     /// Its reply to `INFO memory`.
     pub(crate) info: Result<String, Trouble>,
+    /// Why it refuses writes, if it is a primary that answers.
+    pub(crate) refusal: Option<Trouble>,
     /// Whether it has a member of a listed set of this namespace, from any list.
     pub(crate) has_listed_set: bool,
 }

@@ -175,7 +175,13 @@ fn trouble(client: &Client) -> String {
     if metrics.endpoints_voting() >= metrics.endpoints_needed() {
         return String::new();
     }
-    let alike = endpoints.chunk_by(|one, next| one.state == next.state);
+    let alike = endpoints.chunk_by(|one, next| match (&one.state, &next.state) {
+        (
+            EndpointState::Quarantined { left, reason },
+            EndpointState::Quarantined { left: next_left, reason: next_reason },
+        ) => reason == next_reason && left.abs_diff(*next_left).as_secs() == 0,
+        (one, next) => one == next,
+    });
     let describe = |group: &[EndpointStatus]| {
         let labels: Vec<&str> = group.iter().map(|endpoint| endpoint.label.as_str()).collect();
         format!("; {}: {}", labels.join(", "), group[0].state)

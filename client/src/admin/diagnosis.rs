@@ -76,9 +76,15 @@ pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminErro
     let (checkups, mut findings) = servers.diagnose_set().await;
     let listed = servers.listed(checkups.iter().map(|checkup| &checkup.reply));
     let spread = format!("`leasehold members spread --sets {}`", listed.len());
-    for mut finding in
-        join_all(listed.iter().map(Servers::diagnose_set)).await.into_iter().flat_map(|(_, found)| found)
-    {
+    let diagnosed = join_all(listed.iter().map(Servers::diagnose_set)).await;
+    let outages: Vec<Finding> = (1..)
+        .zip(&diagnosed)
+        .filter_map(|(number, (checkups, _))| {
+            let remedy = format!("start its servers, or make new sets with {spread} and your --max-ttl");
+            find_outage(checkups, format!("set {number}"), "its names get no lease", remedy)
+        })
+        .collect();
+    for mut finding in diagnosed.into_iter().flat_map(|(_, found)| found) {
         // Those commands would act on the directory.
         if ["members move", "members forget"].iter().any(|command| finding.remedy.contains(command)) {
             finding.remedy = format!(
@@ -89,6 +95,11 @@ pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminErro
         findings.push(finding);
     }
     if !listed.is_empty() {
+        let remedy = "start its servers".to_owned();
+        findings.extend(
+            find_outage(&checkups, "the directory".to_owned(), "no name gets a lease", remedy)
+                .map_or(outages, |outage| vec![outage]),
+        );
         findings.extend(servers.endpoints[0].survey().await.iter().filter_map(find_eviction));
     }
     for finding in &mut findings {
@@ -96,6 +107,18 @@ pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminErro
     }
     findings.sort_by_key(|finding| !finding.is_fault);
     Ok(findings)
+}
+
+/// With several sets, the silent endpoints alone do not tell which names are affected.
+fn find_outage(checkups: &[Checkup], set: String, effect: &str, remedy: String) -> Option<Finding> {
+    let answers = checkups.iter().filter(|checkup| checkup.reply.is_ok()).count();
+    let finding = format!("no majority answers, so {effect}");
+    (answers <= checkups.len() / 2).then_some(Finding {
+        endpoint: Some(set),
+        is_fault: true,
+        finding,
+        remedy,
+    })
 }
 
 impl Finding {

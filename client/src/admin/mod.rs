@@ -384,7 +384,7 @@ impl Servers {
 /// set answers. This function returns that time. Clients need the new list only if their old one does not contain a majority of the new
 /// members.
 ///
-/// Names stay [`spread`] over the same slots, with TTLs of up to 20 s, if the new endpoints are a cluster.
+/// Names stay [`spread`] over as many sets, with TTLs of up to 20 s, as far as the new endpoints' cluster has fit primaries.
 ///
 /// # Errors
 /// [`AdminError::Move`] unless every new endpoint answers, and every old one that is not `gone`. After an
@@ -412,6 +412,7 @@ pub async fn move_set(
             });
         }
     }
+    let sets = new.choose_sets_like(&old).await;
     let is_new = |endpoint: &Arc<dyn Endpoint>| {
         new.endpoints.iter().any(|other| is_same(other.label(), endpoint.label()))
     };
@@ -422,7 +423,7 @@ pub async fn move_set(
     let listed = listed.map(|(place, endpoint)| (endpoint.label().into(), place < members)).collect();
     let gone = gone.iter().map(|address| address.as_str().into()).collect();
     let command = SetMove::new(SetId::new(rand::random()), servers.ttl_ms_max, listed, gone)?;
-    run_move(&servers, members, command, true).await
+    run_move(&servers, members, command.with_sets(sets), true).await
 }
 
 /// Makes a set fit for failovers, or an ordinary set again. In a set for failovers, members may have replicas, and a
@@ -465,7 +466,8 @@ pub async fn set_failovers(builder: &ClientBuilder, failovers: bool) -> Result<O
     }
     let listed = servers.endpoints.iter().map(|endpoint| (endpoint.label().into(), true)).collect();
     let command = SetMove::new(SetId::new(rand::random()), record.lease_ttl_ms(), listed, Vec::new())?;
-    run_move(&servers, replies.len(), command.with_failovers(failovers), true).await.map(Some)
+    let command = command.with_failovers(failovers).with_sets(servers.choose_sets_like(&servers).await);
+    run_move(&servers, replies.len(), command, true).await.map(Some)
 }
 
 /// Carries out a move. The first `members` endpoints form the new set. Unless they `must_save` their data, they only try.
@@ -478,6 +480,13 @@ async fn run_move(
     loop {
         match command.poll_step() {
             Step::Ask(calls) => {
+                let list = calls.iter().find_map(|(_, request)| match request {
+                    JoinRequest::Accept { record, .. } => record.list.as_deref(),
+                    _ => None,
+                });
+                if let Some(list) = list {
+                    servers.create_listed(list).await?;
+                }
                 let calls = calls.into_iter().map(async |(place, request)| {
                     (place, servers.ask(&servers.endpoints[place], &request).await)
                 });
@@ -506,9 +515,6 @@ async fn run_move(
                 if record.failovers {
                     servers.restore_members().await;
                 }
-                // They are not declared new, so the last start of each scheduled job is unknown there.
-                let listed = record.list.map(|list| servers.of_list(&list)).unwrap_or_default();
-                join_all(listed.iter().map(Servers::create_set)).await;
                 // Data without the start would make clients wait for an operator, should all members restart from it.
                 let save = async |endpoint: &Arc<dyn Endpoint>| {
                     if let Err(error) = endpoint.save(servers.timeout_ms).await {

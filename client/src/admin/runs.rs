@@ -33,6 +33,9 @@ impl JobRun {
     }
 }
 
+/// About the most records that [`Servers::forget_runs`] removes. Each takes a round trip.
+const FORGOTTEN_MAX: usize = 10_000;
+
 impl Servers {
     /// The latest run that any endpoint has a record of.
     pub(super) async fn last_run(&self, name: &LeaseName) -> Option<JobRun> {
@@ -43,5 +46,22 @@ impl Servers {
         }));
         let runs = replies.await.into_iter().filter_map(|reply| JobRun::parse(&reply.ok()??));
         runs.max_by_key(|run| (run.started, run.end))
+    }
+
+    /// Lets the records of all jobs' last runs expire, as far as this user may. Nothing but `status` reads them.
+    pub(super) async fn forget_runs(&self) {
+        let forget = async |endpoint| {
+            let found = self.names_on(endpoint, &[self.space.run_prefix()], FORGOTTEN_MAX).await;
+            for name in found.unwrap_or_default().0 {
+                if endpoint
+                    .write(self.space.run_key(&name), "-".to_owned(), 1, self.timeout_ms)
+                    .await
+                    .is_err()
+                {
+                    break;
+                }
+            }
+        };
+        join_all(self.endpoints.iter().map(forget)).await;
     }
 }

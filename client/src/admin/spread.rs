@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use leasehold_proto::membership::address::SLOT;
 use leasehold_proto::membership::directory::{SETS_LEN_MAX, SetList};
 use leasehold_proto::membership::join::{JoinRequest, SetId};
 use leasehold_proto::membership::set_move::SetMove;
@@ -54,11 +55,13 @@ pub async fn declare_new_sets(builder: ClientBuilder, sets: usize) -> Result<(),
 /// Returns how long no lease is granted, or `None` if the sets already are as wanted, and all their members vote.
 ///
 /// # Errors
-/// [`AdminError::Sets`] unless enough primaries of a cluster answer, and no node may evict keys. The URL's three members
-/// must answer too, but the present sets need not. After [`AdminError::Move`], run the command again.
+/// [`AdminError::Sets`] unless enough primaries of a cluster accept writes, and no node may evict keys. The URL's three members
+/// must answer, but the present sets need not. After [`AdminError::Move`], run the command again.
 pub async fn spread(builder: &ClientBuilder, sets: usize) -> Result<Option<Duration>, AdminError> {
     let servers = Servers::connect(builder)?;
-    let replies = servers.tell_all(&JoinRequest::Look).await?;
+    let replies = servers.tell_all(&JoinRequest::Look).await.map_err(|error| AdminError::Sets {
+        problem: format!("all members of the URL's own set must answer. If one never will, use `leasehold members move --gone` with other slots: {error}"),
+    })?;
     let sets = servers.choose_sets(sets).await?;
     let is_done = replies[0].record.as_ref().is_some_and(|record| {
         let list = SetList::new(record.set, servers.ttl_ms_max, sets.clone());
@@ -73,7 +76,10 @@ pub async fn spread(builder: &ClientBuilder, sets: usize) -> Result<Option<Durat
     let command = SetMove::new(SetId::new(rand::random()), servers.ttl_ms_max, members, Vec::new())?;
     // Managed services may not offer to save. The members keep their slots, so an old record on a disk is no worse than one
     // on a replica.
-    run_move(&servers, replies.len(), command.with_sets(sets), false).await.map(Some)
+    let pause = run_move(&servers, replies.len(), command.with_sets(sets), false).await?;
+    // Jobs may run in other sets meanwhile, so these would be out of date once this set grants again.
+    servers.forget_runs().await;
+    Ok(Some(pause))
 }
 
 impl Servers {
@@ -95,10 +101,42 @@ impl Servers {
         Err(AdminError::Sets { problem })
     }
 
+    /// Chooses as many sets as `old` lists, or fewer: a move must also work after primaries were lost.
+    pub(super) async fn choose_sets_like(&self, old: &Self) -> Vec<[u32; MEMBERS]> {
+        if !old.endpoints[0].label().starts_with(SLOT) {
+            return Vec::new();
+        }
+        let count = old.listed(old.ask_all(&JoinRequest::Look).await.iter()).len();
+        if count == 0 || self.wait_for(&self.endpoints[0]).await.is_err() {
+            return Vec::new();
+        }
+        let nodes = self.endpoints[0].survey().await;
+        let sets = (2..=count).rev().find_map(|count| deal(&nodes, count).ok());
+        sets.filter(|_| nodes.iter().all(|node| find_eviction(node).is_none())).unwrap_or_default()
+    }
+
+    /// Creates the sets of a list that no directory has yet. A new set needs all its members, so a fault that the present
+    /// sets survive would otherwise stop grants.
+    ///
+    /// They are not declared new, so the last start of each scheduled job is unknown there.
+    pub(super) async fn create_listed(&self, list: &SetList) -> Result<(), AdminError> {
+        let create = async |set: Self| {
+            set.create_set().await;
+            let replies = set.tell_all(&JoinRequest::Look).await?;
+            let Some(place) = replies.iter().position(|reply| reply.record.is_none()) else { return Ok(()) };
+            let trouble = replies.iter().find_map(|reply| reply.obstacle(true));
+            let reason =
+                trouble.map_or_else(|| "check the clocks of its primaries".to_owned(), |it| it.to_string());
+            let label = set.endpoints[place].label();
+            Err(AdminError::Sets { problem: format!("the new set of {label} could not be made: {reason}") })
+        };
+        try_join_all(self.of_list(list).into_iter().map(create)).await.map(drop)
+    }
+
     /// A directory writes no locks, so it looks new after a loss of data, while its sets have valid leases.
     pub(super) async fn check_never_spread(&self) -> Result<(), AdminError> {
         let nodes = self.endpoints[0].survey().await;
-        let silent = silent_primaries(&nodes);
+        let silent = describe(nodes.iter().filter(|node| node.info.is_err()));
         let trace = match nodes.iter().find(|node| node.has_listed_set) {
             Some(node) => format!(
                 "this namespace is not new: {} has one of its sets, whose leases may be valid",
@@ -115,17 +153,17 @@ impl Servers {
     }
 }
 
-/// Deals the primaries that answer out to the sets. Those of one host, or of one subnet, go to different sets if they can.
+/// Deals the primaries that accept writes out to the sets. Those of one host, or of one subnet, go to different sets if they can.
 fn deal(nodes: &[ClusterNode], count: usize) -> Result<Vec<[u32; MEMBERS]>, AdminError> {
-    let answering = nodes.iter().filter(|node| node.info.is_ok());
+    let fit = nodes.iter().filter(|node| node.info.is_ok() && node.refusal.is_none());
     let mut primaries: Vec<_> =
-        answering.filter_map(|node| Some((node.label.rsplit_once(':')?.0, node.tag?))).collect();
+        fit.filter_map(|node| Some((node.label.rsplit_once(':')?.0, node.tag?))).collect();
     primaries.sort_by_key(|&(host, _)| host);
     let (found, needed) = (primaries.len(), count * MEMBERS);
     if found < needed {
-        let silent: String = silent_primaries(nodes).iter().flat_map(|node| ["; ", node]).collect();
+        let others: String = describe(nodes.iter()).iter().flat_map(|node| ["; ", node]).collect();
         let problem = format!(
-            "{count} sets need {needed} primaries with slots, and {found} answer{silent}. Add some, or use --sets {}",
+            "{count} sets need {needed} primaries with slots, and {found} accept writes{others}. Add some, or use --sets {}",
             (found / MEMBERS).max(1)
         );
         return Err(AdminError::Sets { problem });
@@ -135,12 +173,13 @@ fn deal(nodes: &[ClusterNode], count: usize) -> Result<Vec<[u32; MEMBERS]>, Admi
         .collect())
 }
 
-/// Each primary that does not answer, and why.
-fn silent_primaries(nodes: &[ClusterNode]) -> Vec<String> {
-    let primaries = nodes.iter().filter(|node| node.tag.is_some());
-    primaries
-        .filter_map(|node| Some(format!("{}: {}", node.label, node.info.as_ref().err()?.problem)))
-        .collect()
+/// Each of these primaries that does not answer or refuses writes, and why.
+fn describe<'a>(nodes: impl Iterator<Item = &'a ClusterNode>) -> Vec<String> {
+    let describe = |node: &ClusterNode| {
+        let trouble = node.info.as_ref().err().or(node.refusal.as_ref())?;
+        Some(format!("{}: {}", node.label, trouble.problem))
+    };
+    nodes.filter(|node| node.tag.is_some()).filter_map(describe).collect()
 }
 
 #[cfg(test)]
@@ -154,6 +193,7 @@ mod tests {
                 label: format!("host{}:{tag}", tag % 3),
                 tag: Some(tag),
                 info: Ok(String::new()),
+                refusal: None,
                 has_listed_set: false,
             };
             let sets = deal(&(0..primaries).map(node).collect::<Vec<_>>(), count).unwrap();

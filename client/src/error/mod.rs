@@ -215,8 +215,8 @@ pub enum AcquireError {
     /// The endpoints do not grant a TTL this long. Waiting does not help.
     #[error(
         "lease {name:?} was requested with a TTL of {ttl:?}, but its endpoints allow at most {max:?}; request less, since renewals \
-         let the work take longer, or raise the limit with `leasehold members move --max-ttl SECONDS --to URL,...` \
-         and the present URLs, which ends all leases; several sets allow 20 s at most"
+         let the work take longer. Up to 30s, or 20s with several sets, you can raise the limit with `leasehold members move --max-ttl SECONDS --to URL,...` \
+         and the present URLs, which ends all leases"
     )]
     TtlTooLong {
         /// The name.
@@ -278,7 +278,7 @@ pub enum AcquireError {
     /// Endpoints may have forgotten whether the job has started in this period, and the request says to
     /// [skip](crate::OnUnknown::Skip) it then.
     #[error(
-        "job {name:?} is skipped: it may have started already, but a majority of endpoints has restarted or lost data since"
+        "job {name:?} is skipped: it may have started already, but a majority of endpoints has restarted, lost data or been replaced since"
     )]
     StartUnknown {
         /// The name.

@@ -55,8 +55,8 @@ const OPEN_TENTHS: u64 = 9;
 /// `@open` after a start without an earlier tick.
 const FIRST_OPEN_TENTHS: u64 = 19;
 
-/// What a scheduled job does if a majority of endpoints has restarted or lost data, so that nobody knows
-/// whether the job has started in this period.
+/// What a scheduled job does if a majority of endpoints has restarted, lost data or been replaced, so that
+/// nobody knows whether the job has started in this period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnUnknown {
     /// The job starts, perhaps a second time.
@@ -193,7 +193,12 @@ impl StartRequest {
 
     /// Reads the last start. Fails if it forbids a new one.
     async fn last_start(&self) -> Result<Record, AcquireError> {
-        let record = self.record(self.name.clone()).await;
+        let (set, root) = (self.set(), &self.router.root);
+        let mut record = self.record(&set, self.name.clone()).await;
+        // A directory that has lost data may be back at an earlier list, while a later one has the start.
+        if matches!(record, Record::Missing) && !Arc::ptr_eq(&set, root) {
+            record = self.record(root, self.name.clone()).await;
+        }
         match record {
             Record::Exists(left_ms) if !self.is_for_next_tick(left_ms).await => {
                 let left = Duration::from_millis(left_ms);
@@ -294,8 +299,7 @@ impl StartRequest {
     }
 
     /// Asks the endpoints for a record. An endpoint that lost data within the period may have forgotten it.
-    async fn record(&self, name: LeaseName) -> Record {
-        let set = self.set();
+    async fn record(&self, set: &ClientInner, name: LeaseName) -> Record {
         let replies = match set.validate(|id| Command::LastStart(name, id, self.start_ms())).await {
             Ok(()) => return Record::Missing,
             Err(replies) => replies,
@@ -319,7 +323,7 @@ impl StartRequest {
 
     /// Reads `@tick` or `@open`.
     async fn mark(&self, mark: &str) -> Record {
-        self.record(marked(&self.name, mark)).await
+        self.record(&self.set(), marked(&self.name, mark)).await
     }
 
     /// Writes `@tick` or `@open`, to be kept for `ttl_ms`. If this fails, the last start blocks the job

@@ -172,7 +172,7 @@ impl Follower {
                 self.inboxes = router.listed().iter().map(|set| Arc::clone(&set.inbox)).collect();
                 match list {
                     Some(list) => {
-                        tracing::info!(sets = list.sets().len(), "names are spread over several sets")
+                        tracing::info!(sets = list.sets().len(), "names are spread over several sets");
                     }
                     None => tracing::warn!(
                         "one set grants all names again; `leasehold members spread` spreads them"

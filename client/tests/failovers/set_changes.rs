@@ -55,9 +55,12 @@ async fn one_set_is_spread() {
     admin::declare_new(builder.clone()).await.unwrap();
     let spread = async |cluster: &mut RedisCluster| {
         assert!(FIRST.iter().all(|&node| support::is_untouched(&cluster.nodes()[node])));
+        assert_eq!(command(&cluster.nodes()[DIRECTORY[0]], "EXISTS lh:{41402}:run:report"), "1");
         assert!(admin::spread(&builder, 2).await.unwrap().unwrap() >= Duration::from_secs(30));
     };
     assert_eq!(change_behind_a_holder(&mut cluster, &builder, spread).await.metrics().sets(), 2);
+    // After a way back, `status` would take that for the job's last run.
+    assert_eq!(command(&cluster.nodes()[DIRECTORY[0]], "EXISTS lh:{41402}:run:report"), "0");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,4 +141,34 @@ async fn an_empty_directory_is_not_declared_new_but_spread() {
         report.reason.as_ref().is_some_and(|why| why.starts_with("in quarantine"))
     };
     assert_eq!(reports.iter().filter(waits).count(), 9, "{reports:?}");
+}
+
+/// It may have got an earlier list back, whose sets know nothing of later starts.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_is_unknown_after_the_directory_alone_has_lost_its_memory() {
+    let (cluster, builder) = two_sets(false).await;
+    DIRECTORY.iter().for_each(|&node| drop(command(&cluster.nodes()[node], "FUNCTION FLUSH")));
+    let (client, [name, _]) = (builder.connect_lazy().unwrap(), names());
+    let job = client.lease(name).once_per(10 * PATIENCE).on_unknown(OnUnknown::Skip);
+    let outcome = job.wait(2 * PATIENCE).acquire().await;
+    assert!(matches!(outcome, Err(AcquireError::StartUnknown { .. })), "{outcome:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_set_is_listed_that_cannot_be_made() {
+    let (mut cluster, builder) = two_sets(false).await;
+    let (client, [name, _]) = (common::connect(builder.clone()).await, names());
+    let (lease, shorter) = (client.lease(name).acquire().await.unwrap(), builder.max_ttl(support::TTL));
+    for (fault, repair) in [
+        ("CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-to-write 0"),
+        ("ACL SETUSER default -fcall", "ACL SETUSER default +fcall"),
+    ] {
+        command(&cluster.nodes()[FIRST[1]], fault);
+        admin::spread(&shorter, 2).await.expect_err(fault);
+        lease.renew().await.unwrap();
+        command(&cluster.nodes()[FIRST[1]], repair);
+    }
+    cluster.nodes_mut()[FIRST[1]].kill().unwrap();
+    admin::move_set(&shorter, &shorter, &[]).await.unwrap();
+    assert_eq!(admin::members(&shorter).await.unwrap().len(), 3, "five primaries have room for one set");
 }

@@ -159,7 +159,10 @@ async fn a_set_without_a_majority_stops_only_its_own_names() {
     assert!(refusal.is_unavailable() && refusal.to_string().contains("/set1"), "{refusal}");
     assert!(client.metrics().to_string().contains("\nleasehold_endpoints_answering 1\n"));
     assert!(client.wait_until_ready(Duration::from_secs(1)).await.is_err());
-    assert!(admin::spread(&builder, 2).await.unwrap_err().to_string().contains("and 4 answer"));
+    let findings = admin::diagnose(&builder).await.unwrap();
+    let outage = findings.iter().find(|finding| finding.endpoint.as_deref() == Some("set 1"));
+    assert!(outage.is_some_and(|outage| outage.remedy.contains("members spread")), "{findings:?}");
+    assert!(admin::spread(&builder, 2).await.unwrap_err().to_string().contains("and 4 accept writes"));
     assert!(admin::spread(&builder, 1).await.unwrap().is_some());
 }
 

@@ -173,8 +173,10 @@ pub fn workload(run: &Run) -> String {
     let profile = printable(if trace.is_empty() { profile } else { trace });
     let profile = if profile == "constant" { String::new() } else { format!(" ({profile})") };
     let poll = poll_us.map(|us| format!(", polling every {} ms on average", us as f64 / 1e3));
-    let servers =
-        run.servers.as_ref().map(|servers| format!(", {}", counted(servers.len() as u64, "server")));
+    let servers = match run.primary_shares().len() {
+        primaries @ 5.. => Some(format!(", {primaries} primaries")),
+        _ => run.servers.as_ref().map(|servers| format!(", {}", counted(servers.len() as u64, "server"))),
+    };
     let latency = (*latency_us > 0).then(|| format!(", {} ms of added latency", *latency_us as f64 / 1e3));
     let pairs = pairs.filter(|share| *share > 0.0).map(|share| format!(", {} pairs", percent(Some(share))));
     let kept = (*kept > 0).then(|| format!(" that keep {} each", counted((*kept).into(), "lease")));

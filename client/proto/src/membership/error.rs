@@ -137,7 +137,8 @@ impl MembershipError {
             ),
             Self::TwoRecords => (
                 "the members name different sets, as when replicas that have missed a new set are promoted".to_owned(),
-                "if this lasts, run `leasehold members move --to URL,...` with the URLs of the present members, and your --max-ttl"
+                "if this lasts, run `leasehold members move --to URL,...` with the URLs of the present members, and your --max-ttl; \
+                 in a cluster, `members spread` does that too, and needs no BGSAVE"
                     .to_owned(),
             ),
             Self::ShortList { listed, members } => (
@@ -200,7 +201,7 @@ impl MembershipError {
             ),
             Self::Unfinished { members } => (
                 format!("a move to the members {members} has not ended"),
-                "run `leasehold members move` again, from all endpoints of the old set to these".to_owned(),
+                "if this lasts, repeat the interrupted command, or run `leasehold members move` from all endpoints of the old set to these".to_owned(),
             ),
         };
         Trouble::new(problem, remedy)

@@ -7,7 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::address::{SLOT, is_found, is_same};
+use super::address::{is_found, is_same};
 use super::directory::SetList;
 use super::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
 use crate::validity::TTL_MS_MAX;
@@ -107,8 +107,8 @@ pub struct SetMove {
     ttl_ms: u32,
     /// Whether the new set is made for failovers. `None` until the old endpoints have told whether theirs is.
     failovers: Option<bool>,
-    /// The sets that the new one lists. `None` for those of the old one.
-    sets: Option<Vec<[u32; 3]>>,
+    /// The sets that the new one lists.
+    sets: Vec<[u32; 3]>,
     /// The replaced sets that any endpoint still has a record of.
     old: Vec<SetRecord>,
     /// Those of them that voted when the command looked.
@@ -167,7 +167,7 @@ impl SetMove {
             set,
             ttl_ms,
             failovers,
-            sets: None,
+            sets: Vec::new(),
             old: Vec::new(),
             started: Vec::new(),
             record: None,
@@ -183,11 +183,10 @@ impl SetMove {
         self
     }
 
-    /// Decides which sets the new one [lists](SetList::new); it lists none if there are fewer than two. By default, a directory
-    /// gets new sets in the slots of its old ones, if it moves to a cluster.
+    /// Decides which sets the new one [lists](SetList::new); it lists none if there are fewer than two.
     #[must_use]
     pub fn with_sets(self, sets: Vec<[u32; 3]>) -> Self {
-        Self { sets: Some(sets), ..self }
+        Self { sets, ..self }
     }
 
     /// The next step.
@@ -361,17 +360,8 @@ impl SetMove {
         from.dedup();
         let failovers = self.failovers == Some(true);
         let record = SetRecord { from, failovers, ..SetRecord::first(self.set, self.ttl_ms, members) };
-        let is_in_cluster = record.members.iter().all(|member| member.address.starts_with(SLOT));
-        self.record = Some(record.with_list(self.list_after(&old).filter(|_| is_in_cluster)));
+        self.record = Some(record.with_list(SetList::new(self.set, self.ttl_ms, self.sets.clone())));
         self.old = old;
-    }
-
-    /// The list of the new set. If the old records differ, that of any would be safe.
-    fn list_after(&self, old: &[SetRecord]) -> Option<SetList> {
-        let is_replaced = |set: &SetRecord| old.iter().any(|other| other.from.contains(&set.set));
-        let latest = old.iter().max_by_key(|set| (!is_replaced(set), self.voters_in(set)));
-        let sets = self.sets.as_deref().or_else(|| Some(latest?.list.as_ref()?.sets()))?;
-        SetList::new(self.set, self.ttl_ms, sets.to_vec())
     }
 
     /// Whether a majority names an old set, and such sets account for every server that is silent or gone. If not, the

@@ -58,6 +58,12 @@ impl Space {
         self.key("started", "")
     }
 
+    /// The prefix of all records of who last ran a job.
+    #[must_use]
+    pub fn run_prefix(&self) -> String {
+        self.key("run", "")
+    }
+
     /// The key of a grace lock.
     #[must_use]
     pub fn grace_key(&self, name: &LeaseName) -> String {

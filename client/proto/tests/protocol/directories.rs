@@ -32,11 +32,12 @@ fn other_namespaces_are_not_taken_for_listed_sets() {
 }
 
 #[test]
-fn a_move_keeps_the_slots_only_in_a_cluster_and_always_waits_30_s() {
-    for (address, ttl_ms, list) in [("slot/2", 30_000, Some("5000:1.2.3+4.5.6")), ("redis:6379", 5_000, None)]
+fn a_move_from_a_directory_waits_30_s_with_or_without_a_new_list() {
+    for (sets, ttl_ms, list) in
+        [(vec![[1, 2, 3], [4, 5, 6]], 30_000, Some("5000:1.2.3+4.5.6")), (Vec::new(), 5_000, None)]
     {
-        let endpoints = vec![(address.into(), true), ("slot/1".into(), false)];
-        let mut command = SetMove::new(SetId::new(7), 5_000, endpoints, Vec::new()).unwrap();
+        let endpoints = vec![("slot/2".into(), true), ("slot/1".into(), false)];
+        let mut command = SetMove::new(SetId::new(7), 5_000, endpoints, Vec::new()).unwrap().with_sets(sets);
         let blank = |id| JoinReply { library_version: 12, ..JoinReply::blank(MemberId::new(id)) };
         let old = JoinReply { record: parse(MEMBERS), voter: Some("voter".into()), ..blank(1) };
         for _ in 0..2 {

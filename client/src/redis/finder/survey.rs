@@ -33,15 +33,20 @@ impl Cluster {
 }
 
 async fn ask(dialer: Dialer, tag: Option<u32>, namespace: &str) -> ClusterNode {
-    let mut has_listed_set = false;
+    let (mut has_listed_set, mut refusal) = (false, None);
     let info = async {
         let node = SideConnection::open(&dialer).await?;
         let info = node.call("INFO", &["memory"]).await.map_err(|error| trouble(&error))?;
-        has_listed_set = tag.is_some() && find_listed_set(&node, namespace).await.is_some();
+        if let Some(tag) = tag {
+            has_listed_set = find_listed_set(&node, namespace).await.is_some();
+            // Nobody writes this key, so `XX` changes nothing.
+            let written = node.call("SET", &[&format!("{namespace}:{{{tag}}}:probe"), "", "XX"]).await;
+            refusal = written.err().map(|error| trouble(&error));
+        }
         Ok(info.into_string().unwrap_or_default())
     };
     let info = info.await;
-    ClusterNode { label: dialer.address.location.label(), tag, info, has_listed_set }
+    ClusterNode { label: dialer.address.location.label(), tag, info, refusal, has_listed_set }
 }
 
 /// The function library knows each set that is in use, however many keys there are. After a restart, only the keys tell, if

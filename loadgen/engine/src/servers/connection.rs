@@ -99,6 +99,8 @@ fn client(config: Config) -> Result<Client, fred::error::Error> {
         },
         reconnect_on_auth_error: false,
         auto_client_setname: false,
+        // The users of `deploy/leasehold.acl` may not run `CLUSTER INFO`.
+        disable_cluster_health_check: true,
         tcp: TcpConfig { nodelay: Some(true), ..TcpConfig::default() },
         ..ConnectionConfig::default()
     };

@@ -7,6 +7,8 @@ use loadgen_record::{Outage, OutageKind, Server};
 
 /// The most outages of one server that are listed. Further ones only count towards its totals.
 const LISTED_MAX: usize = 100;
+/// A cause that another replaces so soon was a passing state, as in the middle of an operator's move.
+const PASSING_NS: u64 = 500_000_000;
 
 /// The outages of one server. Times are on the machine-wide clock.
 #[derive(Debug, Default)]
@@ -31,7 +33,10 @@ impl OutageLog {
         measured_ns: &Range<u64>,
     ) {
         if let Some(cause) = cause {
-            self.current.entry(kind).or_insert((at_ns, cause));
+            let (since_ns, first) = self.current.entry(kind).or_insert((at_ns, String::new()));
+            if at_ns.saturating_sub(*since_ns) < PASSING_NS {
+                *first = cause;
+            }
             return;
         }
         let Some((since_ns, cause)) = self.current.remove(&kind) else { return };
@@ -70,7 +75,8 @@ mod tests {
             (OutageKind::NoAnswer, Some("refused"), 500),
             (OutageKind::NoAnswer, Some("another cause"), 1_200),
             (OutageKind::NoAnswer, None, 1_500),
-            (OutageKind::NoVote, Some("in quarantine"), 1_500),
+            (OutageKind::NoVote, Some("a move has not ended"), 1_500),
+            (OutageKind::NoVote, Some("in quarantine"), 1_700),
         ] {
             log.note(kind, cause.map(str::to_owned), at_ms * 1_000_000, &measured_ns);
         }

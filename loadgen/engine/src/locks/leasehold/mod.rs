@@ -136,6 +136,9 @@ impl Lock for Quorum {
                 EndpointState::Quarantined { reason, .. } => format!("in quarantine: {reason}"),
                 _ => vote.reason.clone(),
             };
+            // Only the directory's members are among the run's servers.
+            let reason =
+                if status.label.contains("/set") { format!("{}: {reason}", status.label) } else { reason };
             Some(Cause { endpoint, reason })
         });
         Err(NotGranted { failure, causes: causes.collect() })
