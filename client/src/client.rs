@@ -259,8 +259,14 @@ impl Client {
     /// An [election](Self::elect) that was dropped is released at once, so the next leader need not wait. Other
     /// work that was dropped may have a call in flight, so its lock is released only when `drain` has passed.
     ///
-    /// Returns the names of the leases that were still held after `drain`. Call this before the process
-    /// exits: otherwise the locks of leases dropped at the end may remain until their TTL has passed.
+    /// Returns the names of the leases that were still held after `drain`. Call this before the process exits:
+    ///
+    /// | without it, the process ends | the lease is free |
+    /// |---|---|
+    /// | after a `Lease` was dropped, as when `main` returns with `?` or panics | at once: the exit waits up to 250 ms for the release |
+    /// | while the lease is held, or before the time of `hold_at_least` | after its TTL |
+    /// | while the work of `run` or `run_in_task` is unfinished, even if `main` returns with `?` | after its TTL |
+    /// | by a signal that it does not handle, or by a crash | after its TTL |
     pub async fn shutdown(&self, drain: Duration) -> Vec<String> {
         if self.router.root.is_forked() {
             return Vec::new();

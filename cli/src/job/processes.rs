@@ -4,6 +4,12 @@
 //! `leasehold` move what they start into other groups. On Linux, these processes are found as well, unless they
 //! leave the session, as daemons do. The command itself may leave it too, because its process id is known. Other
 //! systems provide no information, so only the group counts there.
+//!
+//! # Side effects
+//!
+//! * A watchdog suspends the processes before SIGKILL, so the next holder may find a file still locked.
+//! * LVM warns about the pipe by which `leasehold` tracks processes. `LVM_SUPPRESS_FD_WARNINGS=1` silences that.
+//! * A daemon can be hit by mistake if `leasehold` is killed or stopped just as the command starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;

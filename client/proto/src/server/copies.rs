@@ -1,4 +1,6 @@
 //! The copies by which a server that evicts keys forgets no vote: `copies.lua` in Rust.
+//!
+//! A server that loses its record just as it gets its first replica still serves a quarantine.
 
 use std::collections::BTreeMap;
 

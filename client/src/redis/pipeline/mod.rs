@@ -2,7 +2,8 @@
 //! `socket`: the stream, and how it ends.
 //!
 //! Callers encode their commands into one buffer, and write them together. A task writes what the socket did not take,
-//! matches replies in order, and has one timer for all deadlines.
+//! matches replies in order, and has one timer for all deadlines. It is not the engine's task, because logins, pings and
+//! operators' commands use the connection even where no engine runs.
 //!
 //! * Commands are written once, in the order of their calls, and on no other socket.
 //! * A call that times out before its first byte is written is never written. Any other is written to its end and keeps

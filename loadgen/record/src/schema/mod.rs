@@ -394,12 +394,14 @@ pub struct Environment {
 /// The terms on which the nodes ran their lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Harness {
-    /// How many processes shared the nodes that were never paused.
+    /// How many processes shared the nodes that were never paused. Their number changes no arrival. Each keeps up to two
+    /// cores busy. A node that a fault pauses has a further process, and `--memory` always runs in one.
     #[serde(default = "one_process")]
     pub processes: usize,
     /// Those of each worker, without the lock's own.
     pub threads: usize,
     pub timerfd: bool,
+    /// Whether arrivals waited for a core instead of interrupting other work: on Linux, above 1,000 a second.
     pub sched_batch: bool,
     /// The most attempts that a node had in flight, if loadgen limited them.
     pub attempts_max: Option<usize>,

@@ -13,6 +13,7 @@
 //!
 //! Slow replies alone are no overload. A link that jitters or has become slower looks just like a queue that many clients
 //! share, and sending less would not help. Batches grow with the delay, so a real queue makes each request cheaper.
+//! In the simulator, every way of probing with a lower rate either throttled healthy links, or let 40 clients collapse.
 
 use crate::time::Moment;
 

@@ -3,6 +3,7 @@
 //!
 //! Such a dial is *awaited* until the endpoint is admitted or has failed, and for the connect timeout at most. Later
 //! dials are not, so callers fail fast during an outage. Callers wait for a [roll call](super::roll_call) in the same way.
+//! A caller whose connection closes makes one more attempt.
 
 use super::link::Link;
 use crate::quorum::{ENDPOINTS_MAX, EndpointId, EndpointSet};

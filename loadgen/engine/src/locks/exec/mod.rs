@@ -3,6 +3,15 @@
 //!
 //! - `protocol`: the lines. `process`: the pipes. `program`: the handshake, and the requests under way.
 //! - `adapter`: the other side, for the built-in locks.
+//!
+//! # Limits
+//!
+//! The run ends if a program exits, or prints other text, an unknown field, a time out of order or a line over 16 KiB.
+//! loadgen shows the end of its standard error, without the servers' passwords. The status is 1 during the handshake,
+//! and later 4.
+//!
+//! A program has 30 s to answer `hello`. While it owes an answer, it may be silent for the sum of the wait, the hold, the
+//! longest fault, and 10 s. Its processor time, and that of its children, counts as the clients'.
 
 mod adapter;
 mod process;
