@@ -83,7 +83,8 @@ const ORDER: [Fault; 15] = [
     Fault::StopServicePastTtl,
 ];
 
-/// A restarted server does not vote for half a minute, so the others must not fail during this time.
+/// Faults stay with one server for so long, because it does not vote for half a minute after a restart. When they move on,
+/// two servers are out, and leases end.
 const SAME_REDIS_FOR: Duration = Duration::from_secs(40);
 /// How long the receiver of events answers 503, and how long the database's address leads to a standby.
 const CLOSED_FOR: Duration = Duration::from_secs(3);
