@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A phase with its own histogram. [`help`](Self::help) says what each measures. `Acquire` includes `Pipe`.
+/// A phase with its own histogram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
