@@ -58,11 +58,14 @@ impl RedisCluster {
             nodes.push(node);
             buses.push(bus);
         }
-        let is_formed = |node: &Server| {
-            ["state:ok", "slots_ok:16384"].iter().all(|field| node.says("CLUSTER INFO", field))
-                && node.ask("CLUSTER NODES").is_ok_and(|known| ids.iter().all(|id| known.contains(id)))
+        let knows = |node: &Server, roles: usize| {
+            node.ask("CLUSTER NODES").is_ok_and(|known| {
+                ids.iter().all(|id| known.contains(id))
+                    && !known.contains("handshake")
+                    && known.matches("slave").count() == roles
+            })
         };
-        wait_until("the cluster is formed", || nodes.iter().all(is_formed))?;
+        wait_until("all nodes know each other", || nodes.iter().all(|node| knows(node, 0)))?;
         let followers = &nodes[primaries..];
         for (replica, id) in followers.iter().zip(&ids) {
             replica.ask(&format!("CLUSTER REPLICATE {id}"))?;
@@ -70,10 +73,16 @@ impl RedisCluster {
         for (replica, primary) in followers.iter().zip(&nodes) {
             replica.await_following(primary)?;
         }
-        let knows_roles = |node: &Server| {
-            node.ask("CLUSTER NODES").is_ok_and(|known| known.matches("slave").count() == replicas)
-        };
-        wait_until("all nodes know the replicas", || nodes.iter().all(knows_roles))?;
+        let knows_all = |node: &Server| knows(node, replicas) && node.says("CLUSTER INFO", "slots_ok:16384");
+        // With a long timeout, a node pings only one other each second, so a large cluster would take minutes to learn
+        // all slots and roles. A second meeting tells them at once.
+        for (node, bus) in nodes.iter().zip(&buses).filter(|(node, _)| !knows_all(node)) {
+            for other in nodes.iter().filter(|other| other.port() != node.port()) {
+                other.ask(&format!("CLUSTER MEET 127.0.0.1 {} {}", node.port(), bus.number()))?;
+            }
+        }
+        let is_formed = |node: &Server| knows_all(node) && node.says("CLUSTER INFO", "state:ok");
+        wait_until("the cluster is formed", || nodes.iter().all(is_formed))?;
         Ok(Self { nodes, buses })
     }
 
