@@ -1,8 +1,6 @@
 //! Tests how a server starts.
 
-use std::net::Ipv4Addr;
-
-use leasehold_test_servers::{RedisServers, Server, ServerOptions};
+use leasehold_test_servers::{RedisServers, Server, ServerOptions, StartError};
 
 #[test]
 fn writes_only_into_its_own_directory_and_keeps_no_snapshot() {
@@ -17,14 +15,13 @@ fn writes_only_into_its_own_directory_and_keeps_no_snapshot() {
 
 #[test]
 fn servers_takes_three_ports_in_a_row_when_given_the_first() {
-    // Three free ports in a row, unless another program takes one of them first. Then try others.
-    let outcomes = (0..20).map(|_| {
-        let probe = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let first = probe.local_addr().unwrap().port();
-        drop(probe);
-        (first, RedisServers::start_with(ServerOptions { port: Some(first), ..Default::default() }))
-    });
-    let (first, servers) =
-        outcomes.into_iter().find_map(|(first, servers)| Some((first, servers.ok()?))).unwrap();
+    // Below the ports of outgoing connections. Linux gives those every second port, and keeps it for a minute after
+    // they close, so a busy machine has no three in a row there.
+    let start =
+        |first| match RedisServers::start_with(ServerOptions { port: Some(first), ..Default::default() }) {
+            Err(StartError::PortInUse(_)) => None,
+            started => Some((first, started.unwrap())),
+        };
+    let (first, servers) = (23_000..24_000).step_by(3).find_map(start).expect("three free ports in a row");
     assert_eq!(servers.servers().each_ref().map(Server::port), [first, first + 1, first + 2]);
 }
