@@ -9,6 +9,7 @@
 //! another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
 //! for failovers, it uses a [`roster`]. `lists`: whether the client's list fits its set. [`address`]: compares
 //! addresses. `remedies`: commands for messages. `ids`: random ids. [`directory`]: a set that lists other sets.
+//! `known`: what is remembered of each endpoint.
 //!
 //! # Rules
 //!
@@ -65,6 +66,7 @@ pub mod directory;
 mod error;
 mod ids;
 pub mod join;
+mod known;
 mod lists;
 mod places;
 mod remedies;
@@ -78,6 +80,7 @@ use std::sync::Arc;
 use self::directory::SetList;
 pub use self::error::MembershipError;
 use self::join::{JoinReply, JoinRequest, Member, MemberId, ProcessId, SetId, SetRecord};
+use self::known::{KnownEndpoint, QUARANTINE_NEWS_NS, Voter};
 pub use self::remedies::CommandLine;
 use self::succession::Succession;
 use crate::clocks::ClockOffset;
@@ -87,8 +90,6 @@ use crate::validity::VOTE_MS_MAX;
 
 /// The pause between calls that change nothing. It doubles after every eight such calls, at most four times.
 const RETRY_MS: u64 = 250;
-/// How much earlier the end of a quarantine must be to count as news.
-const QUARANTINE_NEWS_NS: u64 = 1_000_000_000;
 /// The largest difference in age at which two readings of clocks are trusted to show a wrong one.
 const CLOCK_AGE_MS_MAX: u64 = 5_000;
 
@@ -126,56 +127,6 @@ pub struct Membership {
     generation: u64,
     /// Whether any endpoint has voted for this client. Empty servers have then lost their data, and are not new.
     has_seen_votes: bool,
-}
-
-/// What is known of an endpoint since its last reply.
-#[derive(Clone, Debug, Default)]
-struct KnownEndpoint {
-    reply: Option<JoinReply>,
-    /// The end of its quarantine. Small corrections towards an earlier end are ignored.
-    quarantined_until: Moment,
-    /// The end of its quarantine, exactly as last reported.
-    held_until: Moment,
-    /// When it answered last.
-    answered_at: Moment,
-    /// The endpoint's clock, when it answered last.
-    clock: ClockOffset,
-    /// The endpoint's last known voter text, over any connection, and when it changed or began to name another set.
-    voter: Option<Arc<str>>,
-    changed_at: Moment,
-    /// When the endpoint was first seen without a set.
-    blank_since: Option<Moment>,
-    /// When the last request that it answered was sent. Its state is known since then.
-    asked_at: Moment,
-    /// Requests that would tell nothing new before these moments, at most one of each kind.
-    asked: Vec<(JoinRequest, Moment)>,
-    /// How many replies in a row changed nothing.
-    unchanged: u32,
-}
-
-impl KnownEndpoint {
-    /// Records a quarantine. Repeated reports of the same one differ by their round trips, and are ignored.
-    fn see_quarantine(&mut self, sent: Moment, received: Moment, left_ms: u64) {
-        let until = received.plus_ms(left_ms);
-        // The endpoint rounds up to whole milliseconds.
-        let is_later = left_ms > 0 && sent.plus_ms(left_ms - 1) > self.quarantined_until;
-        if is_later || self.quarantined_until.ns_since(until) > QUARANTINE_NEWS_NS {
-            self.quarantined_until = until;
-        }
-    }
-}
-
-/// A server, and the single endpoint that it votes as.
-#[derive(Clone, Copy, Debug)]
-struct Voter {
-    id: MemberId,
-    /// `None` if the server's library is older than version 5.
-    process: Option<ProcessId>,
-    endpoint: EndpointId,
-    /// The end of the quarantine in which the server was first seen. It did not vote before.
-    votes_from: Moment,
-    /// When the endpoint's address began to lead elsewhere, or nowhere.
-    departure: Option<Moment>,
 }
 
 impl Membership {

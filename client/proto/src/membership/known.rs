@@ -1,0 +1,61 @@
+//! What a client remembers of each endpoint, and of the servers that have voted as one.
+
+use std::sync::Arc;
+
+use super::join::{JoinReply, JoinRequest, MemberId, ProcessId};
+use crate::clocks::ClockOffset;
+use crate::quorum::EndpointId;
+use crate::time::Moment;
+
+/// How much earlier the end of a quarantine must be to count as news.
+pub(super) const QUARANTINE_NEWS_NS: u64 = 1_000_000_000;
+
+/// What is known of an endpoint since its last reply.
+#[derive(Clone, Debug, Default)]
+pub(super) struct KnownEndpoint {
+    pub(super) reply: Option<JoinReply>,
+    /// The end of its quarantine. Small corrections towards an earlier end are ignored.
+    pub(super) quarantined_until: Moment,
+    /// The end of its quarantine, exactly as last reported.
+    pub(super) held_until: Moment,
+    /// When it answered last.
+    pub(super) answered_at: Moment,
+    /// The endpoint's clock, when it answered last.
+    pub(super) clock: ClockOffset,
+    /// The endpoint's last known voter text, over any connection, and when it changed or began to name another set.
+    pub(super) voter: Option<Arc<str>>,
+    pub(super) changed_at: Moment,
+    /// When the endpoint was first seen without a set.
+    pub(super) blank_since: Option<Moment>,
+    /// When the last request that it answered was sent. Its state is known since then.
+    pub(super) asked_at: Moment,
+    /// Requests that would tell nothing new before these moments, at most one of each kind.
+    pub(super) asked: Vec<(JoinRequest, Moment)>,
+    /// How many replies in a row changed nothing.
+    pub(super) unchanged: u32,
+}
+
+impl KnownEndpoint {
+    /// Records a quarantine. Repeated reports of the same one differ by their round trips, and are ignored.
+    pub(super) fn see_quarantine(&mut self, sent: Moment, received: Moment, left_ms: u64) {
+        let until = received.plus_ms(left_ms);
+        // The endpoint rounds up to whole milliseconds.
+        let is_later = left_ms > 0 && sent.plus_ms(left_ms - 1) > self.quarantined_until;
+        if is_later || self.quarantined_until.ns_since(until) > QUARANTINE_NEWS_NS {
+            self.quarantined_until = until;
+        }
+    }
+}
+
+/// A server, and the single endpoint that it votes as.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Voter {
+    pub(super) id: MemberId,
+    /// `None` if the server's library is older than version 5.
+    pub(super) process: Option<ProcessId>,
+    pub(super) endpoint: EndpointId,
+    /// The end of the quarantine in which the server was first seen. It did not vote before.
+    pub(super) votes_from: Moment,
+    /// When the endpoint's address began to lead elsewhere, or nowhere.
+    pub(super) departure: Option<Moment>,
+}
