@@ -21,6 +21,7 @@ pub use folder::{
 pub use histogram::phase::Phase;
 pub use histogram::{CodecError, Interval, LONGEST_US, Latency, Slack, Timeline, new_histogram};
 pub use schema::contention::{Contention, NameCounts};
+pub use schema::environment::{Environment, Harness, ServerInfo, Usage};
 pub use schema::findings::{Count, Safety, Undecided, Violation, ViolationKind, Violations};
 pub use schema::grant::{GrantRecord, ReleaseOutcome};
 pub use schema::lock::{is_peer, title};
@@ -30,8 +31,8 @@ pub use schema::shard::Shard;
 pub use schema::skew::Skew;
 pub use schema::stage::Stage;
 pub use schema::{
-    Bounds, Environment, FailureCause, Failures, FaultParameters, Harness, LatencyTable, Machine, Merged,
-    Outage, OutageKind, PERCENTILES, Parameters, Renewals, Run, SCHEMA, Server, ServerInfo, Usage,
+    Bounds, FailureCause, Failures, FaultParameters, LatencyTable, Machine, Merged, Outage, OutageKind,
+    PERCENTILES, Parameters, Renewals, Run, SCHEMA, Server,
 };
 pub use search::{DEMO_PAGE, SECOND_ACT, search, search_shards};
 pub use verdict::not_shown::Doubt;
