@@ -55,8 +55,8 @@ const OPEN_TENTHS: u64 = 9;
 /// `@open` after a start without an earlier tick.
 const FIRST_OPEN_TENTHS: u64 = 19;
 
-/// What a scheduled job does if a majority of endpoints has restarted, lost data or been replaced, so that
-/// nobody knows whether the job has started in this period.
+/// What a scheduled job does if it may already have started in this period. That is unknown after a majority of
+/// endpoints has restarted, lost data or been replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnUnknown {
     /// The job starts, perhaps a second time.
