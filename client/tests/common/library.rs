@@ -105,7 +105,7 @@ pub fn fields(reply: &servers::Reply) -> Vec<Field<'_>> {
     items.iter().map(field).collect()
 }
 
-/// The library of a released version: 4, or 6 to 11.
+/// The library of a released version: 4, or 6 to 12.
 pub fn released(version: u32) -> Library {
     let read = |path: &str| {
         std::fs::read_to_string(format!("{}/../verify/released/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()
@@ -122,6 +122,7 @@ pub fn released(version: u32) -> Library {
         9 => read("f3f88483/data/library.lua"),
         10 => read("804f72a8/data/library.lua"),
         11 => read("d557f4f2/data/library.lua"),
+        12 => read("833402f3/data/library.lua"),
         _ => panic!("version {version} was not released"),
     };
     assert!(text.contains(&format!("\nlocal LIBRARY_VERSION = {version}\n")));

@@ -24,8 +24,8 @@ type Outcome = Result<(), Box<dyn Error>>;
 
 /// The access control list that old instances were set up with.
 const RULES: &str = include_str!("../e3ac7e3/data/leasehold.acl");
-/// The last release that cannot use several sets.
-const BEFORE_SETS: &str = "d557f4f2";
+/// The releases that are also tried on a cluster, and whether they can use several sets there.
+const SPREAD: [(&str, bool); 2] = [("d557f4f2", false), ("833402f3", true)];
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -33,8 +33,9 @@ fn main() -> ExitCode {
         ["rollout", old, new] => [Memory::Kept, Memory::Evicted]
             .into_iter()
             .try_for_each(|memory| rollout(Path::new(old), Path::new(new), memory))
-            .and_then(|()| {
-                if old.contains(BEFORE_SETS) { spread(Path::new(old), Path::new(new)) } else { Ok(()) }
+            .and_then(|()| match SPREAD.iter().find(|(commit, _)| old.contains(commit)) {
+                Some(&(_, knows_sets)) => spread(Path::new(old), Path::new(new), knows_sets),
+                None => Ok(()),
             }),
         ["write", old, to] => write(Path::new(old), Path::new(to)),
         ["write-failovers", old, to] => write_failovers(Path::new(old), Path::new(to)),
@@ -159,8 +160,8 @@ fn rollout(old: &Path, new: &Path, memory: Memory) -> Outcome {
     Ok(())
 }
 
-/// Spreads an old version's set in a cluster, which that version must then refuse, and goes back for a rollback.
-fn spread(old: &Path, new: &Path) -> Outcome {
+/// Spreads an old version's set in a cluster, which that version must then use or refuse, and goes back for a rollback.
+fn spread(old: &Path, new: &Path, knows_sets: bool) -> Outcome {
     let rules = include_str!("../d557f4f2/data/leasehold.acl")
         .lines()
         .find_map(|line| line.strip_prefix("user leasehold "));
@@ -178,12 +179,14 @@ fn spread(old: &Path, new: &Path) -> Outcome {
     };
     let (builder, runtime) = (Client::builder().endpoints(&cluster.urls), tokio::runtime::Runtime::new()?);
     old_error("create")?.map_or(Ok(()), Err)?;
-    for (sets, second) in [(2, new), (1, old)] {
+    for (sets, second) in [(2, if knows_sets { old } else { new }), (1, old)] {
         runtime.block_on(admin::spread(&builder, sets))?;
         runtime.block_on(async {
             builder.clone().connect().await?.wait_until_ready(Duration::from_secs(60)).await
         })?;
-        if sets > 1 && !old_error("old")?.is_some_and(|error| error.contains("does not follow the protocol"))
+        if sets > 1
+            && !knows_sets
+            && !old_error("old")?.is_some_and(|error| error.contains("does not follow the protocol"))
         {
             return Err("the old version has not refused several sets".into());
         }
@@ -195,8 +198,9 @@ fn spread(old: &Path, new: &Path) -> Outcome {
         running.into_iter().try_for_each(Instance::end)?;
     }
     old_error("check")?.map_or(Ok(()), Err)?;
+    let verb = if knows_sets { "used" } else { "refused" };
     println!(
-        "PASSED (several sets): the old version refused them, and worked again with one; nobody paid twice"
+        "PASSED (several sets): the old version {verb} them, and worked again with one; nobody paid twice"
     );
     Ok(())
 }

@@ -178,3 +178,18 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
     // They end when their TTL is over.
     drop(locks.lease("held").wait(patience).acquire().await.unwrap());
 }
+
+/// Each line of the file has the index of a primary, one of its keys, and that key's value.
+#[tokio::test]
+async fn a_released_directory_leads_to_its_sets_and_their_tokens() {
+    let cluster = start(Discovery::Cluster { sets: 2, spares: 0 });
+    for line in include_str!("../833402f3/data/sets.txt").lines() {
+        let [node, key, value] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
+        let value = if key.contains(":fence:") { &TOKEN_OF_FREE.to_string() } else { value };
+        cluster.nodes[node.parse::<usize>().unwrap()].command(&["SET", key, value]).unwrap();
+    }
+    let locks = Client::builder().endpoints(&cluster.urls).connect().await.unwrap();
+    let free =
+        locks.lease("free").wait(Duration::from_millis(2 * FAILOVERS_LEFT_MS)).acquire().await.unwrap();
+    assert_eq!((locks.metrics().sets(), free.fencing_token().get()), (2, TOKEN_OF_FREE + 1));
+}

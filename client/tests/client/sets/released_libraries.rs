@@ -9,7 +9,7 @@ use leasehold_test_servers::{RedisServers, Server};
 
 use crate::{common, library};
 
-const VERSIONS: [u32; 7] = [4, 6, 7, 8, 9, 10, 11];
+const VERSIONS: [u32; 8] = [4, 6, 7, 8, 9, 10, 11, 12];
 
 /// A set that runs a released library, a client that leaves it alone, and a lease of that client.
 async fn released_set(version: u32) -> (RedisServers, Client, Lease) {
