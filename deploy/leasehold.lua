@@ -30,7 +30,7 @@
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 12
+local LIBRARY_VERSION = 13
 
 -- Defines everything below, once, on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
 local function make_library()
@@ -222,6 +222,8 @@ end
 local QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its last one, if clocks differ by less than 2 s
 local QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
 
+local PROMOTED = 'it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases'
+
 local FAILOVERS = 'failovers;'
 
 local function is_for_failovers(members)
@@ -250,6 +252,7 @@ local function new_space(name)
     is_unknown = false,       -- whether the quarantine is only a precaution, without a record of earlier votes: lh_new ends it
     is_precaution = false,    -- whether that is also its reason, which `members new --force` asks
     is_declared = false,      -- whether an operator has declared it new, and it has not started in a set since
+    is_promoted = false,      -- whether its data came from a replica. It may then lack the record of a set, so it is never new
     plain_from_us = 0,        -- from this time on, there is no quarantine, no grace lock, and no queue except those in `queued`
     grace_until_us = 0,       -- no grace lock exists after this time
     queue_until_us = 0,       -- no wait queue exists after this time
@@ -330,6 +333,7 @@ end
 -- Starts or extends a quarantine. Never shortens it.
 local function hold_votes(of, lasts_ms, reason, is_precaution)
   local until_us = now_us + lasts_ms * 1000
+  if is_precaution and of.is_promoted then reason, is_precaution = PROMOTED, false end
   if until_us > of.quarantine_until_us then
     of.quarantine_until_us, of.quarantine_reason, of.is_precaution = until_us, reason, is_precaution or false
   end
@@ -456,7 +460,7 @@ end
 
 -- Returns `replication` with all remedies that apply to the current space. A client's consent changes no set that exists.
 local function replication_text()
-  return replication == REPLICA and space.set == '-' and REPLICA .. WITHOUT_SET or replication
+  return replication == REPLICA and space.set == '-' and not space.is_promoted and REPLICA .. WITHOUT_SET or replication
 end
 
 -- Counts the clients subscribed to every channel (PSUBSCRIBE *). Nobody else listens to the channel used here.
@@ -639,7 +643,7 @@ local function settle(name)
       space.process = space.process or random_id()
       is_successor = space.started == '1' and is_for_failovers(space.members)
       -- A replica may have missed any number of later sets, also the one that is made for failovers.
-      is_doubtful = is_promoted
+      is_doubtful, space.is_promoted = is_promoted, is_promoted
     end
     -- A record of a set that had not started does not tell in which set the server has voted since.
     local ttl_ms = space.started == '1' and not is_doubtful and space.ttl_ms or TTL_MS_MAX
@@ -1577,12 +1581,14 @@ end
 --   propose EPOCH ENTRY ...                    accept a roster, in a set for failovers: see roster.lua
 --   confirm PROCESS EPOCH [MS]                 vote after a quarantine, because every member has accepted this roster
 --   new                                        an operator declares that this server has never voted, so that it need not wait
+--   withdraw                                   take that declaration back, unless this server has started in a set since
 --   forget                                     leave the set; starts a quarantine
 -- ID in `accept`, and NOW in `return`, must be this server's current id. A server that loses its data gets a new id, so late requests do
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
--- has voted and otherwise 0}. Strings may be empty. The trouble does not apply in a set for failovers.
+-- has voted or was promoted, 1 if it is declared new, 1 if it was promoted}. The last three are otherwise 0. Strings may be empty.
+-- The trouble does not apply in a set for failovers.
 do
 
 local function is_id(text)
@@ -1714,6 +1720,7 @@ local requests = {
 
   -- The data keeps no declaration, because old data may come back. It ends no quarantine for which there is a record of earlier votes.
   new = function()
+    if space.is_promoted then return end
     space.is_declared = space.started == '0'
     if not space.is_unknown or has_voted[space.name] then return end
     space.quarantine_until_us, space.is_unknown = 0, false
@@ -1721,6 +1728,14 @@ local requests = {
       space.view = space.view + 1 -- so that clients that wait for the quarantine look again
       write_record()
     end
+  end,
+
+  withdraw = function()
+    if not space.is_declared then return end
+    space.is_declared = false
+    -- A first set that it has accepted could start at any later time, without a wait.
+    if space.set ~= '-' and space.from == '-' then leave_set() end
+    doubt_address()
   end,
 
   forget = function()
@@ -1735,9 +1750,11 @@ local function join(arguments)
   local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
   request(unpack(arguments, 3))
   local left_ms = quarantine_left_ms()
+  -- Clients up to 0.1.7 offer a declaration unless the server says that it has voted.
+  local may_have_voted = has_voted[space.name] or space.is_promoted
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication_text() or '', space.process, peers_text(true), roster_text(),
-    space.is_precaution and 1 or 0, votes_left_ms(), has_voted[space.name] and 1 or 0}
+    space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -1748,6 +1765,9 @@ local function ready(arguments, is_new)
   settle(name)
   check_some_keys()
   if is_new then requests.new() end
+  if is_new and space.is_promoted and not space.voter then
+    return redis.error_reply('NOTREADY ' .. PROMOTED .. '; it is not new, and votes up to 32 s after a client has given it a set')
+  end
   if replication and not space.failovers then return redis.error_reply('NOTREADY ' .. replication_text()) end
   if space.failovers and not (is_new or space.roster and space.roster.is_confirmed) then
     return redis.error_reply('NOTREADY the other members do not count this process yet; the next client that reaches all of them, or `leasehold doctor`, sees to it')
@@ -1757,7 +1777,7 @@ local function ready(arguments, is_new)
     return redis.error_reply('NOTREADY it belongs to no set; the next client gives it a place, or `leasehold doctor` says what is missing')
   end
   if left_ms == 0 then return redis.status_reply('ready') end
-  local remedy = space.is_unknown and not has_voted[name]
+  local remedy = space.is_unknown and not (has_voted[name] or space.is_promoted)
     and ', or at once if you know that no member of its set has ever voted and say so: FCALL lh_new 0 ' .. name or ''
   -- A blank server waits again when it gets a set.
   local when = space.set == '-' and not space.is_declared and 'up to 32 s after a client has given it a set'
@@ -1849,7 +1869,7 @@ local HANDOVER_MS = 10000
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
   'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
-  'lost_job_us', 'history'}
+  'lost_job_us', 'history', 'is_promoted'}
 
 local function depart(arguments)
   read_clock()
@@ -1884,6 +1904,11 @@ local function complete_space(state, arriving)
   end
   -- Up to version 11, only a declaration leaves a server outside a started set without the end of any quarantine.
   if state.is_declared == nil then space.is_declared = space.started == '0' and space.quarantine_until_us == 0 end
+  -- Up to version 12, a promoted server accepted a declaration.
+  if state.is_promoted == nil and is_promoted then
+    space.is_promoted, space.is_declared = true, false
+    if space.is_precaution then space.quarantine_reason, space.is_precaution = PROMOTED, false end
+  end
   if arriving.has_voted then return end
   -- Up to version 11, nothing tells whether a member has voted since its first wait, and `expected` is one table.
   local is_first_wait = space.is_unknown and now_us < space.quarantine_until_us

@@ -14,17 +14,22 @@ use crate::upgrade::upgrade;
 enum Step {
     Checked,
     Declared,
+    /// Its declaration is withdrawn after it has accepted a first set, or without one.
+    Withdrawn {
+        has_accepted: bool,
+    },
     /// It gets a set, and is made to forget it.
     Forgot,
     Evicted,
     Flushed,
 }
 
-use Step::{Checked, Declared, Evicted, Flushed, Forgot};
+use Step::{Checked, Declared, Evicted, Flushed, Forgot, Withdrawn};
 
 /// A server whose clock moves only when it is stepped.
 fn standby(text: &str, history: &[Step]) -> Server {
-    let server = Server::start(ServerOptions { own_clock: true, ..ServerOptions::default() }).unwrap();
+    let options = ServerOptions { own_clock: true, ..ServerOptions::default() };
+    let server = Server::start(options.setting("enable-debug-command", "yes")).unwrap();
     server.set_clock_rate(-1_000_000).unwrap();
     let command = |words: &[&str]| drop(server.command(words).unwrap());
     command(&["FUNCTION", "LOAD", text]);
@@ -32,6 +37,14 @@ fn standby(text: &str, history: &[Step]) -> Server {
         match step {
             Checked => drop(library::call(&server, "lh_ready", &[]).unwrap_err()),
             Declared => drop(join(&server, &JoinRequest::DeclareNew)),
+            Withdrawn { has_accepted } => {
+                let id = join(&server, &JoinRequest::Look).id;
+                if *has_accepted {
+                    join(&server, &JoinRequest::Accept { id, record: set_of(id) });
+                }
+                let reply = join(&server, &JoinRequest::Withdraw);
+                assert_eq!((reply.is_declared, reply.record, wait_ms(&server)), (false, None, QUARANTINE_MS));
+            }
             Forgot => {
                 start_set(&server);
                 join(&server, &JoinRequest::Forget);
@@ -62,7 +75,8 @@ const UNDECLARED: [&[Step]; 4] = [&[Checked], &[Checked, Evicted], &[Declared, F
 
 #[test]
 fn a_first_set_waits_from_its_acceptance_until_somebody_declares_it_new() {
-    for history in UNDECLARED {
+    let withdrawn = [false, true].map(|has_accepted| [Declared, Withdrawn { has_accepted }]);
+    for history in UNDECLARED.into_iter().chain(withdrawn.iter().map(|history| &history[..])) {
         let server = standby(LIBRARY, history);
         start_set(&server);
         assert_eq!(wait_ms(&server), QUARANTINE_MS, "{history:?}");
@@ -78,6 +92,42 @@ fn a_declaration_spares_the_wait_whatever_quarantines_have_passed() {
         let server = standby(LIBRARY, history);
         start_set(&server);
         assert_eq!(wait_ms(&server), 0, "{history:?}");
+    }
+}
+
+#[test]
+fn a_withdrawal_leaves_a_started_set_alone() {
+    let server = standby(LIBRARY, &[Declared]);
+    start_set(&server);
+    assert_eq!(join(&server, &JoinRequest::Look), join(&server, &JoinRequest::Withdraw));
+}
+
+#[test]
+fn a_promoted_server_is_offered_no_declaration_and_accepts_none() {
+    for text in [LIBRARY, library::released(12).text] {
+        let server = standby(text, &[]);
+        // It need not have reached its primary to take that one's address.
+        server.ask(&format!("REPLICAOF 127.0.0.1 {}", server.port())).unwrap();
+        server.ask("REPLICAOF NO ONE").unwrap();
+        join(&server, &JoinRequest::DeclareNew);
+        if text != LIBRARY {
+            upgrade(&server, LIBRARY);
+        }
+        // Neither time nor the loss of the promotion's trace in INFO makes it new.
+        for step_ms in [0, 40_000] {
+            server.step_clock(step_ms).unwrap();
+            for function in ["lh_ready", "lh_new"] {
+                let refusal = library::call(&server, function, &[]).unwrap_err();
+                assert!(!refusal.contains("lh_new"), "{refusal}");
+            }
+            let reply = join(&server, &JoinRequest::Look);
+            assert!(reply.is_promoted && reply.has_voted && !reply.is_declared, "{reply:?}");
+            server.ask("DEBUG CHANGE-REPL-ID").unwrap();
+        }
+        start_set(&server);
+        let quarantine = join(&server, &JoinRequest::DeclareNew).quarantine.unwrap();
+        assert_eq!((quarantine.left_ms, quarantine.is_precaution), (QUARANTINE_MS, false));
+        assert!(quarantine.reason.starts_with("it was promoted"), "{quarantine:?}");
     }
 }
 

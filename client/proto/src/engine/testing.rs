@@ -96,6 +96,8 @@ fn member(now: Moment, endpoint: EndpointId) -> JoinReply {
         peers: Vec::new(),
         roster: None,
         has_voted: false,
+        is_declared: false,
+        is_promoted: false,
         is_named: true,
     }
 }

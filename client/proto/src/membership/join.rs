@@ -134,8 +134,11 @@ pub enum JoinRequest {
         wait_ms: Option<u64>,
     },
     /// From an operator: this endpoint has never voted, so it need not wait. Only counts if no record on the
-    /// endpoint contradicts it.
+    /// endpoint contradicts it, and the endpoint was not promoted from a replica.
     DeclareNew,
+    /// From an operator: take that declaration back, unless the endpoint has started in a set since. It leaves a first set
+    /// that it has only accepted, and waits like any empty server. Libraries before version 13 answer with an error.
+    Withdraw,
     /// From an operator: forget every set. The endpoint then has no set, and is in quarantine.
     Forget,
 }
@@ -190,8 +193,13 @@ pub struct JoinReply {
     pub peers: Vec<Peer>,
     /// In a set for failovers, the last roster that the process has accepted.
     pub roster: Option<Box<AcceptedRoster>>,
-    /// Whether the process remembers a vote, whatever keys it has lost. Always `false` before library version 12.
+    /// Whether the process remembers a vote, whatever keys it has lost, or was promoted. Always `false` before library
+    /// version 12.
     pub has_voted: bool,
+    /// Whether it is declared new, and has not started in a set since. Always `false` before library version 13.
+    pub is_declared: bool,
+    /// Whether its data came from a replica, so that it cannot be declared new. Always `false` before library version 13.
+    pub is_promoted: bool,
     /// `false` if the client reached the server without the word of its Sentinels, which may have replaced it. The
     /// connection adds this to the reply. Such a server keeps a place that it has, and gets none.
     pub is_named: bool,
@@ -213,6 +221,8 @@ impl JoinReply {
             peers: Vec::new(),
             roster: None,
             has_voted: false,
+            is_declared: false,
+            is_promoted: false,
             is_named: true,
         }
     }

@@ -30,7 +30,7 @@
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 12
+local LIBRARY_VERSION = 13
 
 -- Defines everything below, once, on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
 local function make_library()

@@ -46,7 +46,7 @@ end
 
 -- Returns `replication` with all remedies that apply to the current space. A client's consent changes no set that exists.
 local function replication_text()
-  return replication == REPLICA and space.set == '-' and REPLICA .. WITHOUT_SET or replication
+  return replication == REPLICA and space.set == '-' and not space.is_promoted and REPLICA .. WITHOUT_SET or replication
 end
 
 -- Counts the clients subscribed to every channel (PSUBSCRIBE *). Nobody else listens to the channel used here.

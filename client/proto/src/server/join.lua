@@ -17,12 +17,14 @@
 --   propose EPOCH ENTRY ...                    accept a roster, in a set for failovers: see roster.lua
 --   confirm PROCESS EPOCH [MS]                 vote after a quarantine, because every member has accepted this roster
 --   new                                        an operator declares that this server has never voted, so that it need not wait
+--   withdraw                                   take that declaration back, unless this server has started in a set since
 --   forget                                     leave the set; starts a quarantine
 -- ID in `accept`, and NOW in `return`, must be this server's current id. A server that loses its data gets a new id, so late requests do
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
--- has voted and otherwise 0}. Strings may be empty. The trouble does not apply in a set for failovers.
+-- has voted or was promoted, 1 if it is declared new, 1 if it was promoted}. The last three are otherwise 0. Strings may be empty.
+-- The trouble does not apply in a set for failovers.
 do
 
 local function is_id(text)
@@ -154,6 +156,7 @@ local requests = {
 
   -- The data keeps no declaration, because old data may come back. It ends no quarantine for which there is a record of earlier votes.
   new = function()
+    if space.is_promoted then return end
     space.is_declared = space.started == '0'
     if not space.is_unknown or has_voted[space.name] then return end
     space.quarantine_until_us, space.is_unknown = 0, false
@@ -161,6 +164,14 @@ local requests = {
       space.view = space.view + 1 -- so that clients that wait for the quarantine look again
       write_record()
     end
+  end,
+
+  withdraw = function()
+    if not space.is_declared then return end
+    space.is_declared = false
+    -- A first set that it has accepted could start at any later time, without a wait.
+    if space.set ~= '-' and space.from == '-' then leave_set() end
+    doubt_address()
   end,
 
   forget = function()
@@ -175,9 +186,11 @@ local function join(arguments)
   local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
   request(unpack(arguments, 3))
   local left_ms = quarantine_left_ms()
+  -- Clients up to 0.1.7 offer a declaration unless the server says that it has voted.
+  local may_have_voted = has_voted[space.name] or space.is_promoted
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication_text() or '', space.process, peers_text(true), roster_text(),
-    space.is_precaution and 1 or 0, votes_left_ms(), has_voted[space.name] and 1 or 0}
+    space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -188,6 +201,9 @@ local function ready(arguments, is_new)
   settle(name)
   check_some_keys()
   if is_new then requests.new() end
+  if is_new and space.is_promoted and not space.voter then
+    return redis.error_reply('NOTREADY ' .. PROMOTED .. '; it is not new, and votes up to 32 s after a client has given it a set')
+  end
   if replication and not space.failovers then return redis.error_reply('NOTREADY ' .. replication_text()) end
   if space.failovers and not (is_new or space.roster and space.roster.is_confirmed) then
     return redis.error_reply('NOTREADY the other members do not count this process yet; the next client that reaches all of them, or `leasehold doctor`, sees to it')
@@ -197,7 +213,7 @@ local function ready(arguments, is_new)
     return redis.error_reply('NOTREADY it belongs to no set; the next client gives it a place, or `leasehold doctor` says what is missing')
   end
   if left_ms == 0 then return redis.status_reply('ready') end
-  local remedy = space.is_unknown and not has_voted[name]
+  local remedy = space.is_unknown and not (has_voted[name] or space.is_promoted)
     and ', or at once if you know that no member of its set has ever voted and say so: FCALL lh_new 0 ' .. name or ''
   -- A blank server waits again when it gets a set.
   local when = space.set == '-' and not space.is_declared and 'up to 32 s after a client has given it a set'

@@ -29,10 +29,19 @@ impl AdmissionRecord {
     /// is running.
     fn take_precaution(&mut self, now_us: u64, lasts_ms: u64, reason: &'static str) {
         let is_alone = self.is_unknown || self.quarantine_left_ms(now_us) == 0;
-        if self.hold_votes(now_us, lasts_ms, if is_alone { reason } else { self.quarantine_reason }) {
-            self.is_precaution = is_alone;
+        if self.hold_votes(now_us, lasts_ms, if is_alone { reason } else { self.quarantine_reason })
+            && is_alone
+        {
+            self.mark_precaution();
         }
         self.is_unknown = is_alone;
+    }
+
+    /// A standby may have taken the address of a server with valid leases just now.
+    fn doubt_address(&mut self, now_us: u64) {
+        if !self.is_declared {
+            self.take_precaution(now_us, QUARANTINE_MS_MAX, "it has no record of earlier votes");
+        }
     }
 
     /// Starts the quarantine of a server that leaves a set in which it may have voted.
@@ -53,7 +62,10 @@ impl LibraryMemory {
         now_us: u64,
     ) -> JoinReply {
         let blank = match request {
-            JoinRequest::Forget | JoinRequest::Abandon { .. } | JoinRequest::Leave { .. } => self.random_id(),
+            JoinRequest::Forget
+            | JoinRequest::Abandon { .. }
+            | JoinRequest::Leave { .. }
+            | JoinRequest::Withdraw => self.random_id(),
             _ => MemberId::new(0),
         };
         let successor = match request {
@@ -72,13 +84,8 @@ impl LibraryMemory {
                     admission.doubt_record(now_us);
                     admission.enter(record, successor, true);
                     admission.voter = None;
-                    // A standby may have taken the address of a server with valid leases just now.
-                    if record.from.is_empty() && !admission.is_declared {
-                        admission.take_precaution(
-                            now_us,
-                            QUARANTINE_MS_MAX,
-                            "it has no record of earlier votes",
-                        );
+                    if record.from.is_empty() {
+                        admission.doubt_address(now_us);
                     }
                     admission.write(keys, space, now_us);
                 }
@@ -152,7 +159,7 @@ impl LibraryMemory {
             JoinRequest::Confirm { process, epoch, wait_ms } if admission.process == *process => {
                 admission.confirm(*epoch, *wait_ms, now_us);
             }
-            JoinRequest::DeclareNew => {
+            JoinRequest::DeclareNew if !admission.is_promoted => {
                 admission.is_declared = admission.voter.is_none();
                 if !has_voted && std::mem::take(&mut admission.is_unknown) {
                     admission.quarantine_until_us = 0;
@@ -162,6 +169,14 @@ impl LibraryMemory {
                     }
                 }
             }
+            JoinRequest::Withdraw if admission.is_declared => {
+                admission.is_declared = false;
+                // A first set that it has accepted could start at any later time, without a wait.
+                if set.is_some_and(|set| admission.may_abandon(set)) {
+                    admission.leave(keys, space, now_us, blank);
+                }
+                admission.doubt_address(now_us);
+            }
             JoinRequest::Forget if set.is_some() => {
                 admission.outlast_set(now_us, "an operator made it forget its set");
                 admission.leave(keys, space, now_us, blank);
@@ -170,7 +185,7 @@ impl LibraryMemory {
         }
         let left_ms = admission.quarantine_left_ms(now_us);
         let (reason, is_precaution) = (admission.quarantine_reason.into(), admission.is_precaution);
-        let other_remedies = if admission.set.is_none() { WITHOUT_SET } else { "" };
+        let other_remedies = if admission.set.is_none() && !admission.is_promoted { WITHOUT_SET } else { "" };
         JoinReply {
             server_time_us: now_us,
             library_version: LIBRARY_VERSION,
@@ -186,7 +201,9 @@ impl LibraryMemory {
                 let votes_left_ms = accepted.is_confirmed.then(|| admission.votes_left_ms(now_us));
                 Box::new(AcceptedRoster { age_ms, votes_left_ms, ..accepted })
             }),
-            has_voted,
+            has_voted: has_voted || admission.is_promoted,
+            is_declared: admission.is_declared,
+            is_promoted: admission.is_promoted,
             is_named: true,
         }
     }

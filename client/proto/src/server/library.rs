@@ -32,7 +32,7 @@ pub const LIBRARY: &str = concat!(
 ///
 /// Clients of one version and the next share a set, so a new version only adds (`head.lua`). Where a client may not replace an older one, it
 /// does without what is new.
-pub const LIBRARY_VERSION: u32 = 12;
+pub const LIBRARY_VERSION: u32 = 13;
 
 /// A function library, as a client loads it. Tests of upgrades have others than the current one.
 #[derive(Clone, Copy, Debug)]

@@ -10,6 +10,8 @@
 local QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its last one, if clocks differ by less than 2 s
 local QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
 
+local PROMOTED = 'it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases'
+
 local FAILOVERS = 'failovers;'
 
 local function is_for_failovers(members)
@@ -38,6 +40,7 @@ local function new_space(name)
     is_unknown = false,       -- whether the quarantine is only a precaution, without a record of earlier votes: lh_new ends it
     is_precaution = false,    -- whether that is also its reason, which `members new --force` asks
     is_declared = false,      -- whether an operator has declared it new, and it has not started in a set since
+    is_promoted = false,      -- whether its data came from a replica. It may then lack the record of a set, so it is never new
     plain_from_us = 0,        -- from this time on, there is no quarantine, no grace lock, and no queue except those in `queued`
     grace_until_us = 0,       -- no grace lock exists after this time
     queue_until_us = 0,       -- no wait queue exists after this time
@@ -118,6 +121,7 @@ end
 -- Starts or extends a quarantine. Never shortens it.
 local function hold_votes(of, lasts_ms, reason, is_precaution)
   local until_us = now_us + lasts_ms * 1000
+  if is_precaution and of.is_promoted then reason, is_precaution = PROMOTED, false end
   if until_us > of.quarantine_until_us then
     of.quarantine_until_us, of.quarantine_reason, of.is_precaution = until_us, reason, is_precaution or false
   end

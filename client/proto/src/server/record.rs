@@ -20,6 +20,10 @@ pub(super) const fn outlasting_ms(ttl_ms: u64) -> u64 {
     ttl_ms + ttl_ms / 100 + 1_000
 }
 
+/// The reason for the precaution of a server that cannot be declared new.
+const PROMOTED: &str =
+    "it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases";
+
 /// The number of names for which the library remembers that they have a wait queue.
 const QUEUES_MAX: usize = 4_096;
 
@@ -51,6 +55,8 @@ pub(super) struct AdmissionRecord {
     pub(super) is_precaution: bool,
     /// Whether an operator has declared the server new, and it has not started in a set since.
     pub(super) is_declared: bool,
+    /// Whether its data came from a replica. It may then lack the record of a set, so it is never new.
+    pub(super) is_promoted: bool,
     /// No grace lock exists after this time.
     pub(super) grace_until_us: u64,
     /// No wait queue exists after this time.
@@ -107,6 +113,7 @@ impl AdmissionRecord {
             is_unknown: false,
             is_precaution: false,
             is_declared: false,
+            is_promoted: false,
             grace_until_us: 0,
             queue_until_us: 0,
             queued: BTreeMap::new(),
@@ -207,6 +214,14 @@ impl AdmissionRecord {
         self.is_unknown = false;
         self.update_plain();
         is_later
+    }
+
+    /// Marks the quarantine that has just begun as a precaution, unless the server cannot be declared new.
+    pub(super) const fn mark_precaution(&mut self) {
+        self.is_precaution = !self.is_promoted;
+        if self.is_promoted {
+            self.quarantine_reason = PROMOTED;
+        }
     }
 
     pub(super) fn update_plain(&mut self) {

@@ -43,7 +43,7 @@ local function settle(name)
       space.process = space.process or random_id()
       is_successor = space.started == '1' and is_for_failovers(space.members)
       -- A replica may have missed any number of later sets, also the one that is made for failovers.
-      is_doubtful = is_promoted
+      is_doubtful, space.is_promoted = is_promoted, is_promoted
     end
     -- A record of a set that had not started does not tell in which set the server has voted since.
     local ttl_ms = space.started == '1' and not is_doubtful and space.ttl_ms or TTL_MS_MAX

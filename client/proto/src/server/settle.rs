@@ -64,6 +64,7 @@ impl LibraryMemory {
                     let mut read = read.unwrap_or_else(|| AdmissionRecord::blank(MemberId::new(0)));
                     read.process = ProcessId::new(self.random_bits());
                     read.voted_us = now_us;
+                    read.is_promoted = server.promotions > 0;
                     // Without a set, the server gets a new identity. Requests meant for the endpoint that its
                     // data came from must not reach it.
                     if read.set.is_none() {
@@ -78,8 +79,8 @@ impl LibraryMemory {
             let ttl_ms = if is_doubtful { TTL_MS_MAX } else { admission.ttl_ms() };
             // A new process in a set for failovers votes only when it is confirmed, and waits from then.
             let is_successor = is_new && admission.voter.is_some() && admission.is_for_failovers();
-            if !is_successor && admission.start_quarantine(now_us, ttl_ms, why) {
-                admission.is_precaution = is_precaution;
+            if !is_successor && admission.start_quarantine(now_us, ttl_ms, why) && is_precaution {
+                admission.mark_precaution();
             }
             admission.update_plain();
             admission.is_unknown = admission.set.is_none();

@@ -10,7 +10,7 @@ local HANDOVER_MS = 10000
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
   'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
-  'lost_job_us', 'history'}
+  'lost_job_us', 'history', 'is_promoted'}
 
 local function depart(arguments)
   read_clock()
@@ -45,6 +45,11 @@ local function complete_space(state, arriving)
   end
   -- Up to version 11, only a declaration leaves a server outside a started set without the end of any quarantine.
   if state.is_declared == nil then space.is_declared = space.started == '0' and space.quarantine_until_us == 0 end
+  -- Up to version 12, a promoted server accepted a declaration.
+  if state.is_promoted == nil and is_promoted then
+    space.is_promoted, space.is_declared = true, false
+    if space.is_precaution then space.quarantine_reason, space.is_precaution = PROMOTED, false end
+  end
   if arriving.has_voted then return end
   -- Up to version 11, nothing tells whether a member has voted since its first wait, and `expected` is one table.
   local is_first_wait = space.is_unknown and now_us < space.quarantine_until_us

@@ -156,6 +156,7 @@ impl Arguments {
                 }
             }
             JoinRequest::DeclareNew => arguments.push(b"new"),
+            JoinRequest::Withdraw => arguments.push(b"withdraw"),
             JoinRequest::Forget => arguments.push(b"forget"),
         }
         arguments

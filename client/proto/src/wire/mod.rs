@@ -157,6 +157,9 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     }
     // That of version 11 ends here.
     let has_voted = fields.next() == Some(Field::Int(1));
+    // That of version 12 ends here.
+    let is_declared = fields.next() == Some(Field::Int(1));
+    let is_promoted = fields.next() == Some(Field::Int(1));
     let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
     Ok(JoinReply {
         server_time_us,
@@ -170,6 +173,8 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         peers,
         roster,
         has_voted,
+        is_declared,
+        is_promoted,
         is_named: true,
     })
 }

@@ -95,6 +95,7 @@ pub(super) enum Join {
         late: bool,
     },
     DeclareNew,
+    Withdraw,
     Forget,
 }
 
@@ -154,6 +155,7 @@ impl Join {
                 JoinRequest::Confirm { process: running(late), epoch, wait_ms }
             }
             Self::DeclareNew => JoinRequest::DeclareNew,
+            Self::Withdraw => JoinRequest::Withdraw,
             Self::Forget => JoinRequest::Forget,
         }
     }
@@ -259,6 +261,7 @@ fn join() -> impl Strategy<Value = Join> {
         4 => (epoch(), wait_ms(), late())
             .prop_map(|(epoch, wait_ms, late)| Join::Confirm { epoch, wait_ms, late }),
         3 => Just(Join::DeclareNew),
+        2 => Just(Join::Withdraw),
         1 => Just(Join::Forget),
     ]
 }

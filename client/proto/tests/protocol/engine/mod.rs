@@ -173,6 +173,8 @@ impl World {
             peers: Vec::new(),
             roster: None,
             has_voted: false,
+            is_declared: false,
+            is_promoted: false,
             is_named: true,
         }
     }
