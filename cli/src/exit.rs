@@ -6,6 +6,8 @@ use std::process::ExitCode;
 use leasehold::terminal::log;
 use nix::libc::SIGINT;
 
+use crate::endpoints::complete;
+
 /// Another process holds the lease.
 pub(crate) const HELD: u8 = 122;
 /// The lease was lost.
@@ -52,7 +54,7 @@ Examples:
 /// Converts the status. Logs an error, and returns its status.
 pub(crate) fn status(outcome: Result<u8, Box<dyn Error>>) -> ExitCode {
     let status = outcome.unwrap_or_else(|error| {
-        log!("{error}");
+        log!("{}", complete(&error.to_string()));
         FAILED
     });
     if i32::from(status) == 128 + SIGINT {

@@ -42,6 +42,9 @@ enum Command {
     /// never earlier. Exits with 1 if nobody holds the lease.
     Revoke(revoke::RevokeArgs),
     /// Find problems with the endpoints, and their remedies; exits with 1 if something must be fixed
+    ///
+    /// Like any client, this command also loads the function library, or replaces an older one, and restores members that
+    /// have restarted or lost their data. It takes one trial lease on each endpoint. It never creates a set.
     Doctor(doctor::DoctorArgs),
     /// Show or change which endpoints vote together
     #[command(subcommand)]
@@ -103,9 +106,9 @@ fn parse() -> Command {
 }
 
 /// Runs a command on a new runtime.
-fn block_on<E: Error + 'static>(
+fn block_on<E: Into<Box<dyn Error>>>(
     command: impl Future<Output = Result<ExitCode, E>>,
 ) -> Result<ExitCode, Box<dyn Error>> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    Ok(runtime.block_on(command)?)
+    runtime.block_on(command).map_err(Into::into)
 }

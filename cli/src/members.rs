@@ -1,14 +1,16 @@
 //! `leasehold members`: shows and changes which endpoints vote together.
 
+use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use leasehold::ClientBuilder;
-use leasehold::admin::{self, AdminError, EndpointReport};
+use leasehold::admin::{self, AdminError, EndpointReport, Failure, Operator};
 use leasehold::terminal::{log, say};
 
 use crate::endpoints::{Endpoints, complete};
+
+const AT_ONCE: &str = "the set is new, so clients can acquire leases at once";
 
 /// The subcommands of `leasehold members`.
 #[derive(Debug, Subcommand)]
@@ -18,7 +20,8 @@ pub(crate) enum MembersCommand {
     /// Declare that these servers have never voted, so that the first lease needs no quarantine
     ///
     /// Run this by hand, once, after the first start. A start-up script would repeat it after a loss of data,
-    /// and two processes could then hold the same lease.
+    /// and two processes could then hold the same lease. A server that was promoted from a replica is never new, so its set is
+    /// made, but waits 31 s.
     New {
         #[command(flatten)]
         endpoints: Endpoints,
@@ -53,7 +56,7 @@ pub(crate) enum MembersCommand {
     },
     /// Make the set fit for failovers, so that its servers may have replicas, or undo that
     ///
-    /// All leases end, and none is granted for the set's longest TTL. Clients older than 0.1.2 cannot use a set
+    /// All leases end, none is granted for the set's longest TTL, and a scheduled job with --on-unknown skip may be skipped. Clients older than 0.1.2 cannot use a set
     /// for failovers. A set of one server may grant a lease twice while its old primary still serves clients.
     Failovers {
         /// Whether the set is made for failovers
@@ -62,17 +65,18 @@ pub(crate) enum MembersCommand {
         #[command(flatten)]
         endpoints: Endpoints,
     },
-    /// Replace, add or remove endpoints by moving everything to a new set
+    /// Replace, add or remove endpoints, or change the longest TTL, by moving everything to a new set
     ///
-    /// All leases end, and none is granted until the longest TTL of both sets has passed. If the command is
-    /// interrupted, run it again.
+    /// All leases end, and none is granted until the longest TTL of both sets has passed. A scheduled job may be repeated or
+    /// skipped; if a single set keeps its members, it may only be skipped. Several sets become fewer if primaries are missing.
+    /// If the command is interrupted, run it again.
     Move {
         #[command(flatten)]
         old: Endpoints,
         #[command(flatten)]
         ttl: MaxTtl,
-        /// All endpoints of the new set, separated by commas
-        #[arg(long, value_name = "URL,...", value_delimiter = ',', required = true)]
+        /// All endpoints of the new set, separated by commas. With --max-ttl, the default is the present ones
+        #[arg(long, value_name = "URL,...", value_delimiter = ',', required_unless_present = "max_ttl")]
         to: Vec<String>,
         /// A member of the old set that will never answer again, as `members show` prints it
         ///
@@ -80,11 +84,13 @@ pub(crate) enum MembersCommand {
         #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
         gone: Vec<String>,
     },
-    /// Make these endpoints forget their set, when its other members are gone for good
+    /// Make these endpoints leave their set; use it only when `doctor` prints it
     ///
-    /// List only the survivors. All leases end. If another member is still alive, it keeps voting in the old set, and two processes could hold the
-    /// same lease. The exception is a single endpoint with a copy of another one's data: it gives up that
-    /// endpoint's place, and clients restore its own.
+    /// To do without members that are gone for good, use `members move --gone`, which checks the others.
+    ///
+    /// A single endpoint with a copy of another one's data gives up that endpoint's place, and clients restore its own.
+    /// Otherwise all leases end, the next client makes a new set, and a scheduled job may be repeated or skipped. If a member
+    /// that is not listed still runs, it keeps voting in the old set, and two processes could hold the same lease.
     Forget(Endpoints),
 }
 
@@ -103,100 +109,140 @@ impl MaxTtl {
     }
 }
 
+/// Prints what a command says while it runs.
+const OPERATOR: Operator = Operator { tell: |note| log!("{note}") };
+
 /// Runs a subcommand.
-pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, AdminError> {
+pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, Box<dyn Error>> {
     match command {
-        MembersCommand::Show(args) => Ok(show(&admin::members(&args.builder()?).await?)),
-        MembersCommand::New { endpoints, ttl, force, failovers, sets } => {
-            let builder = endpoints.builder()?.max_ttl(ttl.get());
-            if force {
-                let longest = admin::force_new(builder.clone()).await?;
-                if longest != ttl.get() {
-                    say!(
-                        "the set keeps the longest TTL that its first client chose, {longest:?}; `members move` changes it"
-                    );
-                }
-            } else {
-                declare_new(&builder, failovers, sets).await?;
-            }
-            // A server that has forgotten a set keeps its quarantine, and all members share the longest.
-            let reports = admin::members(&builder).await?;
-            tell_sets(&reports);
-            if reports.iter().any(|report| report.votes && report.set.is_none()) {
-                say!("the set is new, so clients can acquire leases at once");
-            } else {
-                let doctor = complete("`leasehold doctor --wait`");
-                say!(
-                    "the set is made, but a server has voted before; {doctor} returns when it grants leases"
-                );
-            }
-            Ok(ExitCode::SUCCESS)
+        MembersCommand::Show(args) => return Ok(show(&admin::members(&args.builder()?).await?)),
+        MembersCommand::New { endpoints, ttl, force: true, .. } => force_new(&endpoints, &ttl).await,
+        MembersCommand::New { endpoints, ttl, failovers, sets, .. } => {
+            declare_new(&endpoints, &ttl, failovers, sets).await
         }
-        MembersCommand::Spread { sets, endpoints, ttl } => {
-            let builder = endpoints.builder()?.max_ttl(ttl.get());
-            match admin::spread(&builder, sets).await? {
-                Some(pause) => say!(
-                    "all leases end, and grants resume in {} s; a scheduled job may be repeated or skipped",
-                    pause.as_secs() + 2
-                ),
-                None => say!("nothing had to change"),
-            }
-            if !tell_sets(&admin::members(&builder).await?) {
-                say!("one set grants all names; the longest TTL is {} s", ttl.max_ttl);
-            }
-            Ok(ExitCode::SUCCESS)
-        }
-        MembersCommand::Failovers { state, endpoints } => {
-            match admin::set_failovers(&endpoints.builder()?, state == "on").await? {
-                Some(pause) => {
-                    say!("failovers are {state}; the set grants leases in {} s", pause.as_secs() + 2);
-                }
-                None => say!("failovers are {state} already"),
-            }
-            Ok(ExitCode::SUCCESS)
-        }
-        MembersCommand::Move { old, ttl, to, gone } => {
-            let old = old.builder()?.max_ttl(ttl.get());
-            if gone.is_empty()
-                && admin::members(&old)
-                    .await?
-                    .iter()
-                    .all(|report| report.answers && report.members.is_empty())
-            {
-                log!(
-                    "warning: the old endpoints have no set. If yours is on other servers, it keeps granting the same leases: \
-                     run this again at once, with those in --endpoints"
-                );
-            }
-            let new = old.clone().endpoints(&to);
-            let pause = admin::move_set(&old, &new, &gone).await?;
-            say!("moved to the new endpoints; they grant leases in {} s", pause.as_secs() + 2);
-            if !tell_sets(&admin::members(&new).await?) {
-                say!("the longest TTL is {} s", ttl.max_ttl);
-            }
-            Ok(ExitCode::SUCCESS)
-        }
-        MembersCommand::Forget(args) => {
-            let builder = args.builder()?;
-            let reports = admin::members(&builder).await?;
-            admin::forget(&builder).await?;
-            if let Some(report) = reports.iter().find(|report| report.members.len() > reports.len()) {
-                log!(
-                    "warning: their set has more members ({}). While those run, a client that lists only these endpoints makes a \
-                     second set, which gives two holders",
-                    report.members.join(", ")
-                );
-            }
-            say!("the endpoints forgot their set; the next client adds them to one");
-            if let Some(sets) = reports.last().and_then(|report| report.set) {
-                say!("that set grants all names, until you run `leasehold members spread --sets {sets}`");
-            }
-            say!(
-                "a new set waits 31 s, gets that client's longest TTL, and is made for failovers only with its consent"
-            );
-            Ok(ExitCode::SUCCESS)
-        }
+        MembersCommand::Spread { sets, endpoints, ttl } => spread(&endpoints, &ttl, sets).await,
+        MembersCommand::Failovers { state, endpoints } => set_failovers(&endpoints, &state).await,
+        MembersCommand::Move { old, ttl, to, gone } => move_set(&old, &ttl, &to, &gone).await,
+        MembersCommand::Forget(endpoints) => forget(&endpoints).await,
+    }?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn declare_new(
+    endpoints: &Endpoints,
+    ttl: &MaxTtl,
+    failovers: bool,
+    sets: usize,
+) -> Result<(), Failure> {
+    let builder = endpoints.builder()?.max_ttl(ttl.get());
+    let outcome = OPERATOR.declare_new(builder.clone(), failovers, sets).await;
+    if !matches!(outcome, Ok(_) | Err(Failure { error: AdminError::NotNew { .. }, .. })) {
+        return outcome.map(drop);
     }
+    let reports = admin::members(&builder).await?;
+    // --force makes no set larger. And somebody with a shorter list may have been faster.
+    if let Some(problem) = list_problem(&reports) {
+        return Err(AdminError::ListDiffers { problem: problem.to_owned() }.into());
+    }
+    let mut outcome = outcome;
+    if let Err(Failure { error: AdminError::NotNew { endpoint, members }, .. }) = &mut outcome {
+        // That reason offers --force only if the servers may be new.
+        let reason = reports
+            .iter()
+            .find(|report| report.endpoint == *endpoint)
+            .and_then(|report| report.reason.as_ref());
+        *members += &match reason {
+            _ if sets != 1 => {
+                format!(". Instead, run `leasehold members spread --sets {sets} --max-ttl {}`", ttl.max_ttl)
+            }
+            Some(reason) => format!(". It does not vote: {reason}"),
+            None => ". It needs no declaration".to_owned(),
+        };
+    }
+    let grants = outcome?;
+    tell_sets(&reports);
+    if grants {
+        say!("{AT_ONCE}");
+    } else {
+        say!("the set is made; {} returns when it grants leases", complete("`leasehold doctor --wait`"));
+    }
+    Ok(())
+}
+
+async fn force_new(endpoints: &Endpoints, ttl: &MaxTtl) -> Result<(), Failure> {
+    let longest = OPERATOR.force_new(endpoints.builder()?.max_ttl(ttl.get())).await?;
+    if longest != ttl.get() {
+        let command = complete(&format!("`leasehold members move --max-ttl {}`", ttl.max_ttl));
+        say!(
+            "the set keeps the longest TTL that its first client chose, {longest:?}; to change that, run {command}"
+        );
+    }
+    say!("{AT_ONCE}");
+    Ok(())
+}
+
+async fn spread(endpoints: &Endpoints, ttl: &MaxTtl, sets: usize) -> Result<(), Failure> {
+    let builder = endpoints.builder()?.max_ttl(ttl.get());
+    match OPERATOR.spread(&builder, sets).await? {
+        Some(pause) => say!("grants resume within {} s", pause.as_secs() + 2),
+        None => say!("nothing had to change"),
+    }
+    let reports = admin::members(&builder).await?;
+    if !tell_sets(&reports) {
+        say!("one set grants all names");
+        tell_max_ttl(&reports);
+    }
+    Ok(())
+}
+
+async fn set_failovers(endpoints: &Endpoints, state: &str) -> Result<(), Failure> {
+    match OPERATOR.set_failovers(&endpoints.builder()?, state == "on").await? {
+        Some(pause) => say!("failovers are {state}; the set grants leases in {} s", pause.as_secs() + 2),
+        None => say!("failovers are {state} already"),
+    }
+    Ok(())
+}
+
+async fn move_set(old: &Endpoints, ttl: &MaxTtl, to: &[String], gone: &[String]) -> Result<(), Failure> {
+    let old = old.builder()?.max_ttl(ttl.get());
+    let is_blank = |report: &EndpointReport| report.answers && report.members.is_empty();
+    if gone.is_empty() && admin::members(&old).await?.iter().all(is_blank) {
+        log!(
+            "warning: the old endpoints have no set. If yours is on other servers, it keeps granting the same leases: \
+             run this again at once, with those in --endpoints"
+        );
+    }
+    let new = if to.is_empty() { old.clone() } else { old.clone().endpoints(to) };
+    let pause = OPERATOR.move_set(&old, &new, gone).await?;
+    say!("moved to the new endpoints; they grant leases in {} s", pause.as_secs() + 2);
+    let reports = admin::members(&new).await?;
+    if !tell_sets(&reports) {
+        tell_max_ttl(&reports);
+    }
+    Ok(())
+}
+
+async fn forget(endpoints: &Endpoints) -> Result<(), Failure> {
+    let builder = endpoints.builder()?;
+    let reports = admin::members(&builder).await?;
+    OPERATOR.forget(&builder).await?;
+    if let Some(report) = reports.iter().find(|report| report.members.len() > reports.len()) {
+        log!(
+            "warning: their set has more members ({}). While those run, a client that lists only these endpoints makes a \
+             second set, which gives two holders",
+            report.members.join(", ")
+        );
+    }
+    say!("the endpoints forgot their set; the next client adds them to one");
+    if let Some(sets) = reports.last().and_then(|report| report.set) {
+        let ttl_s = max_ttl(&reports).unwrap_or_default().as_secs_f64().ceil();
+        let spread = complete(&format!("`leasehold members spread --sets {sets} --max-ttl {ttl_s}`"));
+        say!("that set grants all names, until you run {spread}");
+    }
+    say!(
+        "a new set waits 31 s, gets that client's longest TTL, and is made for failovers only with its consent"
+    );
+    Ok(())
 }
 
 fn show(reports: &[EndpointReport]) -> ExitCode {
@@ -207,9 +253,7 @@ fn show(reports: &[EndpointReport]) -> ExitCode {
         say!("the set is made for failovers");
     }
     let is_spread = tell_sets(reports);
-    if let Some(max_ttl) = reports.iter().filter_map(|report| report.max_ttl).max() {
-        say!("the longest TTL is {} s", max_ttl.as_secs_f64());
-    }
+    tell_max_ttl(reports);
     for set in each_set(reports) {
         let name = match set[0].set {
             Some(number) => &format!("set {number}: "),
@@ -236,11 +280,21 @@ fn show(reports: &[EndpointReport]) -> ExitCode {
 /// Says what several sets cost, if there are several. Returns whether there are.
 fn tell_sets(reports: &[EndpointReport]) -> bool {
     let Some(sets) = reports.last().and_then(|report| report.set) else { return false };
-    let ttl_s = reports.iter().find_map(|report| report.max_ttl).unwrap_or_default().as_secs_f64();
+    let ttl_s = max_ttl(reports).unwrap_or_default().as_secs_f64();
     say!(
         "names are spread over {sets} sets: TTLs longer than {ttl_s} s fail, and clients older than 0.1.7 are refused"
     );
     true
+}
+
+fn tell_max_ttl(reports: &[EndpointReport]) {
+    if let Some(max_ttl) = max_ttl(reports) {
+        say!("the longest TTL is {} s", max_ttl.as_secs_f64());
+    }
+}
+
+fn max_ttl(reports: &[EndpointReport]) -> Option<Duration> {
+    reports.iter().filter_map(|report| report.max_ttl).max()
 }
 
 fn each_set(reports: &[EndpointReport]) -> impl Iterator<Item = &[EndpointReport]> {
@@ -256,34 +310,6 @@ fn count_votes(set: &[EndpointReport]) -> (usize, usize) {
 /// Whether a majority votes in every set.
 pub(crate) fn has_majorities(reports: &[EndpointReport]) -> bool {
     each_set(reports).map(count_votes).all(|(votes, members)| votes > members / 2)
-}
-
-async fn declare_new(builder: &ClientBuilder, failovers: bool, sets: usize) -> Result<(), AdminError> {
-    let outcome = if sets != 1 {
-        admin::declare_new_sets(builder.clone(), sets).await
-    } else if failovers {
-        admin::declare_new_for_failovers(builder.clone()).await
-    } else {
-        admin::declare_new(builder.clone()).await
-    };
-    if !matches!(outcome, Ok(()) | Err(AdminError::NotNew { .. })) {
-        return outcome;
-    }
-    let reports = admin::members(builder).await?;
-    // --force makes no set larger. And somebody with a shorter list may have been faster.
-    if let Some(problem) = list_problem(&reports) {
-        return Err(AdminError::ListDiffers { problem: problem.to_owned() });
-    }
-    let Err(AdminError::NotNew { endpoint, members }) = outcome else { return outcome };
-    // That reason offers --force only if the servers may be new.
-    let reason =
-        reports.into_iter().find(|report| report.endpoint == endpoint).and_then(|report| report.reason);
-    let state = match reason {
-        _ if sets != 1 => format!("Run `leasehold members spread --sets {sets}` instead"),
-        Some(reason) => format!("It does not vote: {reason}"),
-        None => "It needs no declaration".to_owned(),
-    };
-    Err(AdminError::NotNew { endpoint, members: format!("{members}. {state}") })
 }
 
 /// What is wrong with the list of these endpoints, and what to do.

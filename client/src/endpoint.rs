@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use leasehold_proto::engine::{CallId, Notification, Silence};
+use leasehold_proto::membership::command_line::quoted;
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::trouble::Trouble;
@@ -37,11 +38,6 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     /// The name that one of the space's keys has on the server. Other methods convert keys themselves.
     fn stored_key(&self, key: &str) -> String {
         key.to_owned()
-    }
-
-    /// Whether connections use TLS.
-    fn is_encrypted(&self) -> bool {
-        false
     }
 
     /// The state of the connection, and its changes.
@@ -132,13 +128,22 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
         Box::pin(async { Vec::new() })
     }
 
-    /// Makes the server write its data to disk, and waits until it has. Each call to the server ends within
-    /// `timeout_ms`.
-    fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<(), CallError>>;
+    /// Makes sure that neither a restart nor a failover brings back older data, and waits until that is so. Each call to the
+    /// server ends within `timeout_ms`.
+    fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Saved, CallError>>;
 
     /// Authenticates open connections again. `Err` is the reason for a failure; the connections then keep
     /// their old user.
     fn reauthenticate(&self) -> BoxFuture<'_, Result<(), Arc<str>>>;
+}
+
+/// What a [save](Endpoint::save) has left on a server's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Saved {
+    /// Only what the server is set up to write.
+    AsConfigured,
+    /// A snapshot that its settings may not ask for, because an older one may have been there.
+    InDoubt,
 }
 
 /// Where a scan looks for keys.
@@ -200,6 +205,21 @@ pub(crate) struct ClusterNode {
     pub(crate) refusal: Option<Trouble>,
     /// Whether it has a member of a listed set of this namespace, from any list.
     pub(crate) has_listed_set: bool,
+}
+
+impl ClusterNode {
+    /// Whether it is a primary that answers, and accepts writes.
+    pub(crate) const fn is_fit(&self) -> bool {
+        self.tag.is_some() && self.info.is_ok() && self.refusal.is_none()
+    }
+}
+
+/// The options by which `redis-cli` reaches the server with this label.
+pub(crate) fn redis_cli_address(label: &str) -> String {
+    match label.rsplit_once(':').filter(|_| !label.starts_with('/')) {
+        Some((host, port)) => format!("-h {} -p {port}", host.trim_matches(['[', ']'])),
+        None => format!("-s {}", quoted(label)),
+    }
 }
 
 /// A field of a reply to `INFO`.

@@ -14,6 +14,7 @@ use nix::sys::signal::Signal;
 use tokio::time;
 
 use super::{Output, Signals, Task, processes, program, run, status_of};
+use crate::endpoints::complete;
 use crate::exit;
 
 /// How long to wait for endpoints when the command starts, if nothing else is asked for. Not longer, because an
@@ -187,7 +188,7 @@ fn trouble(client: &Client) -> String {
         format!("; {}: {}", labels.join(", "), group[0].state)
     };
     let silent: String = alike.filter(|group| group[0].state != EndpointState::Ready).map(describe).collect();
-    format!("{silent}; so no majority of endpoints votes")
+    complete(&format!("{silent}; so no majority of endpoints votes"))
 }
 
 /// The reason why a lease was not renewed.

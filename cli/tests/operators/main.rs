@@ -2,13 +2,18 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod access;
+#[cfg(target_os = "linux")]
+mod clocks;
+mod halfway;
 mod jobs;
 mod leases;
 mod lists;
 mod members;
 mod names;
 mod remedies;
+mod saves;
 mod sets;
+mod spares;
 
 use std::process::Output;
 

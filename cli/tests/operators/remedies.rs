@@ -1,6 +1,8 @@
 //! The commands that messages advise for a new server work as printed.
 
-use leasehold_test_servers::{Server, ServerOptions, wait_until};
+use std::time::Duration;
+
+use leasehold_test_servers::{Sentinel, Server, ServerOptions, wait_until};
 
 use crate::lists::{paste, run};
 
@@ -50,5 +52,21 @@ fn a_cluster_is_named_by_one_url() {
     wait_until("the cluster is up", || node.says("CLUSTER INFO", "cluster_state:ok")).unwrap();
     let url = node.url().replace("redis:", "redis-cluster:") + "?slot=7&slot=8&slot=9";
     paste(advised(&run("doctor", &url).1), &[]);
+    assert!(run("run job --wait 5s -- true", &url).0);
+}
+
+/// A client that knows only one Sentinel may follow it to an old primary.
+#[test]
+fn every_sentinel_is_named() {
+    let server = Server::start(ServerOptions::default()).unwrap();
+    let [first, second] =
+        [(); 2].map(|()| Sentinel::start_open(&[("main", &server)], Duration::from_secs(30)).unwrap());
+    let url = format!("{}&node=127.0.0.1:{}", first.url("main"), second.port());
+    let told = run("doctor", &url).1;
+    assert!(
+        [&first, &second].iter().all(|sentinel| advised(&told).contains(&format!(":{}", sentinel.port()))),
+        "{told}"
+    );
+    paste(advised(&told), &[]);
     assert!(run("run job --wait 5s -- true", &url).0);
 }

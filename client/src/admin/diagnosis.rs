@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
-use leasehold_proto::membership::address::{SLOT, is_same};
+use leasehold_proto::membership::address::{SLOT, is_found, is_same};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member};
 use leasehold_proto::membership::{Membership, MembershipError, NextStep};
 use leasehold_proto::server::library::LIBRARY_VERSION;
@@ -11,10 +11,12 @@ use leasehold_proto::trouble::{Remedy, Trouble};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{Action, ClientId, LeaseName, Moment, Operation, OwnerId, Reply};
 
-use super::AdminError;
 use super::servers::Servers;
-use crate::config::{ClientBuilder, NAMESPACE, UNVERIFIED};
-use crate::endpoint::{CallError, ClusterNode, Endpoint, ServerFacts, eviction_policy, field};
+use super::{AdminError, DECLARED};
+use crate::config::{ClientBuilder, UNVERIFIED};
+use crate::endpoint::{
+    CallError, ClusterNode, Endpoint, ServerFacts, eviction_policy, field, redis_cli_address,
+};
 use crate::status::cost_of_cache;
 use crate::system::clock;
 
@@ -25,6 +27,8 @@ const MEMORY_PERCENT_MAX: u64 = 90;
 const RECORDS_DOUBTED_SINCE: u32 = 10;
 /// The first in which a blank server waits from when it gets a set.
 const SPARES_WAIT_SINCE: u32 = 12;
+/// The first in which a promoted replica cannot be declared new.
+const PROMOTED_WAIT_SINCE: u32 = 13;
 
 /// A problem with a set, or a risk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +64,8 @@ pub(super) struct Checkup {
     refusal: Option<Trouble>,
     /// Whether the trial lease was refused for lack of memory.
     is_out_of_memory: bool,
+    /// The options for TLS that `redis-cli` needs.
+    redis_cli_tls: String,
 }
 
 /// Looks for problems that keep these endpoints from voting, or soon may. Checks connections, permissions,
@@ -75,33 +81,27 @@ pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminErro
     let servers = Servers::connect(builder)?;
     let (checkups, mut findings) = servers.diagnose_set().await;
     let listed = servers.listed(checkups.iter().map(|checkup| &checkup.reply));
-    let spread = format!("`leasehold members spread --sets {}`", listed.len());
     let diagnosed = join_all(listed.iter().map(Servers::diagnose_set)).await;
-    let outages: Vec<Finding> = (1..)
-        .zip(&diagnosed)
-        .filter_map(|(number, (checkups, _))| {
-            let remedy = format!("start its servers, or make new sets with {spread} and your --max-ttl");
-            find_outage(checkups, format!("set {number}"), "its names get no lease", remedy)
-        })
-        .collect();
-    for mut finding in diagnosed.into_iter().flat_map(|(_, found)| found) {
-        // Those commands would act on the directory.
-        if ["members move", "members forget"].iter().any(|command| finding.remedy.contains(command)) {
-            finding.remedy = format!(
-                "if this lasts, make new sets with {spread} and your --max-ttl, which ends all leases"
-            );
+    let nodes = if listed.is_empty() { Vec::new() } else { servers.endpoints[0].survey().await };
+    if lacks_majority(&checkups) {
+        let (set, effect) = if listed.is_empty() {
+            ("the set", "it grants no lease")
+        } else {
+            ("the directory", "no name gets a lease")
+        };
+        // The advice keeps the number of sets and their longest TTL, if a member tells them.
+        let advising = listed.first().unwrap_or(&servers);
+        let lost_slots = advising.advise_on_lost_slots((!listed.is_empty()).then_some(listed.len())).await;
+        findings.extend(lost_slots.map(|remedy| Finding::outage(set.to_owned(), effect, &remedy)));
+    } else {
+        for (set, _) in listed.iter().zip(&diagnosed).filter(|(_, (checkups, _))| lacks_majority(checkups)) {
+            let remedy = format!("make new sets with {}", set.spread_within(&nodes, listed.len()));
+            let name = format!("set {}", set.number.unwrap_or_default());
+            findings.push(Finding::outage(name, "its names get no lease", &remedy));
         }
-        finding.remedy = finding.remedy.replace("`leasehold members spread --sets N`", &spread);
-        findings.push(finding);
     }
-    if !listed.is_empty() {
-        let remedy = "start its servers".to_owned();
-        findings.extend(
-            find_outage(&checkups, "the directory".to_owned(), "no name gets a lease", remedy)
-                .map_or(outages, |outage| vec![outage]),
-        );
-        findings.extend(servers.endpoints[0].survey().await.iter().filter_map(find_eviction));
-    }
+    findings.extend(diagnosed.into_iter().flat_map(|(_, found)| found));
+    findings.extend(nodes.iter().filter_map(find_eviction));
     for finding in &mut findings {
         finding.remedy = servers.command_line.complete(&finding.remedy);
     }
@@ -109,19 +109,18 @@ pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminErro
     Ok(findings)
 }
 
-/// With several sets, the silent endpoints alone do not tell which names are affected.
-fn find_outage(checkups: &[Checkup], set: String, effect: &str, remedy: String) -> Option<Finding> {
-    let answers = checkups.iter().filter(|checkup| checkup.reply.is_ok()).count();
-    let finding = format!("no majority answers, so {effect}");
-    (answers <= checkups.len() / 2).then_some(Finding {
-        endpoint: Some(set),
-        is_fault: true,
-        finding,
-        remedy,
-    })
+fn lacks_majority(checkups: &[Checkup]) -> bool {
+    checkups.iter().filter(|checkup| checkup.reply.is_ok()).count() <= checkups.len() / 2
 }
 
 impl Finding {
+    /// In a cluster, the silent endpoints alone do not tell which names are affected, nor how to do without their primaries.
+    fn outage(set: String, effect: &str, otherwise: &str) -> Self {
+        let (finding, remedy) =
+            (format!("no majority answers, so {effect}"), format!("start its servers. Or {otherwise}"));
+        Self { endpoint: Some(set), is_fault: true, finding, remedy }
+    }
+
     pub(super) fn fault(checkup: &Checkup, finding: impl Into<String>, remedy: impl Into<String>) -> Self {
         let endpoint = Some(checkup.endpoint.label().to_owned());
         Self { endpoint, is_fault: true, finding: finding.into(), remedy: remedy.into() }
@@ -144,29 +143,25 @@ impl Finding {
 impl Servers {
     async fn diagnose_set(&self) -> (Vec<Checkup>, Vec<Finding>) {
         self.restore_members().await;
-        let checkups = join_all(self.endpoints.iter().map(|endpoint| self.check_up(endpoint))).await;
+        let checkups = join_all((0..self.endpoints.len()).map(|place| self.check_up(place))).await;
         let mut findings = check_votes(&checkups, self.membership());
         for checkup in &checkups {
             check_server(checkup, &mut findings);
+            findings.extend(find_standby(checkup));
             if self.unverified.iter().any(|label| label == checkup.endpoint.label()) {
                 let remedy = "if you can get its certificate or its root, name that with LEASEHOLD_TLS_CA, in place of \
                               LEASEHOLD_TLS_INSECURE or ssl_cert_reqs=none";
                 findings.push(Finding::advice(checkup, UNVERIFIED, remedy));
             }
         }
-        self.check_twins(&checkups, &mut findings);
+        self.check_twins(&checkups, &mut findings).await;
         self.check_keys(&checkups, &mut findings).await;
         (checkups, findings)
     }
 
-    async fn check_up(&self, endpoint: &Arc<dyn Endpoint>) -> Checkup {
-        let connected = self.wait_for(endpoint).await;
-        let sent = self.clock.now();
-        let reply = match connected {
-            Ok(()) => endpoint.join(&JoinRequest::Look, self.timeout_ms).await,
-            Err(error) => Err(error),
-        };
-        let received = self.clock.now();
+    async fn check_up(&self, place: usize) -> Checkup {
+        let endpoint = &self.endpoints[place];
+        let (sent, reply, received) = self.ask_timed(endpoint, &JoinRequest::Look).await;
         let facts = match &reply {
             Ok(_) => endpoint.facts(self.timeout_ms).await.ok().flatten(),
             Err(_) => None,
@@ -192,7 +187,17 @@ impl Servers {
             },
             None => None,
         };
-        Checkup { endpoint: Arc::clone(endpoint), sent, received, reply, facts, refusal, is_out_of_memory }
+        let redis_cli_tls = self.redis_cli_tls.get(place).cloned().unwrap_or_default();
+        Checkup {
+            endpoint: Arc::clone(endpoint),
+            sent,
+            received,
+            reply,
+            facts,
+            refusal,
+            is_out_of_memory,
+            redis_cli_tls,
+        }
     }
 
     /// Performs every lock operation that clients use, on an unused name. Returns the first error.
@@ -222,7 +227,7 @@ impl Servers {
 
     /// Finds endpoints that would vote as one: two addresses of one server, or a server with a copy of another's
     /// data.
-    fn check_twins(&self, checkups: &[Checkup], findings: &mut Vec<Finding>) {
+    async fn check_twins(&self, checkups: &[Checkup], findings: &mut Vec<Finding>) {
         let run_id = |checkup: &Checkup| field(&checkup.facts.as_ref()?.info, "run_id").map(str::to_owned);
         for (place, checkup) in checkups.iter().enumerate() {
             let Ok(reply) = &checkup.reply else { continue };
@@ -230,6 +235,13 @@ impl Servers {
             let same_data = |other: &&Checkup| other.reply.as_ref().is_ok_and(|other| other.id == reply.id);
             let twin = checkups[..place].iter().find(same_server);
             if let (Some(twin), Some(slot)) = (twin, checkup.endpoint.label().strip_prefix(SLOT)) {
+                let slot = slot.split('/').next().unwrap_or(slot);
+                let remedy = match self.find_primary_without(checkups).await {
+                    Some(node) => {
+                        format!("move slot {slot} to a primary without a member of this set, such as {node}")
+                    }
+                    None => format!("add a primary, and move slot {slot} to it"),
+                };
                 findings.push(Finding::advice(
                     checkup,
                     format!(
@@ -237,7 +249,7 @@ impl Servers {
                         server(checkup),
                         twin.endpoint.label()
                     ),
-                    format!("move slot {slot} to a primary without a member, or choose other slots with `leasehold members move`"),
+                    format!("{remedy}; leases continue meanwhile (\"Redis Cluster\" in docs/failovers.md)"),
                 ));
             } else if let Some(twin) = twin {
                 findings.push(Finding::fault(
@@ -252,29 +264,30 @@ impl Servers {
                     member.id == reply.id && is_same(&member.address, checkup.endpoint.label())
                 });
                 let (copy, original) = if is_original { (twin, checkup) } else { (checkup, twin) };
+                let is_copy = |other: &Checkup| Arc::ptr_eq(&other.endpoint, &copy.endpoint);
+                let url =
+                    checkups.iter().position(is_copy).and_then(|place| self.command_line.urls.get(place));
+                let url = url.map_or_else(|| copy.endpoint.label().to_owned(), String::clone);
                 findings.push(Finding::fault(
                     copy,
                     format!(
                         "it has a copy of the data of {}, perhaps as its former replica",
                         original.endpoint.label()
                     ),
-                    format!("`leasehold members forget{}` gives it its own place back", self.arguments(copy)),
+                    format!(
+                        "{} gives it its own place back",
+                        self.command_line.command("members forget", &[url], &[])
+                    ),
                 ));
             }
         }
     }
 
-    /// The arguments that make a command of `leasehold` act on this endpoint alone.
-    fn arguments(&self, checkup: &Checkup) -> String {
-        let is_this = |endpoint: &Arc<dyn Endpoint>| Arc::ptr_eq(endpoint, &checkup.endpoint);
-        let url = self.endpoints.iter().position(is_this).and_then(|place| self.command_line.urls.get(place));
-        let url = url.map_or_else(|| checkup.endpoint.label(), String::as_str);
-        let namespace = match self.space.namespace.as_str() {
-            NAMESPACE => String::new(),
-            other => format!(" --namespace {other}"),
-        };
-        let quote = if url.contains('?') { "'" } else { "" };
-        format!(" --endpoints {quote}{url}{quote}{namespace}")
+    /// A primary of the cluster that accepts writes, and has none of these members.
+    async fn find_primary_without(&self, members: &[Checkup]) -> Option<String> {
+        let is_free =
+            |node: &ClusterNode| node.is_fit() && members.iter().all(|member| server(member) != node.label);
+        Some(self.endpoints[0].survey().await.into_iter().find(is_free)?.label)
     }
 }
 
@@ -315,13 +328,16 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
             | NextStep::Blocked(_, MembershipError::FirstSet { .. })
                 if reply.record.is_none() =>
             {
+                let wait = if reply.is_declared {
+                    String::new()
+                } else {
+                    format!(", which then waits 31 s{}", membership.advice_if_new(id))
+                };
                 findings.push(Finding::fault(
                     checkup,
                     "it belongs to no set yet",
                     format!(
-                        "check LEASEHOLD_NAMESPACE, the database, and that all servers are listed. The first client makes the \
-                         set, which then waits 31 s{}",
-                        membership.advice_if_new(id)
+                        "check LEASEHOLD_NAMESPACE, the database, and that all servers are listed. The first client makes the set{wait}"
                     ),
                 ));
                 continue;
@@ -331,14 +347,14 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
             // A client gives a new roster a moment. This command has already tried to bring it about.
             NextStep::Blocked(_, MembershipError::Unknown) => {
                 let error = membership.roster_error(id).unwrap_or(MembershipError::Unknown);
-                findings.push(Finding::of(checkup, &error.trouble()));
+                findings.push(Finding::of(checkup, &membership.remedy(&error)));
             }
             // Only the list's remedy helps, however long the endpoint's quarantine lasts.
             NextStep::Blocked(_, error) if error.is_about_list() => {
-                findings.push(Finding::of(checkup, &membership.explain(&error).trouble()));
+                findings.push(Finding::of(checkup, &membership.remedy(&error)));
                 continue;
             }
-            NextStep::Blocked(_, error) => findings.push(Finding::of(checkup, &error.trouble())),
+            NextStep::Blocked(_, error) => findings.push(Finding::of(checkup, &membership.remedy(&error))),
             // A client would put it into quarantine.
             NextStep::Join(JoinRequest::Hold { .. }) => {
                 let error = membership.copy_error(checkup.received, id);
@@ -353,8 +369,9 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
                 continue;
             }
             NextStep::Join(_) | NextStep::Votes(_) => {
-                findings
-                    .extend(membership.roster_error(id).map(|error| Finding::of(checkup, &error.trouble())));
+                findings.extend(
+                    membership.roster_error(id).map(|error| Finding::of(checkup, &membership.remedy(&error))),
+                );
             }
         }
         if let Some(quarantine) = &reply.quarantine {
@@ -396,6 +413,26 @@ fn find_unlisted(checkups: &[Checkup], membership: &Membership) -> Option<Findin
     })
 }
 
+/// Finds a server that would skip its wait if it took another one's address.
+fn find_standby(checkup: &Checkup) -> Option<Finding> {
+    let reply = checkup.reply.as_ref().ok()?;
+    let Some(record) = &reply.record else {
+        let remedy = "if it is a spare, restart it, which ends the declaration";
+        return reply.is_declared.then(|| Finding::advice(checkup, DECLARED, remedy));
+    };
+    // A copy cannot tell itself from its original after a restart, so it serves its quarantine while the original still grants.
+    let address = &record.members.iter().find(|member| member.id == reply.id)?.address;
+    let label = checkup.endpoint.label();
+    (!is_found(label) && !is_same(address, label)).then(|| {
+        Finding::advice(
+            checkup,
+            format!("its set knows it as {address}, so this is another name of that server, or a copy, such as a standby from a backup"),
+            "another name needs nothing. Before a copy takes over, stop the original, and only then restart the copy: otherwise it \
+             grants beside valid leases. Scheduled jobs that have started since the copy was made may be repeated",
+        )
+    })
+}
+
 /// Checks what the server reports about itself.
 fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
     let Ok(reply) = &checkup.reply else { return };
@@ -407,6 +444,9 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
             }
             RECORDS_DOUBTED_SINCE..SPARES_WAIT_SINCE => {
                 "; with it, a spare that takes a server's address can give one lease to two holders"
+            }
+            SPARES_WAIT_SINCE..PROMOTED_WAIT_SINCE => {
+                "; with it, declaring a promoted replica new can give one lease to two holders"
             }
             _ => "",
         };
@@ -503,14 +543,7 @@ fn server(checkup: &Checkup) -> String {
 
 /// A shell command that sends `command` to the endpoint.
 pub(super) fn redis_cli(checkup: &Checkup, command: &str) -> String {
-    let label = server(checkup);
-    match label.rsplit_once(':').filter(|_| !label.starts_with('/')) {
-        Some((host, port)) => {
-            let tls = if checkup.endpoint.is_encrypted() { " --tls --cacert CA_FILE" } else { "" };
-            format!("`redis-cli{tls} -h {} -p {port} {command}`", host.trim_matches(['[', ']']))
-        }
-        None => format!("`redis-cli -s {label} {command}`"),
-    }
+    format!("`redis-cli{} {} {command}`", checkup.redis_cli_tls, redis_cli_address(&server(checkup)))
 }
 
 /// Like [`redis_cli`], for a change that must survive a restart.

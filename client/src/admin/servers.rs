@@ -8,7 +8,7 @@ use leasehold_proto::membership::directory::{SetList, set_of};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetRecord};
 use leasehold_proto::membership::{CommandLine, Membership, NextStep};
 use leasehold_proto::trouble::Trouble;
-use leasehold_proto::{EndpointId, LeaseName, Space};
+use leasehold_proto::{EndpointId, LeaseName, Moment, Space};
 use tokio::time::{Instant, timeout_at};
 
 use super::AdminError;
@@ -31,6 +31,8 @@ pub(super) struct Servers {
     pub(super) command_line: CommandLine,
     /// The labels of those whose certificates are not verified.
     pub(super) unverified: Vec<String>,
+    /// For each endpoint, the options for TLS that `redis-cli` needs.
+    pub(super) redis_cli_tls: Vec<String>,
     pub(super) space: Space,
     pub(super) clock: Clock,
     pub(super) timeout_ms: u32,
@@ -72,6 +74,7 @@ impl Servers {
             endpoints,
             command_line: config.command_line(),
             unverified: config.unverified(),
+            redis_cli_tls: config.redis_cli_tls(),
             space: config.space,
             clock: config.clock,
             timeout_ms: config.limits.connect_timeout_ms,
@@ -85,8 +88,9 @@ impl Servers {
     pub(super) fn of_list(&self, list: &SetList) -> Vec<Self> {
         let sets = (1..).zip(self.endpoints[0].connect_listed(list));
         let ttl_ms_max = list.ttl_ms();
-        sets.map(|(number, endpoints)| Self { endpoints, ttl_ms_max, number: Some(number), ..self.clone() })
-            .collect()
+        let command_line = CommandLine { list: Some(list.clone()), ..self.command_line.clone() };
+        let any = Self { ttl_ms_max, command_line, ..self.clone() };
+        sets.map(|(number, endpoints)| Self { endpoints, number: Some(number), ..any.clone() }).collect()
     }
 
     /// Connects to each set that the endpoints with these replies list. Empty unless they are a directory.
@@ -124,6 +128,38 @@ impl Servers {
     ) -> Result<JoinReply, CallError> {
         self.wait_for(endpoint).await?;
         endpoint.join(request, self.timeout_ms).await
+    }
+
+    /// Like [`ask`](Self::ask), between the moments at which the request was sent and answered.
+    pub(super) async fn ask_timed(
+        &self,
+        endpoint: &Arc<dyn Endpoint>,
+        request: &JoinRequest,
+    ) -> (Moment, Result<JoinReply, CallError>, Moment) {
+        let connected = self.wait_for(endpoint).await;
+        let sent = self.clock.now();
+        let reply = async {
+            connected?;
+            endpoint.join(request, self.timeout_ms).await
+        }
+        .await;
+        (sent, reply, self.clock.now())
+    }
+
+    /// Looks at every endpoint, and passes the replies to `membership`. Returns a moment at which none of them is outdated.
+    pub(super) async fn look_into(&self, membership: &mut Membership) -> Result<Moment, AdminError> {
+        let begun = self.clock.now();
+        let looks =
+            join_all(self.endpoints.iter().map(|endpoint| self.ask_timed(endpoint, &JoinRequest::Look)))
+                .await;
+        membership.handle_wall_clock(self.clock.now(), clock::wall_us());
+        for ((id, endpoint), (sent, reply, received)) in
+            membership.quorum().ids().zip(&self.endpoints).zip(looks)
+        {
+            let reply = reply.map_err(|error| failed(endpoint, &error))?;
+            membership.handle_join(sent, received, id, JoinRequest::Look, reply);
+        }
+        Ok(begun)
     }
 
     /// What a new client of these endpoints knows.
@@ -169,9 +205,8 @@ impl Servers {
         let mut has_looked_again = false;
         for _ in 0..RESTORE_STEPS_MAX {
             let answers = calls.into_iter().map(async |(id, request)| {
-                let sent = self.clock.now();
-                let reply = self.ask(&self.endpoints[id.index()], &request).await;
-                (sent, self.clock.now(), id, request, reply)
+                let (sent, reply, received) = self.ask_timed(&self.endpoints[id.index()], &request).await;
+                (sent, received, id, request, reply)
             });
             for (sent, received, id, request, reply) in join_all(answers).await {
                 if let Ok(reply) = reply {
@@ -203,15 +238,11 @@ impl Servers {
     /// they may not accept it, a client reports why.
     pub(super) async fn begin_set_for_failovers(&self, list: Option<SetList>) -> Result<(), AdminError> {
         let mut membership = self.membership().for_failovers(true).with_list(list);
-        let sent = self.clock.now();
-        let replies = self.tell_all(&JoinRequest::Look).await?;
-        let now = self.clock.now();
-        membership.handle_wall_clock(now, clock::wall_us());
-        for ((id, endpoint), reply) in membership.quorum().ids().zip(&self.endpoints).zip(replies) {
-            if let Some(trouble) = reply.obstacle(true) {
+        self.look_into(&mut membership).await?;
+        for (id, endpoint) in membership.quorum().ids().zip(&self.endpoints) {
+            if let Some(trouble) = membership.reply(id).and_then(|reply| reply.obstacle(true)) {
                 return Err(failed(endpoint, &CallError::Unfit(trouble)));
             }
-            membership.handle_join(sent, now, id, JoinRequest::Look, reply);
         }
         // Members accept one after the other, in the order of their ids.
         let turns = self.endpoints.iter().flat_map(|_| self.endpoints.iter().enumerate());

@@ -4,47 +4,21 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use leasehold_proto::membership::LOST_SLOTS;
 use leasehold_proto::membership::address::SLOT;
 use leasehold_proto::membership::directory::{SETS_LEN_MAX, SetList};
 use leasehold_proto::membership::join::{JoinRequest, SetId};
 use leasehold_proto::membership::set_move::SetMove;
 
 use super::diagnosis::find_eviction;
+use super::moves::Change;
 use super::servers::Servers;
-use super::{AdminError, Finding, declare_new, run_move};
+use super::{AdminError, Failure, Finding, Operator};
 use crate::config::ClientBuilder;
 use crate::endpoint::ClusterNode;
 
 /// The members of a listed set. Each has its own primary.
 const MEMBERS: usize = 3;
-
-/// Like [`declare_new`], but [`spread`]s the names over this many sets from the start.
-///
-/// # Errors
-/// [`AdminError`], as from both.
-pub async fn declare_new_sets(builder: ClientBuilder, sets: usize) -> Result<(), AdminError> {
-    if sets == 1 {
-        return declare_new(builder).await;
-    }
-    let servers = Servers::connect(&builder)?;
-    servers.check_blank().await?;
-    let list = SetList::new(SetId::new(rand::random()), servers.ttl_ms_max, servers.choose_sets(sets).await?);
-    let all: Vec<Servers> =
-        list.iter().flat_map(|list| servers.of_list(list)).chain([servers.clone()]).collect();
-    try_join_all(all.iter().map(|set| set.tell_all(&JoinRequest::DeclareNew))).await?;
-    servers.begin_set_for_failovers(list.clone()).await?;
-    servers.start_new(builder).await?;
-    // A client may have been faster, and made an ordinary set.
-    let replies = servers.tell_all(&JoinRequest::Look).await?;
-    if replies
-        .iter()
-        .filter_map(|reply| reply.record.as_ref())
-        .any(|record| record.list.as_deref() != list.as_ref())
-    {
-        return servers.check_blank().await;
-    }
-    Ok(())
-}
 
 /// Spreads the names over this many sets in a Redis Cluster, each on three primaries of its own. Clients need no setting
 /// and no restart. One set undoes that.
@@ -56,35 +30,49 @@ pub async fn declare_new_sets(builder: ClientBuilder, sets: usize) -> Result<(),
 ///
 /// # Errors
 /// [`AdminError::Sets`] unless enough primaries of a cluster accept writes, and no node may evict keys. The URL's three members
-/// must answer, but the present sets need not. After [`AdminError::Move`], run the command again.
+/// must answer, but the present sets need not. After [`AdminError::Move`], run the command again. [`AdminError::Endpoint`] if
+/// the new sets' clocks are so far behind that tokens would fall.
 pub async fn spread(builder: &ClientBuilder, sets: usize) -> Result<Option<Duration>, AdminError> {
-    let servers = Servers::connect(builder)?;
-    let replies = servers.tell_all(&JoinRequest::Look).await.map_err(|error| AdminError::Sets {
-        problem: format!("all members of the URL's own set must answer. If one never will, use `leasehold members move --gone` with other slots: {error}"),
-    })?;
-    let sets = servers.choose_sets(sets).await?;
-    let is_done = replies[0].record.as_ref().is_some_and(|record| {
-        let list = SetList::new(record.set, servers.ttl_ms_max, sets.clone());
-        record.list.as_deref() == list.as_ref()
-            && (list.is_some() || record.ttl_ms == servers.ttl_ms_max)
-            && replies.iter().all(|reply| reply.record.as_ref() == Some(record))
-    });
-    if is_done && servers.clone().look_at_sets().await.reports().iter().all(|report| report.votes) {
-        return Ok(None);
+    Operator::LOG.spread(builder, sets).await.map_err(Failure::logged)
+}
+
+impl Operator {
+    /// See [`spread`].
+    pub async fn spread(self, builder: &ClientBuilder, sets: usize) -> Result<Option<Duration>, Failure> {
+        let servers = Servers::connect(builder)?;
+        let replies = match servers.tell_all(&JoinRequest::Look).await {
+            Ok(replies) => replies,
+            Err(error) => {
+                let remedy = servers.advise_on_lost_slots(Some(sets)).await;
+                let remedy = remedy.map(|remedy| format!(". Or {remedy}")).unwrap_or_default();
+                let problem = format!("all members of the URL's own set must answer: {error}{remedy}");
+                return Err(AdminError::Sets { problem }.into());
+            }
+        };
+        let sets = servers.choose_sets(sets).await?;
+        let is_done = replies[0].record.as_ref().is_some_and(|record| {
+            let list = SetList::new(record.set, servers.ttl_ms_max, sets.clone());
+            record.list.as_deref() == list.as_ref()
+                && (list.is_some() || record.ttl_ms == servers.ttl_ms_max)
+                && replies.iter().all(|reply| reply.record.as_ref() == Some(record))
+        });
+        if is_done && servers.clone().look_at_sets().await.reports().iter().all(|report| report.votes) {
+            return Ok(None);
+        }
+        let members = servers.endpoints.iter().map(|endpoint| (endpoint.label().into(), true)).collect();
+        let command = SetMove::new(SetId::new(rand::random()), servers.ttl_ms_max, members, Vec::new())?;
+        // Managed services may not offer to save. The members keep their slots, so an old record on a disk is no worse than one
+        // on a replica.
+        let pause = Change::new(self, &servers).only_trying_to_save().run(command.with_sets(sets)).await?;
+        // Jobs may run in other sets meanwhile, so these would be out of date once this set grants again.
+        servers.forget_runs().await;
+        Ok(Some(pause))
     }
-    let members = servers.endpoints.iter().map(|endpoint| (endpoint.label().into(), true)).collect();
-    let command = SetMove::new(SetId::new(rand::random()), servers.ttl_ms_max, members, Vec::new())?;
-    // Managed services may not offer to save. The members keep their slots, so an old record on a disk is no worse than one
-    // on a replica.
-    let pause = run_move(&servers, replies.len(), command.with_sets(sets), false).await?;
-    // Jobs may run in other sets meanwhile, so these would be out of date once this set grants again.
-    servers.forget_runs().await;
-    Ok(Some(pause))
 }
 
 impl Servers {
     /// The hash tags of each set's members. One set needs no list.
-    async fn choose_sets(&self, count: usize) -> Result<Vec<[u32; MEMBERS]>, AdminError> {
+    pub(super) async fn choose_sets(&self, count: usize) -> Result<Vec<[u32; MEMBERS]>, AdminError> {
         let nodes = self.endpoints[0].survey().await;
         let problem = match nodes.iter().find_map(find_eviction) {
             _ if nodes.is_empty() => {
@@ -101,18 +89,50 @@ impl Servers {
         Err(AdminError::Sets { problem })
     }
 
-    /// Chooses as many sets as `old` lists, or fewer: a move must also work after primaries were lost.
-    pub(super) async fn choose_sets_like(&self, old: &Self) -> Vec<[u32; MEMBERS]> {
+    /// Chooses as many sets as `old` lists, or fewer: a move must also work after primaries were lost. Tells of fewer.
+    pub(super) async fn choose_sets_like(&self, old: &Self, tell: fn(&str)) -> Vec<[u32; MEMBERS]> {
         if !old.endpoints[0].label().starts_with(SLOT) {
             return Vec::new();
         }
-        let count = old.listed(old.ask_all(&JoinRequest::Look).await.iter()).len();
-        if count == 0 || self.wait_for(&self.endpoints[0]).await.is_err() {
+        let replies = old.ask_all(&JoinRequest::Look).await;
+        let count = old.listed(replies.iter()).len();
+        let is_unknown = replies.iter().flatten().all(|reply| reply.record.is_none());
+        if count == 0 && !is_unknown || self.wait_for(&self.endpoints[0]).await.is_err() {
             return Vec::new();
         }
         let nodes = self.endpoints[0].survey().await;
         let sets = (2..=count).rev().find_map(|count| deal(&nodes, count).ok());
-        sets.filter(|_| nodes.iter().all(|node| find_eviction(node).is_none())).unwrap_or_default()
+        let sets =
+            sets.filter(|_| nodes.iter().all(|node| find_eviction(node).is_none())).unwrap_or_default();
+        if sets.len() < count {
+            tell(&format!(
+                "this leaves {} of {count} sets, because each needs three primaries of a cluster that accept writes and evict \
+                 nothing. Once there are enough, run {}",
+                sets.len().max(1),
+                self.command_line.spread(count, self.ttl_ms_max)
+            ));
+        } else if is_unknown && nodes.iter().any(|node| node.has_listed_set) {
+            tell("this leaves one set where there were several, because no old member tells how many");
+        }
+        sets
+    }
+
+    /// How to do without silent members of a cluster, and keep its URL. `sets` is how many are wanted, if that is known. `None`
+    /// outside a cluster, or if no node answers.
+    pub(super) async fn advise_on_lost_slots(&self, sets: Option<usize>) -> Option<String> {
+        let nodes = self.endpoints[0].survey().await;
+        let sets = sets.or_else(|| nodes.iter().any(|node| node.has_listed_set).then_some(SETS_LEN_MAX));
+        let spread = sets.map(|sets| format!(". Then run {}", self.spread_within(&nodes, sets)));
+        nodes
+            .iter()
+            .any(|node| node.info.is_ok())
+            .then(|| format!("{LOST_SLOTS}{}", spread.unwrap_or_default()))
+    }
+
+    /// The command that makes this many sets, or as many as the primaries that answer can have.
+    pub(super) fn spread_within(&self, nodes: &[ClusterNode], sets: usize) -> String {
+        let running = nodes.iter().filter(|node| node.tag.is_some() && node.info.is_ok()).count();
+        self.command_line.spread(sets.min(running / MEMBERS).max(1), self.ttl_ms_max)
     }
 
     /// Creates the sets of a list that no directory has yet. A new set needs all its members, so a fault that the present
@@ -134,7 +154,7 @@ impl Servers {
     }
 
     /// A directory writes no locks, so it looks new after a loss of data, while its sets have valid leases.
-    pub(super) async fn check_never_spread(&self) -> Result<(), AdminError> {
+    pub(super) async fn check_never_spread(&self, sets: usize) -> Result<(), AdminError> {
         let nodes = self.endpoints[0].survey().await;
         let silent = describe(nodes.iter().filter(|node| node.info.is_err()));
         let trace = match nodes.iter().find(|node| node.has_listed_set) {
@@ -148,14 +168,14 @@ impl Servers {
             }
             None => return Ok(()),
         };
-        let remedy = "Run `leasehold members spread --sets N` instead, which waits 31 s; N may be 1";
-        Err(AdminError::Sets { problem: format!("{trace}. {remedy}") })
+        let spread = self.command_line.spread(sets, self.ttl_ms_max);
+        Err(AdminError::Sets { problem: format!("{trace}. Run this instead, which waits 31 s: {spread}") })
     }
 }
 
 /// Deals the primaries that accept writes out to the sets. Those of one host, or of one subnet, go to different sets if they can.
 fn deal(nodes: &[ClusterNode], count: usize) -> Result<Vec<[u32; MEMBERS]>, AdminError> {
-    let fit = nodes.iter().filter(|node| node.info.is_ok() && node.refusal.is_none());
+    let fit = nodes.iter().filter(|node| node.is_fit());
     let mut primaries: Vec<_> =
         fit.filter_map(|node| Some((node.label.rsplit_once(':')?.0, node.tag?))).collect();
     primaries.sort_by_key(|&(host, _)| host);

@@ -20,7 +20,7 @@ pub(crate) const NODES_LEN_MAX: usize = 16;
 pub(crate) struct Lookup {
     /// The member's address in its set's record. It names no server that may be replaced.
     pub(crate) label: String,
-    /// The servers to ask.
+    /// The servers to ask. There is at least one.
     pub(crate) nodes: Vec<Location>,
     pub(crate) target: Target,
 }
@@ -86,8 +86,15 @@ impl Lookup {
             Target::Slot { slot, .. } => ("cluster", format!("slot={slot}")),
             Target::Service { name, .. } => ("sentinel", format!("sentinelServiceName={name}")),
         };
-        let first = self.nodes.iter().map(Location::label).min().unwrap_or_default();
-        format!("{scheme}-{kind}://{first}{database}?{target}")
+        let mut nodes: Vec<String> = self.nodes.iter().map(Location::label).collect();
+        nodes.sort_unstable();
+        let others: String = nodes.iter().skip(1).map(|node| format!("&node={node}")).collect();
+        format!("{scheme}-{kind}://{}{database}?{target}{others}", nodes[0])
+    }
+
+    /// Whether its Sentinels need a password.
+    pub(super) const fn has_login(&self) -> bool {
+        matches!(self.target, Target::Service { login: Some(_), .. })
     }
 }
 

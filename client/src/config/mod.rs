@@ -114,7 +114,24 @@ impl Config {
             urls: self.addresses.iter().map(Address::url).collect(),
             namespace: Some(self.space.namespace.clone()).filter(|namespace| namespace != NAMESPACE),
             has_secrets: has_login || self.tls.is_some(),
+            has_sentinel_login: self
+                .addresses
+                .iter()
+                .filter_map(|address| address.lookup.as_ref())
+                .any(Lookup::has_login),
+            list: None,
         }
+    }
+
+    /// For each endpoint, the options for TLS that `redis-cli` needs.
+    pub(crate) fn redis_cli_tls(&self) -> Vec<String> {
+        let options = |address: &Address| {
+            let tls = address
+                .is_encrypted()
+                .then(|| address.options.tls.over(self.tls.as_ref()).unwrap_or_default());
+            tls.map(|tls| tls.redis_cli_options()).unwrap_or_default()
+        };
+        self.addresses.iter().map(options).collect()
     }
 
     /// A warning for each option that a URL repeats.

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::{fmt, fs};
 
+use leasehold_proto::membership::command_line::quoted;
+
 use crate::error::ConfigError;
 
 /// Root certificates to trust, and a client certificate, for connections to `rediss://` endpoints.
@@ -66,6 +68,19 @@ impl ClientCertificate {
     #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
     fn read_again(&self) -> Result<Self, ConfigError> {
         Ok(Self { certificates: self.certificates.read_again()?, key: self.key.read_again()? })
+    }
+}
+
+impl Tls {
+    /// The same settings as options of `redis-cli`, each after a space, as far as they come from files.
+    pub(crate) fn redis_cli_options(&self) -> String {
+        let identity = self.identity.iter().flat_map(|it| [("cert", &it.certificates), ("key", &it.key)]);
+        let files = self.roots.iter().take(1).map(|pem| ("cacert", pem)).chain(identity);
+        let option = |(name, pem): (&str, &Pem)| {
+            Some(format!(" --{name} {}", quoted(&pem.path.as_ref()?.to_string_lossy())))
+        };
+        let insecure = if self.is_insecure { " --insecure" } else { "" };
+        format!(" --tls{}{insecure}", files.filter_map(option).collect::<String>())
     }
 }
 

@@ -8,7 +8,9 @@ use std::time::Duration;
 use leasehold_proto::membership::address::{SERVICE, SLOT};
 use leasehold_proto::{LeaseName, LossReason, NameError, QuorumError, debug_as_display};
 
-use self::reasons::{Causes, RECORDING_START, SLOTS_TAKEN, held, if_quarantined, if_start_may_count};
+use self::reasons::{
+    Causes, RECORDING_START, SLOTS_TAKEN, held, how_to_raise, if_quarantined, if_start_may_count,
+};
 pub(crate) use self::reasons::{
     EVICTED, HELD_HERE, IN_QUARANTINE, LEFT_HERE, NOT_AWAITED, READY, WAITING, describe,
 };
@@ -215,8 +217,8 @@ pub enum AcquireError {
     /// The endpoints do not grant a TTL this long. Waiting does not help.
     #[error(
         "lease {name:?} was requested with a TTL of {ttl:?}, but its endpoints allow at most {max:?}; request less, since renewals \
-         let the work take longer. Up to 30s, or 20s with several sets, you can raise the limit with `leasehold members move --max-ttl SECONDS --to URL,...` \
-         and the present URLs, which ends all leases"
+         let the work take longer{}",
+        how_to_raise(*ttl)
     )]
     TtlTooLong {
         /// The name.

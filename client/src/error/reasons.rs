@@ -3,6 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use leasehold_proto::membership::command_line::PRICE;
+use leasehold_proto::membership::directory::LISTED_TTL_MS_MAX;
+use leasehold_proto::validity::TTL_MS_MAX;
 use leasehold_proto::wire::operation::Reply;
 
 /// Each endpoint's reply or state, in the order of the configuration.
@@ -50,6 +53,17 @@ impl fmt::Display for Causes<'_> {
         }
         if groups.is_empty() { Ok(()) } else { f.write_str("so ") }
     }
+}
+
+/// How to raise the longest TTL to `ttl`, after a full stop. Empty if no set allows that.
+pub(super) fn how_to_raise(ttl: Duration) -> String {
+    let unless = match u32::try_from(ttl.as_millis()) {
+        Ok(..=LISTED_TTL_MS_MAX) => "",
+        Ok(..=TTL_MS_MAX) => ", unless names are spread over several sets, which allow 20s at most,",
+        _ => return String::new(),
+    };
+    let ttl_s = ttl.as_millis().div_ceil(1_000);
+    format!(". Or{unless} raise the limit with `leasehold members move --max-ttl {ttl_s}`{PRICE}")
 }
 
 /// How an endpoint's reason ends if it was asked to record a start.

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time;
 
 use super::server::{MemoryServer, Passage, ServerProcess};
-use crate::endpoint::{CallError, Connection, Endpoint, KeySource, ServerFacts};
+use crate::endpoint::{CallError, Connection, Endpoint, KeySource, Saved, ServerFacts};
 use crate::system::sync::lock;
 
 pub(super) struct MemoryEndpoint {
@@ -230,8 +230,8 @@ impl Endpoint for MemoryEndpoint {
         future::ready(Ok(None)).boxed()
     }
 
-    fn save(&self, _: u32) -> BoxFuture<'_, Result<(), CallError>> {
-        future::ready(Ok(())).boxed()
+    fn save(&self, _: u32) -> BoxFuture<'_, Result<Saved, CallError>> {
+        future::ready(Ok(Saved::AsConfigured)).boxed()
     }
 
     fn reauthenticate(&self) -> BoxFuture<'_, Result<(), Arc<str>>> {

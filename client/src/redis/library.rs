@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::RedisEndpoint;
 use super::pipeline::Command;
 use super::reply::decode;
-use crate::endpoint::CallError;
+use crate::endpoint::{CallError, Endpoint as _, redis_cli_address};
 use crate::system::sync::lock;
 
 /// The number of keys in each `FCALL`: they are among the function's own arguments.
@@ -167,7 +167,10 @@ impl RedisEndpoint {
             Err(CallError::Refused(trouble)) if trouble.kind == Kind::LibraryExists => return Ok(()),
             Err(CallError::Forbidden(_)) => CallError::Forbidden(Trouble::new(
                 "it has no function library, and this user may not load it",
-                "load it: `redis-cli -x FUNCTION LOAD < deploy/leasehold.lua`",
+                format!(
+                    "load it: `redis-cli {} -x FUNCTION LOAD < deploy/leasehold.lua`",
+                    redis_cli_address(&self.server().unwrap_or_else(|| self.label.clone()))
+                ),
             )),
             // The next connection may do better.
             Err(error) if error.is_silence() || error.trouble().kind == Kind::Replica => return Err(error),

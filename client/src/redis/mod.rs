@@ -85,7 +85,7 @@ use self::tls::Encryption;
 pub(crate) use self::tls::to_rustls;
 use crate::config::{Address, Config, TlsParts, UNVERIFIED};
 use crate::endpoint::{
-    Batches, CallError, ClusterNode, Connection, Endpoint, KeySource, READING_TIME, ServerFacts,
+    Batches, CallError, ClusterNode, Connection, Endpoint, KeySource, READING_TIME, Saved, ServerFacts,
 };
 use crate::error::ConfigError;
 
@@ -320,10 +320,6 @@ impl Endpoint for RedisEndpoint {
         &self.label
     }
 
-    fn is_encrypted(&self) -> bool {
-        self.dialer.encryption.is_some()
-    }
-
     fn server(&self) -> Option<String> {
         self.command_connection.borrow().as_ref().map(|open| open.location().label())
     }
@@ -472,7 +468,7 @@ impl Endpoint for RedisEndpoint {
         }
     }
 
-    fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<(), CallError>> {
+    fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Saved, CallError>> {
         self.save_data(timeout_ms).boxed()
     }
 

@@ -6,7 +6,7 @@ use leasehold_proto::trouble::Trouble;
 use tokio::time::sleep;
 
 use super::RedisEndpoint;
-use crate::endpoint::CallError;
+use crate::endpoint::{CallError, Saved, field};
 
 /// How often to check whether a server has written its data, and the number of checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -16,7 +16,10 @@ const REPLICA_POLLS_MAX: u32 = 400;
 /// How long until data written to an append-only file is on disk, if the file is synced every second.
 const SYNCED_AFTER: Duration = Duration::from_secs(2);
 
-/// The persistence section of the reply to `INFO`.
+/// How often to ask for a write while others keep the server busy with theirs, as members that share a node do.
+const TRIES_MAX: u32 = 8;
+
+/// The sections `server` and `persistence` of the reply to `INFO`.
 struct Persistence(String);
 
 impl Persistence {
@@ -29,11 +32,25 @@ impl Persistence {
         writes.iter().any(|field| self.has(field))
     }
 
-    /// Whether the server has neither written nor loaded a snapshot since it started. It would then restart
-    /// empty.
-    fn has_no_snapshot(&self) -> bool {
-        let none = ["rdb_saves:0", "rdb_last_load_keys_loaded:0", "rdb_last_load_keys_expired:0"];
-        none.iter().all(|field| self.has(field))
+    /// Whether the server has no append-only file, and has neither written nor loaded a snapshot since it started.
+    ///
+    /// `CONFIG RESETSTAT` clears the count of saves, but not the time of the last one, which begins as the time of the start.
+    /// That time has whole seconds, so only the count shows a `SAVE` in the server's first second.
+    fn restarts_empty(&self) -> bool {
+        let number = |name| field(&self.0, name)?.parse::<u64>().ok();
+        let is_unsaved = || {
+            let started_s =
+                (number("server_time_usec")? / 1_000_000).checked_sub(number("uptime_in_seconds")?)?;
+            Some(number("rdb_last_save_time")? <= started_s)
+        };
+        let none = [
+            "aof_enabled:0",
+            "rdb_saves:0",
+            "rdb_last_bgsave_time_sec:-1",
+            "rdb_last_load_keys_loaded:0",
+            "rdb_last_load_keys_expired:0",
+        ];
+        none.iter().all(|field| self.has(field)) && is_unsaved() == Some(true)
     }
 }
 
@@ -41,22 +58,43 @@ impl RedisEndpoint {
     /// Makes the server write its data, and waits until it has. With an append-only file, a restart uses that
     /// file; otherwise the last snapshot. If this user may not request either, checks whether the server's
     /// own settings are enough.
-    pub(super) async fn save_data(&self, timeout_ms: u32) -> Result<(), CallError> {
+    ///
+    /// A server without persistence writes nothing, because a snapshot would bring back keys that its application deletes later.
+    pub(super) async fn save_data(&self, timeout_ms: u32) -> Result<Saved, CallError> {
         self.replicated(timeout_ms).await?;
-        // A write that is already running may not contain the last change.
-        let has_file = self.written(timeout_ms).await?.has("aof_enabled:1");
-        let (command, status) = if has_file {
-            ("BGREWRITEAOF", "aof_last_bgrewrite_status:ok")
-        } else {
-            ("BGSAVE", "rdb_last_bgsave_status:ok")
-        };
-        if let Err(error) = self.call(&[command], timeout_ms).await {
-            return self.check_own_writes(timeout_ms, command, has_file, error).await;
+        let takes_snapshots = self.setting("save", timeout_ms).await.is_some_and(|points| !points.is_empty());
+        for _ in 0..TRIES_MAX {
+            // A write that is already running may not contain the last change.
+            let before = self.written(timeout_ms).await?;
+            if before.restarts_empty() && !takes_snapshots {
+                return Ok(Saved::AsConfigured);
+            }
+            let has_file = before.has("aof_enabled:1");
+            let (command, status) = if has_file {
+                ("BGREWRITEAOF", "aof_last_bgrewrite_status:ok")
+            } else {
+                ("BGSAVE", "rdb_last_bgsave_status:ok")
+            };
+            match self.call(&[command], timeout_ms).await {
+                Err(error) if error.trouble().problem.contains("in progress") => continue,
+                Err(error) => {
+                    self.check_own_writes(timeout_ms, command, has_file, error).await?;
+                    return Ok(Saved::AsConfigured);
+                }
+                Ok(_) => {}
+            }
+            if !self.written(timeout_ms).await?.has(status) {
+                return Err(CallError::Refused(Trouble::new(
+                    format!("{command} failed"),
+                    "look at its log and its disk",
+                )));
+            }
+            return Ok(if has_file || takes_snapshots { Saved::AsConfigured } else { Saved::InDoubt });
         }
-        if self.written(timeout_ms).await?.has(status) {
-            return Ok(());
-        }
-        Err(CallError::Refused(Trouble::new(format!("{command} failed"), "look at its log and its disk")))
+        Err(CallError::Refused(Trouble::new(
+            "others keep it busy with saves",
+            "try again when they have ended",
+        )))
     }
 
     /// Waits until the server's replicas have its current data.
@@ -102,7 +140,7 @@ impl RedisEndpoint {
                 sleep(POLL_INTERVAL).await;
             }
         }
-        if !has_file && self.persistence(timeout_ms).await?.has_no_snapshot() {
+        if self.persistence(timeout_ms).await?.restarts_empty() {
             return Ok(());
         }
         Err(CallError::Refused(Trouble::new(
@@ -127,7 +165,7 @@ impl RedisEndpoint {
     }
 
     async fn persistence(&self, timeout_ms: u32) -> Result<Persistence, CallError> {
-        let info = self.call(&["INFO", "persistence"], timeout_ms).await?;
+        let info = self.call(&["INFO", "server", "persistence"], timeout_ms).await?;
         Ok(Persistence(info.into_string().unwrap_or_default()))
     }
 }

@@ -15,6 +15,7 @@ use leasehold_proto::engine::{
     Answer, Ask, Call, CallId, Command, DirectoryEvent, Engine, Event, LeaseId, NO_PERMIT, Refusal,
     SessionState, ValidationId,
 };
+use leasehold_proto::membership::command_line::PRICE;
 use leasehold_proto::{EndpointId, LeaseEvent, LossReason, Moment};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
@@ -375,7 +376,8 @@ impl Driver {
                     tracing::warn!(
                         old_ttl_ms,
                         new_ttl_ms,
-                        "the set's longest TTL has changed; `leasehold members move --max-ttl` sets it"
+                        "the set's longest TTL has changed; `leasehold members move --max-ttl {}` restores it{PRICE}",
+                        old_ttl_ms.div_ceil(1_000)
                     );
                 }
             }

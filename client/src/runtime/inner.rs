@@ -11,6 +11,7 @@ use futures::{FutureExt as _, Stream};
 use leasehold_proto::engine::{
     Command, Engine, EngineParams, LeaseId, LeaseTerms, SessionState, ValidationId,
 };
+use leasehold_proto::membership::CommandLine;
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::JoinRequest;
 use leasehold_proto::wire::operation::Reply;
@@ -118,7 +119,7 @@ impl ClientInner {
                 seed: random.bits(),
             },
         )
-        .with_command_line(config.command_line());
+        .with_command_line(CommandLine { list: list.cloned(), ..config.command_line() });
         let engine = if list.is_some() { engine.listed() } else { engine };
         let inbox = Arc::new(Inbox::default());
         let leases = Arc::new(Registry::default());

@@ -50,6 +50,7 @@ struct Follower {
     router: Weak<Router>,
     /// The queues of the listed sets' drivers.
     inboxes: Vec<Arc<Inbox>>,
+    list: Option<Arc<SetList>>,
 }
 
 impl Router {
@@ -64,7 +65,7 @@ impl Router {
         let common = Common { config, counters: Arc::new(Counters::new()), observer, tasks: runtimes.tasks };
         let (root, mut driver) = ClientInner::new(&common, endpoints, None)?;
         let router = Arc::new(Self { root, listed: Mutex::default(), common });
-        let mut follower = Follower { router: Arc::downgrade(&router), inboxes: Vec::new() };
+        let mut follower = Follower { router: Arc::downgrade(&router), inboxes: Vec::new(), list: None };
         driver.on_directory = Box::new(move |event| follower.handle(event));
         router.common.tasks.spawn(driver);
         Ok(router)
@@ -167,16 +168,19 @@ impl Follower {
             DirectoryEvent::List(list) => {
                 // Their drivers share this thread, so their callers find the new route.
                 tell(&std::mem::take(&mut self.inboxes), Permit::Retired);
+                let old = std::mem::replace(&mut self.list, list.clone());
                 let Some(router) = router else { return };
                 router.replace(list.as_deref());
                 self.inboxes = router.listed().iter().map(|set| Arc::clone(&set.inbox)).collect();
-                match list {
-                    Some(list) => {
+                match (list, old) {
+                    (Some(list), _) => {
                         tracing::info!(sets = list.sets().len(), "names are spread over several sets");
                     }
-                    None => tracing::warn!(
-                        "one set grants all names again; `leasehold members spread` spreads them"
+                    (None, Some(old)) => tracing::warn!(
+                        "one set grants all names again; to spread them as before, run {}",
+                        router.common.config.command_line().spread(old.sets().len(), old.ttl_ms())
                     ),
+                    (None, None) => {}
                 }
             }
         }

@@ -54,6 +54,7 @@ mod connections {
     mod connecting;
     mod connects_given_up;
     mod faulty_admissions;
+    mod faulty_declarations;
     mod first_calls;
     mod idle_connections;
     #[cfg(target_os = "linux")]

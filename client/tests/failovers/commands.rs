@@ -70,7 +70,10 @@ async fn waiting_set() -> (RedisServers, Client) {
     let client = common::connect(builder(servers.urls())).await;
     servers.server(2).kill().unwrap();
     library::load(&servers.servers()[1]);
-    let gone = format!("--gone 127.0.0.1:{}", servers.servers()[2].port());
+    let gone = format!(
+        "reach 127.0.0.1:{}; once it is off for good, start an empty server",
+        servers.servers()[2].port()
+    );
     await_state(&client, 1, |state| state.to_string().contains(&gone)).await;
     let findings = format!("{:?}", admin::diagnose(&builder(servers.urls())).await.unwrap());
     assert!(findings.contains(&gone), "{findings}");

@@ -103,8 +103,9 @@ async fn two_from_before_a_loss_of_all_data_need_the_move_that_doctor_advises() 
     fixture.lose_set().await;
     fixture.promote();
     let findings = admin::diagnose(&fixture.builder).await.unwrap();
-    let advises_move =
-        |finding: &&admin::Finding| format!("{finding:?}").contains("`leasehold members move --to");
+    let advises_move = |finding: &&admin::Finding| {
+        format!("{finding:?}").contains("`leasehold members move --endpoints redis://")
+    };
     assert_eq!(findings.iter().filter(advises_move).count(), 3, "{findings:#?}");
 
     assert!(fixture.move_set(TTL).await >= Duration::from_secs(30));

@@ -11,8 +11,9 @@ const COMMANDS: [(&str, &str, &str); 3] = [
 ];
 
 /// The crate's words, and the package's. The tests provoke each of them.
-const TERMS: [(&str, &str); 4] = [
+const TERMS: [(&str, &str); 5] = [
     ("once (with your LEASEHOLD_USER, LEASEHOLD_PASSWORD or TLS settings)", "once"),
+    ("once (add your Sentinels' login to each URL)", "once"),
     (
         "declare a fresh namespace new (\"Test your service\" in docs/guide.md)",
         "use leasehold.fresh_namespace() after each flush or restart",

@@ -193,12 +193,15 @@ class Client:
 
         Call it once, by hand. After a loss of data it could give one lease to two holders, so it does not belong in
         start-up code. `failovers=True` lets the servers have replicas. Raises `Error` if one of them is not new.
+
+        A server that was promoted from a replica still waits, which is logged as a warning.
         """
         wait(self._native.declare_new(failovers))
 
     def allow_failovers(self) -> None:
         """Lets servers in use have replicas. Call it once: all leases end, and grants pause for up to 31 s.
 
+        The last start of a scheduled job may be unknown in its next period.
         With a single primary, a failover can give one lease to two holders, so check the token.
         """
         wait(self._native.allow_failovers())

@@ -6,8 +6,11 @@ use std::sync::Arc;
 use super::address::{SET, SLOT};
 use crate::trouble::Trouble;
 
-const MOVE: &str =
-    "list those, or move their set: `leasehold members move --endpoints OLD_URLS --to NEW_URLS`";
+const MOVE: &str = "list those, or move their set; `leasehold doctor` prints the command";
+const ASK_DOCTOR: &str = "if this lasts, `leasehold doctor` prints the command that ends it";
+/// What to do about members of a cluster whose primaries have no replica left. Other slots would need a new URL.
+pub const LOST_SLOTS: &str = "once a member's primary is off for good, give its slots to a running primary without another \
+    member (\"Lost primaries\" in docs/failovers.md). That keeps the URL, but a scheduled job may be repeated or skipped";
 
 /// Why an endpoint does not vote for this client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +100,7 @@ pub enum MembershipError {
         /// The number of endpoints in the list.
         endpoints: usize,
     },
-    /// The endpoint accepted a set that never started, because an operator's command was interrupted.
+    /// The endpoint accepted a set that never started, because an operator's command is running or was interrupted.
     Unfinished {
         /// The members of that set.
         members: Arc<str>,
@@ -137,9 +140,7 @@ impl MembershipError {
             ),
             Self::TwoRecords => (
                 "the members name different sets, as when replicas that have missed a new set are promoted".to_owned(),
-                "if this lasts, run `leasehold members move --to URL,...` with the URLs of the present members, and your --max-ttl; \
-                 in a cluster, `members spread` does that too, and needs no BGSAVE"
-                    .to_owned(),
+                ASK_DOCTOR.to_owned(),
             ),
             Self::ShortList { listed, members } => (
                 format!("this client's list of {listed} leads to no majority of the members"),
@@ -151,7 +152,7 @@ impl MembershipError {
             ),
             Self::PlaceTaken { place } => (
                 format!("it lost its data, and endpoint {place} took over its place with a copy"),
-                format!("run `leasehold members forget` with endpoint {place} alone"),
+                ASK_DOCTOR.to_owned(),
             ),
             Self::Copy { original } => (
                 format!("the others count another process as {original}: one from before its restart, or a copy of its data"),
@@ -164,7 +165,7 @@ impl MembershipError {
             ),
             Self::Unconfirmed { missing: Some(missing) } => (
                 format!("it is a new primary, and votes only after every member has given up the old one; {missing} has not"),
-                format!("let this client reach {missing}, start an empty server in its place, or run {}", leave_out(missing)),
+                format!("let this client reach {missing}; {}", if_gone(missing)),
             ),
             Self::Unconfirmed { missing: None } => (
                 "the other members count another primary in its place".to_owned(),
@@ -183,13 +184,12 @@ impl MembershipError {
                 format!(
                     "it lost its data, and only {intact} of {members} members still have the set's record"
                 ),
-                format!(
-                    "if no other servers belong to the set, run `leasehold members forget` on those {intact}"
-                ),
+                "start each member that does not answer, or an empty server in its place once it is off for good; if all answer, \
+                 `leasehold doctor` prints the command that makes a new set".to_owned(),
             ),
             Self::NeverStarted { members } => (
                 format!("the set of {members} never started, because a member lost its data meanwhile"),
-                "run `leasehold members forget` with these endpoints".to_owned(),
+                ASK_DOCTOR.to_owned(),
             ),
             Self::FirstSet { missing } => (
                 format!("a new set needs every endpoint once, and endpoint {missing} has not joined it yet"),
@@ -201,7 +201,7 @@ impl MembershipError {
             ),
             Self::Unfinished { members } => (
                 format!("a move to the members {members} has not ended"),
-                "if this lasts, repeat the interrupted command, or run `leasehold members move` from all endpoints of the old set to these".to_owned(),
+                "wait for the command that moves it. If that was interrupted, repeat it; `leasehold doctor` prints it too".to_owned(),
             ),
         };
         Trouble::new(problem, remedy)
@@ -229,15 +229,18 @@ impl MembershipError {
                 | Self::TwoRecords
                 | Self::Unnamed
                 | Self::Unlisted { .. }
+                | Self::Unfinished { .. }
         )
     }
 }
 
-/// The command that does without a member.
-fn leave_out(address: &str) -> String {
-    if address.starts_with(SLOT) && address.contains(SET) {
-        "`leasehold members spread --sets N`".to_owned()
-    } else {
-        format!("`leasehold members move --gone {address}`")
+/// How to do without a member.
+fn if_gone(address: &str) -> &'static str {
+    match address.strip_prefix(SLOT) {
+        Some(slot) if slot.contains(SET) => ASK_DOCTOR,
+        Some(_) => LOST_SLOTS,
+        None => {
+            "once it is off for good, start an empty server in its place, or see \"If an old server never answers again\" in docs/operations.md"
+        }
     }
 }

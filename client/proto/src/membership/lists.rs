@@ -1,12 +1,10 @@
 //! Compares a client's list with the sets that it leads to, and words the command that makes them agree.
 
 use super::join::{Member, SetRecord};
-use super::remedies::{CommandLine, join_urls, quoted};
 use super::set_move::UNKNOWN_SET;
-use super::{Membership, MembershipError, addresses, is_in};
+use super::{CommandLine, Membership, MembershipError, addresses, is_in};
 use crate::quorum::EndpointId;
 use crate::trouble::Trouble;
-use crate::validity::TTL_MS_MAX;
 
 impl Membership {
     /// Sets how remedies name the endpoints.
@@ -34,7 +32,7 @@ impl Membership {
             || self.is_address_of(&self.addresses[place], member)
     }
 
-    fn unlisted<'a>(&self, set: &'a SetRecord) -> impl Iterator<Item = &'a Member> {
+    pub(super) fn unlisted<'a>(&self, set: &'a SetRecord) -> impl Iterator<Item = &'a Member> {
         set.members
             .iter()
             .filter(|member| !(0..self.addresses.len()).any(|place| self.leads_to(place, set, member)))
@@ -74,7 +72,7 @@ impl Membership {
         let (set, listed) = (self.set.as_ref()?, self.addresses.len());
         if self.has_rival() {
             let sets: Vec<String> =
-                self.distinct_sets().map(|(_, set)| format!("({})", addresses(&set.members))).collect();
+                self.distinct_sets().map(|set| format!("({})", addresses(&set.members))).collect();
             return Some(Trouble::new(
                 format!(
                     "the endpoints belong to separate sets, {}, which could each grant the same lease",
@@ -94,7 +92,7 @@ impl Membership {
             format!("{address} does not belong to the other endpoints' set, whose members are {members}")
         };
         let remedy = if listed.is_multiple_of(2) {
-            "list only its members, or an odd number of endpoints for `leasehold members move`".to_owned()
+            "list only its members; a set that is to replace it needs an odd number of endpoints".to_owned()
         } else {
             format!(
                 "list only its members, or make the listed endpoints its members with {}",
@@ -134,46 +132,10 @@ impl Membership {
         MembershipError::Trouble(trouble)
     }
 
-    /// Each set in which an endpoint votes, with the first such endpoint.
-    fn distinct_sets(&self) -> impl Iterator<Item = (usize, &SetRecord)> {
-        let voting = || self.replies().filter(|(_, reply)| reply.voter.is_some());
-        voting().filter_map(move |(place, reply)| {
-            let set = reply.record.as_ref()?;
-            let (first, _) = voting().find(|(_, other)| is_in(other, set.set))?;
-            (first == place).then_some((place, set))
-        })
-    }
-
-    /// The command that moves all sets to the listed endpoints, and its price.
-    fn move_command(&self) -> String {
-        let CommandLine { urls, namespace, .. } = &self.command_line;
-        let url = |place: usize| urls.get(place).map_or(&*self.addresses[place], String::as_str);
-        let listed = self.addresses.len();
-        let mut old: Vec<String> = (0..listed).map(|place| url(place).to_owned()).collect();
-        // A move needs every old member. One that is not listed is probably reached like the others of its set.
-        for (place, set) in self.distinct_sets() {
-            for member in self.unlisted(set) {
-                let guess = url(place).replacen(&*self.addresses[place], &member.address, 1);
-                if !old.contains(&guess) {
-                    old.push(guess);
-                }
-            }
-        }
-        // A set has an odd number of members.
-        let new = join_urls(&old[..listed - usize::from(listed.is_multiple_of(2))]);
-        let mut words = vec![("--endpoints", join_urls(&old)), ("--to", new)];
-        words.extend(namespace.clone().map(|namespace| ("--namespace", namespace)));
-        let ttl_ms =
-            self.voting_sets().map(SetRecord::lease_ttl_ms).max().filter(|&ttl_ms| ttl_ms < TTL_MS_MAX);
-        words.extend(ttl_ms.map(|ttl_ms| ("--max-ttl", ttl_ms.div_ceil(1_000).to_string())));
-        let options: String =
-            words.iter().map(|(name, value)| format!(" {name} {}", quoted(value))).collect();
-        let secrets = self.command_line.secrets();
-        let even = if listed.is_multiple_of(2) {
-            ", and leaves the last endpoint out: a set needs an odd number"
-        } else {
-            ""
-        };
-        format!("`leasehold members move{options}`{secrets}, which ends all leases{even}")
+    /// Each set in which an endpoint votes, once.
+    fn distinct_sets(&self) -> impl Iterator<Item = &SetRecord> {
+        let is_first =
+            |(at, set): &(usize, &SetRecord)| self.voting_sets().take(*at).all(|other| other.set != set.set);
+        self.voting_sets().enumerate().filter(is_first).map(|(_, set)| set)
     }
 }

@@ -8,7 +8,7 @@
 //! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`set_move`]: moves endpoints to
 //! another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
 //! for failovers, it uses a [`roster`]. `lists`: whether the client's list fits its set. [`address`]: compares
-//! addresses. `remedies`: commands for messages. `ids`: random ids. [`directory`]: a set that lists other sets.
+//! addresses. `remedies`: what to do about a problem. [`command_line`]: words the commands for that. `ids`: random ids. [`directory`]: a set that lists other sets.
 //! `known`: what is remembered of each endpoint.
 //!
 //! # Rules
@@ -52,7 +52,7 @@
 //! | a first set | the longest quarantine of its members | Each was declared new. Any other waits 31 s from when it accepts the set: it may have just taken another server's address. |
 //! | a moved set | the longest TTL of the old sets and the new one, or the longest quarantine of their servers | A majority names an old set, and every server that is silent or gone belongs to it. Otherwise the set waits 31 s. |
 //! | a process that replaces a copy | the set's TTL after the member's last vote | Each member counts its own votes. |
-//! | a server that is declared new | nothing | The operator's word. |
+//! | a server that is declared new | nothing | The operator's word. A promoted replica takes none, because its primary may have had a set. |
 //!
 //! An unconfirmed process, and a server whose move was interrupted, have no such grounds. They start a wait of 31 s
 //! when they give up their record, whether to a move, to `members forget` or to a client.
@@ -62,6 +62,7 @@
 //! is never that old. `docs/guarantees.md` names that exception.
 
 pub mod address;
+pub mod command_line;
 pub mod directory;
 mod error;
 mod ids;
@@ -77,11 +78,11 @@ mod succession;
 use std::mem::discriminant;
 use std::sync::Arc;
 
+pub use self::command_line::CommandLine;
 use self::directory::SetList;
-pub use self::error::MembershipError;
+pub use self::error::{LOST_SLOTS, MembershipError};
 use self::join::{JoinReply, JoinRequest, Member, MemberId, ProcessId, SetId, SetRecord};
 use self::known::{KnownEndpoint, QUARANTINE_NEWS_NS, Voter};
-pub use self::remedies::CommandLine;
 use self::succession::Succession;
 use crate::clocks::ClockOffset;
 use crate::quorum::{EndpointId, Quorum};

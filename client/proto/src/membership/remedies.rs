@@ -1,57 +1,12 @@
-//! Words remedies as commands that work when they are pasted.
+//! Chooses the remedy for an endpoint's problem, by what all endpoints have said.
 
-use super::join::JoinReply;
-use super::{Membership, address};
+use super::address::{SERVICE, SLOT};
+use super::command_line::{PRICE, join_urls, max_ttl};
+use super::join::{JoinReply, Member, SetRecord};
+use super::{Membership, MembershipError, address};
 use crate::quorum::EndpointId;
 use crate::trouble::{Remedy, Trouble, WITHOUT_SET};
-
-/// The subcommands that take a client's whole list, and need no other argument.
-const FOR_WHOLE_LIST: [&str; 6] = [
-    "doctor",
-    "doctor --wait",
-    "members failovers on",
-    "members new",
-    "members new --failovers",
-    "members new --force",
-];
-/// Follows each command that skips a quarantine.
-const UNSAFE: &str = ", but never after a restart, a flush or a failover, when that can give two holders";
-
-/// How an operator names a client's endpoints to the command `leasehold`.
-#[derive(Clone, Debug, Default)]
-pub struct CommandLine {
-    /// Each endpoint's URL, without user and password. If there are none, the addresses stand in.
-    pub urls: Vec<String>,
-    /// The namespace, unless it is the default.
-    pub namespace: Option<String>,
-    /// Whether the endpoints need a password or a certificate, which no message shows.
-    pub has_secrets: bool,
-}
-
-impl CommandLine {
-    /// Adds the endpoints and the namespace to each command in `text` that lacks only those, and warns of any that skips
-    /// a quarantine. Some texts come from servers, which cannot know the list.
-    #[must_use]
-    pub fn complete(&self, text: &str) -> String {
-        let options = [
-            ("--endpoints", join_urls(&self.urls)),
-            ("--namespace", self.namespace.clone().unwrap_or_default()),
-        ];
-        let options = options.iter().filter(|(_, value)| !value.is_empty());
-        let options: String = options.map(|(name, value)| format!(" {name} {}", quoted(value))).collect();
-        FOR_WHOLE_LIST.iter().fold(text.to_owned(), |text, words| {
-            let warning =
-                if words.starts_with("members new") && !text.contains(UNSAFE) { UNSAFE } else { "" };
-            let whole = format!("`leasehold {words}{options}`{}{warning}", self.secrets());
-            text.replace(&format!("`leasehold {words}`"), &whole)
-        })
-    }
-
-    /// What follows a command, because no message shows a password.
-    pub(super) const fn secrets(&self) -> &'static str {
-        if self.has_secrets { " (with your LEASEHOLD_USER, LEASEHOLD_PASSWORD or TLS settings)" } else { "" }
-    }
-}
+use crate::validity::TTL_MS_MAX;
 
 impl Membership {
     /// Whether the servers may all be new, as far as their replies show.
@@ -61,7 +16,8 @@ impl Membership {
         !self.has_seen_votes && self.replies().all(|(_, reply)| is_precaution(reply))
     }
 
-    /// How to skip an endpoint's first wait, in brackets after a space. Empty if any server is known to have voted.
+    /// How to skip an endpoint's first wait, in brackets after a space. Empty if any server is known to have voted,
+    /// or was promoted.
     #[must_use]
     pub fn advice_if_new(&self, endpoint: EndpointId) -> String {
         let Some(reply) = self.reply(endpoint).filter(|_| self.may_be_new()) else { return String::new() };
@@ -93,27 +49,109 @@ impl Membership {
         Some(trouble.with_advice(advice))
     }
 
-    /// [Completes](CommandLine::complete) a server's advice, and leaves out what only new servers may do.
+    /// [Completes](super::CommandLine::complete) a server's advice, and leaves out what only new servers may do.
     #[must_use]
     pub fn complete(&self, advice: &str) -> String {
         let advice = if self.may_be_new() { advice } else { &advice.replace(WITHOUT_SET, "") };
         self.command_line.complete(advice)
     }
-}
 
-/// A list of endpoints, as the command takes it. The members of a cluster share one URL, which names all their slots.
-pub(super) fn join_urls(urls: &[String]) -> String {
-    let slot = |url: &String| Some(format!("&slot={}", url.split_once("?slot=")?.1.split('&').next()?));
-    match urls {
-        [first, others @ ..] if slot(first).is_some() => {
-            first.clone() + &others.iter().filter_map(slot).collect::<String>()
-        }
-        _ => urls.join(","),
+    /// An error with the command that ends it, for `leasehold doctor`. A client's own errors leave those commands to it, because
+    /// most of these states pass by themselves.
+    #[must_use]
+    pub fn remedy(&self, error: &MembershipError) -> Trouble {
+        use MembershipError::{MajorityLost, NeverStarted, PlaceTaken, TwoRecords, Unconfirmed, Unfinished};
+
+        let trouble = self.explain(error).trouble();
+        let is_cluster = self.addresses[0].starts_with(SLOT);
+        let advice = match error {
+            Unconfirmed { missing: Some(missing) } if self.command_line.list.is_some() => {
+                format!("start the primary of {missing}, or run {}", self.move_command())
+            }
+            // Only the silent member can tell whether it has a later set.
+            MajorityLost { .. } if !self.has_heard_all() && self.command_line.list.is_none() => {
+                return trouble;
+            }
+            PlaceTaken { place } if !is_cluster => {
+                format!("run {}", self.command_line.command("members forget", &[self.url(place - 1)], &[]))
+            }
+            Unfinished { .. } => {
+                format!(
+                    "if no move is running, repeat the interrupted command, or run {}",
+                    self.finishing_command()
+                )
+            }
+            MajorityLost { .. } | NeverStarted { .. } | PlaceTaken { .. } | TwoRecords => {
+                format!("if this lasts, run {}", self.move_command())
+            }
+            _ => return trouble,
+        };
+        trouble.with_advice(advice)
     }
-}
 
-/// One word for a shell.
-pub(super) fn quoted(word: &str) -> String {
-    let is_plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.,:/".contains(&byte));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    /// The command that makes one new set of the listed endpoints, and its price.
+    pub(super) fn move_command(&self) -> String {
+        // A set has an odd number of members.
+        let is_even = self.addresses.len().is_multiple_of(2);
+        let new: Vec<String> =
+            (0..self.addresses.len() - usize::from(is_even)).map(|place| self.url(place)).collect();
+        let longest = self.records().map(|(_, record)| record).max_by_key(|record| record.lease_ttl_ms());
+        let even =
+            if is_even { "; it leaves the last endpoint out, because a set needs an odd number" } else { "" };
+        self.move_to(&new, longest) + even
+    }
+
+    /// The command that does what an interrupted move was to do, and its price.
+    fn finishing_command(&self) -> String {
+        let unfinished =
+            self.records().find(|(_, record)| !record.from.is_empty() && self.started(record) == 0);
+        let Some((place, record)) = unfinished else { return self.move_command() };
+        let new: Vec<String> = record.members.iter().map(|member| self.url_of(member, place)).collect();
+        self.move_to(&new, Some(record))
+    }
+
+    /// The command that moves all sets to these URLs. The new set gets the longest TTL and the number of sets of `model`.
+    fn move_to(&self, new: &[String], model: Option<&SetRecord>) -> String {
+        let ttl_ms = model.map_or(TTL_MS_MAX, SetRecord::lease_ttl_ms);
+        let mut old: Vec<String> = (0..self.addresses.len()).map(|place| self.url(place)).collect();
+        if !self.addresses[0].starts_with(SLOT) {
+            // A move needs every old member.
+            for (place, set) in self.records() {
+                for url in self.unlisted(set).map(|member| self.url_of(member, place)) {
+                    if !old.contains(&url) {
+                        old.push(url);
+                    }
+                }
+            }
+        } else if new.iter().all(|url| old.contains(url)) {
+            // Unlike a move, a spread works where BGSAVE is restricted.
+            let sets = model.and_then(|record| record.list.as_ref()).map_or(1, |list| list.sets().len());
+            return self
+                .command_line
+                .spread_again()
+                .unwrap_or_else(|| self.command_line.spread(sets, ttl_ms));
+        }
+        self.command_line.command("members move", &old, &[("--to", join_urls(new)), max_ttl(ttl_ms)]) + PRICE
+    }
+
+    /// The record of each endpoint that has one, with the endpoint's index.
+    fn records(&self) -> impl Iterator<Item = (usize, &SetRecord)> {
+        self.replies().filter_map(|(place, reply)| Some((place, reply.record.as_ref()?)))
+    }
+
+    fn url(&self, place: usize) -> String {
+        self.command_line.urls.get(place).map_or(&*self.addresses[place], String::as_str).to_owned()
+    }
+
+    /// A member's URL. If it is not listed, it is probably reached like the endpoint at `place`.
+    fn url_of(&self, member: &Member, place: usize) -> String {
+        let is_member = |(place, reply): &(usize, &JoinReply)| {
+            reply.id == member.id || address::is_same(&self.addresses[*place], &member.address)
+        };
+        if let Some((place, _)) = self.replies().find(is_member) {
+            return self.url(place);
+        }
+        let in_url = |address: &str| address.replace(SLOT, "slot=").replace(SERVICE, "sentinelServiceName=");
+        self.url(place).replacen(&in_url(&self.addresses[place]), &in_url(&member.address), 1)
+    }
 }

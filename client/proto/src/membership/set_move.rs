@@ -7,8 +7,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::address::{is_found, is_same};
-use super::directory::SetList;
+use super::LOST_SLOTS;
+use super::address::{SLOT, is_found, is_same};
+use super::directory::{PERMIT_MS, SetList};
 use super::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
 use crate::validity::TTL_MS_MAX;
 
@@ -78,6 +79,12 @@ impl fmt::Display for MoveError {
             Self::Duplicate { endpoint, other } => {
                 write!(f, "{endpoint} and {other} are the same server; each vote needs a server of its own")
             }
+            Self::Silent { endpoint } if endpoint.starts_with(SLOT) => write!(
+                f,
+                "endpoint {endpoint} belongs to the old set, and does not answer or is not listed. Start its primary. Otherwise, \
+                 {LOST_SLOTS}. Or add --gone {endpoint} once it is off for good, but then every client needs the new URL before \
+                 that slot gets a primary again: the old URL can give two holders"
+            ),
             Self::Silent { endpoint } => write!(
                 f,
                 "endpoint {endpoint} belongs to the old set, and does not answer or is not listed. Start it, and name it in \
@@ -288,6 +295,31 @@ impl SetMove {
         sets.map(|set| set.ttl_ms).chain(reported).chain(forgotten).fold(self.ttl_ms, u32::max)
     }
 
+    /// How far the clocks of the new members may be behind those of the old ones, in ms, if tokens are to grow. Tokens follow
+    /// the clocks within a second on each side, and the quarantine lasts a second longer than it is asked to, and at least 5 s.
+    #[must_use]
+    pub fn clock_lag_ms_max(&self) -> u32 {
+        // Listed sets go on granting until their permits end.
+        let permit_ms = if self.old.iter().any(|set| set.list.is_some()) { PERMIT_MS } else { 0 };
+        (self.quarantine_ms().max(4_000) - 1_000).saturating_sub(permit_ms)
+    }
+
+    /// The replaced sets of which an endpoint still has a record.
+    #[must_use]
+    pub fn old_sets(&self) -> &[SetRecord] {
+        &self.old
+    }
+
+    /// Whether the last starts of scheduled jobs stay on the servers that grant them. Any move makes a missing start unknown
+    /// for one period, but only other servers can repeat a job.
+    #[must_use]
+    pub fn keeps_starts(&self) -> bool {
+        let ([old], Some(new)) = (&self.old[..], &self.record) else { return false };
+        let is_old = |member: &Member| old.members.iter().any(|other| other.id == member.id);
+        let has_members = old.members.len() == new.members.len() && new.members.iter().all(is_old);
+        has_members && new.from == [old.set] && old.list.is_none() && new.list.is_none()
+    }
+
     /// The sets that the new one replaces.
     fn replaced(&self) -> impl Iterator<Item = SetId> {
         self.record.iter().flat_map(|record| record.from.iter().copied())
@@ -419,7 +451,7 @@ impl SetMove {
         let changed = |endpoint: &&Listed| {
             let is_wanted =
                 if endpoint.is_member { self.phase != MovePhase::Leave } else { endpoint.reply.is_some() };
-            is_wanted && self.phase != MovePhase::Start && !endpoint.reply.as_ref().is_some_and(in_new)
+            is_wanted && !endpoint.reply.as_ref().is_some_and(in_new)
         };
         if let Some(endpoint) = self.endpoints.iter().find(changed) {
             return Err(MoveError::Changed { endpoint: Arc::clone(&endpoint.address) });

@@ -183,7 +183,7 @@ fn a_majority_of_such_replicas_needs_the_move_that_the_error_advises() {
         (0..2).for_each(|place| set.promote(place, &replicas[place]));
         let errors = set.admit();
         assert_eq!(errors[errors.len() - 3..], [const { MembershipError::TwoRecords }; 3]);
-        assert!(MembershipError::TwoRecords.to_string().contains("`leasehold members move --to"));
+        assert!(MembershipError::TwoRecords.to_string().contains("`leasehold doctor` prints the command"));
 
         assert!(set.try_move().unwrap() >= 30_000);
         set.settle();

@@ -226,3 +226,28 @@ fn no_new_member_accepts_before_the_endpoints_that_leave() {
     assert_eq!(cut_off, Err(MoveError::Silent { endpoint: "a".into() }));
     assert_eq!(servers["d"].record, None);
 }
+
+#[test]
+fn a_command_that_another_has_overtaken_before_its_start_fails() {
+    let (mut servers, mut first) = (servers(), command(8, &REPLACE_C));
+    let is_start = |step| matches!(step, Step::Ask(calls) if matches!(calls[0].1, JoinRequest::Start { .. }));
+    while !is_start(first.poll_step()) {
+        play(&mut first, &REPLACE_C, &mut servers, &[], 1).unwrap();
+    }
+    play(&mut command(9, &REPLACE_C), &REPLACE_C, &mut servers, &[], 10).unwrap().unwrap();
+    let outcome = play(&mut first, &REPLACE_C, &mut servers, &[], 10);
+    assert_eq!(outcome, Err(MoveError::Changed { endpoint: "a".into() }));
+}
+
+#[test]
+fn only_the_same_members_without_a_list_keep_the_starts_of_jobs() {
+    let same = [("a", true), ("b", true), ("c", true)];
+    let fewer = [("a", true), ("b", false), ("c", false)];
+    for (endpoints, sets, keeps) in
+        [(&same[..], 0, true), (&same, 2, false), (&fewer, 0, false), (&REPLACE_C, 0, false)]
+    {
+        let mut command = command(9, endpoints).with_sets(vec![[1, 2, 3]; sets]);
+        play(&mut command, endpoints, &mut servers(), &[], 10).unwrap().unwrap();
+        assert_eq!(command.keeps_starts(), keeps, "{endpoints:?}, {sets} sets");
+    }
+}

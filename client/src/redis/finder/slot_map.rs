@@ -49,7 +49,7 @@ impl SlotMap {
         if map.ranges.is_empty() {
             return Err(Trouble::new(
                 "it knows no node that serves a slot",
-                "see `redis-cli --cluster check HOST:PORT`",
+                format!("see `redis-cli --cluster check {}`", source.label()),
             ));
         }
         Ok(map)

@@ -53,7 +53,7 @@ impl CommandProxy {
         format!("redis://127.0.0.1:{}", self.port)
     }
 
-    /// Lets the next commands fail whose name or first argument is `word`. Both counts start again.
+    /// Lets the next commands fail whose name, first argument or request to join is `word`. Both counts start again.
     pub(super) fn fail(&self, word: &'static str, fault: Fault, times: u32) {
         *self.state.lock().unwrap() = State { rule: Some((word, fault, times)), ..State::default() };
     }
@@ -74,7 +74,8 @@ impl CommandProxy {
 impl State {
     fn fault_for(&mut self, command: &[String]) -> Option<Fault> {
         let (word, fault, times) = self.rule.as_mut()?;
-        command.iter().take(2).find(|own| own == word)?;
+        let request = command.get(4).filter(|_| command[1] == "lh_join");
+        command.iter().take(2).chain(request).find(|own| own == word)?;
         *times = times.checked_sub(1)?;
         self.faults += 1;
         Some(*fault)

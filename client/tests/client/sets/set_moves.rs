@@ -56,10 +56,13 @@ async fn an_endpoint_is_replaced_and_held_leases_end_before_others_are_granted()
     common::ready(&after, 3).await;
 }
 
-/// These servers write nothing to disk by themselves, so they load what the move saved.
+/// These servers take a snapshot only once an hour, so they load what the move saved.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_moved_set_votes_again_after_all_its_servers_have_restarted() {
     let (mut old, mut new, urls) = six().await;
+    for server in old.servers().iter().chain(new.servers()) {
+        server.command(&["CONFIG", "SET", "save", "3600 1"]).unwrap();
+    }
     let moved = builder(&[urls[0].clone(), urls[1].clone(), urls[3].clone()]);
     admin::move_set(&builder(&urls[..3]), &moved, &[]).await.unwrap();
     for server in [old.server(0), new.server(0)] {

@@ -1,0 +1,77 @@
+//! Moves and spreads refuse clocks under which tokens would fall, and no others.
+
+use std::time::Duration;
+
+use leasehold_test_servers::{ClusterShape, RedisCluster, RedisServers, Server, ServerOptions};
+
+use crate::lists::run;
+
+fn options() -> ServerOptions {
+    ServerOptions { own_clock: true, ..ServerOptions::default() }
+}
+
+fn step<'a>(servers: impl IntoIterator<Item = &'a Server>, by_ms: i64) {
+    servers.into_iter().for_each(|server| server.step_clock(by_ms).unwrap());
+}
+
+#[test]
+fn a_move_is_refused_until_its_quarantine_covers_the_lag() {
+    let (old, new) = (RedisServers::start().unwrap(), RedisServers::start_with(options()).unwrap());
+    let (urls, words) = (old.urls().join(","), format!("members move --to {}", new.urls().join(",")));
+    assert!(run("members new", &urls).0);
+    step(new.servers(), -60_000);
+    let (has_moved, told) = run(&words, &urls);
+    assert!(
+        !has_moved && told.contains("tokens would fall") && told.contains("has changed nothing"),
+        "{told}"
+    );
+    assert!(run("run job --nonblock -- true", &urls).0);
+
+    step(new.servers(), 40_000);
+    let (has_moved, told) = run(&words, &urls);
+    assert!(has_moved && !told.contains("clock"), "{told}");
+}
+
+#[test]
+fn a_member_whose_clock_is_ahead_can_be_replaced() {
+    let (servers, spare) = (RedisServers::start_with(options()).unwrap(), Server::start(options()).unwrap());
+    let (urls, [first, second, _]) = (servers.urls().join(","), servers.urls());
+    assert!(run("members new", &urls).0);
+    step(&servers.servers()[2..], 3_600_000);
+    let (has_moved, told) = run(&format!("members move --to {first},{second},{}", spare.url()), &urls);
+    assert!(has_moved && told.contains("s ahead"), "{told}");
+}
+
+#[test]
+fn the_only_server_can_be_left_once_its_clock_is_corrected() {
+    let [old, new] = [(); 2].map(|()| Server::start(options()).unwrap());
+    step([&old], 3_600_000);
+    assert!(run("members new", &old.url()).0);
+    let words = format!("members move --to {}", new.url());
+    let (has_moved, told) = run(&words, &old.url());
+    assert!(!has_moved && told.contains("If the old ones are ahead, correct those"), "{told}");
+    step([&old], -3_600_000);
+    assert!(run(&words, &old.url()).0);
+}
+
+#[test]
+fn a_spread_compares_each_new_set_with_each_old_one() {
+    let shape =
+        ClusterShape { primaries: 6, has_replicas: false, spares: 0, node_timeout: Duration::from_secs(600) };
+    let cluster = RedisCluster::start(shape, &options()).unwrap();
+    let is_refused = |words: &str| {
+        let (has_succeeded, told) = run(words, &cluster.url());
+        assert_eq!(has_succeeded, !told.contains("tokens would fall"), "{told}");
+        !has_succeeded
+    };
+    // These get the first of two sets. The others have the URL's members.
+    let step_first = |by_ms| step(cluster.nodes().iter().step_by(2), by_ms);
+    assert!(!is_refused("members new"));
+    step_first(-60_000);
+    assert!(is_refused("members spread --sets 2"));
+    step_first(60_000);
+    assert!(!is_refused("members spread --sets 2"));
+    // Listed sets grant for 10 s into the quarantine.
+    step_first(25_000);
+    assert!(is_refused("members spread --sets 1"));
+}

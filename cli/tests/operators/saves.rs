@@ -1,0 +1,71 @@
+//! A move saves the data of servers that could restart with the old set, and of no others.
+
+use leasehold_test_servers::{Data, RedisServers, Server, ServerOptions, wait_until};
+
+use crate::lists::run;
+
+const MOVE: &str = "members move --max-ttl 2";
+
+fn has_snapshot(server: &Server) -> bool {
+    server.dir().join("data/dump.rdb").exists()
+}
+
+#[test]
+fn only_a_server_that_may_have_a_snapshot_writes_one() {
+    let mut servers = RedisServers::start().unwrap();
+    let urls = servers.urls().join(",");
+    assert!(run("members new --max-ttl 1", &urls).0);
+    let saved = &servers.servers()[1];
+    wait_until("its first second is over", || !saved.says("INFO server", "uptime_in_seconds:0\r")).unwrap();
+    saved.ask("SAVE").unwrap();
+    servers.servers().iter().for_each(|server| drop(server.ask("CONFIG RESETSTAT").unwrap()));
+
+    let (has_moved, told) = run(MOVE, &urls);
+    let note = format!("127.0.0.1:{} has saved a snapshot", saved.port());
+    assert!(has_moved && told.contains(&note) && told.matches("has saved").count() == 1, "{told}");
+    assert_eq!(servers.servers().each_ref().map(has_snapshot), [false, true, false]);
+
+    // A snapshot that it has loaded counts too.
+    servers.server(1).restart(Data::Keep).unwrap();
+    let restarted = &servers.servers()[1];
+    assert!(restarted.says("GET lh:member", "started=1 ttl=2000"));
+    restarted.ask("CONFIG RESETSTAT").unwrap();
+    assert!(run(MOVE, &urls).1.contains(&note));
+}
+
+#[test]
+fn slow_saves_run_side_by_side_and_are_named() {
+    let servers = RedisServers::start_with(ServerOptions::default().setting("save", "3600 1")).unwrap();
+    let urls = servers.urls().join(",");
+    assert!(run("members new --max-ttl 1", &urls).0);
+    let set_delay = |us: u32| {
+        servers
+            .servers()
+            .iter()
+            .for_each(|server| drop(server.ask(&format!("CONFIG SET rdb-key-save-delay {us}")).unwrap()))
+    };
+    set_delay(5_000_000);
+    std::thread::scope(|scope| {
+        let moving = scope.spawn(|| run(MOVE, &urls));
+        let is_saving = |server: &Server| server.says("INFO persistence", "rdb_bgsave_in_progress:1");
+        wait_until("all save at once", || servers.servers().iter().all(is_saving)).unwrap();
+        set_delay(0);
+        let (has_moved, told) = moving.join().unwrap();
+        assert!(
+            has_moved && told.matches("waiting until the disk").count() >= 3 && !told.contains("has saved"),
+            "{told}"
+        );
+    });
+}
+
+#[test]
+fn members_that_share_a_node_save_in_turn() {
+    let options = ServerOptions::default().setting("cluster-enabled", "yes").setting("save", "3600 1");
+    let node = Server::start(options.setting("rdb-key-save-delay", "20000")).unwrap();
+    node.ask("CLUSTER ADDSLOTSRANGE 0 16383").unwrap();
+    wait_until("the cluster is up", || node.says("CLUSTER INFO", "cluster_state:ok")).unwrap();
+    let url = node.url().replace("redis:", "redis-cluster:");
+    assert!(run("members new", &url).0);
+    let (has_moved, told) = run(MOVE, &url);
+    assert!(has_moved && !told.contains("not saved"), "{told}");
+}

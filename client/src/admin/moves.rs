@@ -1,0 +1,375 @@
+//! The commands that replace a set. Each ends all leases, and makes the last starts of scheduled jobs unknown.
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use leasehold_proto::membership::address::{SLOT, is_found, is_same};
+use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetId, SetRecord};
+use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
+use tokio::time::timeout;
+
+use super::servers::{Servers, addresses, failed};
+use super::{AdminError, Failure, Operator};
+use crate::config::ClientBuilder;
+use crate::endpoint::{Endpoint, Saved};
+
+/// After how long a save says that it is still running.
+const LONG_SAVE: Duration = Duration::from_secs(3);
+
+/// What a command costs.
+const MAY_REPEAT: &str = "all leases end, and a scheduled job may be repeated or skipped in its next period";
+const MAY_SKIP: &str =
+    "all leases end, and a scheduled job with --on-unknown skip may be skipped in its next period";
+
+/// The effects of a failure.
+const HALFWAY: &str = "The change is half done, so grants may have stopped, and do not resume by themselves: remove the cause, \
+    and run this command again";
+const OVERTAKEN: &str =
+    "Another command has replaced the set that this one made: `leasehold members show` describes the result";
+
+/// Moves a set from the endpoints of one builder to those of another. This replaces, adds or removes
+/// endpoints, or changes the longest TTL. Endpoints may be in both lists. `gone` names members of the old set
+/// that will never answer again, as [`members`](super::members) shows them.
+///
+/// All leases end. No lease is granted until the longest TTL of both sets has passed, or 30 s unless a majority of the old
+/// set answers. This function returns that time. Clients need the new list only if their old one does not contain a majority of the new
+/// members. The last start of a [scheduled job](crate::LeaseRequest::on_unknown) may become unknown.
+///
+/// Names stay [spread](super::spread()) over as many sets, with TTLs of up to 20 s, as far as the new endpoints' cluster has fit primaries.
+///
+/// # Errors
+/// [`AdminError::Move`] unless every new endpoint answers, and every old one that is not `gone`. After an
+/// error, endpoints may not vote until the command has been run again and succeeds. [`AdminError::Endpoint`] if the new
+/// members' clocks are so far behind that tokens would fall.
+pub async fn move_set(
+    from: &ClientBuilder,
+    to: &ClientBuilder,
+    gone: &[String],
+) -> Result<Duration, AdminError> {
+    Operator::LOG.move_set(from, to, gone).await.map_err(Failure::logged)
+}
+
+/// Makes a set fit for failovers, or an ordinary set again. In a set for failovers, members may have replicas, and a
+/// restarted or promoted server votes only after every other member has answered. Clients older than 0.1.2 cannot use it.
+///
+/// This [moves](move_set) the same endpoints to a new set, so all leases end. Returns how long no lease is granted, or
+/// `None` if the set already is as wanted. Endpoints without a set get one.
+///
+/// # Errors
+/// [`AdminError`] unless the builder lists every member, and all answer. An ordinary set can have no replicas, and no
+/// members in a cluster or under Sentinels. After [`AdminError::Move`], run the command again.
+pub async fn set_failovers(builder: &ClientBuilder, failovers: bool) -> Result<Option<Duration>, AdminError> {
+    Operator::LOG.set_failovers(builder, failovers).await.map_err(Failure::logged)
+}
+
+/// Makes these endpoints leave their set, so that a client adds them to one. Use it only where [`diagnose`](super::diagnose)
+/// advises it; [`move_set`] does without members that are gone. A set that a client then creates waits 31 s, and the last
+/// start of a [scheduled job](crate::LeaseRequest::on_unknown) may become unknown.
+///
+/// Only safe if no other member of the set is alive: it would keep voting in the old set.
+///
+/// The members of an ordinary set save their data. A restart would otherwise bring back that set, and its longest TTL.
+///
+/// # Errors
+/// [`AdminError::Endpoint`] if an endpoint does not answer, or cannot save its data. Both are tried before anything is
+/// changed. Run the command again after any error.
+pub async fn forget(builder: &ClientBuilder) -> Result<(), AdminError> {
+    Operator::LOG.forget(builder).await.map_err(Failure::logged)
+}
+
+impl Operator {
+    /// See [`move_set`].
+    pub async fn move_set(
+        self,
+        from: &ClientBuilder,
+        to: &ClientBuilder,
+        gone: &[String],
+    ) -> Result<Duration, Failure> {
+        let (old, new) = (Servers::connect(from)?, Servers::connect(to)?);
+        check_same_nodes(&old, &new)?;
+        let sets = new.choose_sets_like(&old, self.tell).await;
+        let is_new = |label: &str| new.endpoints.iter().any(|other| is_same(other.label(), label));
+        let left: Vec<_> = old.endpoints.into_iter().filter(|endpoint| !is_new(endpoint.label())).collect();
+        let labels = left.iter().map(|endpoint| endpoint.label()).chain(gone.iter().map(String::as_str));
+        let removal = after_removal(&labels.filter(|label| !is_new(label)).collect());
+
+        let members = new.endpoints.len();
+        let servers = Servers { endpoints: new.endpoints.iter().cloned().chain(left).collect(), ..new };
+        let listed = servers.endpoints.iter().enumerate();
+        let listed = listed.map(|(place, endpoint)| (endpoint.label().into(), place < members)).collect();
+        let gone = gone.iter().map(|address| address.as_str().into()).collect();
+        let command = SetMove::new(SetId::new(rand::random()), servers.ttl_ms_max, listed, gone)?;
+        let pause = Change::new(self, &servers).run(command.with_sets(sets)).await?;
+        removal.iter().for_each(|note| (self.tell)(note));
+        Ok(pause)
+    }
+
+    /// See [`set_failovers`].
+    pub async fn set_failovers(
+        self,
+        builder: &ClientBuilder,
+        failovers: bool,
+    ) -> Result<Option<Duration>, Failure> {
+        let servers = Servers::connect(builder)?;
+        let replies = servers.tell_all(&JoinRequest::Look).await?;
+        let first = &servers.endpoints[0];
+        let refuse = |reason: &str| {
+            AdminError::Endpoint { endpoint: first.label().to_owned(), reason: reason.to_owned() }.into()
+        };
+        let Some(record) = replies.iter().find_map(|reply| reply.record.as_ref()) else {
+            if !failovers {
+                return Ok(None);
+            }
+            let pause = servers.make_set_for_failovers(builder).await;
+            return pause.map(Some).map_err(|error| Failure { error, effect: Some(HALFWAY) });
+        };
+        if record.members.len() != replies.len() {
+            servers.check_list(&replies)?;
+            let members = addresses(Some(record)).join(", ");
+            return Err(refuse(&format!("list exactly the members of its set: {members}")));
+        }
+        if !failovers && servers.endpoints.iter().any(|endpoint| is_found(endpoint.label())) {
+            return Err(refuse("a set in a cluster or under Sentinels is always made for failovers"));
+        }
+        let is_done = |reply: &JoinReply| reply.voter.is_some() && reply.record.as_ref() == Some(record);
+        if record.failovers == failovers && replies.iter().all(is_done) {
+            return Ok(None);
+        }
+        let listed = servers.endpoints.iter().map(|endpoint| (endpoint.label().into(), true)).collect();
+        let command = SetMove::new(SetId::new(rand::random()), record.lease_ttl_ms(), listed, Vec::new())?;
+        let command =
+            command.with_failovers(failovers).with_sets(servers.choose_sets_like(&servers, self.tell).await);
+        Change::new(self, &servers).run(command).await.map(Some)
+    }
+
+    /// See [`forget`].
+    pub async fn forget(self, builder: &ClientBuilder) -> Result<(), Failure> {
+        let servers = Servers::connect(builder)?;
+        let replies = servers.tell_all(&JoinRequest::Look).await?;
+        // A new process does not trust the record of a set for failovers, and managed services may not offer to save.
+        let must_save =
+            |&place: &usize| replies[place].record.as_ref().is_none_or(|record| !record.failovers);
+        let places: Vec<usize> = (0..replies.len()).filter(must_save).collect();
+        let mut change = Change::new(self, &servers);
+        change.save(&places).await?;
+        (self.tell)(
+            "leases end if these endpoints are a majority, and a scheduled job may then be repeated or skipped in its next period",
+        );
+        let forgotten = servers.tell_all(&JoinRequest::Forget).await;
+        change
+            .save(&places)
+            .await
+            .and(forgotten)
+            .map(drop)
+            .map_err(|error| Failure { error, effect: Some(HALFWAY) })
+    }
+}
+
+impl Servers {
+    /// Gives servers without a set one for failovers. They may have lost their data, so it begins in quarantine, whose length
+    /// this returns.
+    async fn make_set_for_failovers(&self, builder: &ClientBuilder) -> Result<Duration, AdminError> {
+        self.begin_set_for_failovers(None).await?;
+        builder.clone().connect().await?;
+        let replies = self.tell_all(&JoinRequest::Look).await?;
+        let left_ms = replies.iter().filter_map(|reply| Some(reply.quarantine.as_ref()?.left_ms)).max();
+        Ok(Duration::from_millis(left_ms.unwrap_or_default()))
+    }
+}
+
+/// A slot or a service does not tell clusters apart. The old member would be taken for the new one, and keep voting.
+fn check_same_nodes(old: &Servers, new: &Servers) -> Result<(), AdminError> {
+    // Either URL may name further nodes.
+    let found = |servers: &Servers| -> Vec<(String, String)> {
+        let first_node = |url: &String| url.split('&').filter(|part| !part.starts_with("node=")).collect();
+        let labels = servers.endpoints.iter().map(|endpoint| endpoint.label().to_owned());
+        labels
+            .zip(servers.command_line.urls.iter().map(first_node))
+            .filter(|(label, _)| is_found(label))
+            .collect()
+    };
+    let new = found(new);
+    let differs =
+        |(label, url): &(String, String)| new.iter().any(|(other, its_url)| other == label && its_url != url);
+    let Some((endpoint, _)) = found(old).into_iter().find(differs) else { return Ok(()) };
+    let reason = "both sets have it, under different nodes. Name the same nodes if it stays; otherwise give the new set other slots or services";
+    Err(AdminError::Endpoint { endpoint, reason: reason.to_owned() })
+}
+
+/// What must follow a move that leaves these members out. A client that finds all endpoints of its list empty makes a second set.
+fn after_removal(labels: &BTreeSet<&str>) -> Option<String> {
+    let all = Vec::from_iter(labels.iter().copied()).join(", ");
+    Some(if labels.first()?.starts_with(SLOT) {
+        format!(
+            "every client needs the new URL before {all} lose their data or get other primaries, as in a repair of the cluster: \
+             the old URL would then make a second set, which gives two holders"
+        )
+    } else {
+        format!(
+            "switch off {all} and any replicas, and delete their data. Keep them off until every client has the new list: the \
+             old list could make a second set there, which gives two holders"
+        )
+    })
+}
+
+/// One command's change of a set.
+pub(super) struct Change<'a> {
+    tell: fn(&str),
+    servers: &'a Servers,
+    /// Whether the command fails if a server cannot save its data. Otherwise it only tries.
+    must_save: bool,
+    /// What a failure would leave behind by now.
+    effect: Option<&'static str>,
+    /// The notes that were told, because a move saves up to three times.
+    told: BTreeSet<String>,
+}
+
+impl<'a> Change<'a> {
+    pub(super) const fn new(operator: Operator, servers: &'a Servers) -> Self {
+        Self { tell: operator.tell, servers, must_save: true, effect: None, told: BTreeSet::new() }
+    }
+
+    pub(super) fn only_trying_to_save(self) -> Self {
+        Self { must_save: false, ..self }
+    }
+
+    /// Carries out a move. Returns how long no lease is granted.
+    pub(super) async fn run(mut self, mut command: SetMove) -> Result<Duration, Failure> {
+        match self.follow(&mut command).await {
+            Ok(()) => Ok(Duration::from_millis(command.quarantine_ms().into())),
+            Err(error) => Err(Failure { error, effect: self.effect }),
+        }
+    }
+
+    async fn follow(&mut self, command: &mut SetMove) -> Result<(), AdminError> {
+        loop {
+            match command.poll_step() {
+                Step::Ask(calls) => {
+                    let record = calls.iter().find_map(|(_, request)| match request {
+                        JoinRequest::Accept { record, .. } => Some(record),
+                        _ => None,
+                    });
+                    if let Some(record) = record.filter(|_| self.effect.is_none()) {
+                        self.begin(command, record, calls.iter().map(|(place, _)| *place)).await?;
+                    }
+                    self.ask(command, calls).await?;
+                }
+                // The first save only shows whether the servers can.
+                Step::Save(_) if self.effect.is_none() && !self.must_save => command.handle_saved(),
+                Step::Save(places) => {
+                    self.save(&places).await?;
+                    command.handle_saved();
+                }
+                Step::Done(record) => return self.end(&record).await,
+            }
+        }
+    }
+
+    /// Does all that may still fail without harm, and then says what the move costs.
+    async fn begin(
+        &mut self,
+        command: &SetMove,
+        record: &SetRecord,
+        answering: impl Iterator<Item = usize>,
+    ) -> Result<(), AdminError> {
+        let endpoints = answering.map(|place| Arc::clone(&self.servers.endpoints[place])).collect();
+        let warning = Servers { endpoints, ..self.servers.clone() }.check_clocks(command, record).await?;
+        if let Some(list) = &record.list {
+            self.servers.create_listed(list).await?;
+        }
+        warning.iter().for_each(|warning| (self.tell)(warning));
+        (self.tell)(if command.keeps_starts() { MAY_SKIP } else { MAY_REPEAT });
+        self.effect = Some(HALFWAY);
+        Ok(())
+    }
+
+    async fn ask(&self, command: &mut SetMove, calls: Vec<(usize, JoinRequest)>) -> Result<(), MoveError> {
+        let endpoints = &self.servers.endpoints;
+        let calls = calls
+            .into_iter()
+            .map(async |(place, request)| (place, self.servers.ask(&endpoints[place], &request).await));
+        let mut replies = vec![None; endpoints.len()];
+        let mut denials = Vec::new();
+        for (place, reply) in join_all(calls).await {
+            if let Some(error) = reply.as_ref().err().filter(|error| error.trouble().kind.is_denial()) {
+                denials.push((endpoints[place].label(), error.to_string()));
+            }
+            replies[place] = reply.ok();
+        }
+        command.handle_replies(replies).map_err(|error| with_denial(error, &denials))
+    }
+
+    /// Completes a set that has started, and checks that it is still the latest.
+    async fn end(&mut self, record: &SetRecord) -> Result<(), AdminError> {
+        // The members come first.
+        let members = Servers {
+            endpoints: self.servers.endpoints[..record.members.len()].to_vec(),
+            ..self.servers.clone()
+        };
+        // A set for failovers gets its first roster from the processes that have just accepted it.
+        if record.failovers {
+            self.servers.restore_members().await;
+        }
+        // Data without the start would make clients wait for an operator, should all members restart from it.
+        self.must_save = false;
+        self.save(&Vec::from_iter(0..record.members.len())).await?;
+
+        self.effect = Some(OVERTAKEN);
+        let is_replaced =
+            |reply: &JoinReply| reply.record.as_ref().is_some_and(|found| found.set != record.set);
+        let replies = members.ask_all(&JoinRequest::Look).await;
+        match replies.iter().position(|reply| reply.as_ref().is_ok_and(is_replaced)) {
+            Some(place) => {
+                Err(MoveError::Changed { endpoint: members.endpoints[place].label().into() }.into())
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Makes these endpoints save their data, side by side: nothing is granted meanwhile.
+    async fn save(&mut self, places: &[usize]) -> Result<(), AdminError> {
+        let (servers, tell) = (self.servers, self.tell);
+        let save = async |endpoint: &Arc<dyn Endpoint>| {
+            let mut saving = pin!(endpoint.save(servers.timeout_ms));
+            if let Ok(outcome) = timeout(LONG_SAVE, &mut saving).await {
+                return outcome;
+            }
+            tell(&format!("waiting until the disk and the replicas of {} have its data", endpoint.label()));
+            saving.await
+        };
+        let endpoints = places.iter().map(|&place| &servers.endpoints[place]);
+        let mut failure = None;
+        for (endpoint, outcome) in endpoints.clone().zip(join_all(endpoints.map(save)).await) {
+            let label = endpoint.label();
+            let note = match outcome {
+                Ok(Saved::AsConfigured) => continue,
+                Ok(Saved::InDoubt) => format!(
+                    "{label} has saved a snapshot, because an older one may hold the old set. A restart loads it, with any keys \
+                     that were deleted since; if the server is meant to restart empty, delete that file"
+                ),
+                Err(error) if self.must_save => {
+                    failure.get_or_insert_with(|| failed(endpoint, &error));
+                    continue;
+                }
+                Err(error) => format!("the data of {label} was not saved: {error}"),
+            };
+            if self.told.insert(note.clone()) {
+                tell(&note);
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+}
+
+/// Corrects an error that calls an endpoint silent, although it has refused a password, a right or a certificate.
+fn with_denial(error: MoveError, denials: &[(&str, String)]) -> MoveError {
+    if let MoveError::Missing { endpoint, .. } | MoveError::Silent { endpoint } = &error
+        && let Some((_, reason)) = denials.iter().find(|(label, _)| is_same(label, endpoint))
+    {
+        return MoveError::Missing { endpoint: Arc::clone(endpoint), reason: Some(reason.as_str().into()) };
+    }
+    error
+}
