@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use leasehold_test_servers::{Host, Network, Process};
 
 use crate::Outcome;
-use crate::history::{History, Violation};
+use leasehold_splits::history::{History, Violation};
 
 /// Clients before this one are busy on contended names.
 const BUSY: usize = 4;

@@ -7,11 +7,9 @@ use std::fmt;
 use jiff::{SignedDuration, Timestamp};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::Outcome;
-
 /// A broken promise. Any other error means that the run could not be played.
 #[derive(Debug)]
-pub(crate) struct Violation(pub(crate) String);
+pub struct Violation(pub String);
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -34,7 +32,7 @@ struct Lease {
 
 /// What the clients have reported.
 #[derive(Debug, Default)]
-pub(crate) struct History {
+pub struct History {
     /// The leases of each name, ordered by their start.
     names: BTreeMap<String, Vec<Lease>>,
     /// How many locks were handed over to each client.
@@ -43,7 +41,7 @@ pub(crate) struct History {
 
 impl History {
     /// Adds a worker's report: `NAME TOKEN ASKED FROM UNTIL kept|lost HAND_OVERS`.
-    pub(crate) fn add(&mut self, client: usize, report: &str) -> Outcome {
+    pub fn add(&mut self, client: usize, report: &str) -> Result<(), Box<dyn Error>> {
         let [name, token, asked, from, until, end, hand_overs] = report.split(' ').collect::<Vec<_>>()[..]
         else {
             return Err(format!("client {client} reports the lease {report:?}").into());
@@ -57,7 +55,7 @@ impl History {
     }
 
     /// Checks exclusion and the order of tokens. If any two leases break either, so do two that follow each other.
-    pub(crate) fn judge(&self) -> Result<(), Violation> {
+    pub fn judge(&self) -> Result<(), Violation> {
         let check = |what: &str, is_wrong: fn(&Lease, &Lease) -> bool| {
             let wrong: Vec<_> = self.successions().filter(|(_, one, next)| is_wrong(one, next)).collect();
             match wrong.iter().min_by_key(|(.., next)| next.from) {
@@ -72,20 +70,23 @@ impl History {
         check("tokens out of order", |one, next| next.token <= one.token)
     }
 
-    pub(crate) fn grants(&self) -> usize {
+    /// How many leases there were.
+    pub fn grants(&self) -> usize {
         self.leases().count()
     }
 
-    pub(crate) fn hand_overs(&self) -> usize {
+    /// How many of them a release has handed over.
+    pub fn hand_overs(&self) -> usize {
         self.hand_overs.values().sum()
     }
 
-    pub(crate) fn losses(&self) -> usize {
+    /// How many of them were lost.
+    pub fn losses(&self) -> usize {
         self.leases().filter(|lease| lease.is_lost).count()
     }
 
     /// How many grants were asked for before another client's lease had ended.
-    pub(crate) fn meetings(&self) -> usize {
+    pub fn meetings(&self) -> usize {
         self.successions()
             .filter(|(_, one, next)| one.client != next.client && next.asked < one.until)
             .count()
@@ -119,11 +120,12 @@ impl fmt::Display for Lease {
 }
 
 /// The time in UTC that was so long ago, to compare with the logs of servers and clients.
-pub(crate) fn time_of_day(ago_ns: i64) -> String {
+pub fn time_of_day(ago_ns: i64) -> String {
     (Timestamp::now() - SignedDuration::from_nanos(ago_ns)).strftime("%T%.3f").to_string()
 }
 
-fn now_ns() -> i64 {
+/// The monotonic clock, which all processes share.
+pub fn now_ns() -> i64 {
     let now = clock_gettime(ClockId::Monotonic);
     now.tv_sec * 1_000_000_000 + now.tv_nsec
 }

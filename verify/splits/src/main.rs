@@ -66,7 +66,6 @@
 //! `worker.rs` is a program of its own.
 
 mod clients;
-mod history;
 mod plan;
 mod run;
 mod servers;
@@ -78,8 +77,8 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
+use leasehold_splits::history::Violation;
 
-use history::Violation;
 use plan::Fault;
 use run::Run;
 use servers::Kind;

@@ -15,9 +15,9 @@ use leasehold_test_servers::{Data, Host, Network, Server};
 
 use crate::Outcome;
 use crate::clients::{ACTIVE, CLIENTS, Clients, TTL_MS};
-use crate::history::time_of_day;
 use crate::plan::{Fault, Round, Side};
 use crate::servers::{Kind, Servers};
+use leasehold_splits::history::time_of_day;
 
 /// What the faults have brought about.
 #[derive(Debug, Default)]

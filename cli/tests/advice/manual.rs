@@ -1,0 +1,102 @@
+//! The manual's recipes for restarts, spares and moves. The last three cases each break a condition, and must do harm.
+
+use leasehold_test_servers::{Data, Server, ServerOptions};
+
+use crate::printed::{Only, lasting, options, start, three};
+use crate::scene::{NEW, Scene, Verdict};
+
+const PAGE: &str = "docs/operations.md";
+const RESTART: &str = "## Restart one server after the other";
+const STANDBY: &str = "## A standby for your only server";
+
+pub(crate) fn servers_restart_one_after_the_other() -> Verdict {
+    let (mut servers, mut scene) = three(lasting());
+    for index in 0..3 {
+        servers.server(index).restart(Data::Keep).unwrap();
+        scene.follow(PAGE, RESTART, &[], &[]);
+    }
+    scene.end(&servers.urls().join(","))
+}
+
+pub(crate) fn an_empty_server_replaces_a_member() -> Verdict {
+    let (mut servers, mut scene) = three(lasting());
+    servers.server(1).restart(Data::Discard).unwrap();
+    scene.follow(PAGE, RESTART, &[], &[]);
+    scene.end(&servers.urls().join(","))
+}
+
+pub(crate) fn a_set_moves() -> Verdict {
+    let (servers, mut scene) = three(lasting());
+    let ([first, second, third], fourth) = (servers.servers(), start(lasting()));
+    let ports = [first, second, third, &fourth].map(Server::port);
+    scene.follow(PAGE, "## Replace, add or remove endpoints", &ports, &[]);
+    scene.end(&[first, second, &fourth].map(Server::url).join(","))
+}
+
+pub(crate) fn a_set_moves_without_a_member() -> Verdict {
+    let (mut servers, mut scene) = three(lasting());
+    servers.server(2).kill().unwrap();
+    let ([first, second, gone], spare) = (servers.servers(), start(lasting()));
+    let ports = [first, second, &spare, gone].map(Server::port);
+    scene.follow(PAGE, "## If an old server never answers again", &ports, &[]);
+    scene.end(&[first, second, &spare].map(Server::url).join(","))
+}
+
+pub(crate) fn an_empty_standby_takes_over() -> Verdict {
+    let (mut only, mut scene) = Only::begin(start(options()), NEW);
+    let standby = start(ServerOptions { own_clock: true, ..options() });
+    scene.read(PAGE, STANDBY);
+    // It was first checked a minute ago.
+    standby.step_clock(-60_000).unwrap();
+    scene.ask("doctor", &standby.url());
+    standby.step_clock(60_000).unwrap();
+    only.give_way(standby.port(), || {});
+    scene.end(&only.url())
+}
+
+/// The only server, and a standby from its backup whose quarantine is over.
+fn with_standby() -> (Only, Server, Scene) {
+    let (only, mut scene) = Only::begin(start(options()), NEW);
+    // A backup from when nobody held the name.
+    only.server.ask("SAVE").unwrap();
+    let standby = only.server.copy().unwrap();
+    standby.ask("DEL lh:lock:account").unwrap();
+    let told = scene.shell(&format!("leasehold doctor --wait --endpoints {}", standby.url()), &[]);
+    assert!(told.contains("stop the original, and only then restart the copy"), "{told}");
+    (only, standby, scene)
+}
+
+pub(crate) fn a_standby_from_a_backup_takes_over() -> Verdict {
+    let (mut only, mut standby, scene) = with_standby();
+    only.give_way(standby.port(), || {
+        standby.ask("SAVE").unwrap();
+        standby.restart(Data::Keep).unwrap();
+    });
+    scene.end(&only.url())
+}
+
+pub(crate) fn that_standby_is_not_restarted() -> Verdict {
+    let (mut only, standby, scene) = with_standby();
+    only.give_way(standby.port(), || {});
+    scene.end(&only.url())
+}
+
+pub(crate) fn a_set_moves_to_a_late_clock_despite_the_warning() -> Verdict {
+    let (mut old, new) = (start(options()), start(ServerOptions { own_clock: true, ..options() }));
+    let mut scene = Scene::begin(&old.url(), NEW);
+    new.step_clock(-600_000).unwrap();
+    let words = format!("members move --to {}", new.url());
+    assert!(scene.ask(&words, &old.url()).contains("fencing tokens would fall"));
+    old.kill().unwrap();
+    let told = scene.ask(&format!("{words} --gone 127.0.0.1:{}", old.port()), &old.url());
+    assert!(told.contains("no old member tells its clock"), "{told}");
+    scene.end(&new.url())
+}
+
+pub(crate) fn servers_restart_empty_at_once() -> Verdict {
+    let (mut servers, mut scene) = three(lasting());
+    (0..3).for_each(|index| servers.server(index).kill().unwrap());
+    (0..3).for_each(|index| servers.server(index).restart(Data::Discard).unwrap());
+    scene.follow(PAGE, RESTART, &[], &[]);
+    scene.end(&servers.urls().join(","))
+}

@@ -1,0 +1,222 @@
+//! What goes on while an operator acts: a holder keeps a lease with the longest TTL, a rival with the old configuration keeps
+//! asking for it, and a daily job has already run.
+
+use std::path::Path;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use leasehold::{Client, Lease};
+use leasehold_splits::history::{History, now_ns};
+use leasehold_test_servers::isolated;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+/// The harm that was done, followed by all that the operator has read.
+pub(crate) type Verdict = Result<(), String>;
+
+/// The longest TTL of each set that a scene begins with, and the option for it.
+const TTL: Duration = Duration::from_secs(10);
+pub(crate) const NEW: &str = "members new --max-ttl 10";
+
+const NAME: &str = "account";
+const JOB: &str = "run report --once-per 24h --wait 90s -- echo ran";
+/// Longer than two full quarantines.
+const PATIENCE: Duration = Duration::from_secs(90);
+/// How often a holder looks at its lease.
+const LOOK_EVERY: Duration = Duration::from_millis(25);
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
+pub(crate) struct Scene {
+    runtime: Runtime,
+    /// The endpoints of the holder and the rival.
+    pub(crate) urls: String,
+    /// What commands have printed, and the sections of the manual that were read.
+    read: String,
+    history: Arc<Mutex<History>>,
+    is_over: watch::Sender<bool>,
+    callers: Vec<JoinHandle<()>>,
+}
+
+impl Scene {
+    /// Makes a set with this command, and puts it to use.
+    pub(crate) fn begin(urls: &str, declaration: &str) -> Self {
+        let (is_made, told) = leasehold(declaration, urls);
+        assert!(is_made, "{told}");
+        assert!(runs_job(urls), "the job's first start");
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let (urls, read, is_over) = (urls.to_owned(), String::new(), watch::Sender::new(false));
+        let mut scene = Self { runtime, urls, read, history: Arc::default(), is_over, callers: Vec::new() };
+
+        let holder = scene.connect(&scene.urls);
+        let lease = scene.runtime.block_on(holder.lease(NAME).ttl(TTL).wait(PATIENCE).acquire()).unwrap();
+        let holding = hold(0, lease, Arc::clone(&scene.history), scene.is_over.subscribe());
+        scene.callers.push(scene.runtime.spawn(holding));
+        scene.keep_asking(&scene.connect(&scene.urls));
+        scene
+    }
+
+    /// Runs `leasehold` with these endpoints, whatever comes of it. Returns its output.
+    pub(crate) fn ask(&mut self, words: &str, urls: &str) -> String {
+        let (_, told) = leasehold(words, urls);
+        self.read += &format!("$ leasehold {words}\n{told}");
+        told
+    }
+
+    /// Runs the command that `told` advises, which begins with these words. The shell has no settings. Returns its output.
+    pub(crate) fn paste(&mut self, told: &str, words: &str) -> String {
+        let command = told.split('`').find(|part| part.starts_with(&format!("leasehold {words}")));
+        self.shell(command.unwrap_or_else(|| panic!("no `{words}` is advised: {told}")), &[])
+    }
+
+    /// Runs the last block of commands in a section of the manual. `ports` stand in for its 7001, 7002 and so on.
+    pub(crate) fn follow(
+        &mut self,
+        page: &str,
+        heading: &str,
+        ports: &[u16],
+        variables: &[(&str, &str)],
+    ) -> String {
+        let block = |number: u32| {
+            let mut script = Command::new(Path::new(ROOT).join("scripts/doc-commands"));
+            script.current_dir(ROOT).args([page, heading, &number.to_string(), &number.to_string()]);
+            Some(String::from_utf8(script.output().unwrap().stdout).unwrap())
+                .filter(|block| !block.is_empty())
+        };
+        let script =
+            (1..).map_while(block).last().unwrap_or_else(|| panic!("{page} has no commands under {heading}"));
+        // In two passes, because a real port may contain the digits of the manual's.
+        let script = script.replace(":700", ":PORT").replace(" 700", " PORT");
+        let script = (1..)
+            .zip(ports)
+            .fold(script, |script, (at, port)| script.replace(&format!("PORT{at}"), &port.to_string()));
+        let urls = self.urls.clone();
+        self.shell(&script, &[&[("LEASEHOLD_ENDPOINTS", &*urls)], variables].concat())
+    }
+
+    /// Reads the text of a section of the manual, so that its warnings count.
+    pub(crate) fn read(&mut self, page: &str, heading: &str) {
+        let text = std::fs::read_to_string(Path::new(ROOT).join(page)).unwrap();
+        let (_, rest) = text.split_once(&format!("\n{heading}\n")).unwrap();
+        self.read += rest.split("\n#").next().unwrap();
+    }
+
+    /// Runs commands that must succeed. Returns their output.
+    pub(crate) fn shell(&mut self, script: &str, variables: &[(&str, &str)]) -> String {
+        let folder = Path::new(env!("CARGO_BIN_EXE_leasehold")).parent().unwrap();
+        let path = format!("{}:{}", folder.display(), std::env::var("PATH").unwrap());
+        let mut shell = isolated("sh");
+        shell.args(["-euc", script]).current_dir(ROOT).env("PATH", path).envs(variables.iter().copied());
+        let (has_succeeded, told) = finish(shell);
+        self.read += &format!("$ {script}\n{told}");
+        assert!(has_succeeded, "{}", self.read);
+        told
+    }
+
+    /// Demands grants for a client with these endpoints, and judges all leases and the job.
+    pub(crate) fn end(mut self, urls: &str) -> Verdict {
+        let outcome = self.judge(urls);
+        outcome.map_err(|harm| format!("{harm}\n{}", self.read))
+    }
+
+    fn judge(&mut self, urls: &str) -> Verdict {
+        let newcomer = self.connect(urls);
+        self.keep_asking(&newcomer);
+        let take = async |name| newcomer.lease(name).wait(PATIENCE).acquire().await;
+        let no_grant = |error| format!("grants do not resume: {error}");
+        // The holder goes on meanwhile, if it still can.
+        drop(self.runtime.block_on(take("probe")).map_err(no_grant)?);
+        let has_repeated = runs_job(urls);
+        if let Ok(lease) = self.runtime.block_on(newcomer.lease(NAME).try_acquire()) {
+            self.record(lease);
+        }
+
+        self.is_over.send_replace(true);
+        for caller in std::mem::take(&mut self.callers) {
+            self.runtime.block_on(caller).unwrap();
+        }
+        self.record(self.runtime.block_on(take(NAME)).map_err(no_grant)?);
+        self.history.lock().unwrap().judge().map_err(|violation| violation.0)?;
+        if has_repeated && !self.read.contains("may be repeated") {
+            return Err("the job ran twice, and nothing had said that it might".to_owned());
+        }
+        Ok(())
+    }
+
+    fn connect(&self, urls: &str) -> Client {
+        let _runtime = self.runtime.enter();
+        let builder = Client::builder().endpoints(urls.split(',')).max_ttl(TTL);
+        // Dozens of servers share the machine.
+        builder
+            .request_timeout(Duration::from_secs(2))
+            .connect_timeout(Duration::from_secs(5))
+            .connect_lazy()
+            .unwrap()
+    }
+
+    /// Lets a client ask for the name until the scene is over. It releases each lease at once.
+    fn keep_asking(&mut self, client: &Client) {
+        let (client, number) = (client.clone(), self.callers.len());
+        let (history, is_over) = (Arc::clone(&self.history), self.is_over.subscribe());
+        self.callers.push(self.runtime.spawn(async move {
+            while !*is_over.borrow() {
+                if let Ok(lease) = client.lease(NAME).wait(Duration::from_secs(1)).acquire().await {
+                    hold(number, lease, Arc::clone(&history), watch::channel(true).1).await;
+                }
+                sleep(4 * LOOK_EVERY).await;
+            }
+        }));
+    }
+
+    fn record(&self, lease: Lease) {
+        self.runtime.block_on(hold(usize::MAX, lease, Arc::clone(&self.history), watch::channel(true).1));
+    }
+}
+
+/// Holds a lease until it is lost or `is_over`, and records from when until when it was seen to be valid.
+async fn hold(client: usize, lease: Lease, history: Arc<Mutex<History>>, is_over: watch::Receiver<bool>) {
+    let (from, mut until) = (now_ns(), None);
+    loop {
+        // The clock comes first: a lease that is valid afterwards was valid then.
+        let now = now_ns();
+        if !lease.is_valid() {
+            break;
+        }
+        until = Some(now);
+        if *is_over.borrow() {
+            break;
+        }
+        sleep(LOOK_EVERY).await;
+    }
+    if let Some(until) = until {
+        let end = if lease.is_valid() { "kept" } else { "lost" };
+        let report = format!("{NAME} {} {from} {from} {until} {end} 0", lease.fencing_token());
+        history.lock().unwrap().add(client, &report).unwrap();
+    }
+    // A loss is recorded already.
+    let _ = lease.release().await;
+}
+
+fn runs_job(urls: &str) -> bool {
+    let (has_succeeded, told) = leasehold(JOB, urls);
+    assert!(has_succeeded, "{told}");
+    told.lines().any(|line| line == "ran")
+}
+
+/// `leasehold` with these words and endpoints.
+pub(crate) fn command(words: &str, urls: &str) -> Command {
+    let mut command = isolated(env!("CARGO_BIN_EXE_leasehold"));
+    command.args(words.split(' ')).env("LEASEHOLD_ENDPOINTS", urls);
+    command
+}
+
+fn leasehold(words: &str, urls: &str) -> (bool, String) {
+    finish(command(words, urls))
+}
+
+fn finish(mut command: Command) -> (bool, String) {
+    let output = command.output().unwrap();
+    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
