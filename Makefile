@@ -1,7 +1,7 @@
 # What there is to do here. The work is in scripts/, so that it can be run without make as well.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo payments crashes check test test-docs test-failovers test-once test-simulator test-suites trials long released providers python rollout semver prove fuzz bench results alerts renewals chaos splits doc fmt lint package
+.PHONY: help demo payments crashes check test test-docs test-failovers test-once test-simulator test-suites trials long released providers python rollout semver prove fuzz bench results alerts renewals chaos splits doc fmt lint package other-systems
 
 # With it, `cd` prints the folder into the output of scripts.
 unexport CDPATH
@@ -130,6 +130,9 @@ lint: ## Run the linter, with warnings as errors
 	@cargo clippy --locked --workspace --test failovers -- -D warnings
 	@# Users build the crate without the features that other crates in this workspace enable.
 	@cargo check --locked -p leasehold --lib
+
+other-systems: ## Check that the crate compiles for Windows and macOS; needs micromamba, or rustup's two targets
+	@exec scripts/other-systems
 
 package: ## Pack the four crates for users, and build each from its .crate file
 	@exec scripts/package

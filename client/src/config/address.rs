@@ -177,6 +177,11 @@ fn has_options(user: &str) -> bool {
 /// Parses the part after `unix://`: `[[user]:password@][localhost]/path[?db=N][&password=…]`. This is not a strict URL,
 /// because a strict URL has no user without a host.
 fn unix(rest: &str) -> Result<Address, String> {
+    if cfg!(windows) {
+        return Err(
+            "this client has no Unix sockets on Windows, so name the server's host and port".to_owned()
+        );
+    }
     if rest.contains('#') {
         return Err("a # is written %23".to_owned());
     }

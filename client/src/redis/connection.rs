@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use leasehold_proto::trouble::Trouble;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
 
@@ -92,7 +92,8 @@ async fn set_up(dialer: &Dialer, address: ServerAddress) -> Result<Pipeline, Tro
 
 async fn connect(dialer: &Dialer, address: &ServerAddress) -> Result<Box<dyn Socket>, Failure> {
     let stream = match address {
-        ServerAddress::Unix(path) => return Ok(Box::new(UnixStream::connect(path).await?)),
+        #[cfg(unix)]
+        ServerAddress::Unix(path) => return Ok(Box::new(tokio::net::UnixStream::connect(path).await?)),
         ServerAddress::Tcp(peer) => TcpStream::connect(peer).await?,
     };
     stream.set_nodelay(true)?;

@@ -2,7 +2,6 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -38,7 +37,8 @@ fn no_address() -> Trouble {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ServerAddress {
     Tcp(SocketAddr),
-    Unix(PathBuf),
+    #[cfg(unix)]
+    Unix(std::path::PathBuf),
 }
 
 pub(super) fn keepalive() -> TcpKeepalive {
@@ -135,7 +135,11 @@ impl Dialer {
     /// The server's addresses, in order of preference.
     pub(super) async fn addresses(&self) -> Result<Vec<ServerAddress>, Trouble> {
         match &self.address.location {
+            #[cfg(unix)]
             Location::Unix { path } => Ok(vec![ServerAddress::Unix(path.clone())]),
+            // Its URL is refused.
+            #[cfg(not(unix))]
+            Location::Unix { .. } => Err(no_address()),
             Location::Tcp { host, port, .. } => {
                 let addresses = timeout(self.socket_timeout(), lookup_host((host.as_str(), *port)))
                     .await

@@ -70,6 +70,7 @@ fn server(dialer: &Dialer, address: &ServerAddress) -> Config {
             ServerAddress::Tcp(address) => {
                 ServerConfig::Centralized { server: Server::new(address.ip().to_string(), address.port()) }
             }
+            #[cfg(unix)]
             ServerAddress::Unix(path) => ServerConfig::new_unix_socket(path),
         },
         username: login.and_then(|login| login.username.clone()),

@@ -1,21 +1,14 @@
 //! The clocks of this process. The protocol never reads a clock: it gets the time as an argument.
 
-use std::mem::MaybeUninit;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use leasehold_proto::Moment;
-use libc::{CLOCK_REALTIME, clock_gettime, clockid_t, timespec};
 use tokio::runtime;
 use tokio::time;
 
-/// A monotonic clock that also advances while the machine is suspended, like the endpoints' clocks.
-#[cfg(target_os = "linux")]
-const HOLDER_CLOCK: clockid_t = libc::CLOCK_BOOTTIME;
-/// On macOS and the BSDs, the monotonic clock includes suspended time.
-#[cfg(not(target_os = "linux"))]
-const HOLDER_CLOCK: clockid_t = libc::CLOCK_MONOTONIC;
+use crate::system::os;
 
 /// With the machine's clock, timers are checked at least this often, because they do not count suspended
 /// time.
@@ -54,7 +47,7 @@ impl Clock {
     /// The current moment on the holder's clock.
     pub(crate) fn now(&self) -> Moment {
         match self {
-            Self::Machine => Moment::from_nanos(nanos(HOLDER_CLOCK)),
+            Self::Machine => Moment::from_nanos(os::holder_clock_ns()),
             Self::Runtime(clock) => Moment::from_nanos(clock.now_ns()),
         }
     }
@@ -106,18 +99,6 @@ impl RuntimeClock {
 
 /// The machine's wall clock in microseconds since 1970.
 pub(crate) fn wall_us() -> u64 {
-    nanos(CLOCK_REALTIME) / 1_000
-}
-
-/// Reads a clock through libc. A program that reads the vDSO itself, as rustix does, cannot run under valgrind.
-fn nanos(clock: clockid_t) -> u64 {
-    let mut time = MaybeUninit::<timespec>::zeroed();
-    #[expect(unsafe_code, reason = "zeros are a valid timespec, and the call writes only that")]
-    let time = unsafe {
-        clock_gettime(clock, time.as_mut_ptr());
-        time.assume_init()
-    };
-    let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-    let nanos = u64::try_from(time.tv_nsec).unwrap_or(0);
-    seconds.saturating_mul(1_000_000_000).saturating_add(nanos)
+    let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX)
 }

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU32, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
+use crate::system::os;
 use crate::system::sync::lock;
 
 /// The longest time for which a fork waits for [`between_forks`]. The user's code may never return.
@@ -58,8 +59,9 @@ impl Process {
                 unsafe_code,
                 reason = "the handlers use only statics and do not unwind, and the child's only adds to an atomic"
             )]
-            // This fails only if there is no memory. Forks are then not detected.
-            let _ = unsafe { libc::pthread_atfork(Some(before_fork), Some(in_parent), Some(in_child)) };
+            unsafe {
+                os::watch_forks(before_fork, in_parent, in_child);
+            }
             IS_WATCHED.store(true, Ordering::Release);
         }
         Self(FORKS.load(Ordering::Relaxed))

@@ -6,6 +6,8 @@ use std::ffi::OsStr;
 use std::fmt;
 use std::path::Path;
 
+use crate::system::os;
+
 /// The longest host or application name, in characters.
 const PART_LEN_MAX: usize = 64;
 
@@ -63,7 +65,7 @@ pub(crate) fn node() -> String {
 }
 
 fn host() -> String {
-    plain(&rustix::system::uname().nodename().to_string_lossy()).replace(' ', "-")
+    plain(&os::host_name()).replace(' ', "-")
 }
 
 /// Limits a text to one short line.

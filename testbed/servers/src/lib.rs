@@ -54,6 +54,7 @@
 
 #[cfg(target_os = "linux")]
 mod cache;
+#[cfg(target_os = "linux")]
 mod clock;
 mod cluster;
 mod error;

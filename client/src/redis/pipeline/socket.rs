@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use fred::socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 
 /// A connected stream, which may be encrypted.
 pub(in crate::redis) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {
@@ -31,7 +31,8 @@ impl Socket for TcpStream {
     }
 }
 
-impl Socket for UnixStream {
+#[cfg(unix)]
+impl Socket for tokio::net::UnixStream {
     /// A Unix socket holds nothing back.
     fn set_reset(&self, _: bool) {}
 }
