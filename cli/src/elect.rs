@@ -53,7 +53,7 @@ async fn try_run(args: &ElectArgs) -> Result<u8, Box<dyn Error>> {
             Err(error) => return Err(error.into()),
         }
     }
-    other_lease::warn(&args.endpoints, &builder, &args.name, 1).await;
+    other_lease::warn_beside(&client, &args.endpoints, &builder, &args.name, 1).await;
     let (name, task) = (&*args.name, &args.task);
     let mut pause = PAUSE_MIN;
     let status = loop {
@@ -61,8 +61,15 @@ async fn try_run(args: &ElectArgs) -> Result<u8, Box<dyn Error>> {
         if let Some(ttl) = args.ttl {
             request = request.ttl(ttl);
         }
-        let plan =
-            Plan { name, task, output: &Output::Shared, wait: Duration::MAX, is_scheduled: false, pause };
+        let plan = Plan {
+            name,
+            holders: 1,
+            task,
+            output: &Output::Shared,
+            wait: Duration::MAX,
+            is_scheduled: false,
+            pause,
+        };
         let work = work(&client, request, &plan, &mut signals).await?;
         if work.is_last {
             break work.status;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use leasehold::terminal::log;
-use leasehold::{ClientBuilder, admin};
+use leasehold::{Client, ClientBuilder, admin};
 use tokio::time;
 
 use crate::endpoints::Endpoints;
@@ -21,6 +21,22 @@ type OtherLease = (ClientBuilder, String, String);
 /// Warns once of each other lease that is held at this time, or later while this process runs: that in the
 /// namespace of a settings file that is not read, and those of callers with another number of holders.
 pub(crate) async fn warn(endpoints: &Endpoints, builder: &ClientBuilder, name: &str, holders: u16) {
+    watch(others(endpoints, builder, name, holders), LOOK_MAX).await;
+}
+
+/// The same before a command. The other lease may be on a set that is down, which must not delay the command.
+pub(crate) async fn warn_beside(
+    client: &Client,
+    endpoints: &Endpoints,
+    builder: &ClientBuilder,
+    name: &str,
+    holders: u16,
+) {
+    let patience = if client.is_ready() { LOOK_MAX } else { Duration::ZERO };
+    watch(others(endpoints, builder, name, holders), patience).await;
+}
+
+fn others(endpoints: &Endpoints, builder: &ClientBuilder, name: &str, holders: u16) -> Vec<OtherLease> {
     let mut others: Vec<OtherLease> = Vec::new();
     if let Some((path, namespace)) = endpoints.unused_namespace() {
         let setting = format!("set LEASEHOLD_NAMESPACE={namespace} to mean that one");
@@ -32,8 +48,12 @@ pub(crate) async fn warn(endpoints: &Endpoints, builder: &ClientBuilder, name: &
         let slots = [name.to_owned(), format!("{name}.{}", holders + 1)];
         others.extend(slots.map(|name| (builder.clone(), name, difference.clone())));
     }
+    others
+}
+
+async fn watch(mut others: Vec<OtherLease>, patience: Duration) {
     // If this takes too long, the next look may succeed.
-    let _ = time::timeout(LOOK_MAX, look(&mut others)).await;
+    let _ = time::timeout(patience, look(&mut others)).await;
     tokio::spawn(async move {
         for pauses in 1.. {
             time::sleep(PAUSE * pauses).await;

@@ -94,10 +94,11 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
     if let Some(signal) = connect(&client, &args.name, args.outage_max(), &mut signals).await? {
         return Ok(status_of(signal));
     }
-    other_lease::warn(&args.endpoints, &builder, &args.name, args.holders).await;
+    other_lease::warn_beside(&client, &args.endpoints, &builder, &args.name, args.holders).await;
     let mut output = if args.output_on_failure { Output::keep()? } else { Output::Shared };
     let plan = Plan {
         name: &args.name,
+        holders: args.holders,
         task: &args.task,
         output: &output,
         wait: wait.saturating_sub(begun.elapsed()),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold_proto::engine::{Command, LeaseId, LeaseTerms, NO_PERMIT, Refusal};
 use leasehold_proto::wire::operation::Reply;
-use leasehold_proto::{AttemptFailure, LeaseName, Renewal};
+use leasehold_proto::{AttemptFailure, LeaseName, LossReason, Renewal};
 use tracing::Instrument as _;
 
 use crate::config;
@@ -101,13 +101,13 @@ impl Acquirer {
             if self.router.root.is_closed() {
                 return Err(AcquireError::Shutdown);
             }
-            if lease.loss().is_none() {
-                return Ok(lease);
-            }
+            let Some(loss) = lease.loss() else { return Ok(lease) };
             // The lease expired between the grant and this poll, or was released because nobody took it.
             waited = elapsed();
             if waited >= wait {
-                return Err(self.too_late(name));
+                let was_late = matches!(loss, LossReason::Released | LossReason::Expired);
+                let error = self.too_late(name);
+                return Err(if was_late { error.of_late_caller() } else { error });
             }
         }
     }

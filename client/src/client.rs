@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use leasehold_proto::LeaseName;
 use tokio::time;
 
 use crate::config::{ClientBuilder, Config, Endpoints};
@@ -25,6 +26,8 @@ use crate::system::log_thread;
 
 /// How often a caller that waits for a majority asks the endpoints.
 const READY_CHECK_EVERY: Duration = Duration::from_millis(200);
+/// How much longer than the directory a listed set may take to connect before callers go on without it.
+const LISTED_SETS_GRACE: Duration = Duration::from_millis(250);
 
 /// A client of one set of endpoints. Clones are cheap. They share connections and tasks, which end when the
 /// last clone and everything made from it are dropped.
@@ -81,7 +84,8 @@ impl Client {
         let answer = self.in_time(within, self.router.root.ask(Input::WhenConnected)).await?;
         if answer == Some(Some(true)) {
             // Their states are known after this. One that is down must not keep callers from the names of the others.
-            drop(time::timeout(within.saturating_sub(begun.elapsed()), self.router.listed_sets_vote()).await);
+            let grace = (begun.elapsed() + LISTED_SETS_GRACE).min(within.saturating_sub(begun.elapsed()));
+            drop(time::timeout(grace, self.router.listed_sets_connect()).await);
             return Ok(true);
         }
         let is_member =
@@ -93,6 +97,24 @@ impl Client {
         }
         let endpoints = self.router.root.endpoints_where(|state| !is_member(state));
         Err(ConnectError::NoQuorum { after: begun.elapsed().min(within), endpoints })
+    }
+
+    /// Whether a majority of endpoints votes, as far as this client knows. It asks no server, so it notices a flush only
+    /// at the next acquisition. False once a shutdown has begun.
+    ///
+    /// With [several sets](crate::admin::spread), it is false if any of them lacks a majority, although the others grant
+    /// their names. So it alone is no readiness probe there: see the example `web_service`.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        let metrics = self.metrics();
+        !self.is_shut_down() && metrics.endpoints_voting() >= metrics.endpoints_needed()
+    }
+
+    /// For the command: the endpoints that these names depend on, unless enough of them vote.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn endpoints_in_trouble(&self, names: &[LeaseName]) -> Vec<EndpointStatus> {
+        self.router.sets_in_trouble(names).iter().flat_map(|set| set.status()).collect()
     }
 
     /// Waits until a majority of endpoints votes, so that leases can be granted. [`ClientBuilder::connect`] does not wait
@@ -249,15 +271,15 @@ impl Client {
     /// Shuts down all clones of this client, and waits until endpoints have answered every release.
     ///
     /// No lease is granted after this call: pending acquisitions fail with [`AcquireError::Shutdown`].
-    /// Holders may use and release their leases for the time `drain`. Then the client releases the rest, and
+    /// Holders [learn of it](crate::LeaseHandle::is_shutting_down), and may use and release their leases for the time `drain`. Then the client releases the rest, and
     /// drops work that [`run`](LeaseRequest::run) has started. Work that blocks its thread cannot be dropped,
     /// so its lock remains until the work ends or the TTL has passed.
     ///
     /// **The client cannot stop a thread or task that holds a [`Lease`](crate::Lease) itself.** If such work may outlast the
     /// call, pass `Duration::MAX` and put a timeout around it. Held leases are then renewed until their holders end them.
     ///
-    /// An [election](Self::elect) that was dropped is released at once, so the next leader need not wait. Other
-    /// work that was dropped may have a call in flight, so its lock is released only when `drain` has passed.
+    /// An [election](Self::elect) that was dropped is released at once, even if its leader has a call in flight. So keep
+    /// polling it. The lock of other work that was dropped is released only when `drain` has passed.
     ///
     /// Returns the names of the leases that were still held after `drain`. Call this before the process exits:
     ///

@@ -103,7 +103,7 @@ pub use config::settings;
 pub use config::{ClientBuilder, Credentials, Destination, Tls};
 pub use error::{
     AcquireError, ConfigError, ConnectError, EndpointReason, EndpointReasons, HolderError,
-    ReauthenticateError, ReleaseError, RenewError, ValidateError,
+    ReauthenticateError, ReleaseError, RenewError, ValidateError, WorkLost,
 };
 pub use lease::{Lease, LeaseHandle, LeaseState};
 pub use lease_holder::LeaseHolder;

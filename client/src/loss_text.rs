@@ -15,6 +15,7 @@ use crate::system::sync::lock;
 
 const BACKLOG: &str = "its renewal waited too long in this client's own queues, although a majority of endpoints \
      answered; hold fewer leases with one client, or give them a longer TTL";
+const PAUSED: &str = "this process or its machine was paused";
 const NO_HEARTBEAT: &str = "its holder did not call heartbeat() in time, so it was not renewed; call that at least twice \
      in each TTL";
 const NO_RENEWAL: &str = "its renewal is manual, and its holder did not call renew() in time";
@@ -28,9 +29,10 @@ type Causes = VecDeque<(String, Arc<str>)>;
 static CAUSES: PerProcess<Mutex<Causes>> = PerProcess::new();
 
 /// Why a lease with this status expires, if the cause is in this process.
-pub(crate) const fn own_cause(status: &LeaseStatus) -> Option<&'static str> {
+pub(crate) const fn own_cause(status: &LeaseStatus, was_paused: bool) -> Option<&'static str> {
     match status.awaits_holder {
         _ if status.is_backlogged => Some(BACKLOG),
+        _ if was_paused => Some(PAUSED),
         Some(Renewal::OnHeartbeat) => Some(NO_HEARTBEAT),
         Some(_) => Some(NO_RENEWAL),
         None => None,

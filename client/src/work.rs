@@ -2,7 +2,7 @@
 
 use leasehold_proto::LossReason;
 
-use crate::error::ReleaseError;
+use crate::error::{ReleaseError, WorkLost};
 use crate::lease::{Lease, LeaseHandle};
 use crate::runtime::shared_lease::Work;
 
@@ -23,12 +23,40 @@ pub enum RunOutcome<T> {
     Lost(LossReason),
 }
 
+impl<T> RunOutcome<T> {
+    /// The result of the work, for `?`.
+    ///
+    /// Work that has ended is `Ok` even if its release failed, because an error would make callers repeat it. The log and
+    /// the metrics report such a loss.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let endpoints = leasehold::memory::MemoryEndpoints::new(3)?;
+    /// # let locks = leasehold::Client::builder().memory(&endpoints).connect().await?;
+    /// let outcome = locks.lease("import").run(async |_| "42".parse::<u32>()).await?; // nothing was done
+    /// let rows = outcome.into_result()??; // it may have been done; then the work's own error
+    /// assert_eq!(rows, 42);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`WorkLost`] if the work was dropped halfway.
+    pub fn into_result(self) -> Result<T, WorkLost> {
+        match self {
+            Self::Done { value, .. } => Ok(value),
+            Self::Lost(reason) => Err(WorkLost { reason }),
+        }
+    }
+}
+
 /// What runs under a lease. This decides what a shutdown does with it after the work was dropped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WorkKind {
     /// Any work. A call of it may still be in flight, so its lock remains while the client drains.
     Job,
-    /// A leader's term. The usual way to resign is to drop the election and shut down.
+    /// A leader's term. A shutdown releases it at once, so that the next leader need not wait.
     Term,
 }
 

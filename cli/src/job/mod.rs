@@ -98,8 +98,7 @@ async fn run(
     output: &Output,
     signals: &mut Signals,
 ) -> io::Result<Ending> {
-    let no_watchdog = |error| io::Error::other(format!("its watchdogs did not start: {error}"));
-    let (watchdogs, terminal) = (Watchdogs::start(&lease).map_err(no_watchdog)?, Terminal::open());
+    let (watchdogs, terminal) = (Watchdogs::start(&lease).map_err(watchdog::not_started)?, Terminal::open());
     if !lease.is_valid() {
         return Ok(Ending { status: exit::LOST, is_stopped: true, is_asked: false, is_late: false });
     }

@@ -204,6 +204,25 @@ impl Drop for Watchdogs {
     }
 }
 
+/// Starts two watchdogs without a command, and ends them.
+pub(super) fn rehearse() -> io::Result<()> {
+    // No run has this path, so they find nothing to stop even if this process is killed now.
+    let path = format!("rehearsal/{}", getpid());
+    let mut started = [Watchdog::start(0, &path), Watchdog::start(0, &path)];
+    let ready = started.iter_mut().flatten().try_for_each(Watchdog::await_ready);
+    for watchdog in started.iter_mut().flatten() {
+        let _ = watchdog.process.kill();
+        watchdog.wait();
+    }
+    started.into_iter().try_for_each(|watchdog| watchdog.map(drop)).and(ready)
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+pub(super) fn not_started(error: io::Error) -> io::Error {
+    let advice = if error.kind() == io::ErrorKind::NotFound { "; they need /proc, so mount it" } else { "" };
+    io::Error::other(format!("its watchdogs did not start: {error}{advice}"))
+}
+
 /// The program of a watchdog. It ends by killing the command and itself.
 pub(crate) fn run() -> ExitCode {
     // Signals that a terminal or a script sends to the group are meant for the command.

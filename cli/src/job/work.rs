@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use leasehold::terminal::log;
 use leasehold::{
-    AcquireError, Client, ConnectError, EndpointState, EndpointStatus, Lease, LeaseRequest, LeaseState,
-    LossReason,
+    AcquireError, Client, ConnectError, EndpointState, EndpointStatus, Lease, LeaseName, LeaseRequest,
+    LeaseState, LossReason,
 };
 use nix::sys::signal::Signal;
 use tokio::time;
 
-use super::{Output, Signals, Task, processes, program, run, status_of};
+use super::{Output, Signals, Task, processes, program, run, status_of, watchdog};
 use crate::endpoints::complete;
 use crate::exit;
 
@@ -34,6 +34,8 @@ const TELL_OF_CONNECTING: Duration = Duration::from_secs(3);
 pub(crate) struct Plan<'a> {
     /// The lease's name, as given by the user.
     pub(crate) name: &'a str,
+    /// How many may hold it at a time.
+    pub(crate) holders: u16,
     pub(crate) task: &'a Task,
     pub(crate) output: &'a Output,
     /// How long to wait for the lease.
@@ -74,7 +76,7 @@ pub(crate) async fn connect(
     signals: &mut Signals,
 ) -> Result<Option<Signal>, ConnectError> {
     let patience = patience.max(CONNECTING_MIN);
-    match patiently(client, name, TELL_OF_CONNECTING, client.connected(patience), signals).await {
+    match patiently(client, name, 1, TELL_OF_CONNECTING, client.connected(patience), signals).await {
         Ok(connected) => connected.map(|()| None),
         Err(signal) => Ok(Some(signal)),
     }
@@ -94,12 +96,12 @@ pub(crate) async fn work(
     let program = words.first().cloned().unwrap_or_default();
     // A machine that cannot run the command must not take the lease, or the start of a scheduled job, from
     // those that can.
-    let words = match program::resolve(words) {
+    let words = match program::resolve(words).and_then(|words| try_watchdogs(plan).map(|()| words)) {
         Ok(words) => words,
         Err(error) => return Ok(Work::not_started(cannot_run(&program, &error))),
     };
     let acquired = request.clean_up_when_revoked().wait(plan.wait).acquire();
-    let outcome = match patiently(client, plan.name, TELL, acquired, signals).await {
+    let outcome = match patiently(client, plan.name, plan.holders, TELL, acquired, signals).await {
         Ok(outcome) => outcome,
         Err(signal) => return Ok(Work::not_started(status_of(signal))),
     };
@@ -130,10 +132,16 @@ pub(crate) async fn work(
     Ok(work)
 }
 
+/// Another lease is free again at once if watchdogs cannot start, but the start of a scheduled job would be used up.
+fn try_watchdogs(plan: &Plan<'_>) -> io::Result<()> {
+    if plan.is_scheduled { watchdog::rehearse().map_err(watchdog::not_started) } else { Ok(()) }
+}
+
 /// Waits for endpoints, and explains a delay. `Err` is the signal that ended the wait.
 async fn patiently<T>(
     client: &Client,
     name: &str,
+    holders: u16,
     tell_scripts: Duration,
     waiting: impl Future<Output = T>,
     signals: &mut Signals,
@@ -149,7 +157,7 @@ async fn patiently<T>(
             outcome = &mut waiting => return Ok(outcome),
             signal = signals.end() => return Err(signal),
             () = time::sleep(pause), if !is_told => {
-                let trouble = trouble(client) + own_lease(name);
+                let trouble = trouble(client, name, holders) + own_lease(name);
                 is_told = is_for_people || !trouble.is_empty();
                 if is_told {
                     log!("waiting for lease {name:?}{trouble}");
@@ -170,10 +178,12 @@ pub(crate) fn own_lease(name: &str) -> &'static str {
     }
 }
 
-/// The endpoints that do not vote, and why. Empty if a majority votes.
-fn trouble(client: &Client) -> String {
-    let (endpoints, metrics) = (client.endpoints(), client.metrics());
-    if metrics.endpoints_voting() >= metrics.endpoints_needed() {
+/// The endpoints of this name that do not vote, and why. Empty if a majority votes.
+fn trouble(client: &Client, name: &str, holders: u16) -> String {
+    let slot = |number| if holders > 1 { format!("{name}.{number}") } else { name.to_owned() };
+    let names: Vec<_> = (1..=holders).filter_map(|number| LeaseName::from_text(&slot(number)).ok()).collect();
+    let endpoints = client.endpoints_in_trouble(&names);
+    if endpoints.is_empty() {
         return String::new();
     }
     let alike = endpoints.chunk_by(|one, next| match (&one.state, &next.state) {
@@ -193,7 +203,7 @@ fn trouble(client: &Client) -> String {
 
 /// The reason why a lease was not renewed.
 fn why(client: &Client, lease: &Lease) -> String {
-    let trouble = trouble(client);
+    let trouble = trouble(client, lease.name(), 1);
     match lease.state() {
         _ if !trouble.is_empty() => trouble,
         LeaseState::Over(reason) if reason != LossReason::Expired => format!("; {reason}"),

@@ -1,16 +1,40 @@
 //! Several sets in a cluster: the commands say what those cost, and refuse what cannot work.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use leasehold::LeaseName;
 use leasehold_test_servers::{ClusterShape, RedisCluster, Server, ServerOptions};
 
 use crate::lists::run;
 
+fn six_primaries() -> RedisCluster {
+    let shape =
+        ClusterShape { primaries: 6, has_replicas: false, spares: 0, node_timeout: Duration::from_secs(60) };
+    RedisCluster::start(shape, &ServerOptions::default()).unwrap()
+}
+
+#[test]
+fn a_set_that_is_down_delays_only_its_own_names() {
+    let cluster = six_primaries();
+    assert!(run("members new --sets 2", &cluster.url()).0);
+    // The first set is on the even nodes. The others have the second set, and the directory.
+    [2, 4].into_iter().for_each(|node| cluster.nodes()[node].pause().unwrap());
+    let name_in = |set| {
+        let is_in = |name: &String| LeaseName::new(name).unwrap().stripe() % 2 == set;
+        (0..99).map(|number| format!("job{number}")).find(is_in).unwrap()
+    };
+    let begun = Instant::now();
+    let told = run(&format!("run {} --wait 2m -- true", name_in(1)), &cluster.url());
+    assert_eq!(told, (true, String::new()));
+    // The connect timeout, which a wait for the other set would take.
+    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+    let (has_run, told) = run(&format!("run {} --wait 3s -- true", name_in(0)), &cluster.url());
+    assert!(!has_run && told.contains("/set1: ") && !told.contains("/set2"), "{told}");
+}
+
 #[test]
 fn spreading_says_its_price_and_names_the_way_out_of_each_refusal() {
-    let shape =
-        ClusterShape { primaries: 6, has_replicas: false, spares: 0, node_timeout: Duration::from_secs(15) };
-    let cluster = RedisCluster::start(shape, &ServerOptions::default()).unwrap();
+    let cluster = six_primaries();
     let expect = |words: &str, succeeds: bool, text: &str| {
         let (has_succeeded, told) = run(words, &cluster.url());
         assert!(has_succeeded == succeeds && told.contains(text), "{words}: {told}");

@@ -1,4 +1,4 @@
-//! `leasehold` as the first process of a container, and with a full disk.
+//! `leasehold` as the first process of a container, with a full disk, and without `/proc`.
 
 use leasehold_test_servers::skip;
 
@@ -30,4 +30,21 @@ fn the_first_process_of_a_container_is_no_danger_to_the_others() {
         let (found, said) = scene.run(&format!("{first} {command}"));
         assert!(found == status && said.contains(text), "{command}: {found}, {said}");
     }
+}
+
+#[test]
+fn a_machine_whose_watchdogs_cannot_start_leaves_a_scheduled_job_to_the_others() {
+    let scene = Scene::new();
+    let without_proc =
+        |command: &str| scene.run(&format!("unshare -Urm sh -c 'mount -t tmpfs none /proc && {command}'"));
+    if without_proc("true").0 != 0 {
+        return skip("this user cannot start a container; allow user namespaces");
+    }
+    let job = "leasehold run report --once-per 1h -- echo ran";
+    let (status, said) = without_proc(job);
+    assert!(
+        status == 126 && said.contains("watchdogs did not start") && said.contains("/proc"),
+        "{status}: {said}"
+    );
+    assert_eq!(scene.run(job), (0, "ran\n".to_owned()));
 }

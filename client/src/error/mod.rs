@@ -9,7 +9,8 @@ use leasehold_proto::membership::address::{SERVICE, SLOT};
 use leasehold_proto::{LeaseName, LossReason, NameError, QuorumError, debug_as_display};
 
 use self::reasons::{
-    Causes, RECORDING_START, SLOTS_TAKEN, held, how_to_raise, if_quarantined, if_start_may_count,
+    Causes, NOT_TAKEN, RECORDING_START, SLOTS_TAKEN, held, how_to_raise, if_quarantined, if_start_may_count,
+    too_late,
 };
 pub(crate) use self::reasons::{
     EVICTED, HELD_HERE, IN_QUARANTINE, LEFT_HERE, NOT_AWAITED, READY, WAITING, describe,
@@ -258,8 +259,8 @@ pub enum AcquireError {
         endpoints: EndpointReasons,
     },
     /// A majority granted the lease, but too late for it to be useful. Raise the TTL, or find out what is
-    /// slow.
-    #[error("a majority granted lease {name:?} too late for its TTL of {ttl:?} to be of use; {endpoints}")]
+    /// slow. Or the caller was blocked, and did not take the lease in time; the message then says so.
+    #[error("{}", too_late(name, *ttl, endpoints))]
     ValidityExhausted {
         /// The name.
         name: String,
@@ -312,6 +313,14 @@ impl AcquireError {
                 .0
                 .iter_mut()
                 .for_each(|endpoint| endpoint.reason = format!("all {count} {SLOTS_TAKEN}"));
+        }
+        self
+    }
+
+    /// Turns "granted too late" into the error for a caller that did not take a timely grant.
+    pub(crate) fn of_late_caller(mut self) -> Self {
+        if let Self::ValidityExhausted { endpoints, .. } = &mut self {
+            endpoints.0.iter_mut().for_each(|endpoint| endpoint.reason.push_str(NOT_TAKEN));
         }
         self
     }
@@ -484,7 +493,26 @@ impl RenewError {
     }
 }
 
+/// Work under a lease was dropped halfway, because the lease ended. See [`RunOutcome::into_result`](crate::RunOutcome::into_result).
+///
+/// **The work may have taken effect,** in whole or in part. Look before you repeat it.
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the work was stopped halfway, and may have taken effect; look before you repeat it. {}", why_stopped(*reason))]
+#[non_exhaustive]
+pub struct WorkLost {
+    /// Why the lease ended. [`LossReason::Released`] means that the client or the runtime was shut down.
+    pub reason: LossReason,
+}
+
+fn why_stopped(reason: LossReason) -> String {
+    match reason {
+        LossReason::Released => "The client was shut down".to_owned(),
+        reason => format!("Its lease was lost: {reason}"),
+    }
+}
+
 debug_as_display!(
+    WorkLost,
     ConfigError,
     ConnectError,
     ReauthenticateError,

@@ -126,6 +126,19 @@ pub(super) fn held(name: &str, left: Duration, endpoints: &EndpointReasons) -> S
     format!("lease {name:?} is held by another client; it expires in {left:?} unless renewed; {endpoints}")
 }
 
+/// How an endpoint's reason ends if the lease was granted in time.
+pub(super) const NOT_TAKEN: &str = " (the caller was late)";
+
+pub(super) fn too_late(name: &str, ttl: Duration, endpoints: &EndpointReasons) -> String {
+    if endpoints.0.iter().any(|endpoint| endpoint.reason.ends_with(NOT_TAKEN)) {
+        return format!(
+            "lease {name:?} was granted in time, but its caller was late to take it, so it has ended unused; find what \
+             blocks the caller's thread or event loop, or wait longer"
+        );
+    }
+    format!("a majority granted lease {name:?} too late for its TTL of {ttl:?} to be of use; {endpoints}")
+}
+
 /// Describes a reply.
 pub(crate) fn describe(reply: &Reply) -> String {
     match reply {

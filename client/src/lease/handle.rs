@@ -333,6 +333,25 @@ impl LeaseHandle {
         }
     }
 
+    /// Whether the client's [`shutdown`](crate::Client::shutdown) has begun. The lease stays valid while the client drains, so
+    /// finish the current step, begin no other, and return. No further lease is granted.
+    #[must_use]
+    pub fn is_shutting_down(&self) -> bool {
+        self.set().is_closed()
+    }
+
+    /// Resolves when the client's shutdown [has begun](Self::is_shutting_down), or when the lease is over. Wait for it
+    /// between two steps, and never around one: that would drop the step halfway.
+    pub fn shutting_down(&self) -> impl Future<Output = ()> + Send + use<> {
+        let handle = self.clone();
+        async move {
+            let must_stop = || handle.is_shutting_down() || !handle.is_valid();
+            if !must_stop() {
+                handle.shared.until(|_| must_stop().then_some(())).await;
+            }
+        }
+    }
+
     /// For the command's watchdogs: resolves with the lease's [generation](Self::generation) once that exceeds this one.
     #[doc(hidden)]
     pub async fn renewed_after(&self, generation: u32) -> u32 {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_proto::LeaseName;
+use leasehold_proto::{LeaseName, LossReason};
 use tokio::time::{Instant, sleep};
 
 use crate::acquirer::Acquirer;
@@ -43,8 +43,11 @@ impl Election {
     /// The work can watch its term through the handle. [`expiring_soon`](LeaseHandle::expiring_soon) leaves
     /// it time to finish.
     ///
-    /// To resign, drop this future and call [`Client::shutdown`](crate::Client::shutdown), which releases the lease at once. Without the
-    /// shutdown, the next leader waits until the TTL has passed.
+    /// To stop, call [`Client::shutdown`](crate::Client::shutdown) while this future is still polled, as in a task of its own. The work
+    /// [learns of that](LeaseHandle::is_shutting_down), finishes its step and returns, and the next leader begins at once.
+    ///
+    /// Dropping this future drops the work halfway. A shutdown then releases the lease at once, so a call that is still in
+    /// flight may overlap with the next leader. Without the shutdown, the next leader waits until the TTL has passed.
     ///
     /// # Errors
     /// Only an [`AcquireError`] that waiting cannot fix: a bad name or TTL, a key that is not a lock, or a
@@ -66,8 +69,14 @@ impl Election {
             };
             match term.await {
                 Ok(RunOutcome::Done { value, .. }) => return Ok(value),
-                Ok(RunOutcome::Lost(reason)) => {
-                    tracing::info!(name = self.name, %reason, "lost leadership; waiting to be elected again");
+                Ok(RunOutcome::Lost(LossReason::Released)) => tracing::warn!(
+                    name = self.name,
+                    "the leader was cut off, because it did not return while the client drained; let it watch \
+                     `is_shutting_down`, or give `shutdown` more time"
+                ),
+                Ok(RunOutcome::Lost(_)) => {
+                    // The line "lease lost" has the reason.
+                    tracing::info!(name = self.name, "lost leadership; waiting to be elected again");
                     standing_since = Instant::now();
                 }
                 Err(error) if error.is_held() => {}

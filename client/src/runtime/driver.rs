@@ -16,7 +16,7 @@ use leasehold_proto::engine::{
     SessionState, ValidationId,
 };
 use leasehold_proto::membership::command_line::PRICE;
-use leasehold_proto::{EndpointId, LeaseEvent, LossReason, Moment};
+use leasehold_proto::{AttemptFailure, EndpointId, LeaseEvent, LossReason, Moment};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
@@ -217,7 +217,10 @@ impl Driver {
                 let _ = names.send(held.iter().map(|lease| lease.name.to_string()).collect());
                 self.engine.handle_command(now, Command::ReleaseAll(at_work));
             }
-            Input::WhenConnected(connecting) => self.connecting.push(connecting),
+            Input::WhenConnected(connecting) => {
+                self.connecting.retain(|earlier| !earlier.is_closed());
+                self.connecting.push(connecting);
+            }
             Input::WhenIdle(idle) => self.idle.push(idle),
             Input::WhenReleased(waiting) => self.releasing.push(waiting),
             Input::Connection(endpoint, connection) => {
@@ -349,6 +352,9 @@ impl Driver {
             Event::Attempted(summary) => {
                 self.reports.copy_denial(&self.engine);
                 self.reports.attempted(&summary);
+                if matches!(summary.failure, Some(AttemptFailure::Held { .. })) {
+                    self.reports.still_held(self.clock.now(), summary.lease, &self.leases);
+                }
             }
             Event::Session { endpoint, state } => self.publish_session(endpoint, state),
             Event::Directory(event) => (self.on_directory)(event),
@@ -475,6 +481,8 @@ impl Driver {
             // Do not log a later end of the same quarantine, or a new cause of the same outage.
             state if state.name() == before => {}
             EndpointState::Ready => tracing::info!(endpoint = label, "endpoint is ready"),
+            // Endpoints in memory wait for each other at every start.
+            EndpointState::Waiting { .. } if matches!(self.clock, Clock::Runtime(_)) => {}
             state if self.is_quiet => tracing::info!(endpoint = label, "endpoint is {state}"),
             state => tracing::warn!(endpoint = label, "endpoint is {state}"),
         }

@@ -381,8 +381,12 @@ impl ClientInner {
     pub(crate) async fn has_voting_majority(&self) -> bool {
         // Outside a quarantine, a member says yes to the start of a job that nobody runs. That writes nothing.
         let name = LeaseName::new("leasehold.ready").expect("a plain name is valid");
-        self.validate(|id| Command::LastStart(name, id, 0)).await.is_ok()
-            && self.endpoints_where(|state| *state == EndpointState::Ready).0.len() >= self.majority()
+        self.validate(|id| Command::LastStart(name, id, 0)).await.is_ok() && self.has_ready_majority()
+    }
+
+    /// Whether a majority votes, by the latest answers.
+    pub(crate) fn has_ready_majority(&self) -> bool {
+        self.endpoints_where(|state| *state == EndpointState::Ready).0.len() >= self.majority()
     }
 
     /// Waits until every endpoint votes.
@@ -442,18 +446,22 @@ impl ClientInner {
         EndpointReasons(failed.collect())
     }
 
-    /// Stops granting leases, and releases those of dropped elections.
+    /// Stops granting leases, tells holders, and releases the leases of dropped elections.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         self.command(Command::Close);
-        for lease in self.leases.all().iter().filter(|lease| lease.has_resigned()) {
-            self.command(Command::Cancel(lease.id));
+        for lease in self.leases.all() {
+            lease.notify();
+            if lease.has_resigned() {
+                self.command(Command::Cancel(lease.id));
+            }
         }
     }
 
     /// Ends the driver and the connections, although handles remain.
     pub(crate) fn disconnect(&self) {
         self.is_closed.store(true, Ordering::Release);
+        self.leases.all().iter().for_each(|lease| lease.notify());
         // The driver may have ended already.
         let _ = self.inbox.push(Input::End);
         self.endpoints.iter().for_each(|endpoint| endpoint.server.close());

@@ -14,13 +14,16 @@ use crate::loss_text;
 use crate::observer::{AttemptOutcome, AttemptReport, LossReport, RenewalReport};
 use crate::runtime::metrics::{Copied, Counters, Outcome, RenewalOutcome, SetCounters};
 use crate::runtime::observer_queue::{ObserverQueue, Report};
+use crate::runtime::registry::Registry;
 use crate::runtime::shared_lease::{SharedLease, View};
 use crate::system::identity;
 
-/// If a loss is noticed this long after the deadline, the process was paused: a timer announces it earlier.
-const PAUSED: Duration = Duration::from_millis(500);
 /// The least time between two lines about the token bucket.
 const DELAYS_LOG_MS: u64 = 60_000;
+/// A caller that waits this long for a lease of its own client may wait for itself. It is the default wait.
+const OWN_WAIT_MS_MIN: u64 = 10_000;
+/// The least time between two lines about that.
+const OWN_WAIT_LOG_MS: u64 = 600_000;
 
 /// Logs an event of a lease with the fields that identify the lease and order its events.
 macro_rules! log {
@@ -52,6 +55,9 @@ pub(crate) struct Reports {
     /// The token bucket's delays at the last line about them, and when the next line may follow.
     logged_delays: Delays,
     log_delays_at: Moment,
+    /// The leases that were logged for blocking a caller of this client, and when the next such line may follow.
+    logged_blockers: BTreeSet<LeaseId>,
+    log_blocker_at: Moment,
 }
 
 impl Reports {
@@ -66,6 +72,8 @@ impl Reports {
             node: identity::node(),
             logged_delays: Delays::default(),
             log_delays_at: Moment::default(),
+            logged_blockers: BTreeSet::new(),
+            log_blocker_at: Moment::default(),
         }
     }
 
@@ -89,6 +97,33 @@ impl Reports {
     pub(crate) fn attempted(&self, summary: &AttemptSummary) {
         self.counters.count_attempt(summary.failure, summary.handed_over, summary.took_ns);
         self.observer.send(|| Report::Attempt(summary.into()));
+    }
+
+    /// A caller's name is still held. Warns if one lease of this client has had it for the whole of a long wait, which
+    /// is not so while tasks take turns.
+    pub(crate) fn still_held(&mut self, now: Moment, caller: LeaseId, leases: &Registry) {
+        if now < self.log_blocker_at {
+            return;
+        }
+        let Some(caller) = leases.get(caller).filter(|caller| now >= caller.since().plus_ms(OWN_WAIT_MS_MIN))
+        else {
+            return;
+        };
+        if let Some(holder) = leases.blocking(&caller.name)
+            && holder.is_held()
+            && holder.since() <= caller.since()
+            && self.logged_blockers.insert(holder.id)
+        {
+            self.log_blocker_at = now.plus_ms(OWN_WAIT_LOG_MS);
+            log!(
+                warn,
+                self,
+                holder,
+                waited_ms = now.ns_since(caller.since()) / 1_000_000,
+                "a caller waits for a lease that is held by this client; leases are not re-entrant, so if that caller \
+                 runs under the lease, it waits for itself: use the lease that it has"
+            );
+        }
     }
 
     /// A lease was granted at `now`, perhaps by its previous holder.
@@ -193,19 +228,8 @@ impl Reports {
         let after_deadline = Duration::from_nanos(now.ns_since(deadline));
         let name = || lease.name.to_string();
         self.observer.send(|| Report::Loss(LossReport { name: name(), reason, after_deadline }));
-        let (cause, is_backlogged) = lease.read(|view| (view.expiry_cause(), view.status.is_backlogged));
-        if first_reason == LossReason::Expired && !is_backlogged && after_deadline >= PAUSED {
-            log!(
-                warn,
-                self,
-                lease,
-                reason = "this process or its machine was paused",
-                ?after_deadline,
-                "lease lost"
-            );
-        } else {
-            log!(warn, self, lease, reason = %loss_text::describe(first_reason, cause.as_deref()), "lease lost");
-        }
+        let reason = loss_text::describe(first_reason, lease.read(View::expiry_cause).as_deref());
+        log!(warn, self, lease, %reason, ?after_deadline, "lease lost");
     }
 
     /// The release of a lease has ended.
@@ -230,6 +254,7 @@ impl Reports {
     fn ended(&mut self, lease: &SharedLease, reason: LossReason) {
         self.degraded.remove(&lease.id);
         self.short.remove(&lease.id);
+        self.logged_blockers.remove(&lease.id);
         let end = lease.read(View::ends_at);
         self.counters.count_end(reason, end.ns_since(lease.since()));
     }

@@ -107,6 +107,23 @@ impl Router {
         EndpointReasons(self.sets().iter().flat_map(|set| set.endpoints_where(&is_listed).0).collect())
     }
 
+    /// Those of the directory and the sets of these names in which no majority votes.
+    pub(crate) fn sets_in_trouble(&self, names: &[LeaseName]) -> Vec<Arc<ClientInner>> {
+        let routes: Vec<_> =
+            names.iter().map(|name| self.route(name)).chain([Arc::clone(&self.root)]).collect();
+        let mut sets = self.sets();
+        sets.retain(|set| !set.has_ready_majority() && routes.iter().any(|route| Arc::ptr_eq(route, set)));
+        sets
+    }
+
+    /// Waits until the state of each listed set is known. One that is down gets no request, which a shutdown would wait for.
+    pub(crate) async fn listed_sets_connect(&self) {
+        let connect = async |set: &Arc<ClientInner>| {
+            set.ask(Input::WhenConnected).await == Some(true) && set.has_voting_majority().await
+        };
+        join_all(self.listed().iter().map(connect)).await;
+    }
+
     /// Asks whether a majority votes in each listed set. That needs a permit too.
     pub(crate) async fn listed_sets_vote(&self) -> bool {
         !join_all(self.listed().iter().map(|set| set.has_voting_majority())).await.contains(&false)

@@ -16,6 +16,9 @@ use crate::system::sync::lock;
 /// notification.
 const LATE_MS: u64 = 1;
 
+/// If a loss is noticed this long after the deadline, the process was paused: a timer announces it earlier.
+const PAUSE_MS_MIN: u64 = 500;
+
 /// The state that a lease's handles and the driver share.
 pub(crate) struct SharedLease {
     pub(crate) id: LeaseId,
@@ -29,7 +32,7 @@ pub(crate) struct SharedLease {
     ttl_ms: AtomicU32,
     renewals: AtomicU32,
     view: Mutex<View>,
-    /// Notified of renewals, the warning, the end, and the release.
+    /// Notified of renewals, the warning, the client's shutdown, the end, and the release.
     changed: Notify,
     /// Created when somebody asks for it.
     cancelled: OnceLock<CancellationToken>,
@@ -47,6 +50,8 @@ pub(crate) struct View {
     pub(crate) loss: Option<LossReason>,
     /// When the lease ended, if it is over.
     ended: Option<Moment>,
+    /// Whether the process was paused when the lease ended.
+    was_paused: bool,
     /// The operator's reason, if the lease was revoked.
     pub(crate) revocation: Option<Arc<str>>,
     /// Why the endpoints do not confirm the current renewal, if they have said so.
@@ -84,12 +89,13 @@ impl View {
 
     /// Why the lease has expired, or is about to, if the client knows.
     pub(crate) fn expiry_cause(&self) -> Option<Arc<str>> {
-        loss_text::own_cause(&self.status).map(Arc::from).or_else(|| self.outage.clone())
+        loss_text::own_cause(&self.status, self.was_paused).map(Arc::from).or_else(|| self.outage.clone())
     }
 
     fn end(&mut self, now: Moment, reason: LossReason) -> LossReason {
         if self.loss.is_none() {
             self.ended = Some(self.status.notice_at.min(now));
+            self.was_paused = now >= self.status.deadline.plus_ms(PAUSE_MS_MIN);
         }
         *self.loss.get_or_insert(reason)
     }
@@ -116,6 +122,7 @@ impl SharedLease {
             status,
             loss: None,
             ended: None,
+            was_paused: false,
             revocation: None,
             outage: None,
             renewed: None,
@@ -256,6 +263,11 @@ impl SharedLease {
     /// Warns the holder that the deadline is near.
     pub(crate) fn warn(&self) {
         lock(&self.view).is_warned = true;
+        self.changed.notify_waiters();
+    }
+
+    /// Makes all who wait look again, after a change of the client.
+    pub(crate) fn notify(&self) {
         self.changed.notify_waiters();
     }
 

@@ -43,6 +43,7 @@ mod endings {
     mod dropped_futures;
     mod drops;
     mod exit;
+    mod leaders;
     mod runtimes;
     mod shutdown;
 }
@@ -120,6 +121,7 @@ mod reports {
     mod logs;
     mod messages;
     mod metrics;
+    mod own_faults;
 }
 
 /// Endpoints in memory, for users' tests.
