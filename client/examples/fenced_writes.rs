@@ -48,6 +48,7 @@ impl Account {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
     let endpoints = MemoryEndpoints::new(3)?;
     let client = Client::builder().memory(&endpoints).connect().await?;
     let mut account = Account::default();

@@ -6,6 +6,7 @@ use leasehold::Client;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init(); // some warnings, as of a wrong list of servers, are only in the log
     let servers = ["redis://127.0.0.1:7001", "redis://127.0.0.1:7002", "redis://127.0.0.1:7003"];
     let locks = Client::builder().endpoints(servers).connect().await?;
     println!("waiting until the servers vote; new ones take 31 s");

@@ -63,6 +63,7 @@ async fn it_does_not_begin_while_another_process_works() -> Result<(), Box<dyn E
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn main() -> Result<(), Box<dyn Error>> {
+    tracing_subscriber::fmt::init();
     let begun = tokio::time::Instant::now();
     it_survives_an_endpoint_that_forgets_everything().await?;
     it_gives_up_when_no_majority_answers().await?;

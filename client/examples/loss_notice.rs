@@ -9,6 +9,7 @@ use leasehold::memory::MemoryEndpoints;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
     let endpoints = MemoryEndpoints::new(3)?;
     let client = Client::builder().memory(&endpoints).connect().await?;
     let lease = client.lease("import").ttl(Duration::from_millis(500)).acquire().await?;

@@ -39,6 +39,7 @@ async fn pay(locks: &Client, old: &OldLock, order: &str) -> Result<bool, leaseho
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
     let endpoints = MemoryEndpoints::new(3)?;
     let locks = Client::builder().memory(&endpoints).connect().await?;
     let old_redis = MemoryEndpoints::new(1)?.server(0).cloned().ok_or("one server")?;

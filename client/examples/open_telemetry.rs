@@ -65,6 +65,7 @@ fn headers(context: &Context, lease: &LeaseHandle) -> HashMap<String, String> {
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn main() -> Result<(), Box<dyn Error>> {
+    tracing_subscriber::fmt::init();
     // In production: the exporter of `opentelemetry-otlp`, and `.endpoints(...)`.
     let exported = Exported::default();
     let provider = SdkMeterProvider::builder().with_periodic_exporter(exported.clone()).build();

@@ -9,6 +9,7 @@ use leasehold::{AcquireError, Client};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
     // In production: `.endpoints(["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"])`.
     let endpoints = MemoryEndpoints::new(3)?;
     let ours = Client::builder().memory(&endpoints).connect().await?;

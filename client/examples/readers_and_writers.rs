@@ -32,6 +32,7 @@ async fn read_forever(locks: Client, index: Arc<RwLock<()>>, time: Duration) -> 
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn main() -> Result<(), Box<dyn Error>> {
+    tracing_subscriber::fmt::init();
     let endpoints = MemoryEndpoints::with_seed(3, 1)?;
     let connect = || Client::builder().memory(&endpoints).connect();
     // This lock only detects an overlap.

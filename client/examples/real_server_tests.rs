@@ -17,6 +17,7 @@ async fn fresh_locks(builder: ClientBuilder) -> Result<Client, Box<dyn Error>> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    tracing_subscriber::fmt::init();
     // In your tests: the servers of `docker compose up`.
     let servers = RedisServers::start()?;
     let patience = Duration::from_secs(5);

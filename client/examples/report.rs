@@ -25,6 +25,7 @@ async fn nightly(locks: &Client) -> Result<(), AcquireError> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
     // In production: `.endpoints(["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"])`.
     let locks = Client::builder().memory(&MemoryEndpoints::new(3)?).connect().await?;
     for _instance in 0..2 {

@@ -1,4 +1,4 @@
-//! An axum service with a lease for each request, a readiness probe, metrics and a graceful stop.
+//! An axum service with a lease for each request, a leader, a readiness probe, metrics and a graceful stop.
 //!
 //! ```text
 //! LEASEHOLD_ENDPOINTS=redis://127.0.0.1:7001,redis://127.0.0.1:7002,redis://127.0.0.1:7003 \
@@ -7,52 +7,90 @@
 //! ```
 
 use std::error::Error;
+use std::io;
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
-use leasehold::{AcquireError, Client, ClientBuilder, LeaseHandle, RunOutcome};
+use leasehold::{
+    AcquireError, Client, ClientBuilder, EndpointState, EndpointStatus, LeaseHandle, RunOutcome,
+};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{sleep, timeout};
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
+    tracing_subscriber::fmt::init();
     // The service starts while the servers are down, and is not ready until they vote.
     let locks = ClientBuilder::from_env()?.wait(Duration::from_secs(2)).connect_lazy()?;
     let (mut term, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let stop = async move {
         tokio::select! { _ = term.recv() => {}, _ = interrupt.recv() => {} }
     };
-    Ok(serve(TcpListener::bind("127.0.0.1:3000").await?, locks, stop).await?)
+    serve(TcpListener::bind("127.0.0.1:3000").await?, locks, stop).await
 }
 
 async fn serve(
     listener: TcpListener,
     locks: Client,
     stop: impl Future<Output = ()> + Send + 'static,
-) -> std::io::Result<()> {
+) -> Result<(), Box<dyn Error + Send + Sync>> {
     let routes = Router::new()
         .route("/accounts/{id}/close", post(close))
         .route("/ready", get(ready))
         .route("/metrics", get(async |State(locks): State<Client>| locks.metrics().to_string()));
-    let served = axum::serve(listener, routes.with_state(locks.clone())).with_graceful_shutdown(stop).await;
-    // Work whose caller has hung up may still run.
-    locks.shutdown(Duration::from_secs(5)).await;
-    served
+    let routes = routes.with_state(locks.clone());
+
+    let leader = tokio::spawn(lead(locks.clone())); // in a task, so that it runs during the shutdown
+    let served = axum::serve(listener, routes).with_graceful_shutdown(stop).await; // requests still get leases
+    locks.shutdown(Duration::from_secs(5)).await; // the leader ends its step, and the next one begins
+    leader.await??;
+    Ok(served?)
+}
+
+/// Leads whenever this instance is elected, until the client shuts down.
+async fn lead(locks: Client) -> Result<(), AcquireError> {
+    loop {
+        match locks.elect("relay").run(relay).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "the relay has failed");
+                sleep(Duration::from_secs(1)).await;
+            }
+            Err(AcquireError::Shutdown) => return Ok(()),
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+async fn relay(term: LeaseHandle) -> io::Result<()> {
+    while !term.is_shutting_down() {
+        step(&term).await?; // it is never cut off, if it fits into the drain
+        let _ = timeout(Duration::from_secs(1), term.shutting_down()).await; // a pause that a shutdown ends
+    }
+    Ok(())
+}
+
+async fn step(term: &LeaseHandle) -> io::Result<()> {
+    // Your work, with a timeout.
+    sleep(Duration::from_millis(100)).await;
+    tracing::debug!(token = term.fencing_token().get(), "relayed");
+    Ok(())
 }
 
 async fn close(State(locks): State<Client>, Path(id): Path<u64>) -> (StatusCode, String) {
     // In a task of its own, because axum drops this handler when the caller hangs up.
-    match locks.lease(format!("account:{id}")).run_in_task(close_account).await {
-        Ok(RunOutcome::Done { value, .. }) => (StatusCode::OK, value),
+    match locks.lease(format!("account:{id}")).run_in_task(close_account).await.map(RunOutcome::into_result) {
+        Ok(Ok(text)) => (StatusCode::OK, text),
         // The work may or may not have taken effect.
-        Ok(RunOutcome::Lost(_)) => (StatusCode::INTERNAL_SERVER_ERROR, "look before you try again".into()),
+        Ok(Err(lost)) => (StatusCode::INTERNAL_SERVER_ERROR, lost.to_string()),
         Err(AcquireError::Held { .. }) => (StatusCode::CONFLICT, "the account is busy".into()),
         Err(error) => {
             // It names your servers, so it is for the log.
-            eprintln!("{error}");
+            tracing::warn!("{error}");
             let is_down = error.is_retryable() || matches!(error, AcquireError::Shutdown);
             let status =
                 if is_down { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::INTERNAL_SERVER_ERROR };
@@ -63,22 +101,30 @@ async fn close(State(locks): State<Client>, Path(id): Path<u64>) -> (StatusCode,
 
 async fn close_account(lease: LeaseHandle) -> String {
     // Your work. Show the token to your database: see "Slow work on rows" in docs/guide.md.
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    sleep(Duration::from_millis(100)).await;
     format!("closed with token {}", lease.fencing_token())
 }
 
 /// It asks no server. Make it no liveness probe: a restart would not bring them back.
 async fn ready(State(locks): State<Client>) -> StatusCode {
-    let metrics = locks.metrics();
-    let has_majority = metrics.endpoints_voting() >= metrics.endpoints_needed();
-    if has_majority { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
+    if locks.is_ready() || some_set_grants(&locks) { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
+}
+
+/// Only for names that are spread over several sets. If one set is down, no instance `is_ready`, although the other sets
+/// grant their names. The directory's three endpoints come first, and then three of each set.
+fn some_set_grants(locks: &Client) -> bool {
+    let votes =
+        |set: &[EndpointStatus]| set.iter().filter(|one| one.state == EndpointState::Ready).count() >= 2;
+    let endpoints = locks.endpoints();
+    let mut sets = endpoints.chunks(3);
+    locks.metrics().sets() > 1 && sets.next().is_some_and(votes) && sets.any(votes)
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use leasehold_test_servers::RedisServers;
+    use leasehold_test_servers::{ClusterShape, RedisCluster, RedisServers, ServerOptions};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
     use tokio::sync::oneshot;
@@ -115,17 +161,41 @@ mod tests {
         let _held = rival.lease("account:7").acquire().await.unwrap();
         assert!(ask(address, "POST /accounts/7/close").await.starts_with("409"));
         let hangs_up = send(address, "POST /accounts/8/close").await;
-        let granted = "leasehold_acquisitions_total{outcome=\"granted\"} 2";
+        // The third one is the leader's.
+        let granted = "leasehold_acquisitions_total{outcome=\"granted\"} 3";
         let is_granted = async { while !ask(address, "GET /metrics").await.contains(granted) {} };
-        tokio::time::timeout(Duration::from_secs(60), is_granted).await.unwrap();
+        timeout(Duration::from_secs(60), is_granted).await.unwrap();
         drop(hangs_up);
         stop.send(()).unwrap();
         served.await.unwrap().unwrap();
         drop(rival.lease("account:8").acquire().await.expect("it was released, and not left to expire"));
+        drop(rival.lease("relay").acquire().await.expect("so was the leader's"));
 
         (0..2).for_each(|index| servers.server(index).kill().unwrap());
         let (address, _stop, _) = start().await;
         assert!(ask(address, "POST /accounts/9/close").await.starts_with("503"));
         assert!(ask(address, "GET /ready").await.starts_with("503"));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn one_set_that_is_down_leaves_the_service_in_its_load_balancer() {
+        let long = Duration::from_secs(60);
+        let shape = ClusterShape { primaries: 6, has_replicas: false, spares: 0, node_timeout: long };
+        let cluster = RedisCluster::start(shape, &ServerOptions::default()).unwrap();
+        let builder = Client::builder().endpoints([cluster.url()]).connect_timeout(Duration::from_secs(10));
+        leasehold::admin::declare_new_sets(builder.clone(), 2).await.unwrap();
+        // The first set is on the even nodes. The others have the second set, and the directory.
+        for (down, expected) in [([2, 4], StatusCode::OK), ([3, 5], StatusCode::SERVICE_UNAVAILABLE)] {
+            down.into_iter().for_each(|node| cluster.nodes()[node].pause().unwrap());
+            let locks = builder.clone().connect_lazy().unwrap();
+            let is_expected = async {
+                while ready(State(locks.clone())).await != expected {
+                    sleep(Duration::from_millis(10)).await;
+                }
+            };
+            drop(locks.connected(Duration::from_secs(2)).await);
+            timeout(long, is_expected).await.unwrap();
+            assert!(!locks.is_ready());
+        }
     }
 }

@@ -15,6 +15,7 @@ fn import(builder: ClientBuilder) -> Result<(), Box<dyn std::error::Error>> {
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
     // In production: `Client::builder().endpoints(...)`, whose leases are renewed on a thread of the client's.
     import(Client::builder().memory(&MemoryEndpoints::new(3)?))
 }

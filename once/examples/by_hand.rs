@@ -29,6 +29,7 @@ impl Steps<Sqlite> for Transfers {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
     let file = std::env::args().nth(1);
     let name = file.as_deref().unwrap_or(":memory:");
     let options = SqliteConnectOptions::new().filename(name).create_if_missing(true);

@@ -34,6 +34,7 @@ async fn pay_interest(
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
     let locks = Client::builder().memory(&MemoryEndpoints::new(3)?).connect().await?;
     let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
     sqlx::query("CREATE TABLE accounts (id INTEGER, cents INTEGER, paid_for TEXT)").execute(&pool).await?;

@@ -45,6 +45,7 @@ async fn work(locks: Client, once: Once<Sqlite, Orders>) -> Result<(), Box<dyn s
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
     let address = std::env::args().nth(1);
     let builder = match &address {
         Some(_) => ClientBuilder::from_env()?,

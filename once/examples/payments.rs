@@ -125,6 +125,7 @@ async fn database() -> Result<Pool<Sqlite>, sqlx::Error> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    tracing_subscriber::fmt::init();
     two_clicks_are_one_payment().await?;
     a_bank_that_forgets_charges_once().await?;
     another_shop_pays_nothing_here().await?;

@@ -25,6 +25,7 @@ async fn transfer(locks: &Client, pool: &SqlitePool, cents: i64) -> Result<(), B
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
     let locks = Client::builder().memory(&MemoryEndpoints::new(3)?).connect().await?;
     let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
     sqlx::query("CREATE TABLE accounts (name TEXT, cents INTEGER)").execute(&pool).await?;

@@ -62,6 +62,7 @@ async fn send_order(shop: SocketAddr) -> std::io::Result<String> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
     let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
     sqlx::query("CREATE TABLE orders (number INTEGER PRIMARY KEY, item TEXT)").execute(&pool).await?;
     leasehold_once::create_tables(&pool).await?;
