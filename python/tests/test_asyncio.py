@@ -98,3 +98,20 @@ def test_a_timeout_stays_a_timeout(locks: Client) -> None:
     with pytest.raises(asyncio.TimeoutError):
         asyncio.run(asyncio.wait_for(hold(), 0.5))
     assert_free(locks, "job")
+
+
+def test_a_block_that_waits_for_itself_is_logged_while_it_waits(
+    locks: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def nest() -> None:
+        async with locks.lease("job"), locks.lease("job", wait=float("inf")):
+            pass
+
+    async def watch() -> None:
+        stuck, end = asyncio.create_task(nest()), time.monotonic() + PATIENCE_S
+        while "held by this client" not in caplog.text:
+            assert time.monotonic() < end
+            await asyncio.sleep(0.1)
+        stuck.cancel()
+
+    asyncio.run(watch())

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from conftest import PATIENCE_S, Launch, Server, Start, assert_free, assert_held, eventually, finish, free_port
 
-from leasehold import AccessDenied, Client, ConfigError, Error, Lost, NoQuorum
+from leasehold import AccessDenied, AlreadyStarted, Client, ConfigError, Error, Lost, NoQuorum
 
 
 def refusal(locks: Client, wait: float = 0, kind: type[Error] = NoQuorum, ttl: float | None = None) -> str:
@@ -160,3 +160,18 @@ def test_no_url_says_to_pass_one(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
     monkeypatch.setenv("LEASEHOLD_CONFIG", str(tmp_path / "empty"))
     monkeypatch.delenv("LEASEHOLD_ENDPOINTS", raising=False)
     assert "pass its URL" in refusal(Client(), kind=ConfigError)
+
+
+def test_a_job_may_be_skipped_if_its_last_start_is_forgotten(start: Start) -> None:
+    server = start()
+    locks = declared(server, max_ttl=1)
+    with locks.lease("job", once_per=3600, on_unknown="skip"):
+        pass
+    server.restart()
+    skipping = locks.lease("job", once_per=3600, on_unknown="skip", wait=PATIENCE_S)
+    with pytest.raises(AlreadyStarted, match="may have started"), skipping:
+        pass
+    with locks.lease("job", once_per=3600) as lease:
+        assert lease.is_valid()
+    with pytest.raises(ConfigError, match='"run" or "skip"'):
+        locks.lease("job", on_unknown="never")  # type: ignore[arg-type]

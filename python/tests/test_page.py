@@ -166,3 +166,12 @@ def test_only_a_lease_in_the_handler_can_fail_the_response(path: str, status: in
     with in_memory() as servers, pytest.raises(Lost):
         asyncio.run(app(request, asyncio.Queue[dict[str, Any]]().get, send))
     assert statuses[0] == status
+
+
+def test_the_lease_of_a_stream_ends_after_its_caller_has_hung_up(page: dict[str, Any], server: Server) -> None:
+    assert list(page["export"]("abc")) == list("abc")
+    page["locks"] = Client(server.url, ttl=2)
+    stream = page["export"]("abc")
+    assert next(stream) == "a"
+    with page["locks"].lease("export", wait=PATIENCE_S), pytest.raises(Lost, match="heartbeat"):
+        next(stream)

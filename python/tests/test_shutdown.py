@@ -101,3 +101,12 @@ def test_a_signal_handler_does_not_wait_for_the_block_that_it_interrupts(locks: 
     assert_held(locks, "job")
     finish(program)
     assert_free(locks, "job")
+
+
+def test_a_loop_learns_of_a_shutdown_and_finishes_its_step(locks: Client) -> None:
+    with ThreadPoolExecutor() as pool, locks.lease("job") as lease:
+        assert not lease.is_shutting_down()
+        cut_off = pool.submit(locks.shutdown, PATIENCE_S)
+        eventually(lease.is_shutting_down)
+        assert lease.is_valid()
+    assert cut_off.result() == []

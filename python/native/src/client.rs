@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use leasehold::admin::{self, AdminError};
-use leasehold::{ClientBuilder, Renewal, Settings, settings};
+use leasehold::{ClientBuilder, OnUnknown, Renewal, Settings, settings};
 use pyo3::prelude::*;
 
 use crate::access::Access;
@@ -48,6 +48,7 @@ pub(crate) struct Terms {
     wait_ms: Option<u64>,
     holders: u16,
     once_per_ms: Option<u64>,
+    skips_unknown: bool,
     max_hold_ms: Option<u64>,
     heartbeat: bool,
 }
@@ -142,6 +143,9 @@ impl Client {
         if let Some(period) = time(terms.once_per_ms) {
             request = request.once_per(period);
         }
+        if terms.skips_unknown {
+            request = request.on_unknown(OnUnknown::Skip);
+        }
         if let Some(longest) = time(terms.max_hold_ms) {
             request = request.max_hold(longest);
         }
@@ -195,9 +199,7 @@ impl Client {
                 drop(client.connected(FIRST_PROBE_MAX.saturating_sub(begun.elapsed())).await);
             }
             access.check(client);
-            let metrics = client.metrics();
-            Ok(!is_shut_down.load(Ordering::Relaxed)
-                && metrics.endpoints_voting() >= metrics.endpoints_needed())
+            Ok(!is_shut_down.load(Ordering::Relaxed) && client.is_ready())
         }))
     }
 

@@ -49,7 +49,9 @@ pub(crate) fn of_connecting(error: ConnectError) -> PyErr {
 pub(crate) fn of_acquiring(error: AcquireError) -> PyErr {
     match error {
         AcquireError::Held { .. } => Held::new_err(error.to_string()),
-        AcquireError::AlreadyStarted { .. } => AlreadyStarted::new_err(error.to_string()),
+        AcquireError::AlreadyStarted { .. } | AcquireError::StartUnknown { .. } => {
+            AlreadyStarted::new_err(error.to_string())
+        }
         AcquireError::TtlTooLong { name, ttl, max } => wrong_setting(format!(
             "lease {name:?} has a ttl of {ttl:?}, but the servers were set up with a max_ttl of {max:?}; pass a smaller \
              ttl, which does not limit how long the work may take"

@@ -109,6 +109,10 @@ impl Lease {
         self.handle.is_valid() && !self.stop.initialized()
     }
 
+    fn is_shutting_down(&self) -> bool {
+        self.handle.is_shutting_down()
+    }
+
     fn remaining_s(&self) -> f64 {
         if self.stop.initialized() { 0.0 } else { self.handle.remaining().as_secs_f64() }
     }

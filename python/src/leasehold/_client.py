@@ -6,6 +6,7 @@ import sys
 import threading
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from typing import Literal
 from weakref import WeakSet
 
 from ._errors import ConfigError, NoQuorum
@@ -110,6 +111,7 @@ class Client:
         wait: Seconds | None = None,
         holders: int = 1,
         once_per: Seconds | None = None,
+        on_unknown: Literal["run", "skip"] = "run",
         max_hold: Seconds | None = None,
         heartbeat: bool = False,
     ) -> LeaseRequest:
@@ -120,6 +122,8 @@ class Client:
         holders: how many may hold it at a time. All callers must name the same number.
         once_per: for a job that a schedule starts on many machines. It can grant again after half of this period, or
             after a loss of data, so it is no limit of the kind "at most once a day".
+        on_unknown: with `once_per`, what to do if the servers may have forgotten the last start. "skip" raises
+            `AlreadyStarted`, although the job may not have run.
         max_hold: stops renewals after this time, so that a stuck holder loses the lease.
         heartbeat: renews it only after a call of `Lease.heartbeat`.
 
@@ -129,6 +133,8 @@ class Client:
             raise ConfigError(f'a name is a text, such as "account:7", and not {(name, *more_names)!r}')
         if not 1 <= holders <= _HOLDERS_MAX:
             raise ConfigError(f"holders is {holders}; it must be 1 to {_HOLDERS_MAX}")
+        if on_unknown not in ("run", "skip"):
+            raise ConfigError(f'on_unknown is {on_unknown!r}; it must be "run" or "skip"')
         terms = Terms(
             name=name,
             more_names=more_names,
@@ -136,6 +142,7 @@ class Client:
             wait_ms=to_optional_ms("wait", wait),
             holders=holders,
             once_per_ms=to_optional_ms("once_per", once_per),
+            skips_unknown=on_unknown == "skip",
             max_hold_ms=to_optional_ms("max_hold", max_hold),
             heartbeat=heartbeat,
         )
@@ -155,6 +162,7 @@ class Client:
         """Whether a majority of the servers votes, for a readiness probe. False after `shutdown`.
 
         It asks no server. Only the first call in a process may block, for up to 0.25 s while the client connects.
+        With several sets, it is false while any of them is down, although the others grant their names.
         """
         try:
             return wait(self._native.is_ready())
@@ -179,6 +187,8 @@ class Client:
 
     def shutdown(self, drain: Seconds = 5) -> list[str]:
         """Refuses new leases in this process, and waits up to `drain` for the blocks of other threads.
+
+        Blocks learn of it by `Lease.is_shutting_down`.
 
         Returns the names whose blocks still run. Their leases turn invalid, and an `async with` is cancelled once
         `drain` is over. But each lock is renewed until its block ends, and the client disconnects after the last one.

@@ -21,7 +21,7 @@ class AccessDenied(NoQuorum):
 
 
 class AlreadyStarted(Error):
-    """The job has already started in this period of `once_per`. There is nothing to do."""
+    """The job has already started in this period of `once_per`, or may have, with `on_unknown="skip"`."""
 
 
 class Lost(Error):

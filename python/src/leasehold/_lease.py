@@ -28,6 +28,7 @@ class Terms:
     wait_ms: int | None
     holders: int
     once_per_ms: int | None
+    skips_unknown: bool
     max_hold_ms: int | None
     heartbeat: bool
 
@@ -48,6 +49,10 @@ class Lease:
         """Whether the lease is held, by this process's clock. It asks no server. Once false, it stays false."""
         flush_log()
         return self._native.is_valid()
+
+    def is_shutting_down(self) -> bool:
+        """Whether the client's `shutdown` has begun. Finish the step, begin no other, and leave the block."""
+        return self._native.is_shutting_down()
 
     def remaining(self) -> float:
         """The seconds until the lease ends, unless a renewal succeeds. Zero once it is over."""

@@ -74,6 +74,7 @@ class _Listener:
         if self._calls == 0:
             self._loop.add_reader(self.bell.fileno(), self._answer)
             self._active[self._process, self._loop] = self
+            self._log_later()
         self._calls += 1
         return self
 
@@ -83,6 +84,7 @@ class _Listener:
         if self._calls == 0 and self._process == os.getpid():
             del self._active[self._process, self._loop]
             self._loop.remove_reader(self.bell.fileno())
+            self._log_timer.cancel()
 
     async def rung(self, ticket: int) -> None:
         self._waiting[ticket] = self._loop.create_future()
@@ -90,6 +92,13 @@ class _Listener:
             await self._waiting[ticket]
         finally:
             del self._waiting[ticket]
+
+    def _log_later(self) -> None:
+        self._log_timer = self._loop.call_later(_LOG_EVERY_S, self._log)
+
+    def _log(self) -> None:
+        self._log_later()
+        flush_log()
 
     def _answer(self) -> None:
         for ticket in self.bell.answer():
