@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use leasehold::admin::{self, AdminError, EndpointReport, Failure, Operator};
+use leasehold::protocol::membership::directory::LISTED_TTL_MS_MAX;
 use leasehold::terminal::{log, say};
 
 use crate::endpoints::{Endpoints, complete};
 
 const AT_ONCE: &str = "the set is new, so clients can acquire leases at once";
+const LISTED_TTL_MAX: Duration = Duration::from_millis(LISTED_TTL_MS_MAX as u64);
 
 /// The subcommands of `leasehold members`.
 #[derive(Debug, Subcommand)]
@@ -206,7 +208,17 @@ async fn set_failovers(endpoints: &Endpoints, state: &str) -> Result<(), Failure
 async fn move_set(old: &Endpoints, ttl: &MaxTtl, to: &[String], gone: &[String]) -> Result<(), Failure> {
     let old = old.builder()?.max_ttl(ttl.get());
     let is_blank = |report: &EndpointReport| report.answers && report.members.is_empty();
-    if gone.is_empty() && admin::members(&old).await?.iter().all(is_blank) {
+    let reports = admin::members(&old).await?;
+    if let Some(listed) = reports.last().filter(|report| report.set.is_some() && to.is_empty())
+        && listed.max_ttl == Some(LISTED_TTL_MAX)
+        && ttl.get() > LISTED_TTL_MAX
+    {
+        let one_set = complete(&format!("`leasehold members spread --sets 1 --max-ttl {}`", ttl.max_ttl));
+        let reason =
+            format!("several sets allow 20 s at most. Request less, or go back to one set with {one_set}");
+        return Err(AdminError::Endpoint { endpoint: listed.endpoint.clone(), reason }.into());
+    }
+    if gone.is_empty() && reports.iter().all(is_blank) {
         log!(
             "warning: the old endpoints have no set. If yours is on other servers, it keeps granting the same leases: \
              run this again at once, with those in --endpoints"

@@ -18,9 +18,9 @@ pub(crate) fn cost_of_cache(policy: &str, can_copy: bool, label: &str) -> String
     let cost = if !can_copy {
         "with its old function library, it grants no leases once its memory is full"
     } else if label.starts_with(SLOT) {
-        "leases are safe there, but it serves a quarantine whenever it evicts its record"
+        "leases are safe there, but it serves a quarantine whenever it evicts its record, and a scheduled job may be repeated"
     } else {
-        "leases are safe there, but it holds at most 150,000, and waiters can lose their turn"
+        "leases are safe there, but it holds at most 150,000, waiters can lose their turn, and a scheduled job may be repeated"
     };
     format!("it may evict keys (maxmemory-policy {policy}): {cost}")
 }

@@ -31,6 +31,7 @@ const CASES: &[Case] = &cases![
     printed::a_move_finds_a_silent_member,
     printed::a_move_is_killed_halfway,
     printed::a_copy_is_listed_beside_its_original,
+    printed::a_copy_of_the_only_server_is_listed_beside_it,
     cluster::a_caller_wants_a_longer_ttl,
     cluster::a_listed_set_is_lost,
     cluster::the_directory_is_lost,

@@ -104,7 +104,7 @@ pub(crate) fn one_server_is_listed_with_two_more() -> Verdict {
     let servers = RedisServers::start().unwrap();
     let (mut scene, urls) = (Scene::begin(&servers.urls()[0], NEW), servers.urls().join(","));
     let told = scene.ask("members show", &urls);
-    scene.paste(&told, "members move");
+    assert!(scene.paste(&told, "members move").contains("until they have the new list"));
     scene.end(&urls)
 }
 
@@ -160,4 +160,13 @@ pub(crate) fn a_copy_is_listed_beside_its_original() -> Verdict {
     scene.paste(&told, "members forget");
     let urls = scene.urls.clone();
     scene.end(&urls)
+}
+
+pub(crate) fn a_copy_of_the_only_server_is_listed_beside_it() -> Verdict {
+    let server = start(lasting());
+    let (mut scene, copy) = (Scene::begin(&server.url(), NEW), server.copy().unwrap());
+    let told = scene.ask("doctor", &[server.url(), copy.url()].join(","));
+    assert!(told.contains("switch the other off") && !told.contains("members forget"), "{told}");
+    drop(copy);
+    scene.end(&server.url())
 }

@@ -113,7 +113,8 @@ impl Trouble {
     pub fn replica() -> Self {
         Self::new(
             "it is a replica",
-            "during a failover, wait; otherwise name its primary, or send it REPLICAOF NO ONE if it is meant to be a server of its own",
+            "during a failover, wait; otherwise name its primary, which its INFO shows. REPLICAOF NO ONE makes it a server of its \
+             own, but gives two holders if that primary still runs, and is the only server of its set",
         )
         .of_kind(Kind::Replica)
     }

@@ -268,17 +268,22 @@ impl Servers {
                 let url =
                     checkups.iter().position(is_copy).and_then(|place| self.command_line.urls.get(place));
                 let url = url.map_or_else(|| copy.endpoint.label().to_owned(), String::clone);
-                findings.push(Finding::fault(
-                    copy,
+                // Without its record, such a copy would make a second set for the clients that list only it.
+                let remedy = if reply.record.as_ref().is_some_and(|record| record.members.len() == 1) {
+                    "each may grant the same leases, to the clients that list only it. Give all clients the address of one, and \
+                     switch the other off, or make it that one's replica"
+                        .to_owned()
+                } else {
+                    let forget = self.command_line.command("members forget", &[url], &[]);
                     format!(
-                        "it has a copy of the data of {}, perhaps as its former replica",
-                        original.endpoint.label()
-                    ),
-                    format!(
-                        "{} gives it its own place back",
-                        self.command_line.command("members forget", &[url], &[])
-                    ),
-                ));
+                        "{forget} removes the copied membership; if it is a member itself, a client then restores that"
+                    )
+                };
+                let finding = format!(
+                    "it has a copy of the data of {}, perhaps as its former replica",
+                    original.endpoint.label()
+                );
+                findings.push(Finding::fault(copy, finding, remedy));
             }
         }
     }

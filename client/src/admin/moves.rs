@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use leasehold_proto::membership::address::{SLOT, is_found, is_same};
-use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetId, SetRecord};
+use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
 use tokio::time::timeout;
 
@@ -26,7 +26,7 @@ const MAY_SKIP: &str =
 
 /// The effects of a failure.
 const HALFWAY: &str = "The change is half done, so grants may have stopped, and do not resume by themselves: remove the cause, \
-    and run this command again";
+    and run this command again. If another one ran at the same time, ask `leasehold doctor` first";
 const OVERTAKEN: &str =
     "Another command has replaced the set that this one made: `leasehold members show` describes the result";
 
@@ -281,7 +281,19 @@ impl<'a> Change<'a> {
             self.servers.create_listed(list).await?;
         }
         warning.iter().for_each(|warning| (self.tell)(warning));
-        (self.tell)(if command.keeps_starts() { MAY_SKIP } else { MAY_REPEAT });
+        let is_outvoted = |old: &SetRecord| {
+            let stays = |new: &&Member| {
+                old.members.iter().any(|one| one.id == new.id || is_same(&one.address, &new.address))
+            };
+            record.members.iter().filter(stays).count() <= record.members.len() / 2
+        };
+        if command.old_sets().iter().any(is_outvoted) {
+            (self.tell)(
+                "clients get no leases until they have the new list, because the old members are no majority of the new set",
+            );
+        }
+        let price = if command.keeps_starts() { MAY_SKIP } else { MAY_REPEAT };
+        (self.tell)(&format!("{price}; if this command is interrupted, run it again"));
         self.effect = Some(HALFWAY);
         Ok(())
     }
