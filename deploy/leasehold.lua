@@ -10,7 +10,7 @@
 --   lh_run     runs a batch of operations on locks (batch.lua)
 --   lh_run_oom the same while the server is out of memory
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
---   lh_batch   runs a batch, in less server time if it acquires or releases locks (fast_batch.lua)
+--   lh_batch   runs a batch, in less server time if it acquires, extends or releases locks (fast_batch.lua)
 --   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
 --   lh_show, lh_copies, lh_spaces   show who holds which lock, and which spaces are in use, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)
@@ -39,7 +39,7 @@ local sub, byte, find, match, gmatch, format = string.sub, string.byte, string.f
 local concat = table.concat
 local max, min, floor = math.max, math.min, math.floor
 
--- The functions that clients call. Lua allows 200 local names at a time, so each file that no other needs is a block of its own.
+-- The functions that clients call. Lua allows 200 local names at a time, so some files are blocks of their own.
 local functions = {}
 
 local TTL_MS_MAX = 30000 -- the longest TTL that any set allows
@@ -841,6 +841,7 @@ local function unless_revoked(operation)
   end
 end
 
+-- fast_batch.lua has a shortcut for this: change both.
 local function extend(name, owner, token, stripe, ttl)
   if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local lock, fence = space.lock .. name, space.fence .. stripe
@@ -918,6 +919,8 @@ end
 -- A holder whose lock is missing here, after an outage for example, would never find it free between two waiters. So a
 -- restore that finds another lock leaves a claim. The next release runs that restore again, before it looks for a waiter.
 -- Nothing else does: the claim's owner may be gone, and a caller that finds the lock free must get it.
+local has_queue, restore_or_claim, client_of, place_of, enqueue, hand_over, leave_queue -- what other files use
+do
 
 local QUEUE_MS = 15000 -- how long a queue lasts after the last request
 local QUEUE_MS_TEXT = tostring(QUEUE_MS) -- Redis would format a number for each command
@@ -942,7 +945,7 @@ local function forget_queue(name)
   if space.queued[name] then space.queued[name], space.queued_len = nil, space.queued_len - 1 end
 end
 
-local function has_queue(name)
+function has_queue(name)
   return now_us < space.queue_until_us and (space.queued[name] or now_us < space.any_queued_until_us)
 end
 
@@ -954,7 +957,7 @@ end
 
 -- Restores a lock, or leaves a claim if another owner has it. Of two claims, the later lease's stays. An extend leaves
 -- none: it may have been on its way since before an outage, and its claim would block the lock for nobody.
-local function restore_or_claim(name, owner, token, stripe, ttl)
+function restore_or_claim(name, owner, token, stripe, ttl)
   local code, value = restore(name, owner, token, stripe, ttl)
   if code ~= HELD then return code, value end
   remember_queue(name)
@@ -978,12 +981,12 @@ local function grant_claim(name)
 end
 
 -- Returns the first half of an owner id, which names the client. All owners of a client share one place in a queue.
-local function client_of(owner)
+function client_of(owner)
   return sub(owner, 1, 16)
 end
 
 -- Returns a waiter's place in the queue. The ticket tells how long it has waited. A wrong clock must not keep it first forever.
-local function place_of(proposal, ticket)
+function place_of(proposal, ticket)
   local proposed = tonumber(proposal)
   local clamped = min(max(proposed, now_us - TICKET_SLACK_US), now_us + TICKET_SLACK_US)
   local place = tonumber(ticket or proposal) - proposed + clamped
@@ -1002,7 +1005,7 @@ local function remove_gone(name, queue, rank, step)
 end
 
 -- Adds a waiter to the queue, or moves it, and stores its request. Returns how many waiters are ahead of it, or nil if it could not join.
-local function enqueue(name, owner, proposal, stripe, ttl, ticket)
+function enqueue(name, owner, proposal, stripe, ttl, ticket)
   local queue, client = space.queue .. name, client_of(owner)
   local added = pcall_redis('ZADD', queue, text_of(place_of(proposal, ticket), ticket), client)
   if type(added) ~= 'number' then return nil end
@@ -1048,7 +1051,7 @@ end
 
 -- Grants the free lock to the first waiter that is listening, but never to the asker, nor to a waiter that has not waited
 -- longer than the asker. Returns the TTL of the waiter's lock in ms, or nil. A release has no asker, and serves a claim first.
-local function hand_over(name, asker, place)
+function hand_over(name, asker, place)
   if quarantine_ms > 0 or trouble then return nil end -- a grant would be a vote
   if now_us < space.grace_until_us and call('EXISTS', space.grace .. name) == 1 then return nil end
   if not asker and grant_claim(name) then return nil end
@@ -1073,7 +1076,7 @@ local function hand_over(name, asker, place)
 end
 
 -- Removes an owner's request from the queue, and its claim.
-local function leave_queue(name, owner)
+function leave_queue(name, owner)
   local claim = claim_on(name)
   if claim and claim.owner == owner then space.queued[name] = true end
   local client = client_of(owner)
@@ -1082,6 +1085,7 @@ local function leave_queue(name, owner)
     call('DEL', key)
     pcall_redis('ZREM', space.queue .. name, client)
   end
+end
 end
 
 -- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
@@ -1285,7 +1289,7 @@ end
 function functions.lh_run(arguments) return run(arguments, false) end
 function functions.lh_run_oom(arguments) return run(arguments, true) end
 
--- Most operations acquire a free lock, or release one that nobody waits for. Their callers pass complete keys and values, which saves a
+-- Most operations acquire a free lock, extend one, or release one that nobody waits for. Their callers pass complete keys and values, which saves a
 -- third of the time. Whatever does not qualify takes the general path, so the result is always the same.
 --
 -- CALLER is SPACE and VOTER, separated by a space character. LOCK and FENCE are keys. HOLDER is OWNER:PROPOSAL, and OWNER: ends with its colon.
@@ -1338,6 +1342,10 @@ local function acquire_by_keys(lock, holder, fence, ttl, ticket)
   return run_operation(ticket == '0' and 'a' or 'q', name, sub(holder, 1, 32), proposal, sub(fence, #space.fence + 1), ttl, ticket or proposal)
 end
 
+local function extend_by_keys(lock, holder, fence, ttl)
+  return run_operation('e', sub(lock, #space.lock + 1), sub(holder, 1, 32), sub(holder, 34), sub(fence, #space.fence + 1), ttl)
+end
+
 local function release_by_keys(lock, owner)
   return run_operation('x', sub(lock, #space.lock + 1), sub(owner, 1, 32))
 end
@@ -1386,21 +1394,22 @@ functions.lh_acquire, functions.lh_release = acquire_one, release_one
 end
 
 -- lh_batch CALLER LETTERS TTL ARGUMENT...: runs operations in order, like lh_run. Every argument costs time, so LETTERS has one letter
--- for each operation, and most acquisitions share the TTL. Besides the letters of batch.lua, there are these, in the terms of fast_path.lua:
+-- for each operation, and most share the TTL. Besides the letters of batch.lua, there are these, in the terms of fast_path.lua:
 --   A LOCK HOLDER FENCE              acquire
 --   W LOCK HOLDER FENCE              acquire or wait; the proposal is the ticket
 --   Q LOCK HOLDER FENCE TTL TICKET   acquire or wait; the ticket 0 means acquire only
 --   X LOCK OWNER:                    release
--- Returns only the clock if each operation released its lock, or acquired it with the proposal as its token. Otherwise the same as lh_run.
+--   Y LOCK HOLDER FENCE              extend; HOLDER has the lease's token. Version 12 would take a letter before X for an acquisition
+-- Returns only the clock if each operation released its lock, or holds it with the token in HOLDER. Otherwise the same as lh_run.
 do
 
-local ACQUIRE, WAIT, WITH_TERMS, RELEASE = byte('AWQX', 1, 4) -- RELEASE follows the other three, and precedes all of batch.lua
-local WIDTHS = {[ACQUIRE] = 3, [WAIT] = 3, [WITH_TERMS] = 5, [RELEASE] = 2} -- the number of arguments, by the letter's code
+local ACQUIRE, WAIT, WITH_TERMS, RELEASE, EXTEND = byte('AWQXY', 1, 5) -- RELEASE follows the acquisitions, and EXTEND precedes all of batch.lua
+local WIDTHS = {[ACQUIRE] = 3, [WAIT] = 3, [WITH_TERMS] = 5, [RELEASE] = 2, [EXTEND] = 3} -- the number of arguments, by the letter's code
 for letter, length in pairs(LENGTHS) do WIDTHS[byte(letter)] = length - 1 end
 
 local index        -- the number of the next operation
 local reply        -- nil until an operation needs more than the clock; it has gaps for the others
-local deleted = {} -- all calls use the same table, because growing one is slow
+local deleted, revocations = {}, {} -- all calls use the same tables, because growing one is slow
 
 local function answer(number, code, value)
   reply = reply or {now_us}
@@ -1441,8 +1450,37 @@ end
 local function run_general(arguments, letter)
   if letter == RELEASE then return release_by_keys(arguments[at], arguments[at + 1]) end
   if letter == WITH_TERMS then return acquire_by_keys(unpack(arguments, at, at + 4)) end
-  if letter > RELEASE then return run_operation(string.char(letter), unpack(arguments, at, at + 5)) end
+  if letter == EXTEND then return extend_by_keys(arguments[at], arguments[at + 1], arguments[at + 2], arguments[3]) end
+  if letter > EXTEND then return run_operation(string.char(letter), unpack(arguments, at, at + 5)) end
   return acquire_by_keys(arguments[at], arguments[at + 1], arguments[at + 2], arguments[3], letter == ACQUIRE and '0')
+end
+
+-- Whether any owner of the next `count` renewals may be revoked. One EXISTS asks for all.
+local function may_be_revoked(arguments, count)
+  local prefix = space.revoked
+  for number = 1, count do
+    local key = prefix .. sub(arguments[at + 3 * number - 2], 1, 32)
+    if is_copying and note_on(copies, key) then return true end
+    revocations[number] = key
+  end
+  return pcall_redis('EXISTS', unpack(revocations, 1, count)) ~= 0
+end
+
+-- Runs the next renewals.
+local function extend_adjacent(arguments, letters)
+  local _, last = find(letters, '^Y+', index)
+  local ttl = arguments[3]
+  local is_plain = now_us >= space.plain_from_us and not trouble and ttl - space.ttl_ms <= 0 and not may_be_revoked(arguments, last - index + 1)
+  while index <= last do
+    local lock, holder = arguments[at], arguments[at + 1]
+    if is_plain and pcall_redis('GET', lock) == holder and not (is_copying and has_queue_or_copy(lock, holder)) then
+      prolong(lock, holder, ttl)
+    else
+      answer(index, run_general(arguments, EXTEND))
+      is_plain = is_plain and now_us >= space.plain_from_us
+    end
+    at, index = at + 3, index + 1
+  end
 end
 
 -- Runs operations up to the last one, or until one raises an error.
@@ -1450,7 +1488,9 @@ local function run_fast_on(arguments, letters)
   local count = #letters
   while index <= count do
     local letter, from = byte(letters, index), at
-    if letter ~= RELEASE or not release_adjacent(arguments, letters) then
+    if letter == EXTEND then
+      extend_adjacent(arguments, letters)
+    elseif letter ~= RELEASE or not release_adjacent(arguments, letters) then
       local token = letter < RELEASE
         and acquire_fast(arguments[from], arguments[from + 1], arguments[from + 2], arguments[letter == WITH_TERMS and from + 3 or 3])
       if not token then

@@ -26,7 +26,7 @@
 //! * [`quorum`], [`tally`]: the endpoints that vote, and counting their votes.
 //! * [`name`], [`fence`]: lease names and tokens. [`wire`]: operations, replies and keys, and their encoding.
 //!   [`trouble`]: a problem and its remedy.
-//! * [`limiter`]: the rate limit for renewals. [`reconnect_delay`]: when to connect again. `hash`: numbers for jitter and ids, from random bits.
+//! * [`slots`], [`limiter`]: when renewals are due, and their rate limit. [`reconnect_delay`]: when to connect again. `hash`: numbers for jitter and ids, from random bits.
 
 pub mod attempt;
 pub mod clocks;
@@ -44,6 +44,7 @@ pub mod round_times;
 #[cfg(feature = "serde")]
 mod serialization;
 pub mod server;
+pub mod slots;
 pub mod tally;
 pub mod time;
 pub mod trouble;

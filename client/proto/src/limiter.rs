@@ -4,7 +4,7 @@
 //! serve every lease by then, so renewals that are due together leave evenly, and none has to wait to the last.
 //!
 //! * A lease's first renewal is due at a random moment from 25 to 60 % of its TTL. So is one that follows a late
-//!   renewal. The others are due from 40 to 60 %.
+//!   renewal. The others are due from 40 to 60 %. Each then moves forward to its [slot](crate::slots), by up to 3 %.
 //! * Renewals that are due together pass a token bucket, earliest deadline first. It holds 32 renewals, or 100 ms'
 //!   worth if that is more. It fills at 1.5 times the rate that the leases need, or faster if their deadlines need
 //!   that.
@@ -18,13 +18,11 @@
 //!   multiply the renewals afterwards. However slow rounds are, a lease renews about five times in a TTL at most.
 //! * A renewal starts only if a majority of links would send it with their next batch (`engine/leases/`). So
 //!   the links bound the peak, and during an outage renewals take nothing from the bucket.
-//! * If a client holds more than 4,000 leases of 10 s, renewals wait up to 10 ms to share batches.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use super::time::{Moment, NS_PER_MS};
-use super::wire::BATCH_LEN_MAX;
 
 /// The cost of one renewal, in millionths.
 const COST: u64 = 1_000_000;
@@ -36,11 +34,6 @@ const BURST_MS: u64 = 100;
 /// Leases are counted in steps of this length, and the rate is planned once in each. So a plan reads at most 1,800
 /// numbers, however many leases there are.
 const STEP_NS: u64 = 10 * NS_PER_MS;
-/// How long a renewal may wait for others to share its batch.
-const GATHER_MS: u64 = 10;
-/// Renewals wait only if at least this many are expected in that time. Once a full batch is waiting, it goes
-/// at once.
-const COALESCE_MIN: u64 = 8;
 
 /// What one lease will ask of the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +53,7 @@ pub struct Turn {
     pub deadline: Moment,
 }
 
-/// How much the bucket has delayed renewals. Waits for a batch, for a link, or for the end of an outage do not count.
+/// How much the bucket has delayed renewals. Waits for a link or for the end of an outage do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Delays {
     /// The renewals that started late because the bucket was empty.
@@ -80,7 +73,6 @@ struct Shortage {
 /// Limits the renewals of one client. `W` identifies a lease.
 ///
 /// The bucket fills at 1.5 times the rate at which the client's leases renew, or faster if their deadlines need that.
-/// With many leases, renewals wait briefly for each other to share a batch.
 ///
 /// Drain [`poll_ready`](Self::poll_ready) after each input, and again at [`poll_timeout`](Self::poll_timeout).
 #[derive(Debug)]
@@ -100,8 +92,6 @@ pub struct Limiter<W> {
     waiting: BTreeMap<(Moment, W), (Moment, u64)>,
     /// Overdue renewals, by their deadline. Each has its serial.
     overdue: BTreeMap<(Moment, W), u64>,
-    /// Until when waiting renewals wait for others to join their batch. `None` if there are none.
-    gathering: Option<Moment>,
     wake_at: Option<Moment>,
     serial: u64,
     /// The renewals up to this serial have waited for the bucket.
@@ -124,7 +114,6 @@ impl<W: Copy + Ord> Limiter<W> {
             filled_at: now,
             waiting: BTreeMap::new(),
             overdue: BTreeMap::new(),
-            gathering: None,
             wake_at: None,
             serial: 0,
             delayed_serial: 0,
@@ -172,7 +161,13 @@ impl<W: Copy + Ord> Limiter<W> {
 
     /// Whether [`poll_ready`](Self::poll_ready) has nothing to do.
     pub(crate) fn is_idle(&self) -> bool {
-        self.waiting() == 0 && self.wake_at.is_none() && self.shortage.is_none() && self.gathering.is_none()
+        self.waiting() == 0 && self.wake_at.is_none() && self.shortage.is_none()
+    }
+
+    /// The mean time between two renewals of this client, in nanoseconds. Very long without leases.
+    #[must_use]
+    pub fn interval_ns(&self) -> u64 {
+        COST * 1_000 * NS_PER_MS / self.own_rate.max(1)
     }
 
     /// The delays so far.
@@ -195,9 +190,6 @@ impl<W: Copy + Ord> Limiter<W> {
             let ((_, lease), (deadline, serial)) = first.remove_entry();
             self.overdue.insert((deadline, lease), serial);
         }
-        if self.waiting.is_empty() {
-            self.gathering = None;
-        }
         if let Some(&(deadline, _)) = self.overdue.keys().next() {
             let ((_, lease), serial) = has_room(deadline).then(|| self.overdue.pop_first())??;
             return Some(self.start(now, lease, serial));
@@ -206,7 +198,7 @@ impl<W: Copy + Ord> Limiter<W> {
         if !has_room(deadline) {
             return None;
         }
-        if let Some(at) = self.wait_for_batch(now).or_else(|| self.wait_for_token(now)) {
+        if let Some(at) = self.wait_for_token(now) {
             self.wake_at = Some(at.min(latest));
             return None;
         }
@@ -214,7 +206,7 @@ impl<W: Copy + Ord> Limiter<W> {
         Some(self.start(now, lease, serial))
     }
 
-    /// When the next renewal may start, if the last poll has made it wait for a token or a batch.
+    /// When the next renewal may start, if the last poll has made it wait for a token.
     #[must_use]
     pub const fn poll_timeout(&self) -> Option<Moment> {
         self.wake_at
@@ -227,16 +219,6 @@ impl<W: Copy + Ord> Limiter<W> {
         self.credit = self.credit.saturating_sub(COST);
         self.delays.renewals += u64::from(serial <= self.delayed_serial);
         lease
-    }
-
-    /// Until when to wait for more renewals. `None` if that does not pay off.
-    fn wait_for_batch(&mut self, now: Moment) -> Option<Moment> {
-        let together_at = self.gathering.get_or_insert_with(|| now.plus_ms(GATHER_MS));
-        if self.waiting.len() >= BATCH_LEN_MAX {
-            *together_at = now.min(*together_at);
-        }
-        let may_coalesce = self.own_rate / COST * GATHER_MS / 1_000 >= COALESCE_MIN;
-        (may_coalesce && now < *together_at).then_some(*together_at)
     }
 
     /// When the bucket will have a token. `None` if it has one.

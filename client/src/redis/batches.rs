@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use fred::prelude::Value;
@@ -130,6 +131,10 @@ impl RedisEndpoint {
         operations: &[Operation],
         timeout_ms: u32,
     ) -> Outcome {
+        // Somebody may have put an older library back, which fails on a renewal. The next admission tells its version.
+        if matches!(&error, Failure::Server(text) if text.contains("user_function")) {
+            self.library_version.fetch_min(wire::FAST_RENEWAL_SINCE - 1, Ordering::Relaxed);
+        }
         let error = self.handle_error(open, error, end).await;
         if !matches!(error, CallError::OutOfMemory(_)) {
             return Err(error);

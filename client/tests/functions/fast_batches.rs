@@ -1,7 +1,9 @@
 //! Tests that the fast path answers exactly as the general one does, and leaves the same keys. Seeded batches repeat a few
 //! names and owners. They run in two namespaces of one server, whose clock stands still between its steps.
 
+use std::collections::HashSet;
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::mem::discriminant;
 use std::net::TcpStream;
 
 use leasehold_proto::wire::{Arguments, BatchReply, decode_batch, decode_number};
@@ -14,6 +16,8 @@ use crate::library;
 use crate::member::eventually;
 
 const BATCHES: u32 = 600;
+/// These follow, and two thirds of them are mostly renewals.
+const RENEWING_BATCHES: u32 = 1_200;
 /// Two of them share a counter.
 const NAMES: [&str; 5] = ["job", "n2383", "a", "b", "c"];
 
@@ -58,6 +62,18 @@ impl<'a> Side<'a> {
         [self.space.lock_key(&name), self.space.fence_key(name.stripe())]
     }
 
+    /// Revokes an owner's leases, through the library or as released clients do.
+    fn revoke(&self, owner: OwnerId, by_library: bool) -> String {
+        let key = self.space.revoked_key(owner);
+        let command = if by_library {
+            format!("FCALL lh_write 0 {} {key} test 50", self.space)
+        } else {
+            format!("SET {key} test PX 50")
+        };
+        self.server.ask(&command).unwrap();
+        key
+    }
+
     fn state(&self) -> [String; 2] {
         let keys = NAMES.map(|name| self.keys_of(name)).concat().join(" ");
         [format!("MGET {keys}"), format!("FCALL lh_show 0 {} {}", self.space, NAMES.join(" "))]
@@ -65,27 +81,42 @@ impl<'a> Side<'a> {
     }
 }
 
-/// Mostly what a busy client sends: each operation is likely to undo the last one on its name.
-fn draw(random: &mut SmallRng, held: &mut [bool; NAMES.len()], proposal: u64) -> Operation {
-    let index = random.random_range(0..NAMES.len());
+/// The token that each name's lock probably has.
+type Held = [Option<u64>; NAMES.len()];
+
+fn owner(client: u64) -> OwnerId {
+    OwnerId::of(ClientId::new(client), 1)
+}
+
+/// Mostly what a busy client sends: each operation is likely to undo the last one on its name. Or it is likely to renew it.
+fn draw(random: &mut SmallRng, held: &mut Held, proposal: u64, renews: bool) -> Operation {
+    let mut index = random.random_range(0..NAMES.len());
+    if renews && random.random_ratio(9, 10) {
+        index = (index..NAMES.len()).chain(0..index).find(|&index| held[index].is_some()).unwrap_or(index);
+    }
     let (ttl_ms, fence) = (
         if random.random_ratio(1, 50) { 2_001 } else { random.random_range(999..=1_000) },
-        FencingToken::new(proposal),
+        FencingToken::new(held[index].filter(|_| random.random_ratio(19, 20)).unwrap_or(proposal)),
     );
     let action = match random.random_range(0..100) {
         0 => Action::Grace { ttl_ms },
         1 => Action::Restore { ttl_ms, fence },
         2 => Action::Extend { ttl_ms, fence },
+        3..95 if renews => Action::Extend { ttl_ms: ttl_ms.max(1_000), fence },
         3 => Action::Acquire { ttl_ms, proposal: 0 },
         4 => Action::Acquire { ttl_ms, proposal: proposal - 900_000 },
         5..8 => Action::AcquireOrWait { ttl_ms, proposal, ticket: proposal - 7 },
         8..14 => Action::Release,
-        _ if held[index] => Action::Release,
+        _ if held[index].is_some() => Action::Release,
         14..50 => Action::Acquire { ttl_ms, proposal },
         _ => Action::AcquireOrWait { ttl_ms, proposal, ticket: proposal },
     };
-    held[index] = action != Action::Release;
-    let owner = OwnerId::of(ClientId::new(random.random_ratio(1, 12).into()), 1);
+    match action {
+        Action::Release => held[index] = None,
+        Action::Extend { .. } => {}
+        _ => held[index] = held[index].or(Some(proposal)),
+    }
+    let owner = owner(random.random_ratio(1, 12).into());
     Operation { name: LeaseName::new(NAMES[index]).unwrap(), owner, action }
 }
 
@@ -99,16 +130,32 @@ fn compare_on(options: ServerOptions) {
     let sides @ [fast, general] = &["{fast}", "{general}"].map(|namespace| Side::new(&server, namespace));
     let servers::Reply::Array(time) = server.command(&["TIME"]).unwrap() else { panic!("no time") };
     let mut now_us = time[0].to_string().parse::<u64>().unwrap() * 1_000_000 + 500_000;
-    let (mut random, mut held, mut short_replies) = (SmallRng::seed_from_u64(1), [false; NAMES.len()], 0);
-    for _ in 0..BATCHES {
+    let (mut random, mut held, mut short_replies) = (SmallRng::seed_from_u64(1), Held::default(), [0; 2]);
+    let mut renewal_replies = HashSet::new();
+    for number in 0..BATCHES + RENEWING_BATCHES {
+        let renews = number >= BATCHES && number % 3 != 0;
         let len = if random.random_ratio(1, 10) { 40 } else { random.random_range(1..6) };
-        let batch: Vec<_> = (0..len).map(|number| draw(&mut random, &mut held, now_us + number)).collect();
+        let batch: Vec<_> =
+            (0..len).map(|number| draw(&mut random, &mut held, now_us + number, renews)).collect();
         let (function, arguments) = Arguments::encode_shortest(&fast.space, &fast.voter, &batch);
         let (replies, is_short) = fast.run(function.name(), &arguments, &batch);
         let arguments = Arguments::encode(&general.space, &general.voter, &batch);
         assert_eq!(replies, general.run("lh_run", &arguments, &batch).0, "{batch:#?}");
         assert_eq!(fast.state(), general.state(), "{batch:#?}");
-        short_replies += u32::from(is_short && len > 1);
+        short_replies[usize::from(number >= BATCHES)] +=
+            u32::from(is_short && len > 1 && renews == (number >= BATCHES));
+        let renewals =
+            batch.iter().zip(&replies).filter(|(asked, _)| matches!(asked.action, Action::Extend { .. }));
+        renewal_replies.extend(renewals.map(|(_, reply)| discriminant(reply)));
+        if renews && random.random_ratio(1, 20) {
+            let (owner, by_library, is_evicted) =
+                (owner(random.random_range(0..2)), random.random(), random.random());
+            for key in
+                sides.each_ref().map(|side| side.revoke(owner, by_library)).iter().filter(|_| is_evicted)
+            {
+                server.ask(&format!("DEL {key}")).unwrap();
+            }
+        }
         // A cache puts this key back, and a cluster starts a quarantine in the middle of a batch.
         if random.random_ratio(1, 6) {
             let (name, kind) = (NAMES[random.random_range(0..NAMES.len())], random.random_range(0..2));
@@ -117,11 +164,24 @@ fn compare_on(options: ServerOptions) {
             }
         }
         let pause_ms = if random.random_ratio(1, 6) { 17_000 } else { 7 };
-        held = held.map(|is_held| is_held && pause_ms < 1_000);
+        held = held.map(|token| token.filter(|_| pause_ms < 1_000));
         server.step_clock(pause_ms).unwrap();
         now_us += pause_ms.unsigned_abs() * 1_000;
     }
+    let [short_replies, short_renewals] = short_replies;
     assert!((BATCHES / 10..BATCHES / 2).contains(&short_replies), "{short_replies} batches were all fast");
+    assert!(short_renewals > RENEWING_BATCHES / 30, "{short_renewals} batches of renewals were all fast");
+    let expected = [
+        Reply::Missing,
+        Reply::Held { left_ms: 0 },
+        Reply::Revoked("".into()),
+        Reply::TtlTooLong { max_ms: 0 },
+    ];
+    let in_quarantine =
+        server.says("INFO cluster", "cluster_enabled:1") && server.says("INFO memory", "noeviction");
+    for reply in expected.iter().chain(in_quarantine.then_some(&Reply::Quarantined { left_ms: 0 })) {
+        assert!(renewal_replies.contains(&discriminant(reply)), "no renewal got {reply:?}");
+    }
 }
 
 #[test]

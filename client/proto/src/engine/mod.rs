@@ -75,6 +75,7 @@ pub use self::messages::{
 use self::timers::{Timer, earlier};
 use self::validations::Validations;
 use super::fence::{ClientId, OwnerId};
+use super::hash::hash;
 use super::lease::HeldLease;
 use super::limiter::Delays;
 use super::membership::CommandLine;
@@ -105,7 +106,7 @@ impl Engine {
     pub fn new(now: Moment, wall_us: u64, params: EngineParams) -> Self {
         let work = Work {
             acquisitions: Acquisitions::new(),
-            leases: Leases::new(now),
+            leases: Leases::new(now, hash(params.seed, 0)),
             validations: Validations::default(),
         };
         Self { work, cx: Context::new(now, wall_us, params) }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::attempt::Grant;
 use crate::quorum::Quorum;
+use crate::slots::Slots;
 use crate::time::Moment;
 
 /// When a lease is renewed.
@@ -54,6 +55,8 @@ pub struct LeaseParams {
     pub has_jitter: bool,
     /// Random bits for the jitter of renewals.
     pub jitter_seed: u64,
+    /// The client's slots.
+    pub slots: Slots,
 }
 
 /// Why a lease is over.

@@ -32,6 +32,7 @@ use self::shortfall::Shortfall;
 use super::fence::FencingToken;
 use super::limiter::{Demand, Turn};
 use super::quorum::{EndpointSet, Quorum};
+use super::slots::Slots;
 use super::tally::Tally;
 use super::time::{Moment, NS_PER_MS};
 use super::validity;
@@ -305,6 +306,11 @@ impl HeldLease {
             }
             self.renewal.schedule_retry(now, ttl_ms, self.round);
         }
+    }
+
+    /// Sets the slots for the renewals that are scheduled from here on.
+    pub const fn set_slots(&mut self, slots: Slots) {
+        self.renewal.set_slots(slots);
     }
 
     /// Whether a renewal has started but no majority has confirmed it.

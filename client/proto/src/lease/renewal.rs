@@ -6,6 +6,7 @@
 use super::messages::{LeaseParams, Renewal};
 use crate::hash::spread;
 use crate::limiter::Demand;
+use crate::slots::Slots;
 use crate::time::{Moment, NS_PER_MS};
 use crate::validity;
 use crate::wire::operation::Round;
@@ -38,6 +39,7 @@ pub(super) struct RenewalTimer {
     until: Option<Moment>,
     has_jitter: bool,
     jitter_seed: u64,
+    slots: Slots,
     /// How long rounds take: the 99th percentile, in nanoseconds.
     round_ns: u64,
     /// Whether the lease was handed over to a waiter, and still has only part of its TTL.
@@ -65,6 +67,7 @@ impl RenewalTimer {
             until: params.renew_until,
             has_jitter: params.has_jitter,
             jitter_seed: params.jitter_seed,
+            slots: params.slots,
             round_ns: params.round_ns,
             is_provisional,
             has_worked: false,
@@ -84,7 +87,7 @@ impl RenewalTimer {
     ///
     /// A lease that was handed over has a shorter lock, and is renewed when 30 to 40 % of the TTL is left.
     ///
-    /// The seed and the number of the lease's current round determine the jitter.
+    /// The seed and the number of the lease's current round determine the jitter. The renewal then moves forward to its slot.
     pub(super) fn schedule(&mut self, t0: Moment, deadline: Moment, ttl_ms: u32, round: Round) {
         let (ttl_ns, span_ns) = (ns(ttl_ms), span_ns(ttl_ms, self.round_ns));
         self.granted_ttl_ms = ttl_ms;
@@ -95,10 +98,14 @@ impl RenewalTimer {
             let percent = if self.was_on_time || !self.has_jitter { 40 } else { 25 };
             t0.plus_ns(self.draw(span_ns * percent / 60, span_ns, round))
         };
-        // Round the time so that leases renewed at nearly the same time share a batch. Steps are powers of
-        // two, so this also works for different TTLs.
-        self.at = at.round_down(1 << (ttl_ns / 1_024).max(1).ilog2());
+        // Most leases that were handed over end before their renewal, and a long slot would only add some.
+        let is_smoothed = self.has_jitter && !self.is_provisional;
+        self.at = if is_smoothed { self.slots } else { self.slots.for_interval(0) }.start(at, ttl_ms);
         self.is_drawn = !self.is_provisional;
+    }
+
+    pub(super) const fn set_slots(&mut self, slots: Slots) {
+        self.slots = slots;
     }
 
     /// Schedules the next attempt in case the renewal that starts now gets no answers. Three or four attempts

@@ -1,20 +1,21 @@
 
 -- lh_batch CALLER LETTERS TTL ARGUMENT...: runs operations in order, like lh_run. Every argument costs time, so LETTERS has one letter
--- for each operation, and most acquisitions share the TTL. Besides the letters of batch.lua, there are these, in the terms of fast_path.lua:
+-- for each operation, and most share the TTL. Besides the letters of batch.lua, there are these, in the terms of fast_path.lua:
 --   A LOCK HOLDER FENCE              acquire
 --   W LOCK HOLDER FENCE              acquire or wait; the proposal is the ticket
 --   Q LOCK HOLDER FENCE TTL TICKET   acquire or wait; the ticket 0 means acquire only
 --   X LOCK OWNER:                    release
--- Returns only the clock if each operation released its lock, or acquired it with the proposal as its token. Otherwise the same as lh_run.
+--   Y LOCK HOLDER FENCE              extend; HOLDER has the lease's token. Version 12 would take a letter before X for an acquisition
+-- Returns only the clock if each operation released its lock, or holds it with the token in HOLDER. Otherwise the same as lh_run.
 do
 
-local ACQUIRE, WAIT, WITH_TERMS, RELEASE = byte('AWQX', 1, 4) -- RELEASE follows the other three, and precedes all of batch.lua
-local WIDTHS = {[ACQUIRE] = 3, [WAIT] = 3, [WITH_TERMS] = 5, [RELEASE] = 2} -- the number of arguments, by the letter's code
+local ACQUIRE, WAIT, WITH_TERMS, RELEASE, EXTEND = byte('AWQXY', 1, 5) -- RELEASE follows the acquisitions, and EXTEND precedes all of batch.lua
+local WIDTHS = {[ACQUIRE] = 3, [WAIT] = 3, [WITH_TERMS] = 5, [RELEASE] = 2, [EXTEND] = 3} -- the number of arguments, by the letter's code
 for letter, length in pairs(LENGTHS) do WIDTHS[byte(letter)] = length - 1 end
 
 local index        -- the number of the next operation
 local reply        -- nil until an operation needs more than the clock; it has gaps for the others
-local deleted = {} -- all calls use the same table, because growing one is slow
+local deleted, revocations = {}, {} -- all calls use the same tables, because growing one is slow
 
 local function answer(number, code, value)
   reply = reply or {now_us}
@@ -55,8 +56,37 @@ end
 local function run_general(arguments, letter)
   if letter == RELEASE then return release_by_keys(arguments[at], arguments[at + 1]) end
   if letter == WITH_TERMS then return acquire_by_keys(unpack(arguments, at, at + 4)) end
-  if letter > RELEASE then return run_operation(string.char(letter), unpack(arguments, at, at + 5)) end
+  if letter == EXTEND then return extend_by_keys(arguments[at], arguments[at + 1], arguments[at + 2], arguments[3]) end
+  if letter > EXTEND then return run_operation(string.char(letter), unpack(arguments, at, at + 5)) end
   return acquire_by_keys(arguments[at], arguments[at + 1], arguments[at + 2], arguments[3], letter == ACQUIRE and '0')
+end
+
+-- Whether any owner of the next `count` renewals may be revoked. One EXISTS asks for all.
+local function may_be_revoked(arguments, count)
+  local prefix = space.revoked
+  for number = 1, count do
+    local key = prefix .. sub(arguments[at + 3 * number - 2], 1, 32)
+    if is_copying and note_on(copies, key) then return true end
+    revocations[number] = key
+  end
+  return pcall_redis('EXISTS', unpack(revocations, 1, count)) ~= 0
+end
+
+-- Runs the next renewals.
+local function extend_adjacent(arguments, letters)
+  local _, last = find(letters, '^Y+', index)
+  local ttl = arguments[3]
+  local is_plain = now_us >= space.plain_from_us and not trouble and ttl - space.ttl_ms <= 0 and not may_be_revoked(arguments, last - index + 1)
+  while index <= last do
+    local lock, holder = arguments[at], arguments[at + 1]
+    if is_plain and pcall_redis('GET', lock) == holder and not (is_copying and has_queue_or_copy(lock, holder)) then
+      prolong(lock, holder, ttl)
+    else
+      answer(index, run_general(arguments, EXTEND))
+      is_plain = is_plain and now_us >= space.plain_from_us
+    end
+    at, index = at + 3, index + 1
+  end
 end
 
 -- Runs operations up to the last one, or until one raises an error.
@@ -64,7 +94,9 @@ local function run_fast_on(arguments, letters)
   local count = #letters
   while index <= count do
     local letter, from = byte(letters, index), at
-    if letter ~= RELEASE or not release_adjacent(arguments, letters) then
+    if letter == EXTEND then
+      extend_adjacent(arguments, letters)
+    elseif letter ~= RELEASE or not release_adjacent(arguments, letters) then
       local token = letter < RELEASE
         and acquire_fast(arguments[from], arguments[from + 1], arguments[from + 2], arguments[letter == WITH_TERMS and from + 3 or 3])
       if not token then

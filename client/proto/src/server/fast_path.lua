@@ -1,5 +1,5 @@
 
--- Most operations acquire a free lock, or release one that nobody waits for. Their callers pass complete keys and values, which saves a
+-- Most operations acquire a free lock, extend one, or release one that nobody waits for. Their callers pass complete keys and values, which saves a
 -- third of the time. Whatever does not qualify takes the general path, so the result is always the same.
 --
 -- CALLER is SPACE and VOTER, separated by a space character. LOCK and FENCE are keys. HOLDER is OWNER:PROPOSAL, and OWNER: ends with its colon.
@@ -50,6 +50,10 @@ end
 local function acquire_by_keys(lock, holder, fence, ttl, ticket)
   local name, proposal = sub(lock, #space.lock + 1), sub(holder, 34)
   return run_operation(ticket == '0' and 'a' or 'q', name, sub(holder, 1, 32), proposal, sub(fence, #space.fence + 1), ttl, ticket or proposal)
+end
+
+local function extend_by_keys(lock, holder, fence, ttl)
+  return run_operation('e', sub(lock, #space.lock + 1), sub(holder, 1, 32), sub(holder, 34), sub(fence, #space.fence + 1), ttl)
 end
 
 local function release_by_keys(lock, owner)

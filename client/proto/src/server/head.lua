@@ -10,7 +10,7 @@
 --   lh_run     runs a batch of operations on locks (batch.lua)
 --   lh_run_oom the same while the server is out of memory
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
---   lh_batch   runs a batch, in less server time if it acquires or releases locks (fast_batch.lua)
+--   lh_batch   runs a batch, in less server time if it acquires, extends or releases locks (fast_batch.lua)
 --   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
 --   lh_show, lh_copies, lh_spaces   show who holds which lock, and which spaces are in use, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)
@@ -39,7 +39,7 @@ local sub, byte, find, match, gmatch, format = string.sub, string.byte, string.f
 local concat = table.concat
 local max, min, floor = math.max, math.min, math.floor
 
--- The functions that clients call. Lua allows 200 local names at a time, so each file that no other needs is a block of its own.
+-- The functions that clients call. Lua allows 200 local names at a time, so some files are blocks of their own.
 local functions = {}
 
 local TTL_MS_MAX = 30000 -- the longest TTL that any set allows

@@ -178,6 +178,7 @@ local function unless_revoked(operation)
   end
 end
 
+-- fast_batch.lua has a shortcut for this: change both.
 local function extend(name, owner, token, stripe, ttl)
   if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local lock, fence = space.lock .. name, space.fence .. stripe

@@ -5,6 +5,8 @@
 -- A holder whose lock is missing here, after an outage for example, would never find it free between two waiters. So a
 -- restore that finds another lock leaves a claim. The next release runs that restore again, before it looks for a waiter.
 -- Nothing else does: the claim's owner may be gone, and a caller that finds the lock free must get it.
+local has_queue, restore_or_claim, client_of, place_of, enqueue, hand_over, leave_queue -- what other files use
+do
 
 local QUEUE_MS = 15000 -- how long a queue lasts after the last request
 local QUEUE_MS_TEXT = tostring(QUEUE_MS) -- Redis would format a number for each command
@@ -29,7 +31,7 @@ local function forget_queue(name)
   if space.queued[name] then space.queued[name], space.queued_len = nil, space.queued_len - 1 end
 end
 
-local function has_queue(name)
+function has_queue(name)
   return now_us < space.queue_until_us and (space.queued[name] or now_us < space.any_queued_until_us)
 end
 
@@ -41,7 +43,7 @@ end
 
 -- Restores a lock, or leaves a claim if another owner has it. Of two claims, the later lease's stays. An extend leaves
 -- none: it may have been on its way since before an outage, and its claim would block the lock for nobody.
-local function restore_or_claim(name, owner, token, stripe, ttl)
+function restore_or_claim(name, owner, token, stripe, ttl)
   local code, value = restore(name, owner, token, stripe, ttl)
   if code ~= HELD then return code, value end
   remember_queue(name)
@@ -65,12 +67,12 @@ local function grant_claim(name)
 end
 
 -- Returns the first half of an owner id, which names the client. All owners of a client share one place in a queue.
-local function client_of(owner)
+function client_of(owner)
   return sub(owner, 1, 16)
 end
 
 -- Returns a waiter's place in the queue. The ticket tells how long it has waited. A wrong clock must not keep it first forever.
-local function place_of(proposal, ticket)
+function place_of(proposal, ticket)
   local proposed = tonumber(proposal)
   local clamped = min(max(proposed, now_us - TICKET_SLACK_US), now_us + TICKET_SLACK_US)
   local place = tonumber(ticket or proposal) - proposed + clamped
@@ -89,7 +91,7 @@ local function remove_gone(name, queue, rank, step)
 end
 
 -- Adds a waiter to the queue, or moves it, and stores its request. Returns how many waiters are ahead of it, or nil if it could not join.
-local function enqueue(name, owner, proposal, stripe, ttl, ticket)
+function enqueue(name, owner, proposal, stripe, ttl, ticket)
   local queue, client = space.queue .. name, client_of(owner)
   local added = pcall_redis('ZADD', queue, text_of(place_of(proposal, ticket), ticket), client)
   if type(added) ~= 'number' then return nil end
@@ -135,7 +137,7 @@ end
 
 -- Grants the free lock to the first waiter that is listening, but never to the asker, nor to a waiter that has not waited
 -- longer than the asker. Returns the TTL of the waiter's lock in ms, or nil. A release has no asker, and serves a claim first.
-local function hand_over(name, asker, place)
+function hand_over(name, asker, place)
   if quarantine_ms > 0 or trouble then return nil end -- a grant would be a vote
   if now_us < space.grace_until_us and call('EXISTS', space.grace .. name) == 1 then return nil end
   if not asker and grant_claim(name) then return nil end
@@ -160,7 +162,7 @@ local function hand_over(name, asker, place)
 end
 
 -- Removes an owner's request from the queue, and its claim.
-local function leave_queue(name, owner)
+function leave_queue(name, owner)
   local claim = claim_on(name)
   if claim and claim.owner == owner then space.queued[name] = true end
   local client = client_of(owner)
@@ -169,4 +171,5 @@ local function leave_queue(name, owner)
     call('DEL', key)
     pcall_redis('ZREM', space.queue .. name, client)
   end
+end
 end

@@ -9,6 +9,8 @@ use crate::name::LeaseName;
 const NO_ADDRESS: &str = "-";
 /// The letter of an acquisition that has its own TTL and ticket, in [`Function::Batch`].
 const WITH_TERMS: u8 = b'Q';
+/// The letter of a renewal on its fast path.
+const EXTEND: u8 = b'Y';
 
 /// A function of the library that runs operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,7 +19,7 @@ pub enum Function {
     Run,
     /// Runs any batch while the server is out of memory.
     RunOutOfMemory,
-    /// Runs any batch, and has a fast path for acquisitions and releases.
+    /// Runs any batch, and has a fast path for acquisitions, renewals and releases.
     Batch,
     /// Takes one lock.
     Acquire,
@@ -31,6 +33,8 @@ pub const SINGLE_SINCE: u32 = 5;
 pub const COPIES_SINCE: u32 = 12;
 /// The first with [`Function::Batch`].
 const FAST_BATCH_SINCE: u32 = 12;
+/// The first in which that has a fast path for renewals.
+pub const FAST_RENEWAL_SINCE: u32 = 13;
 
 /// The arguments of a batch, in one buffer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,16 +71,19 @@ impl Arguments {
         self.bytes.clear();
         self.ends.clear();
         let since = if operations.len() == 1 { SINGLE_SINCE } else { FAST_BATCH_SINCE };
-        if version < since || !operations.iter().any(|operation| has_fast_path(operation.action)) {
+        if version < since || !operations.iter().any(|operation| has_fast_path(version, operation.action)) {
             self.push_batch(version, space, voter, operations);
             return Function::Run;
         }
         self.add_space(space);
         self.add(b" ");
         self.push(voter.as_bytes());
-        let [only] = operations else {
-            self.push_fast_batch(version, space, operations);
-            return Function::Batch;
+        let only = match operations {
+            [only] if !matches!(only.action, Action::Extend { .. }) => only,
+            _ => {
+                self.push_fast_batch(version, space, operations);
+                return Function::Batch;
+            }
         };
         self.push_keyed(space, only);
         let Some((ttl_ms, proposal, ticket)) = acquires(only.action) else { return Function::Release };
@@ -189,37 +196,48 @@ impl Arguments {
     }
 
     fn push_fast_batch(&mut self, version: u32, space: &Space, operations: &[Operation]) {
-        let first = operations.iter().find_map(|operation| acquires(operation.action));
-        let shared_ttl_ms = first.map_or(0, |(ttl_ms, ..)| ttl_ms);
-        let letter = |&Operation { action, .. }: &Operation| match acquires(action) {
-            Some((ttl_ms, ..)) if ttl_ms != shared_ttl_ms => WITH_TERMS,
-            _ if has_fast_path(action) => letter(version, action).to_ascii_uppercase(),
-            _ => letter(version, action),
+        // Only an acquisition stays on the fast path with another TTL, so renewals choose first.
+        let fast = || {
+            operations
+                .iter()
+                .map(|operation| operation.action)
+                .filter(|&action| has_fast_path(version, action))
+        };
+        let renewed = fast()
+            .find_map(|action| if let Action::Extend { ttl_ms, .. } = action { Some(ttl_ms) } else { None });
+        let shared_ttl_ms = renewed.or_else(|| Some(fast().find_map(acquires)?.0)).unwrap_or_default();
+        let letter = |&Operation { action, .. }: &Operation| match action {
+            _ if !has_fast_path(version, action) => letter(version, action),
+            Action::Extend { ttl_ms, .. } if ttl_ms == shared_ttl_ms => EXTEND,
+            Action::Extend { .. } => letter(version, action),
+            _ if acquires(action).is_some_and(|(ttl_ms, ..)| ttl_ms != shared_ttl_ms) => WITH_TERMS,
+            _ => letter(version, action).to_ascii_uppercase(),
         };
         self.bytes.extend(operations.iter().map(letter));
         self.end();
         self.push_numbers([shared_ttl_ms.into()]);
         for operation in operations {
-            if has_fast_path(operation.action) {
+            let letter = letter(operation);
+            if letter.is_ascii_uppercase() {
                 self.push_keyed(space, operation);
             } else {
                 self.push_operation(operation);
             }
-            if let (WITH_TERMS, Some((ttl_ms, _, ticket))) = (letter(operation), acquires(operation.action)) {
+            if let (WITH_TERMS, Some((ttl_ms, _, ticket))) = (letter, acquires(operation.action)) {
                 self.push_numbers([ttl_ms.into(), ticket.unwrap_or_default()]);
             }
         }
     }
 
-    /// Appends the complete keys and values of an acquisition or a release.
+    /// Appends the complete keys and values of an acquisition, a renewal or a release.
     fn push_keyed(&mut self, space: &Space, Operation { name, owner, action }: &Operation) {
         self.add(space.namespace.as_bytes());
         self.add(b":lock:");
         self.push(name.key().as_bytes());
         self.add(&owner.hex());
         self.add(b":");
-        let Some((_, proposal, _)) = acquires(*action) else { return self.end() };
-        self.push_numbers([proposal]);
+        let Some(token) = expected_token(*action) else { return self.end() };
+        self.push_numbers([token]);
         self.add(space.namespace.as_bytes());
         self.add(b":fence:");
         self.push_numbers([name.stripe().into()]);
@@ -311,8 +329,21 @@ impl Arguments {
     }
 }
 
-const fn has_fast_path(action: Action) -> bool {
-    matches!(action, Action::Acquire { .. } | Action::AcquireOrWait { .. } | Action::Release)
+const fn has_fast_path(version: u32, action: Action) -> bool {
+    match action {
+        Action::Acquire { .. } | Action::AcquireOrWait { .. } | Action::Release => true,
+        Action::Extend { .. } => version >= FAST_RENEWAL_SINCE,
+        _ => false,
+    }
+}
+
+/// The token in the lock after an acquisition or a renewal that does exactly what was asked.
+pub(super) const fn expected_token(action: Action) -> Option<u64> {
+    match action {
+        Action::Acquire { proposal, .. } | Action::AcquireOrWait { proposal, .. } => Some(proposal),
+        Action::Extend { fence, .. } => Some(fence.get()),
+        _ => None,
+    }
 }
 
 /// An action's letter for this version of the library.
@@ -335,7 +366,7 @@ const fn letter(version: u32, action: Action) -> u8 {
 }
 
 /// The TTL, the proposal and the ticket, if the action takes a lock.
-pub(super) const fn acquires(action: Action) -> Option<(u32, u64, Option<u64>)> {
+const fn acquires(action: Action) -> Option<(u32, u64, Option<u64>)> {
     match action {
         Action::Acquire { ttl_ms, proposal } => Some((ttl_ms, proposal, None)),
         Action::AcquireOrWait { ttl_ms, proposal, ticket } => Some((ttl_ms, proposal, Some(ticket))),

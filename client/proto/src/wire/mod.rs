@@ -13,8 +13,8 @@ pub mod space;
 use std::fmt;
 use std::sync::Arc;
 
-use self::arguments::acquires;
-pub use self::arguments::{Arguments, COPIES_SINCE, Function, SINGLE_SINCE};
+use self::arguments::expected_token;
+pub use self::arguments::{Arguments, COPIES_SINCE, FAST_RENEWAL_SINCE, Function, SINGLE_SINCE};
 use self::lock_record::{Lock, LockRecord};
 use self::operation::{Action, HandOver, Operation, Reply};
 use super::fence::{FencingToken, OwnerId};
@@ -105,8 +105,8 @@ pub fn decode_number(number: i64, operations: &[Operation]) -> Result<BatchReply
     };
     let mut replies = Vec::with_capacity(operations.len());
     for Operation { action, .. } in operations {
-        replies.push(match (acquires(*action), action) {
-            (Some((_, proposal, _)), _) => Reply::Granted { fence: FencingToken::new(proposal) },
+        replies.push(match (expected_token(*action), action) {
+            (Some(token), _) => Reply::Granted { fence: FencingToken::new(token) },
             (None, Action::Release) => Reply::Released,
             (None, _) => return Err(WireError),
         });

@@ -2,6 +2,7 @@
 
 use leasehold_proto::attempt::Grant;
 use leasehold_proto::lease::LeaseParams;
+use leasehold_proto::slots::Slots;
 use leasehold_proto::validity::deadline;
 use leasehold_proto::wire::operation::{Action, Reply};
 use leasehold_proto::{
@@ -45,6 +46,7 @@ fn lease_in(failovers: bool) -> HeldLease {
         outlives_revocation: false,
         has_jitter: true,
         jitter_seed: 1,
+        slots: Slots::new(0),
     })
 }
 

@@ -211,8 +211,7 @@ proptest! {
         }
     }
 
-    /// Leases that began together have one latest moment, however their renewals become due before it. They are too
-    /// few to wait for a batch, which may move 10 ms of renewals into the next 100 ms.
+    /// Leases that began together have one latest moment, however their renewals become due before it.
     #[test]
     fn the_peak_is_no_higher_than_without_a_bucket(
         period_ms in 1_500u64..15_000,
@@ -255,27 +254,9 @@ proptest! {
 }
 
 #[test]
-fn renewals_of_many_leases_wait_a_little_for_company() {
+fn a_renewal_waits_for_no_company() {
     let mut limiter = with_leases(30_000, 15_000);
+    assert_eq!(limiter.interval_ns() / 1_000, 500);
     limiter.handle_due(1, turn(15_000));
-    assert_eq!(ready(&mut limiter, at(1_000)), []);
-    assert_eq!(limiter.poll_timeout(), Some(at(1_010)));
-    limiter.handle_due(2, turn(14_000));
-    assert_eq!(ready(&mut limiter, at(1_009)), []);
-    assert_eq!(ready(&mut limiter, at(1_010)), [2, 1]);
-    assert_eq!(limiter.poll_timeout(), None);
-    limiter.handle_due(3, turn(15_000));
-    assert_eq!(ready(&mut limiter, at(1_011)), [], "the next waits for its own company");
-}
-
-#[test]
-fn a_full_batch_and_what_is_overdue_wait_for_nobody() {
-    let mut limiter = with_leases(30_000, 15_000);
-    (0..64).for_each(|lease| limiter.handle_due(lease, turn(15_000)));
-    assert_eq!(ready(&mut limiter, at(1_000)).len(), 64);
-    let mut limiter = with_leases(30_000, 15_000);
-    limiter.handle_due(1, turn(1_005));
-    assert_eq!(ready(&mut limiter, at(1_000)), []);
-    assert_eq!(limiter.poll_timeout(), Some(at(1_005)));
-    assert_eq!(ready(&mut limiter, at(1_005)), [1]);
+    assert_eq!(ready(&mut limiter, at(1_000)), [1]);
 }

@@ -1,6 +1,7 @@
 //! Helpers for these tests: constructors, and permutations.
 
 use leasehold_proto::quorum::EndpointId;
+use leasehold_proto::slots::Slots;
 use leasehold_proto::validity::deadline;
 use leasehold_proto::{
     Action, Attempt, AttemptFailure, EndpointSet, FencingToken, Grant, LeaseParams, Moment, Quorum, Renewal,
@@ -88,6 +89,7 @@ pub(crate) fn terms(quorum: Quorum, token: u64, ttl_ms: u32) -> LeaseParams {
         outlives_revocation: false,
         has_jitter: true,
         jitter_seed: 4,
+        slots: Slots::new(0),
     }
 }
 

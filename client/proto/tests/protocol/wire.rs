@@ -410,3 +410,28 @@ fn a_batch_has_complete_keys_unless_the_library_is_too_old() {
         assert_eq!(arguments, Arguments::encode(&space(), VOTER, batch));
     }
 }
+
+#[test]
+fn renewals_with_one_ttl_take_the_fast_path_from_library_13_on() {
+    let (name, fence) = (LeaseName::new("job").unwrap(), FencingToken::new(7));
+    let actions = [
+        Action::Acquire { ttl_ms: 8, proposal: 6 },
+        Action::Extend { ttl_ms: 9, fence },
+        Action::Extend { ttl_ms: 8, fence },
+    ];
+    let batch = actions.map(|action| Operation { name: name.clone(), owner: OwnerId::new(0), action });
+    let (fast, general) = ("lh:lock:job|ME:7|lh:fence:2065", "job|ME|7|2065");
+    let acquire = "lh:lock:job|ME:6|lh:fence:2065";
+    for (version, batch, function, expected) in [
+        (13, &batch[..], Function::Batch, format!(" 5e7:1d|QYe|9|{acquire}|8|0|{fast}|{general}|8")),
+        (13, &batch[1..2], Function::Batch, format!(" 5e7:1d|Y|9|{fast}")),
+        (12, &batch[..], Function::Batch, format!(" 5e7:1d|Aee|8|{acquire}|{general}|9|{general}|8")),
+        (12, &batch[1..2], Function::Run, format!("|5e7:1d|e|{general}|9")),
+    ] {
+        let mut arguments = Arguments::default();
+        assert_eq!(arguments.set_shortest(version, &space(), VOTER, batch), function);
+        assert_eq!(texts(&arguments).join("|").replace(&"0".repeat(32), "ME"), format!("lh@0{expected}"));
+    }
+    let replies = vec![Reply::Granted { fence }];
+    assert_eq!(decode_number(5, &batch[1..2]), Ok(BatchReply::Done { server_time_us: Some(5), replies }));
+}

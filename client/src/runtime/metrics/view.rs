@@ -126,7 +126,7 @@ impl Metrics {
         read(&self.counters.renewals[RenewalOutcome::Failed as usize])
     }
 
-    /// Renewals that wait for the token bucket, for their batch, for room on a link, or for the end of an outage.
+    /// Renewals that wait for the token bucket, for room on a link, or for the end of an outage.
     #[must_use]
     pub fn renewals_due(&self) -> u64 {
         read(&self.counters.renewals_due)

@@ -110,3 +110,20 @@ async fn doctor_names_the_member_that_keeps_an_older_library_in_every_kind_of_se
         assert!(found.finding.contains(&versions) && found.remedy.contains("+function|load"), "{found:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_notices_an_older_library_that_is_put_back_by_hand() {
+    let (servers, client) = common::connected().await;
+    let (lease, server) = (client.lease("kept").acquire().await.unwrap(), &servers.servers()[0]);
+    common::eventually("all have the lock", || common::is_locked_everywhere(&servers, "kept")).await;
+    server.command(&["FUNCTION", "LOAD", "REPLACE", library::released(12).text]).unwrap();
+    // The first caller would be told to look again.
+    let version = || library::join(server, &JoinRequest::Look).unwrap().library_version;
+    assert_eq!(version(), 12);
+    common::soon("it is replaced", async {
+        while version() != LIBRARY_VERSION {
+            lease.renew().await.unwrap();
+        }
+    })
+    .await;
+}

@@ -12,7 +12,7 @@ fn start(cx: &mut Context, callers: u64, wait_ms: u64) -> Acquisitions {
 fn answer(acquisitions: &mut Acquisitions, cx: &mut Context, reply: &Reply) {
     for delivery in answer_all(cx, reply) {
         let ReplyTo::Attempt(id) = delivery.reply_to else { panic!("{delivery:?}") };
-        acquisitions.handle_reply(cx, &Leases::new(T0), id, delivery);
+        acquisitions.handle_reply(cx, &Leases::new(T0, 0), id, delivery);
     }
 }
 
@@ -22,7 +22,7 @@ fn a_caller_waits_for_the_first_dials_and_leaves_nothing_behind_its_grant() {
     let mut acquisitions = start(&mut cx, 1, 0);
     assert!(acquisitions.awaits_dial() && !acquisitions.has_attempts());
     connect(&mut cx, 1);
-    acquisitions.admit(&mut cx, &Leases::new(T0));
+    acquisitions.admit(&mut cx, &Leases::new(T0, 0));
     answer(&mut acquisitions, &mut cx, &GRANTED);
     assert_eq!(acquisitions.poll_grant().map(|lease| lease.grant.voters.len()), Some(2));
     assert_eq!((acquisitions.len(), acquisitions.has_attempts(), cx.timers.next()), (0, false, None));

@@ -61,8 +61,8 @@ struct ActiveLease {
 }
 
 impl Leases {
-    pub(super) fn new(now: Moment) -> Self {
-        Self { held: BTreeMap::new(), renewals: Renewals::new(now) }
+    pub(super) fn new(now: Moment, random: u64) -> Self {
+        Self { held: BTreeMap::new(), renewals: Renewals::new(now, random) }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -120,6 +120,7 @@ impl Leases {
             outlives_revocation: terms.outlives_revocation,
             has_jitter: cx.params.smoothing != Smoothing::None,
             jitter_seed: cx.stamps.next_random(),
+            slots: self.renewals.slots(),
         });
         let held = ActiveLease {
             machine,
@@ -194,6 +195,7 @@ impl Leases {
         let ttl_ms = cx.timing.ttl_ms(held.ttl, cx.links.ttl_ms_longest());
         let round_ns = held.await_round(cx, id, &mut self.renewals);
         self.renewals.leave_turn(id, &mut held.renewal);
+        held.machine.set_slots(self.renewals.slots());
         self.drive(cx, id, |machine, now| machine.start_renewal(now, ttl_ms, round_ns));
     }
 

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 
 use crate::engine::messages::LeaseId;
 use crate::limiter::{Demand, Limiter, Turn};
+use crate::slots::Slots;
 use crate::time::Moment;
 
 /// The renewals of all leases.
 #[derive(Debug)]
 pub(super) struct Renewals {
     limiter: Limiter<LeaseId>,
+    slots: Slots,
     /// By the moment at which they stop waiting for silent endpoints.
     unconfirmed: BTreeSet<(Moment, LeaseId)>,
 }
@@ -41,12 +43,16 @@ impl Entry {
 }
 
 impl Renewals {
-    pub(super) fn new(now: Moment) -> Self {
-        Self { limiter: Limiter::new(now), unconfirmed: BTreeSet::new() }
+    pub(super) fn new(now: Moment, random: u64) -> Self {
+        Self { limiter: Limiter::new(now), slots: Slots::new(random), unconfirmed: BTreeSet::new() }
     }
 
     pub(super) const fn limiter(&self) -> &Limiter<LeaseId> {
         &self.limiter
+    }
+
+    pub(super) fn slots(&self) -> Slots {
+        self.slots.for_interval(self.limiter.interval_ns())
     }
 
     pub(super) fn redial_at(&self) -> Option<Moment> {

@@ -9,7 +9,7 @@ fn holding(cx: &mut Context, hold_ms_min: u64) -> Leases {
     let grant =
         Grant { fence: FencingToken::new(5), t0: T0, deadline: T0.plus_ms(9_800), voters: all, reached: all };
     let terms = Box::new(LeaseTerms { hold_ns_min: hold_ms_min * NS_PER_MS, ..*terms(0) });
-    let mut leases = Leases::new(T0);
+    let mut leases = Leases::new(T0, 0);
     leases.hold(cx, NewLease { id: ID, terms, subject: subject(), grant, handed_over: false });
     leases
 }

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use leasehold_proto::slots::Slots;
 use leasehold_proto::validity::deadline;
 use leasehold_proto::{Action, Grant, HeldLease, LeaseEvent, LeaseParams, Moment, Renewal, Reply};
 
@@ -60,6 +61,17 @@ fn a_lease_that_was_handed_over_is_due_when_30_to_40_percent_is_left() {
     let params = LeaseParams { grant, ..all_voted() };
     assert_eq!(drawn(params, |lease| lease.deadline().ns_since(lease.poll_timeout().unwrap())), 30..=40);
     assert_eq!(drawn(params, second_due_ns(0)), 25..=59);
+}
+
+#[test]
+fn a_renewal_moves_forward_to_its_slot_unless_its_lease_was_just_handed_over() {
+    let params = LeaseParams { slots: Slots::new(0).for_interval(u64::MAX), ..all_voted() };
+    for jitter_seed in 0..100 {
+        let due = |params| HeldLease::new(LeaseParams { jitter_seed, ..params }).poll_timeout().unwrap();
+        assert_eq!(due(params), due(all_voted()).round_down(1 << 28));
+        let grant = Grant { deadline: deadline(T0, TTL_MS / 2), ..params.grant };
+        assert_eq!(due(LeaseParams { grant, ..params }), due(LeaseParams { grant, ..all_voted() }));
+    }
 }
 
 #[test]
