@@ -21,6 +21,9 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
+/// The longest step of the leader. It fits into the drain, and into a quarter of the TTL.
+const STEP_MAX: Duration = Duration::from_secs(2);
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     tracing_subscriber::fmt::init();
@@ -47,35 +50,35 @@ async fn serve(
     let leader = tokio::spawn(lead(locks.clone())); // in a task, so that it runs during the shutdown
     let served = axum::serve(listener, routes).with_graceful_shutdown(stop).await; // requests still get leases
     locks.shutdown(Duration::from_secs(5)).await; // the leader ends its step, and the next one begins
-    leader.await??;
+    leader.await?;
     Ok(served?)
 }
 
 /// Leads whenever this instance is elected, until the client shuts down.
-async fn lead(locks: Client) -> Result<(), AcquireError> {
+async fn lead(locks: Client) {
     loop {
-        match locks.elect("relay").run(relay).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::warn!(%error, "the relay has failed");
-                sleep(Duration::from_secs(1)).await;
-            }
-            Err(AcquireError::Shutdown) => return Ok(()),
-            Err(error) => return Err(error),
+        // In a task, so that a panic ends only this term.
+        match tokio::spawn(locks.elect("relay").run(relay)).await {
+            Ok(Ok(Ok(())) | Err(AcquireError::Shutdown)) => return,
+            failure => tracing::error!(?failure, "the relay has failed"),
         }
+        sleep(Duration::from_secs(1)).await;
     }
 }
 
 async fn relay(term: LeaseHandle) -> io::Result<()> {
     while !term.is_shutting_down() {
-        step(&term).await?; // it is never cut off, if it fits into the drain
+        // While renewals fail, begin no step that could outlast the lease.
+        if term.remaining() > STEP_MAX {
+            timeout(STEP_MAX, step(&term)).await??;
+        }
         let _ = timeout(Duration::from_secs(1), term.shutting_down()).await; // a pause that a shutdown ends
     }
     Ok(())
 }
 
 async fn step(term: &LeaseHandle) -> io::Result<()> {
-    // Your work, with a timeout.
+    // Your work.
     sleep(Duration::from_millis(100)).await;
     tracing::debug!(token = term.fencing_token().get(), "relayed");
     Ok(())

@@ -65,10 +65,17 @@ impl Election {
             };
             let term = async {
                 let lease = self.acquirer.observed(&self.name, acquire).await?;
+                tracing::info!(name = self.name, token = lease.fencing_token().get(), "elected leader");
                 Ok::<_, AcquireError>(run_under(lease, WorkKind::Term, &mut work).await)
             };
             match term.await {
-                Ok(RunOutcome::Done { value, .. }) => return Ok(value),
+                Ok(RunOutcome::Done { value, .. }) => {
+                    tracing::info!(
+                        name = self.name,
+                        "the leader's work has ended; another instance may lead"
+                    );
+                    return Ok(value);
+                }
                 Ok(RunOutcome::Lost(LossReason::Released)) => tracing::warn!(
                     name = self.name,
                     "the leader was cut off, because it did not return while the client drained; let it watch \
