@@ -74,6 +74,14 @@ impl Batches for InFlight {
     }
 
     fn poll_answer(&mut self, context: &mut Context<'_>) -> Option<(Batch, Outcome)> {
+        if self.sent.is_empty() && self.failed.is_empty() { None } else { self.poll_oldest(context) }
+    }
+}
+
+impl InFlight {
+    // Apart, so that the many polls without a batch stay cheap.
+    #[inline(never)]
+    fn poll_oldest(&mut self, context: &mut Context<'_>) -> Option<(Batch, Outcome)> {
         loop {
             // A failure comes before the replies to later batches.
             if !self.failed.is_empty()

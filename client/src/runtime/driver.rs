@@ -39,9 +39,6 @@ const PASSES_MAX: u32 = 4;
 /// The timeout for telling an endpoint who this client is. No lease depends on it.
 const DESCRIPTION_TIMEOUT_MS: u32 = 1_000;
 
-/// How much too early a timer may fire.
-const TIMER_EARLY_NS_MAX: u64 = 1_000_000;
-
 /// A timer that fires this late means that the process was paused.
 const PAUSE_NS_MIN: u64 = 10_000_000;
 
@@ -130,12 +127,13 @@ impl Driver {
     fn drain_inbox(&mut self, context: &Context<'_>) {
         let mut inputs = std::mem::take(&mut self.inputs);
         self.inbox.drain(context, &mut inputs);
-        if !inputs.is_empty() {
-            self.engine.handle_wall_clock(self.clock.now(), self.clock.wall_us());
-            self.engine.handle_random(self.random.bits());
-        }
-        for input in inputs.drain(..) {
-            self.handle_input(input);
+        for (place, input) in inputs.drain(..).enumerate() {
+            let now = self.clock.now();
+            if place == 0 {
+                self.engine.handle_wall_clock(now, self.clock.wall_us());
+                self.engine.handle_random(self.random.bits());
+            }
+            self.handle_input(now, input);
         }
         self.inputs = inputs;
     }
@@ -173,7 +171,7 @@ impl Driver {
     /// Handles the engine's timeout if it is due, and sets the timer otherwise. Returns whether the time has come.
     fn poll_timeout(&mut self, context: &mut Context<'_>) -> bool {
         let now = self.clock.now();
-        let latest = self.clock.timer_end();
+        let latest = self.clock.timer_end(now);
         let due = self.engine.poll_timeout().map_or(latest, |at| at.min(latest));
         if due > now {
             self.reading = None;
@@ -196,8 +194,7 @@ impl Driver {
         reading.as_mut().poll(context).is_ready()
     }
 
-    fn handle_input(&mut self, input: Input) {
-        let now = self.clock.now();
+    fn handle_input(&mut self, now: Moment, input: Input) {
         match input {
             Input::Command(command) => self.engine.handle_command(now, command),
             Input::Validate(id, command, outcome) => {
@@ -239,9 +236,9 @@ impl Driver {
     /// Carries out the engine's outputs. Returns whether there were any calls.
     fn flush_outputs(&mut self) -> bool {
         let mut has_called = false;
-        loop {
-            let now = self.clock.now();
-            let Some(call) = self.engine.poll_call(now) else { break };
+        // Before any of the calls is written.
+        let now = self.clock.now();
+        while let Some(call) = self.engine.poll_call(now) {
             self.send_call(call, now);
             has_called = true;
         }
@@ -251,7 +248,7 @@ impl Driver {
         while let Some(event) = self.engine.poll_event() {
             // A logger of the `log` crate may panic. This costs one line: holders are notified before
             // anything is logged.
-            drop(catch_unwind(AssertUnwindSafe(|| self.dispatch_event(event))));
+            drop(catch_unwind(AssertUnwindSafe(|| self.dispatch_event(now, event))));
         }
         self.reports.copy_counters(&self.engine);
         if !self.connecting.is_empty()
@@ -292,7 +289,7 @@ impl Driver {
         self.calls.push(call.boxed());
     }
 
-    fn dispatch_event(&mut self, event: Event) {
+    fn dispatch_event(&mut self, now: Moment, event: Event) {
         match event {
             Event::Granted { lease, fence, status, handed_over } => {
                 if let Some(state) = self.leases.get(lease) {
@@ -300,8 +297,8 @@ impl Driver {
                     if let Some(watchdog) = &self.watchdog {
                         watchdog.expect(&state);
                     }
-                    self.describe_client();
-                    self.reports.granted(self.clock.now(), self.clock.wall_us(), &state, handed_over);
+                    self.describe_client(now);
+                    self.reports.granted(now, self.clock.wall_us(), &state, handed_over);
                 } else {
                     log_missing_state(Location::caller());
                 }
@@ -328,7 +325,7 @@ impl Driver {
                         .changed(&state, &status, |endpoint| self.endpoints[endpoint.index()].label());
                 }
             }
-            Event::Lease(lease, event) => self.dispatch_lease_event(lease, event),
+            Event::Lease(lease, event) => self.dispatch_lease_event(now, lease, event),
             Event::ShouldBeTaken(lease) => {
                 if let Some(state) = self.leases.get(lease)
                     && state.end_untaken(self.clock.now())
@@ -353,7 +350,7 @@ impl Driver {
                 self.reports.copy_denial(&self.engine);
                 self.reports.attempted(&summary);
                 if matches!(summary.failure, Some(AttemptFailure::Held { .. })) {
-                    self.reports.still_held(self.clock.now(), summary.lease, &self.leases);
+                    self.reports.still_held(now, summary.lease, &self.leases);
                 }
             }
             Event::Session { endpoint, state } => self.publish_session(endpoint, state),
@@ -390,15 +387,15 @@ impl Driver {
         }
     }
 
-    fn dispatch_lease_event(&mut self, lease: LeaseId, event: LeaseEvent) {
+    fn dispatch_lease_event(&mut self, now: Moment, lease: LeaseId, event: LeaseEvent) {
         match event {
             // The engine starts the renewal.
             LeaseEvent::RenewalDue => {}
             LeaseEvent::Renewed { t0, old_deadline, grace } => {
-                self.record_renewal(lease, t0, Some((old_deadline, grace)));
-                self.describe_client();
+                self.record_renewal(now, lease, t0, Some((old_deadline, grace)));
+                self.describe_client(now);
             }
-            LeaseEvent::RenewalFailed { t0 } => self.record_renewal(lease, t0, None),
+            LeaseEvent::RenewalFailed { t0 } => self.record_renewal(now, lease, t0, None),
             LeaseEvent::ExpiringSoon => {
                 if let Some(state) = self.leases.get(lease) {
                     self.note_outage(&state);
@@ -412,7 +409,7 @@ impl Driver {
             }
             LeaseEvent::Released { confirmed } => {
                 if let Some(state) = self.leases.remove(lease) {
-                    self.reports.released(self.clock.now(), &state, confirmed);
+                    self.reports.released(now, &state, confirmed);
                 }
             }
         }
@@ -420,13 +417,12 @@ impl Driver {
 
     /// Records the end of a renewal round. `confirmed` has the old deadline, and whether grace locks were
     /// used.
-    fn record_renewal(&mut self, lease: LeaseId, t0: Moment, confirmed: Option<(Moment, bool)>) {
+    fn record_renewal(&mut self, now: Moment, lease: LeaseId, t0: Moment, confirmed: Option<(Moment, bool)>) {
         let Some(state) = self.leases.get(lease) else { return };
         state.note_renewal(t0, confirmed.is_some());
         if confirmed.is_none() {
             self.note_outage(&state);
         }
-        let now = self.clock.now();
         self.reports.renewed(now, &state, t0, confirmed);
         if self.engine.due_renewal_count() == 0 {
             self.reports.caught_up(now, self.engine.renewal_delays());
@@ -453,8 +449,8 @@ impl Driver {
     }
 
     /// Tells endpoints who holds leases there, if they may not know.
-    fn describe_client(&mut self) {
-        for Description { index, key, text, ttl_ms } in self.descriptions.poll(self.clock.now()) {
+    fn describe_client(&mut self, now: Moment) {
+        for Description { index, key, text, ttl_ms } in self.descriptions.poll(now) {
             let endpoint = Arc::clone(&self.endpoints[index]);
             tokio::spawn(async move {
                 if let Err(error) = endpoint.write(key, text, ttl_ms, DESCRIPTION_TIMEOUT_MS).await {
@@ -505,8 +501,8 @@ impl Driver {
 
     /// Sets the timer to `at`. Returns whether it has fired.
     fn poll_timer(&mut self, context: &mut Context<'_>, now: Moment, at: Moment) -> bool {
-        // Keep a timer that fires slightly too early: this costs less than resetting it each time.
-        if self.timer_at.is_none_or(|set| set > at || set <= now || at.ns_since(set) > TIMER_EARLY_NS_MAX) {
+        // Keep a timer that fires too early: one needless pass costs less than a reset for each request.
+        if self.timer_at.is_none_or(|set| set > at || set <= now) {
             self.timer_at = Some(at);
             self.timer.as_mut().reset(Instant::now() + Duration::from_nanos(at.ns_since(now)));
         }

@@ -117,7 +117,8 @@ impl Watch {
             let next_ns = self.next_ns.load(Ordering::Relaxed);
             if now.as_nanos() < next_ns {
                 // Without leases, it sleeps forever.
-                let latest_ns = if next_ns == u64::MAX { next_ns } else { clock.timer_end().as_nanos() };
+                let latest_ns =
+                    if next_ns == u64::MAX { next_ns } else { clock.timer_end(clock.now()).as_nanos() };
                 let left = Duration::from_nanos(next_ns.min(latest_ns).saturating_sub(now.as_nanos()));
                 watch = self.sooner.wait_timeout(watch, left).unwrap_or_else(PoisonError::into_inner).0;
                 continue;

@@ -80,9 +80,9 @@ impl Clock {
     }
 
     /// The latest moment for which a timer may be set.
-    pub(crate) fn timer_end(&self) -> Moment {
+    pub(crate) const fn timer_end(&self, now: Moment) -> Moment {
         match self {
-            Self::Machine => self.now().plus_ms(TIMER_TRUST_MS),
+            Self::Machine => now.plus_ms(TIMER_TRUST_MS),
             Self::Runtime(_) => Moment::from_nanos(u64::MAX),
         }
     }

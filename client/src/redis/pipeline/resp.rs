@@ -83,6 +83,10 @@ impl Reader {
     /// Takes the next reply from the start of `input`, or as much of it as has arrived. `Err` if the stream cannot be
     /// read any further. That error quotes nothing, because the peer may echo a password.
     pub(in crate::redis) fn read(&mut self, input: &mut BytesMut) -> Result<Option<Reply>, Failure> {
+        if let Some((number, len)) = plain_number(input).filter(|_| self.arrays.is_empty()) {
+            input.advance(len);
+            return Ok(Some(Ok(Value::Integer(number))));
+        }
         while let Some(line_len) = line_len(input)? {
             let text = &input[1..line_len - 2];
             let mut len = line_len;
@@ -146,6 +150,15 @@ impl Reader {
         }
         Some(value)
     }
+}
+
+/// A whole number of up to 18 digits, which cannot overflow, and the length of its line. Most replies are one.
+fn plain_number(input: &[u8]) -> Option<(i64, usize)> {
+    let (text, mut number, mut len) = (input.strip_prefix(b":")?, 0, 0);
+    for digit in text.iter().take(18).take_while(|byte| byte.is_ascii_digit()) {
+        (number, len) = (number * 10 + i64::from(digit - b'0'), len + 1);
+    }
+    (len > 0 && text[len..].starts_with(b"\r\n")).then_some((number, len + 3))
 }
 
 /// The length of the first line, with its type and its end. `None` until all of it has arrived.
