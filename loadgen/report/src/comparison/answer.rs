@@ -7,9 +7,6 @@ use loadgen_record::text::{listed, percent};
 use super::workload::changes;
 use super::{Certainty, Group, Metric, RUNS_MIN, Side, certainty, ends, median, pairs, ratio};
 
-/// How far other programs' median share of the processor time may differ between sides that count as equally busy.
-const SHARE_GAP_MAX: f64 = 0.05;
-
 /// A line for each group that has a baseline.
 pub fn answers(groups: &[Group<'_>]) -> Vec<String> {
     pairs(groups).into_iter().map(|(before, after)| answer(before, after)).collect()
@@ -94,15 +91,7 @@ fn machine(sides: [&Group<'_>; 2]) -> &'static str {
             _ => "the runs took turns, and the machine was equally busy for both",
         };
     }
-    let shares = sides.map(|side| {
-        let busy =
-            side.runs.iter().map(|run| run.usage.others_share.filter(|_| run.complete && run.was_busy()));
-        median(&busy.collect::<Option<Vec<f64>>>().filter(|shares| shares.len() >= RUNS_MIN)?)
-    });
-    match shares {
-        [Some(a), Some(b)] if (a - b).abs() <= SHARE_GAP_MAX => "the machine was equally busy for both",
-        _ => "a busy machine may be the cause, so add runs of both sides by turns",
-    }
+    "a busy machine may be the cause, so add runs of both sides by turns"
 }
 
 /// Whether a p99 has a mark that could explain the difference. A send lag explains no more than its own length.

@@ -4,6 +4,7 @@ use loadgen_record::Count;
 use loadgen_record::hdr::{Distribution, HdrFile};
 use loadgen_record::text::{MAY_BE_OFF, NOTHING, counted, ms, whole};
 
+use super::failure::{Failure, Kind};
 use super::{Figure, Metric, Reading, Sample, Side, baseline, difference_cell, median};
 use crate::table::Table;
 
@@ -105,6 +106,14 @@ impl Side for FileGroup<'_> {
         (is_known && metric.name == Metric::GRANTED.name)
             .then(all)
             .map(|all| Count::new(all.timed(), all.count()))
+    }
+
+    /// A file states no bound on its refusals, so they count once the percentile falls on them.
+    fn failures(&self, metric: &Metric) -> Vec<Failure> {
+        let outcome = |(_, samples): &(&HdrFile, &Distribution)| {
+            (samples.at_us(metric.quantile()?) == Some(f64::INFINITY)).then_some(Kind::Unserved)
+        };
+        Failure::among(&self.parts.iter().map(outcome).collect::<Vec<_>>())
     }
 
     fn disturbances(&self) -> String {

@@ -6,6 +6,7 @@
 
 use loadgen_record::{Count, Doubt, Exit, Run, disturbances, title};
 
+use super::failure::{Failure, Kind};
 use super::turns::{Turns, turns};
 use super::workload::{NotComparable, are_repeats, distinctions};
 use super::{Figure, Metric, RUNS_MIN, Reading, Sample, Side, median};
@@ -186,6 +187,10 @@ impl Side for Group<'_> {
 
     fn is_undecided(&self) -> bool {
         self.runs.iter().all(|run| Exit::of(run) == Exit::Undecided)
+    }
+
+    fn failures(&self, _: &Metric) -> Vec<Failure> {
+        Failure::among(&self.runs.iter().map(|run| Kind::of(run)).collect::<Vec<_>>())
     }
 
     fn has_failed(&self) -> bool {

@@ -187,6 +187,11 @@ impl Metric {
         Self { name, label, unit: Unit::Share, figure: Figure::Counted(figure) }
     }
 
+    /// Whether the machine can disturb it.
+    pub(crate) const fn is_measured(&self) -> bool {
+        matches!(self.figure, Figure::Percentile(_) | Figure::Measured(_))
+    }
+
     /// Whether a single one is a fault of the lock, and never noise.
     pub(crate) fn must_be_zero(&self) -> bool {
         matches!(self.name, "exclusion_violations" | "stale_writes_accepted" | "done_twice")

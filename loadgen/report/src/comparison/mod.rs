@@ -5,11 +5,12 @@
 //!
 //! - `group`, `files`: the two kinds of sides. `workload`: whether runs can be compared.
 //! - `metric`: the figures. `statistics`: whether a difference is more than noise. `threshold`: `--fail-if`.
-//! - `turns`: when runs on a busy machine decide all the same.
+//! - `turns`: when runs on a busy machine decide all the same. `failure`: runs that keep a difference from being noise.
 //! - `answer`: what changed, in one line. `text`: the comparison of runs for people. `export`: JSON and CSV.
 
 mod answer;
 mod export;
+mod failure;
 mod files;
 mod group;
 mod metric;
@@ -35,6 +36,7 @@ pub use workload::{Varied, check_same_workload, workload_differences};
 
 use loadgen_record::Count;
 
+use failure::Failure;
 pub(crate) use statistics::Certainty;
 use statistics::{rise, shift};
 use turns::Turns;
@@ -87,6 +89,9 @@ pub trait Side {
     fn is_undecided(&self) -> bool {
         false
     }
+
+    /// How runs went wrong, as far as that matters to this figure.
+    fn failures(&self, metric: &Metric) -> Vec<Failure>;
 
     /// Whether most runs were not served.
     fn has_failed(&self) -> bool {
@@ -178,8 +183,23 @@ fn change<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
     shift(&logs(&both[0], 1.0, true), &logs(&both[1], 1.0, true)).filter(|_| has_ratio).map(f64::exp_m1)
 }
 
+/// The gravest failure that stands against a measured figure of this side. Counts speak for themselves.
+fn failure(metric: &Metric, side: &impl Side) -> Option<Failure> {
+    side.failures(metric).into_iter().find(Failure::counts).filter(|_| metric.is_measured())
+}
+
 /// Decides whether `b` is above, or else below, `factor` times `a`.
 fn decide<S: Side>(metric: &Metric, a: &S, b: &S, factor: f64, above: bool) -> Certainty {
+    match test_runs(metric, a, b, factor, above) {
+        // The rank test forgives one run of five, which is right only if chance has slowed it.
+        Certainty::Noise if failure(metric, a).or_else(|| failure(metric, b)).is_some() => {
+            Certainty::Undecided
+        }
+        certainty => certainty,
+    }
+}
+
+fn test_runs<S: Side>(metric: &Metric, a: &S, b: &S, factor: f64, above: bool) -> Certainty {
     let test = |a: &[f64], b: &[f64]| rise(&logs(a, factor, above), &logs(b, 1.0, above));
     if let Some([a, b]) = a.turns_with(b, metric) {
         let beyond_lag =
@@ -205,9 +225,7 @@ pub(crate) fn certainty<S: Side>(metric: &Metric, a: &S, b: &S) -> Certainty {
 
 /// Counts hold on any machine.
 fn are_undecided<S: Side>(metric: &Metric, a: &S, b: &S) -> bool {
-    matches!(metric.figure, Figure::Percentile(_) | Figure::Measured(_))
-        && a.is_undecided()
-        && b.is_undecided()
+    metric.is_measured() && a.is_undecided() && b.is_undecided()
 }
 
 /// Logarithms, because the ratio of values matters. An acquisition that was not granted is slower than any other.

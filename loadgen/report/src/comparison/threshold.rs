@@ -3,7 +3,8 @@
 //! Rules about a measured figure use only valid runs. Percentiles have two exceptions: an upper bound, and a change
 //! between runs that took turns.
 //!
-//! A change beyond its rule's bound fails, unless the comparison calls it noise or undecided.
+//! A change beyond its rule's bound fails, unless the comparison calls it noise or undecided. A side with a failed run
+//! passes no rule about the change of a measured figure. Against such a baseline, it takes more than noise to pass.
 //!
 //! | valid runs on each side | equal setups fail the rule |
 //! |---|---|
@@ -24,7 +25,7 @@ use loadgen_record::text::{UNDECIDED, whole};
 
 use super::metric::{Unit, UnknownMetric};
 use super::statistics::share_rose;
-use super::{Certainty, Metric, Side, are_undecided, change, changed, decide, median};
+use super::{Certainty, Metric, Side, are_undecided, certainty, change, changed, decide, failure, median};
 
 /// A `--fail-if` condition.
 #[derive(Clone, Copy, Debug)]
@@ -146,24 +147,40 @@ impl Threshold {
                 self.beyond(side, bound)?.map(|value| format!("has {}", self.metric.show(value)))
             }
             Bound::Change(bound) => {
-                let change = self.change(first, side)?;
-                let [from, to] = self.values(first, side)?.map(|value| self.metric.show(value));
-                let text = format!("changed by {}, from {from} to {to}", changed(change));
-                match self.is_beyond(change, bound).then(|| self.certainty(first, side, bound)) {
-                    None | Some(Certainty::Noise) => None,
-                    Some(Certainty::Undecided) => {
-                        let name = side.name();
-                        return Err(Missed::Unknown(format!(
-                            "{self}: {name} {text}, but the send lag may be the cause"
-                        )));
+                let found = self.changed_beyond(first, side, bound);
+                match (found, self.failed_runs(first, side)) {
+                    (Ok(None) | Err(Missed::Unknown(_)), Some(failed)) => {
+                        return Err(Missed::Unknown(failed));
                     }
-                    Some(_) => Some(text),
+                    (found, _) => found?,
                 }
             }
         };
         let untested = side.untested_because().filter(|_| self.metric.is_violation());
         let found = found.or_else(|| Some(format!("was not shown to be safe: {}", untested?)));
         found.map_or(Ok(()), |text| Err(Missed::Failed(format!("{self}: {} {text}", side.name()))))
+    }
+
+    /// The change in words, if it is beyond the bound and more than noise.
+    fn changed_beyond<S: Side>(&self, first: &S, side: &S, bound: f64) -> Result<Option<String>, Missed> {
+        let change = self.change(first, side)?;
+        let [from, to] = self.values(first, side)?.map(|value| self.metric.show(value));
+        let text = format!("changed by {}, from {from} to {to}", changed(change));
+        match self.is_beyond(change, bound).then(|| self.certainty(first, side, bound)) {
+            None | Some(Certainty::Noise) => Ok(None),
+            Some(Certainty::Undecided) => Err(Missed::Unknown(match failure(&self.metric, first) {
+                Some(failure) => format!("{self}: {} {text}, but {} {failure}", side.name(), first.name()),
+                None => format!("{self}: {} {text}, but the send lag may be the cause", side.name()),
+            })),
+            Some(_) => Ok(Some(text)),
+        }
+    }
+
+    /// Names the failed runs that keep a rule about a change from passing.
+    fn failed_runs<S: Side>(&self, first: &S, side: &S) -> Option<String> {
+        let told = |side: &S| Some(format!("{self}: {} {}", side.name(), failure(&self.metric, side)?));
+        told(side)
+            .or_else(|| told(first).filter(|_| certainty(&self.metric, first, side) == Certainty::Undecided))
     }
 
     /// Says that a change is beyond the bound, although it passed as noise.

@@ -2,8 +2,9 @@
 
 use loadgen_record::Run;
 
+use super::failure::Kind;
 use super::statistics::rise;
-use super::{Certainty, Group, RUNS_MIN, Side as _, median};
+use super::{Certainty, Group, RUNS_MIN, median};
 
 /// A suite changes the order in each turn, so a side may run twice in a row.
 const IN_A_ROW_MAX: usize = 2;
@@ -18,15 +19,15 @@ pub struct Turns {
     pub(super) without_lag_us: Vec<f64>,
 }
 
-/// `None` unless both sides served their whole load safely, by turns, and beside equal disturbances.
+/// `None` unless all runs served their whole load safely, by turns, and beside equal disturbances.
 pub(super) fn turns(sides: [&Group<'_>; 2], quantile: f64) -> Option<[Turns; 2]> {
     let [a, b] = sides.map(|side| {
-        let is_whole = side.runs.len() >= RUNS_MIN && side.runs.iter().all(|run| run.has_whole_load());
+        let is_sound = side.runs.len() >= RUNS_MIN && side.runs.iter().all(|run| Kind::of(run).is_none());
         let each = |figure: fn(&Run, f64) -> Option<f64>| {
             side.runs.iter().map(|run| figure(run, quantile)).collect::<Option<_>>()
         };
         let turns = Turns { times_us: each(Run::acquire_us)?, without_lag_us: each(Run::without_lag_us)? };
-        (is_whole && !side.is_unsafe() && !side.has_failed()).then_some(turns)
+        is_sound.then_some(turns)
     });
     (took_turns(sides) && were_equally_disturbed(sides)).then_some([a?, b?])
 }

@@ -74,23 +74,6 @@ fn a_side_that_was_not_served_gets_its_share_and_no_ratio() {
 }
 
 #[test]
-fn a_busy_machine_is_no_cause_if_both_sides_met_it_alike() {
-    let busy = |factor: f64, share: f64| {
-        let mut runs = runs(&BEFORE_US.map(|us| us * factor));
-        runs.iter_mut().for_each(|run| run.usage.others_share = Some(share));
-        runs
-    };
-    let ends_with = |before: &[Run], after: &[Run], end: &str| {
-        assert!(answer(before, after).ends_with(end), "{}", answer(before, after));
-    };
-    ends_with(&busy(1.0, 0.5), &busy(2.0, 0.52), "do not overlap; the machine was equally busy for both");
-    for share in [0.01, 0.42, 0.6] {
-        ends_with(&busy(1.0, share), &busy(2.0, 0.5), "may be the cause, so add runs of both sides by turns");
-    }
-    ends_with(&busy(1.0, 0.5)[1..], &busy(2.0, 0.5), "by turns");
-}
-
-#[test]
 fn a_send_lag_explains_only_a_difference_of_its_own_size() {
     let after = |p99_us| {
         let mut run = sent_late();

@@ -4,6 +4,7 @@ mod answers;
 mod busy_machine;
 mod compare;
 mod doubts;
+mod failed_sides;
 mod folder;
 mod formats;
 mod gates;

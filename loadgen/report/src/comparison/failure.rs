@@ -1,0 +1,65 @@
+//! Runs whose times say nothing good about a lock, however short they are.
+
+use std::fmt;
+
+use loadgen_record::Run;
+
+use super::RUNS_MIN;
+
+/// How a run went wrong, the gravest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Unsafe,
+    Unserved,
+    /// It was interrupted, or did not send its whole load.
+    Incomplete,
+}
+
+impl Kind {
+    pub(super) fn of(run: &Run) -> Option<Self> {
+        if !run.safety.unsafe_because().is_empty() {
+            Some(Self::Unsafe)
+        } else if run.complete && !run.was_served() {
+            Some(Self::Unserved)
+        } else {
+            (!run.has_whole_load()).then_some(Self::Incomplete)
+        }
+    }
+}
+
+/// Some runs of a side went wrong in the same way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub(crate) kind: Kind,
+    pub(crate) runs: usize,
+    pub(crate) of: usize,
+}
+
+impl Failure {
+    /// The failures among runs with these outcomes, the gravest first.
+    pub(super) fn among(outcomes: &[Option<Kind>]) -> Vec<Self> {
+        let failure = |kind| {
+            let runs = outcomes.iter().filter(|outcome| **outcome == Some(kind)).count();
+            (runs > 0).then_some(Self { kind, runs, of: outcomes.len() })
+        };
+        [Kind::Unsafe, Kind::Unserved, Kind::Incomplete].into_iter().filter_map(failure).collect()
+    }
+
+    /// Whether it keeps a difference from being noise. Other runs can replace an incomplete one, but refusals and
+    /// violations are real on any machine.
+    pub(super) const fn counts(&self) -> bool {
+        !matches!(self.kind, Kind::Incomplete) || self.of - self.runs < RUNS_MIN
+    }
+}
+
+impl fmt::Display for Failure {
+    /// What follows the name of the side in a sentence.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.kind {
+            Kind::Unsafe => "was NOT safe",
+            Kind::Unserved => "was not served",
+            Kind::Incomplete => "did not finish its load",
+        })?;
+        if self.of > 1 { write!(f, " in {} of {} runs", self.runs, self.of) } else { Ok(()) }
+    }
+}
