@@ -1,7 +1,8 @@
 //! The record of a run, which the engine writes and the reports read. No promise of stability.
 //!
 //! - `schema`: the contents of `run.json`. `histogram`: the times of each phase.
-//! - `verdict`: whether a run was served, fast and safe. `text`: how numbers and sentences are written.
+//! - `verdict`: whether a run was served, fast and safe. `refusal`: why acquisitions were not granted.
+//! - `text`: how numbers and sentences are written.
 //! - `folder`: the files of a run. `hdr`: histogram files, also those of other tools. `search`: finds both.
 
 #![allow(missing_docs, reason = "only loadgen uses this crate")]
@@ -9,6 +10,7 @@
 mod folder;
 pub mod hdr;
 mod histogram;
+mod refusal;
 mod schema;
 mod search;
 pub mod text;
@@ -20,6 +22,7 @@ pub use folder::{
 };
 pub use histogram::phase::Phase;
 pub use histogram::{CodecError, Interval, LONGEST_US, Latency, Slack, Timeline, new_histogram};
+pub use refusal::Refusal;
 pub use schema::contention::{Contention, NameCounts};
 pub use schema::environment::{Environment, Harness, ServerInfo, Usage};
 pub use schema::findings::{Count, Safety, Undecided, Violation, ViolationKind, Violations};
@@ -37,7 +40,9 @@ pub use schema::{
 pub use search::{DEMO_PAGE, SECOND_ACT, search, search_shards};
 pub use verdict::not_shown::Doubt;
 pub use verdict::overload::overload;
-pub use verdict::validity::{Conditions, OTHERS_SHARE_MAX, Objection, disturbances};
+pub use verdict::validity::{
+    Conditions, OTHERS_SHARE_MAX, Objection, disturbances, disturbing_causes, main_disturbance,
+};
 pub use verdict::{Exit, SAMPLES_FOR_P99, conclusion, verdicts};
 
 /// An error that ends a command. Only its text matters, so it needs no type of its own.

@@ -9,7 +9,10 @@ use crate::LONGEST_US;
 /// Displayed if there is no value.
 pub const NOTHING: &str = "-";
 
-/// Ends a cell whose time may be the machine's doing. Pages say so in words.
+/// In a narrow table, stands for a percentile that falls on acquisitions that were not granted.
+pub const REFUSED: &str = "refused";
+
+/// Ends a figure that may be the machine's doing. One sentence on its screen or page says so in words.
 pub const DOUBT: char = '*';
 /// Those words.
 pub const MAY_BE_OFF: &str = "may be off";

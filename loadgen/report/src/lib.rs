@@ -17,6 +17,6 @@ mod terminal;
 mod tests;
 
 pub use page::{Act, save_run, write_charts, write_comparison, write_demo, write_percentiles, write_report};
-pub use summary::{debug_build, left_out, percentile_cell, why_times_may_be_off, workload};
+pub use summary::{debug_build, doubt_about_times, left_out, percentile_cell, workload};
 pub use sweep::{Axis, Sweep};
 pub use terminal::Style;

@@ -3,26 +3,34 @@
 use std::collections::BTreeMap;
 
 use loadgen_record::text::{
-    DOUBT, NOTHING, counted, decimal, length, ms, per_second, percent, printable, seconds, whole,
+    DOUBT, NOTHING, REFUSED, counted, decimal, length, ms, per_second, percent, printable, seconds, whole,
 };
 use loadgen_record::{
-    Count, Environment, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, Stage, overload,
-    title,
+    Count, Environment, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, Stage,
+    main_disturbance, overload, title,
 };
 
+use crate::comparison::Marks;
 use crate::table::Table;
 
 /// The first row of the latencies.
-pub(crate) const ACQUIRE: &str = "acquire, if granted";
+pub(crate) const ACQUIRE: &str = "acquire";
 /// The most causes of failures to display. `run.json` contains all.
 const CAUSES_SHOWN: usize = 10;
 
 pub(super) const INTERRUPTED: &str = "The run ended early. The figures cover what was done.";
 
 /// Why the times of a run may be the machine's doing. `None` if nothing disturbed it.
-pub fn why_times_may_be_off(run: &Run) -> Option<String> {
+pub(crate) fn why_times_may_be_off(run: &Run) -> Option<String> {
     let reasons: Vec<String> = run.invalid_because.iter().cloned().chain(run.crowding()).collect();
     (!reasons.is_empty()).then(|| reasons.join("; "))
+}
+
+/// The one sentence on the marks of these runs' percentiles. `None` if none has a mark.
+pub fn doubt_about_times(runs: &[&Run]) -> Option<String> {
+    let is_marked = |run: &&Run| PERCENTILES.into_iter().any(|(_, quantile)| run.may_be_off_at(quantile));
+    let (cause, remedy) = main_disturbance(runs).filter(|_| runs.iter().any(is_marked))?;
+    Some(Marks { cause, remedy }.sentence())
 }
 
 /// A percentile of a run's acquisitions in milliseconds, marked if it may be off.
@@ -148,7 +156,6 @@ pub fn left_out(run: &Run) -> Vec<String> {
 pub fn workload(run: &Run) -> String {
     let Parameters {
         rate_per_s,
-        duration_ms,
         keys,
         skew,
         arrivals,
@@ -182,7 +189,8 @@ pub fn workload(run: &Run) -> String {
     let kept = (*kept > 0).then(|| format!(" that keep {} each", counted((*kept).into(), "lease")));
     let faults = match run.servers_with_outages().count() {
         out @ 1.. if faults.is_empty() => format!("unplanned outages of {}", counted(out as u64, "server")),
-        _ => fault_kinds(faults),
+        // An interruption prevents the later ones.
+        _ => fault_kinds(faults.iter().filter(|fault| run.complete || fault.at_ms < run.measured_ms())),
     };
     format!(
         "{} lock{}, scenario {}: {} nodes{}{}{}, {} ({skew}){}, {} {arrivals}{profile} for {}, held for {} ms{varies}, TTL {}, \
@@ -197,15 +205,25 @@ pub fn workload(run: &Run) -> String {
         counted(u64::from(*keys), "name"),
         pairs.unwrap_or_default(),
         per_second(*rate_per_s),
-        length(*duration_ms),
+        measured_length(run),
         ms(Some(*hold_us as f64)),
         length(*ttl_ms),
         run.seed,
     )
 }
 
+/// How long the measured part lasted, and how long it should have if that differs.
+pub(crate) fn measured_length(run: &Run) -> String {
+    let planned = length(run.parameters.duration_ms);
+    if run.complete {
+        planned
+    } else {
+        format!("{:.1} s of the planned {planned}", run.measured_ms() as f64 / 1e3)
+    }
+}
+
 /// The number and length of faults of each kind.
-fn fault_kinds(faults: &[FaultParameters]) -> String {
+fn fault_kinds<'a>(faults: impl Iterator<Item = &'a FaultParameters>) -> String {
     let mut kinds: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     for fault in faults {
         kinds.entry(&fault.fault).or_default().push(fault.length_ms);
@@ -257,12 +275,12 @@ fn sharing(run: &Run) -> Vec<String> {
 pub(crate) fn stages(run: &Run) -> Table {
     let mut table = Table::new(["stage", "rate", "granted", "p50 in ms", "p99 in ms", "max in ms"]);
     for Stage { start_s, end_s, attempted, granted, acquire_us } in &run.stages {
-        let length_s = f64::from(*end_s).min(run.parameters.duration_ms as f64 / 1e3) - f64::from(*start_s);
+        let length_s = f64::from(*end_s).min(run.measured_ms() as f64 / 1e3) - f64::from(*start_s);
         let share = Count::new(*granted.min(attempted), *attempted).rate;
         let times =
             [(0.5, acquire_us.p50), (0.99, acquire_us.p99), (1.0, acquire_us.max)].map(|(quantile, us)| {
                 let is_refused = share.is_some_and(|share| share < quantile);
-                if is_refused { ms(Some(f64::INFINITY)) } else { marked(ms(us), run.may_be_off_at(quantile)) }
+                if is_refused { REFUSED.to_owned() } else { marked(ms(us), run.may_be_off_at(quantile)) }
             });
         let counts =
             [format!("{start_s} to {end_s} s"), per_second(*attempted as f64 / length_s), percent(share)];
@@ -271,14 +289,13 @@ pub(crate) fn stages(run: &Run) -> Table {
     table
 }
 
-/// Acquisitions that were not granted, by reason and endpoint.
+/// Acquisitions that were not granted, by cause. Below each are the endpoints' replies.
 pub(crate) fn failures(run: &Run) -> Table {
-    let mut table = Table::new(["not granted", "endpoint", "cause", "count"]);
-    for (reason, count) in run.failed.iter().filter(|(_, count)| **count > 0) {
-        table.row([reason.replace('_', " "), String::new(), String::new(), whole(*count)]);
-        let causes = run.failures.causes.iter().filter(|cause| cause.reason == *reason);
-        for cause in causes.take(CAUSES_SHOWN) {
-            table.row([String::new(), cause.endpoint.to_string(), cause.cause.clone(), whole(cause.count)]);
+    let mut table = Table::new(["not granted, because", "count"]);
+    for (code, count) in run.failed.iter().filter(|(_, count)| **count > 0) {
+        table.row([run.refusal_cause(code), whole(*count)]);
+        for reply in run.failures.causes.iter().filter(|cause| cause.reason == *code).take(CAUSES_SHOWN) {
+            table.row([format!("- endpoint {}: {}", reply.endpoint, reply.cause), whole(reply.count)]);
         }
     }
     table
@@ -297,8 +314,13 @@ pub(crate) fn names(run: &Run) -> Table {
 pub(crate) fn latencies(run: &Run) -> Table {
     let phases = &run.latency_us;
     let none = Latency::default();
+    // These are the percentiles of verdicts, pages and comparisons, in which a refusal is slower than any grant.
+    let [p50, p90, p99, p999] = PERCENTILES.map(|(_, quantile)| run.acquire_us(quantile));
+    let has_refusals = run.granted < run.attempted;
+    let max = if has_refusals { Some(f64::INFINITY) } else { phases.acquire.max };
     let rows = [
-        (ACQUIRE, &phases.acquire),
+        (ACQUIRE, &Latency { p50, p90, p99, p999, max, count: run.attempted }),
+        ("only those granted", if has_refusals { &phases.acquire } else { &none }),
         ("in a perfect queue", phases.perfect_queue.as_ref().unwrap_or(&none)),
         ("one attempt", &phases.attempt),
         ("hold", &phases.hold),
@@ -310,14 +332,15 @@ pub(crate) fn latencies(run: &Run) -> Table {
         ("sent late", &phases.due_to_sent),
         ("pipe to the program", phases.pipe.as_ref().unwrap_or(&none)),
     ];
+    let cell = |us| if us == Some(f64::INFINITY) { REFUSED.to_owned() } else { ms(us) };
     let mut table = Table::new(["latency in ms", "p50", "p90", "p99", "p99.9", "max", "count"]);
     for (name, Latency { p50, p90, p99, p999, max, count }) in rows {
         // The other rows do not count from the due time.
         let may_be_off = |quantile| name == ACQUIRE && run.may_be_off_at(quantile);
         let times = PERCENTILES.into_iter().zip([p50, p90, p99, p999]);
-        let times = times.map(|((_, quantile), us)| marked(ms(*us), may_be_off(quantile)));
+        let times = times.map(|((_, quantile), us)| marked(cell(*us), may_be_off(quantile)));
         if *count > 0 {
-            table.row([name.to_owned()].into_iter().chain(times).chain([ms(*max), whole(*count)]));
+            table.row([name.to_owned()].into_iter().chain(times).chain([cell(*max), whole(*count)]));
         }
     }
     table

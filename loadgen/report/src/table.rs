@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use comfy_table::{CellAlignment, ColumnConstraint, ContentArrangement, presets};
-use loadgen_record::text::{DOUBT, Layout, MAY_BE_OFF, TERMINAL_WIDTH};
+use comfy_table::{CellAlignment, ColumnConstraint, ContentArrangement, Width, presets};
+use loadgen_record::text::{DOUBT, Layout, TERMINAL_WIDTH};
 use maud::{Markup, html};
 
 /// Begins a cell with a violation. Pages show it in red.
@@ -11,6 +11,8 @@ pub(crate) const MARK: char = '\u{2717}';
 
 /// A longer head of a column may get several lines.
 const HEAD_CHARS_MAX: usize = 16;
+/// A longer name of a row may get several lines.
+const ROW_NAME_CHARS_MAX: usize = 19;
 /// How many characters of a table fit across a phone, with two between columns.
 const PHONE_CHARS: usize = 50;
 
@@ -30,10 +32,34 @@ impl Table {
         self.rows.push(cells.into_iter().map(Into::into).collect());
     }
 
+    /// Whether it has a figure that may be off.
+    pub fn has_mark(&self) -> bool {
+        self.rows.iter().flatten().any(|cell| cell.ends_with(DOUBT))
+    }
+
+    /// Whether a terminal shows each figure in one line. The head and the longest names of rows may take several.
+    pub(crate) fn fits_terminal(&self) -> bool {
+        self.least_widths().iter().map(|width| width + 1).sum::<usize>() < TERMINAL_WIDTH.into()
+    }
+
+    /// What each column needs for its rows and the words of its head, with its padding.
+    fn least_widths(&self) -> Vec<usize> {
+        let width = |(at, head): (usize, &String)| {
+            let lines = self.rows.iter().filter_map(|row| row.get(at)).flat_map(|cell| cell.lines());
+            let words = head.split_whitespace().map(|word| word.chars().count().min(HEAD_CHARS_MAX));
+            let most = if at == 0 { ROW_NAME_CHARS_MAX } else { usize::MAX };
+            lines.map(|line| line.chars().count().min(most)).chain(words).max().unwrap_or(0) + 2
+        };
+        self.head.iter().enumerate().map(width).collect()
+    }
+
     pub fn laid_out(&self, layout: Layout) -> String {
         let wide = self.to_string();
         if layout == Layout::File || wide.lines().all(|line| line.chars().count() <= TERMINAL_WIDTH.into()) {
             return wide;
+        }
+        if self.fits_terminal() {
+            return self.narrow();
         }
         // A remark in parentheses gets a line of its own, so that the figures stay whole.
         let broken = |cells: &Vec<String>| cells.iter().map(|cell| cell.replace(" (", "\n(")).collect();
@@ -56,7 +82,6 @@ impl Table {
                     tr { @for (at, (cell, head)) in row.iter().zip(&self.head).enumerate() {
                         @let cell = joined(cell);
                         @if at == 0 { th scope="row" { (cell) } }
-                        @else if let Some(time) = cell.strip_suffix(DOUBT) { td data-of=(head) { (time) small { (MAY_BE_OFF) } } }
                         @else { td.bad[cell.starts_with(MARK)] data-of=(head) { (cell) } }
                     } }
                 } }
@@ -68,6 +93,12 @@ impl Table {
     pub(crate) fn narrow(&self) -> String {
         let mut table = self.markdown();
         table.set_content_arrangement(ContentArrangement::Dynamic).set_width(TERMINAL_WIDTH);
+        if self.fits_terminal() {
+            let least =
+                self.least_widths().into_iter().map(|width| u16::try_from(width).unwrap_or(TERMINAL_WIDTH));
+            table.set_constraints(least.map(|width| ColumnConstraint::LowerBoundary(Width::Fixed(width))));
+            return format!("{table}\n");
+        }
         for (at, column) in table.column_iter_mut().enumerate().skip(1) {
             let is_short = self.head.get(at).is_some_and(|head| head.len() <= HEAD_CHARS_MAX);
             if is_short && !self.rows.iter().any(|row| row.get(at).is_some_and(|cell| cell.contains(' '))) {

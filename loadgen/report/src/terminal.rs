@@ -1,10 +1,11 @@
 //! The summary of a run on a terminal. It ends with the verdicts, which stay in view.
 
-use loadgen_record::text::{DOUBT, MAY_BE_OFF, percent, whole, wrapped};
-use loadgen_record::{Count, Exit, PERCENTILES, Run, conclusion, disturbances, verdicts};
+use loadgen_record::text::{percent, whole, wrapped};
+use loadgen_record::{Count, Exit, Run, conclusion, verdicts};
 
 use crate::summary::{
-    ACQUIRE, INTERRUPTED, facts, failures, latencies, names, remarks, safety, stages, workload,
+    ACQUIRE, INTERRUPTED, doubt_about_times, facts, failures, latencies, names, remarks, safety, stages,
+    workload,
 };
 use crate::table::Table;
 
@@ -40,18 +41,11 @@ impl Style {
 
     /// Why the times may not be used.
     fn warnings(self, run: &Run) -> Vec<String> {
-        let is_marked = PERCENTILES.into_iter().any(|(_, quantile)| run.may_be_off_at(quantile));
-        let mut warnings: Vec<String> = if self.verbose || !is_marked {
-            let reasons = run.invalid_because.iter().cloned().chain(run.crowding());
-            let legend = is_marked
-                .then(|| format!("A time with {DOUBT} {MAY_BE_OFF} for that. Counts hold on any machine."));
-            reasons.map(|reason| format!("Warning: {reason}")).chain(legend).collect()
-        } else {
-            disturbances([run])
-                .into_iter()
-                .map(|reasons| format!("{DOUBT} {MAY_BE_OFF}: {reasons}."))
-                .collect()
-        };
+        let doubt = doubt_about_times(&[run]);
+        let reasons = run.invalid_because.iter().cloned().chain(run.crowding());
+        let reasons =
+            reasons.filter(|_| self.verbose || doubt.is_none()).map(|reason| format!("Warning: {reason}"));
+        let mut warnings: Vec<String> = reasons.chain(doubt.clone()).collect();
         warnings.extend((!run.complete).then(|| INTERRUPTED.to_owned()));
         warnings
     }
@@ -100,7 +94,7 @@ fn brief_facts(run: &Run) -> Vec<(&'static str, String)> {
     let Count { count, of, .. } = run.safety.exclusion_violations;
     let met = percent(run.contention.met_a_holder.as_ref().and_then(|met| met.rate));
     facts.insert(1, ("contention", format!("{met} of the acquisitions met a holder")));
-    facts.insert(2, ("double acquisitions", format!("{} of {}", whole(count), whole(of))));
+    facts.insert(2, ("double acquisitions", format!("{} of {}, warm-up included", whole(count), whole(of))));
     facts.extend(run.renewed_count().is_none().then(|| ("renewals", "none".to_owned())));
     facts
 }

@@ -8,11 +8,12 @@ use loadgen_record::hdr::{HdrFile, read_percentiles};
 use loadgen_record::text::Layout;
 use loadgen_record::{Error, Exit, Run, is_run, read_run, search};
 use loadgen_report::comparison::{
-    FileGroup, Group, Metric, Missed, Side, Threshold, Varied, answers, baseline, check_same_workload,
-    compare, csv, file_notes, json, notes, percentile_table, sentences,
+    FileGroup, Group, Metric, Missed, Side, Threshold, Varied, answers, baseline, brief, check_same_workload,
+    compare, csv, disturbed_files, doubt, file_notes, json, notes, percentile_table, sentences,
 };
 use loadgen_report::{write_comparison, write_percentiles};
 
+use super::options::SummaryArgs;
 use super::report::FileArgs;
 
 #[derive(Debug, Args)]
@@ -25,7 +26,7 @@ Examples:
   loadgen compare before.hlog after.hgrm --unit us,ms        HdrHistogram files of any tool
 
 A change that is smaller than the spread of the runs is noise, and fails nothing. Status 4 means that a rule is \
-undecided, because the runs were disturbed. For violations and lost leases, a whole number is a count: 'lost > 0'.
+undecided, because runs were disturbed, unserved, incomplete or unsafe. For violations and lost leases, a whole number is a count: 'lost > 0'.
 
 Figures: granted exclusion_violations stale_holder_overlaps stale_writes stale_writes_accepted done_twice lost kept_lost renewed \
 contention p50 p90 p99 p999 perfect_p99 rate retries handoff_p50 renewal_peak renewal_burst client_cpu server_cpu \
@@ -54,6 +55,8 @@ pub(crate) struct CompareArgs {
     /// Compare runs that differ in these options of the load, such as nodes or rate
     #[arg(long, value_name = "OPTION", value_delimiter = ',')]
     vary: Vec<Varied>,
+    #[command(flatten)]
+    summary: SummaryArgs,
     #[command(flatten)]
     files: FileArgs,
 }
@@ -123,10 +126,11 @@ fn compare_runs(
     let checks = args.checks(&groups, |at| !is_only_group && (at == 0 || !is_alone(&groups, &groups[at])));
     let metrics = [&Metric::ALL[..], &further].concat();
     let layout = Layout::of(&stdout());
-    let answers = if is_only_group { String::new() } else { layout.lines(answers(&groups)) + "\n" };
-    // In a terminal, the first line has scrolled away at the end.
-    let again = if layout == Layout::Terminal { format!("\n{}", answers.trim_end()) } else { String::new() };
-    let text = answers + &compare(&groups, layout) + &again;
+    let text = if args.summary.verbose {
+        format!("{}\n{}", layout.lines(answers(&groups)), compare(&groups, layout))
+    } else {
+        brief(&groups, &args.fail_if.iter().map(|rule| *rule.metric()).collect::<Vec<_>>(), layout)
+    };
     let findings = args.print(&groups, &checks, &metrics, &notes(&groups), &text, unmerged);
     if let Some(html) = &args.html {
         write_comparison(paths, &groups, html)?;
@@ -145,7 +149,7 @@ fn compare_files(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<
     }
     let [a, b] = args.files.read(paths, split)?;
     let sides: Vec<&[HdrFile]> = if b.is_empty() { a.chunks(1).collect() } else { vec![&a, &b] };
-    let groups = FileGroup::by_tag(&sides);
+    let groups = FileGroup::by_tag(&sides, !args.json && !args.csv);
     if groups.len() < 2 {
         return Err(
             "there is only one histogram; name another to compare it with, or use `loadgen report`".into()
@@ -159,19 +163,39 @@ fn compare_files(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<
         );
     }
     let checks = answerable(args.checks(&groups, |at| groups[at].is_baseline))?;
-    let table = percentile_table(&groups, true);
-    let mut notes = file_notes(&[a.as_slice(), &b].concat(), &table);
-    if (1..groups.len()).contains(&alone.len()) {
-        notes.push(format!("Not compared, because no other side has the tag: {}.", alone.join(", ")));
-    }
+    let unmatched = (1..groups.len())
+        .contains(&alone.len())
+        .then(|| format!("Not compared, because no other side has the tag: {}.", alone.join(", ")));
+    let table = percentile_table(&groups, true, false);
+    let disturbed = disturbed_files(&[a.as_slice(), &b].concat());
+    let notes: Vec<String> =
+        disturbed.into_iter().chain(file_notes(&groups, &table)).chain(unmatched.clone()).collect();
     let remarks = [sentences(&groups), notes.clone()].concat();
-    let layout = Layout::of(&stdout());
-    let text = format!("{}\n{}", table.laid_out(layout), layout.lines(remarks.clone()));
+    let text = if args.summary.verbose {
+        files_as_text(&groups, true, remarks.clone())
+    } else {
+        brief_files(&groups, unmatched)
+    };
     let findings = args.print(&groups, &checks, &metrics, &notes, &text, None);
     if let Some(html) = &args.html {
-        write_percentiles(&groups, &table, &remarks, html)?;
+        write_percentiles(&groups, &table, &remarks, doubt(&groups, table.has_mark()), html)?;
     }
     Ok(args.conclude(findings))
+}
+
+/// Of loadgen's own logs, which have a tag for each phase, this shows only the acquisitions.
+fn brief_files(groups: &[FileGroup<'_>], unmatched: Option<String>) -> String {
+    let acquisitions = groups.iter().take_while(|group| group.is_acquisitions()).count();
+    let shown = if acquisitions > 1 { &groups[..acquisitions] } else { groups };
+    let others = (shown.len() < groups.len()).then(|| "--verbose shows the other phases too.".to_owned());
+    let notes = file_notes(shown, &percentile_table(shown, false, false));
+    files_as_text(shown, false, notes.into_iter().chain(unmatched).chain(others).collect())
+}
+
+fn files_as_text(groups: &[FileGroup<'_>], verbose: bool, mut remarks: Vec<String>) -> String {
+    let (layout, table) = (Layout::of(&stdout()), percentile_table(groups, true, verbose));
+    remarks.extend(doubt(groups, table.has_mark()));
+    format!("{}\n{}{}", layout.lines(answers(groups)), table.laid_out(layout), layout.lines(remarks))
 }
 
 fn is_alone<S: Side>(sides: &[S], side: &S) -> bool {
@@ -260,7 +284,7 @@ impl CompareArgs {
         } else if self.csv {
             say!("{}", csv(sides, metrics));
         } else {
-            say!("{text}");
+            say!("{}", text.trim_end());
         }
         Findings { missed, doubts }
     }

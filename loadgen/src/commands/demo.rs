@@ -11,11 +11,11 @@ use loadgen_engine::plan::Plan;
 use loadgen_engine::scenario::{Hold, duration};
 use loadgen_engine::system::process::Interrupts;
 use loadgen_engine::system::was_interrupted;
-use loadgen_record::text::{DOUBT, MAY_BE_OFF, NOTHING, decimal, length, ms, percent, whole, wrapped};
+use loadgen_record::text::{DOUBT, NOTHING, decimal, length, ms, percent, whole, wrapped};
 use loadgen_record::{DEMO_PAGE, Error, Exit, Run, SECOND_ACT, Skew, compact_utc};
 use loadgen_report::comparison::Group;
 use loadgen_report::table::Table;
-use loadgen_report::{Act, percentile_cell, why_times_may_be_off, write_demo};
+use loadgen_report::{Act, doubt_about_times, percentile_cell, write_demo};
 
 use super::options::{LoadArgs, ServerArgs, WatchArgs};
 use crate::commands::series::{run_all, turn_of};
@@ -57,8 +57,8 @@ pub(crate) fn run(args: &DemoArgs) -> Result<Exit, Error> {
         let Some(first) = stage.play(&PAUSES, args.duration, &folder).await? else { return interrupted() };
         let (length, below) = (args.duration.min(HOT_NAME_LENGTH), folder.join(SECOND_ACT));
         let Some(second) = stage.play(&HOT_NAME, length, &below).await? else { return interrupted() };
-        if let Some(why) = second.runs.iter().find_map(why_times_may_be_off) {
-            say!("{}", wrapped(&format!("A time with {DOUBT} {MAY_BE_OFF}: {why}."), 0));
+        if let Some(doubt) = doubt_about_times(&second.runs.each_ref()) {
+            say!("{}", wrapped(&doubt, 0));
         }
         let (pauses, hot_name, page) = (first.act(), second.act(), folder.join(DEMO_PAGE));
         write_demo(&pauses, &hot_name, &page)?;
@@ -139,7 +139,7 @@ const HOT_NAME: Script = Script {
     ],
     conclusion: |runs| {
         let [naive, ours] = runs.each_ref().map(|run| {
-            let doubt = if run.may_be_off_at(0.99) { format!(" ({MAY_BE_OFF})") } else { String::new() };
+            let doubt = if run.may_be_off_at(0.99) { DOUBT.to_string() } else { String::new() };
             let p99 = run.acquire_us(0.99).filter(|us| us.is_finite());
             let p99 = p99.map(|us| format!(", and a p99 of {} ms{doubt}", ms(Some(us))));
             format!("{} retries per grant{}", retries(run), p99.unwrap_or_default())

@@ -197,7 +197,7 @@ pub(crate) struct WatchArgs {
 pub(crate) struct SummaryArgs {
     /// Print all figures, and not only the main ones and what went wrong
     #[arg(long, short, help_heading = "Output")]
-    verbose: bool,
+    pub(crate) verbose: bool,
 }
 
 impl SummaryArgs {

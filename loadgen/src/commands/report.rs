@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use loadgen_record::hdr::{HdrFile, TimeUnit, read_files};
 use loadgen_record::{Error, Exit, is_run, search};
-use loadgen_report::comparison::{FileGroup, file_notes, percentile_table};
+use loadgen_report::comparison::{FileGroup, Side as _, disturbed_files, file_notes, percentile_table};
 use loadgen_report::{write_percentiles, write_report};
 
 #[derive(Debug, Args)]
@@ -72,17 +72,18 @@ pub(super) fn run(args: &ReportArgs) -> Result<Exit, Error> {
     }
     let Some(first) = paths.first() else { return Ok(Exit::Fine) };
     let [files, _] = args.files.read(&paths, paths.len())?;
-    let groups = FileGroup::by_tag(&files.chunks(1).collect::<Vec<_>>());
-    let table = percentile_table(&groups, false);
-    let notes = file_notes(&files, &table);
-    say!("{table}\n{}", notes.iter().map(|note| format!("{note}\n")).collect::<String>());
+    let groups = FileGroup::by_tag(&files.chunks(1).collect::<Vec<_>>(), false);
+    let table = percentile_table(&groups, false, false);
+    let notes = [disturbed_files(&files), file_notes(&groups, &table)].concat();
+    let doubt = FileGroup::marks(&groups).map(|marks| marks.sentence());
+    say!("{table}\n{}", notes.iter().chain(&doubt).map(|note| format!("{note}\n")).collect::<String>());
     let beside = || {
         let mut name = first.components().as_path().as_os_str().to_owned();
         name.push(".html");
         PathBuf::from(name)
     };
     let page = args.html.clone().unwrap_or_else(beside);
-    write_percentiles(&groups, &table, &notes, &page)
+    write_percentiles(&groups, &table, &notes, doubt, &page)
         .map_err(|error| format!("{error}; name another file with --html"))?;
     say!("{}", page.display());
     Ok(Exit::Fine)

@@ -14,10 +14,10 @@ use loadgen_engine::system::process::Interrupts;
 use loadgen_engine::system::was_interrupted;
 use loadgen_record::text::Layout;
 use loadgen_record::{Error, Exit, Run, compact_utc, is_peer};
-use loadgen_report::comparison::{Group, compare};
+use loadgen_report::comparison::{Group, answers, brief, compare};
 use loadgen_report::{write_charts, write_comparison};
 
-use super::options::{CommonArgs, LockParser, ServerArgs, exit_status};
+use super::options::{CommonArgs, LockParser, ServerArgs, SummaryArgs, exit_status};
 use crate::commands::series::{in_turn, run_all};
 
 /// Pauses that are longer than the TTL, which reveal most mutations.
@@ -96,6 +96,8 @@ pub(crate) struct SuiteArgs {
     no_mutations: bool,
     #[command(flatten)]
     common: CommonArgs,
+    #[command(flatten)]
+    summary: SummaryArgs,
 }
 
 pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
@@ -125,12 +127,19 @@ pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
     }
     let groups = Group::by_lock(&runs);
     let workload = runs.first().map_or_else(String::new, loadgen_report::workload);
-    let text = |layout: Layout| {
-        let first = layout.line(&format!("The first run: {workload}"));
-        format!("{}\n{first}\n\n{}", compare(&groups, layout), layout.lines(mutation_summary(&mutated)))
+    let in_full = |layout: Layout| {
+        let (top, first) =
+            (layout.lines(answers(&groups)), layout.line(&format!("The first run: {workload}")));
+        format!(
+            "{top}\n{}\n{first}\n\n{}",
+            compare(&groups, layout),
+            layout.lines(mutation_summary(&mutated, true))
+        )
     };
-    say!("{}", text(Layout::of(&stdout())));
-    fs::write(folder.join("suite.txt"), text(Layout::File))?;
+    let layout = Layout::of(&stdout());
+    let in_brief = || brief(&groups, &[], layout) + &layout.lines(mutation_summary(&mutated, false));
+    say!("{}", if args.summary.verbose { in_full(layout) } else { in_brief() }.trim_end());
+    fs::write(folder.join("suite.txt"), in_full(Layout::File))?;
     let page = folder.join("suite.html");
     write_comparison(&folders, &groups, &page)?;
     log!("results: {}\nreport:  {}", folder.display(), page.display());
@@ -205,10 +214,11 @@ async fn run_mutations(
     Ok(())
 }
 
-fn mutation_summary(mutated: &[(Mutation, Vec<String>)]) -> Vec<String> {
+/// Unless it is `verbose`, it lists only the mutations that the checker missed.
+fn mutation_summary(mutated: &[(Mutation, Vec<String>)], verbose: bool) -> Vec<String> {
     let found = mutated.iter().filter(|(_, found)| !found.is_empty()).count();
     let head = format!("leasehold with a broken rule: the checker found {found} of {}", mutated.len());
-    let lines = mutated.iter().map(|(mutation, found)| {
+    let lines = mutated.iter().filter(|(_, found)| verbose || found.is_empty()).map(|(mutation, found)| {
         let found = if found.is_empty() { "NOT FOUND".to_owned() } else { found.join("; ") };
         format!("  {:<26} {found}", mutation.name())
     });

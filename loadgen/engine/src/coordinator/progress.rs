@@ -3,7 +3,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::fmt::{self, Arguments, Write as _};
+use std::fmt::{self, Arguments};
 use std::io::{self, IsTerminal, stderr};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressState, ProgressStyle};
 use loadgen_record::text::{Layout, ms, per_second, whole};
-use loadgen_record::{Error, Phase};
+use loadgen_record::{Error, Phase, Refusal};
 use tokio::time::sleep;
 
 use crate::coordinator::metrics::{Metrics, page};
 use crate::coordinator::recorder::RunRecorder;
 use crate::plan::Plan;
-use crate::system::clock::now_ns;
+use crate::system::clock::{duration_ns, now_ns};
 use crate::system::locked;
 
 const PERIOD: Duration = Duration::from_millis(500);
@@ -118,21 +118,21 @@ impl<'p> ProgressDisplay<'p> {
         }
     }
 
-    /// One line each for load, latency, faults and safety.
-    fn lines(&self, recorder: &RunRecorder, since_ns: u64, granted_per_s: Option<f64>) -> [String; 4] {
+    /// One line each for load, latency, every cause of refusals, faults and safety.
+    fn lines(&self, recorder: &RunRecorder, since_ns: u64, granted_per_s: Option<f64>) -> Vec<String> {
         let offered = per_second(self.plan.offered_per_s(since_ns));
         let load = match granted_per_s {
             _ if since_ns < self.plan.load.measured_ns().0 => format!("{offered} offered, warming up"),
             Some(granted_per_s) => format!("{offered} offered, {} granted", per_second(granted_per_s)),
             None => format!("{offered} offered"),
         };
+        let refusals = self.refusals(recorder);
+        // The summary's p99 counts refusals as the slowest.
+        let of = if refusals.is_empty() { "" } else { " of grants" };
         let p99 =
-            recorder.timeline.latency(Phase::Acquire).p99.map(|us| format!("p99 {} ms, ", ms(Some(us))));
-        let mut latency =
+            recorder.timeline.latency(Phase::Acquire).p99.map(|us| format!("p99{of} {} ms, ", ms(Some(us))));
+        let latency =
             format!("{}{} waiting", p99.unwrap_or_default(), whole(recorder.sum(|worker| worker.waiting)));
-        for (reason, count) in recorder.failed() {
-            write!(latency, ", {} refused ({reason})", whole(count)).unwrap_or_default();
-        }
         let faults = recorder.faults_active().into_iter();
         let faults = faults.map(|(name, targets)| format!("{name}: {}", targets.join(", ")));
         let faults = faults.collect::<Vec<_>>().join("; ");
@@ -143,7 +143,23 @@ impl<'p> ProgressDisplay<'p> {
             whole(found.stale_holder_overlaps.count),
             whole(found.stale_writes.count)
         );
-        [load, latency, if faults.is_empty() { "no fault active".to_owned() } else { faults }, safety]
+        let faults = if faults.is_empty() { "no fault active".to_owned() } else { faults };
+        [vec![load, latency], refusals, vec![faults, safety]].concat()
+    }
+
+    fn refusals(&self, recorder: &RunRecorder) -> Vec<String> {
+        let [wait_ms, ttl_ms] =
+            [self.plan.load.wait, self.plan.load.ttl].map(|time| duration_ns(time) / 1_000_000);
+        let (causes, is_program) = (recorder.failures().causes, self.plan.lock.program.is_some());
+        let line = |(code, count)| {
+            let error = causes.iter().find(|cause| cause.reason == code).map(|cause| cause.cause.as_str());
+            format!(
+                "{} not granted: {}",
+                whole(count),
+                Refusal { code, wait_ms, ttl_ms, error, is_program }.cause()
+            )
+        };
+        recorder.failed().map(line).collect()
     }
 }
 

@@ -101,10 +101,10 @@ impl Redlock {
         let drift = self.ttl / 100 + Duration::from_millis(2);
         let valid_until_ns = now_ns().saturating_add(duration_ns(self.ttl.saturating_sub(drift)));
         let lock = self.manager.lock(key, self.ttl).await.map_err(|error| match error {
-            LockError::Unavailable => Failure::HeldOrUnreachable,
-            LockError::TtlExceeded => Failure::ValidityExhausted,
-            LockError::TtlTooLarge => Failure::Refused,
-            _ => Failure::Unknown,
+            LockError::Unavailable => NotGranted::from(Failure::HeldOrUnreachable),
+            LockError::TtlExceeded => Failure::ValidityExhausted.into(),
+            LockError::TtlTooLarge => Failure::Refused.because(0, error.to_string()),
+            _ => Failure::Unknown.into(),
         })?;
         Ok(RedlockGrant { guard: LockGuard { lock }, valid_until_ns })
     }

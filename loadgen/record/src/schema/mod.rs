@@ -20,7 +20,7 @@
 //! | `held_or_unreachable` | The lock cannot tell a holder from servers that do not answer. |
 //! | `no_quorum` | Too few servers voted. |
 //! | `validity_exhausted` | The grant came too late to be useful. |
-//! | `refused` | Any other refusal; with leasehold, usually overload. |
+//! | `refused` | Any other refusal. `failures.causes` has its error. Without one, a built-in lock was too overloaded to send the request. |
 //! | `unknown` | No answer came in time, or the connection broke. |
 //!
 //! # Folders of earlier versions
@@ -449,6 +449,20 @@ impl Run {
     /// What people call one of `contention.names`.
     pub fn name_of(&self, counts: &NameCounts) -> String {
         printable(counts.key().and_then(|key| self.trace_names.get(&key)).unwrap_or(&counts.name))
+    }
+
+    /// How long the measured part lasted. That is less than `parameters.duration_ms` if the run was interrupted.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "saturates; never negative")]
+    pub fn measured_ms(&self) -> u64 {
+        if self.complete {
+            return self.parameters.duration_ms;
+        }
+        // Rates are counts over that length, so the runs of all versions tell it.
+        let rates =
+            [(self.granted_in_time.unwrap_or(0), self.achieved_per_s), (self.attempted, self.offered_per_s)];
+        let length_ms =
+            rates.into_iter().map(|(count, per_s)| 1e3 * count as f64 / per_s).find(|ms| ms.is_normal());
+        length_ms.map_or(0, |ms| ms.round() as u64).min(self.parameters.duration_ms)
     }
 
     /// Granted acquisitions, out of all that were sent.

@@ -28,7 +28,7 @@ pub(crate) mod validity;
 
 use std::process::ExitCode;
 
-use crate::text::{MAY_BE_OFF, UNDECIDED, counted, decimal, ms, percent, whole};
+use crate::text::{DOUBT, UNDECIDED, counted, decimal, ms, percent, whole};
 use crate::{Doubt, LONGEST_US, Objection, PERCENTILES, Run, title};
 
 /// A run without a bound on latency stands unless its send lag is over this, and over this share of its p99.
@@ -131,7 +131,7 @@ fn fast(run: &Run) -> Verdict {
     // The longest time that is recorded may have been any longer one.
     let within = |max_us: f64| p99_us.is_some_and(|us| us <= max_us && us < LONGEST_US);
     let passed = run.bounds.max_p99_us.filter(|_| !run.is_close_to_bound()).map(within);
-    let doubt = if run.may_be_off_at(0.99) { format!(", which {MAY_BE_OFF}") } else { String::new() };
+    let doubt = if run.may_be_off_at(0.99) { DOUBT.to_string() } else { String::new() };
     let reason = match (p99_us, run.bounds.max_p99_us) {
         (None, _) => "too few acquisitions for a p99".to_owned(),
         (Some(f64::INFINITY), _) => {

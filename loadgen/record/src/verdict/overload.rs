@@ -33,9 +33,14 @@ pub fn overload(run: &Run) -> Option<String> {
     // With a long wait, such a run grants everything in the end.
     if popular_per_s >= possible_per_s && run.lock != "none" {
         let (popular, possible) = (per_second(popular_per_s), per_second(possible_per_s));
+        let outcome = if run.was_served() {
+            "Waits grow for as long as this load lasts"
+        } else {
+            "No lock can serve this load"
+        };
         return Some(format!(
-            "No lock can serve this load: the most popular name is requested {popular}, and a hold time of {hold} ms \
-             allows at most {possible}. {remedy}"
+            "{outcome}: the most popular name is requested {popular}, and a hold time of {hold} ms allows at most \
+             {possible}. {remedy}"
         ));
     }
     let due = run.offered_per_s * *duration_ms as f64 / 1e3;

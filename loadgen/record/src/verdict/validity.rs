@@ -208,6 +208,32 @@ impl Run {
 /// One sentence on all that disturbed these runs. `None` if nothing did.
 pub fn disturbances<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Option<String> {
     let runs: Vec<&Run> = runs.into_iter().collect();
+    let remedy = if runs.iter().any(|run| run.was_busy()) { "; a quiet machine would tell more" } else { "" };
+    Some(disturbing_causes(&runs)? + remedy)
+}
+
+/// The same without a remedy.
+pub fn disturbing_causes(runs: &[&Run]) -> Option<String> {
+    let disturbed = runs.iter().filter(|run| run.unusable_because().is_some() || run.was_busy()).count();
+    let which =
+        if runs.len() > 1 { format!("in {disturbed} of {} runs, ", runs.len()) } else { String::new() };
+    let causes = causes(runs);
+    (!causes.is_empty()).then(|| which + &causes.join("; "))
+}
+
+/// The disturbance that best explains the others, and what helps against it. `None` if there was none.
+pub fn main_disturbance(runs: &[&Run]) -> Option<(String, String)> {
+    let remedy = if runs.iter().any(|run| run.was_busy()) {
+        "a quiet machine would tell more".to_owned()
+    } else if runs.iter().any(|run| run.has(Objection::SentLate) || run.has(Objection::NotSent)) {
+        format!("use a lower {}, or more processors", runs.first()?.parameters.rate_option())
+    } else {
+        "repeat that run".to_owned()
+    };
+    Some((causes(runs).into_iter().next()?, remedy))
+}
+
+fn causes(runs: &[&Run]) -> Vec<String> {
     let most = |figure: fn(&Run) -> Option<f64>| runs.iter().filter_map(|run| figure(run)).reduce(f64::max);
     let up_to = if runs.len() > 1 { "up to " } else { "" };
     let share = |what: &str, share: Option<f64>, max: f64| {
@@ -230,11 +256,5 @@ pub fn disturbances<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Option<Strin
     let untold = runs.iter().flat_map(|run| run.objections()).filter(|(objection, _)| !is_told(*objection));
     let untold: BTreeSet<String> = untold.map(|(_, sentence)| sentence.to_owned()).collect();
     let interrupted = runs.iter().any(|run| !run.complete).then(|| "a run was interrupted".to_owned());
-    let remedy = runs.iter().any(|run| run.was_busy()).then(|| "a quiet machine would tell more".to_owned());
-    let reasons = [others, host, late, short, interrupted].into_iter().flatten().chain(untold).chain(remedy);
-    let reasons = reasons.collect::<Vec<_>>().join("; ");
-    let disturbed = runs.iter().filter(|run| run.unusable_because().is_some() || run.was_busy()).count();
-    let which =
-        if runs.len() > 1 { format!("in {disturbed} of {} runs, ", runs.len()) } else { String::new() };
-    (!reasons.is_empty()).then(|| which + &reasons)
+    [others, host, late, short, interrupted].into_iter().flatten().chain(untold).collect()
 }

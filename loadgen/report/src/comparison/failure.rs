@@ -1,8 +1,7 @@
 //! Runs whose times say nothing good about a lock, however short they are.
 
-use std::fmt;
-
 use loadgen_record::Run;
+use loadgen_record::text::listed;
 
 use super::RUNS_MIN;
 
@@ -28,11 +27,11 @@ impl Kind {
 }
 
 /// Some runs of a side went wrong in the same way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Failure {
     pub(crate) kind: Kind,
-    pub(crate) runs: usize,
-    pub(crate) of: usize,
+    runs: usize,
+    of: usize,
 }
 
 impl Failure {
@@ -50,16 +49,16 @@ impl Failure {
     pub(super) const fn counts(&self) -> bool {
         !matches!(self.kind, Kind::Incomplete) || self.of - self.runs < RUNS_MIN
     }
-}
 
-impl fmt::Display for Failure {
-    /// What follows the name of the side in a sentence.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.kind {
-            Kind::Unsafe => "was NOT safe",
-            Kind::Unserved => "was not served",
-            Kind::Incomplete => "did not finish its load",
-        })?;
-        if self.of > 1 { write!(f, " in {} of {} runs", self.runs, self.of) } else { Ok(()) }
+    /// Says that the sides with these names have failed in this way.
+    pub(super) fn of_sides(&self, names: &[String]) -> String {
+        let was = if names.len() == 1 { "was" } else { "were" };
+        let how = match self.kind {
+            Kind::Unsafe => format!("{was} NOT safe"),
+            Kind::Unserved => format!("{was} not served"),
+            Kind::Incomplete => "did not finish the load".to_owned(),
+        };
+        let runs = if self.of > 1 { format!(" in {} of {} runs", self.runs, self.of) } else { String::new() };
+        format!("{} {how}{runs}", listed(names))
     }
 }

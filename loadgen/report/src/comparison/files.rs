@@ -1,11 +1,14 @@
 //! Groups of HDR files, and their table of percentiles.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use loadgen_record::Count;
 use loadgen_record::hdr::{Distribution, HdrFile};
-use loadgen_record::text::{MAY_BE_OFF, NOTHING, counted, ms, whole};
+use loadgen_record::text::{DOUBT, NOTHING, counted, listed, ms, printable, whole};
 
+use super::doubt::RECORD_AGAIN;
 use super::failure::{Failure, Kind};
-use super::{Figure, Metric, Reading, Sample, Side, baseline, difference_cell, median};
+use super::{Figure, Marks, Metric, Reading, Sample, Side, baseline, difference_cell, median};
 use crate::table::Table;
 
 /// The columns of the table, with their quantiles.
@@ -24,12 +27,15 @@ pub struct FileGroup<'a> {
 }
 
 impl<'a> FileGroup<'a> {
-    /// A group for each tag of each side, ordered by tag. A side is one or more files.
-    pub fn by_tag(sides: &[&'a [HdrFile]]) -> Vec<Self> {
+    /// A group for each tag of each side, ordered by tag. A side is one or more files. Programs find a group by
+    /// its whole path, and people get a `short` name.
+    pub fn by_tag(sides: &[&'a [HdrFile]], short: bool) -> Vec<Self> {
+        let short_names = short_names(sides).filter(|_| short);
         let mut groups: Vec<Self> = Vec::new();
-        for (files, letter) in sides.iter().zip(('A'..='Z').cycle()) {
-            let side = match files {
-                [file] => file.name.clone(),
+        for (at, (files, letter)) in sides.iter().zip(('A'..='Z').cycle()).enumerate() {
+            let side = match (files, &short_names) {
+                (_, Some(names)) => printable(names[at]),
+                ([file], None) => file.name.clone(),
                 _ => format!("{letter}, {}", counted(files.len() as u64, "file")),
             };
             let first = groups.len();
@@ -69,10 +75,26 @@ impl<'a> FileGroup<'a> {
         silent.map(|file| file.name.as_str())
     }
 
+    /// Whether it has the acquisitions of loadgen's own logs, and no other phase of theirs.
+    pub fn is_acquisitions(&self) -> bool {
+        self.tag.is_empty() && self.parts.iter().all(|(file, _)| file.phase.is_some())
+    }
+
     /// The name of the valid files, or of the invalid ones.
     pub(crate) fn label(&self, valid: bool) -> String {
-        if valid { self.name.clone() } else { format!("{}, {MAY_BE_OFF}", self.name) }
+        if valid { self.name.clone() } else { format!("{}{DOUBT}", self.name) }
     }
+}
+
+/// The first part of their paths in which the sides differ. `None` unless that tells all of them apart.
+fn short_names<'a>(sides: &[&'a [HdrFile]]) -> Option<Vec<&'a str>> {
+    let part = |files: &&'a [HdrFile], depth: usize| {
+        let mut parts = files.iter().map(|file| file.name.split('/').nth(depth));
+        parts.next()?.filter(|first| parts.all(|other| other == Some(first)))
+    };
+    let levels =
+        (0..).map_while(|depth| sides.iter().map(|files| part(files, depth)).collect::<Option<Vec<_>>>());
+    levels.take_while(|_| sides.len() > 1).find(|parts| BTreeSet::from_iter(parts).len() == sides.len())
 }
 
 impl Side for FileGroup<'_> {
@@ -120,10 +142,28 @@ impl Side for FileGroup<'_> {
         let reasons = self.parts.iter().filter_map(|(file, _)| file.invalid_because.as_deref());
         reasons.collect::<Vec<_>>().join("; ")
     }
+
+    /// One example of each kind of cause. In a file, further figures and the remedy follow a colon or a semicolon.
+    fn marks(sides: &[Self]) -> Option<Marks> {
+        let mut by_kind = BTreeMap::new();
+        for (side, (file, _)) in sides.iter().flat_map(|side| side.parts.iter().map(move |part| (side, part)))
+        {
+            let Some(cause) = file.invalid_because.as_ref().and_then(|all| all.split([';', ':']).next())
+            else {
+                continue;
+            };
+            by_kind
+                .entry(cause.replace(|c: char| !c.is_alphabetic(), ""))
+                .or_insert_with(|| format!("{cause} ({})", side.name));
+        }
+        let causes: Vec<String> = by_kind.into_values().collect();
+        (!causes.is_empty()).then(|| Marks { cause: listed(&causes), remedy: RECORD_AGAIN.to_owned() })
+    }
 }
 
-/// A row for each group. With `differences`, a row of them follows each group that has a baseline.
-pub fn percentile_table(groups: &[FileGroup<'_>], differences: bool) -> Table {
+/// A row for each group. With `differences`, a row of them follows each group that has a baseline. Only if it is
+/// `verbose` do they say that they are untested or undecided.
+pub fn percentile_table(groups: &[FileGroup<'_>], differences: bool, verbose: bool) -> Table {
     let mut table = Table::new(["latency in ms", "count"].into_iter().chain(COLUMNS.map(|(name, _)| name)));
     for (at, group) in groups.iter().enumerate() {
         for valid in [true, false].into_iter().filter(|valid| group.parts(*valid).next().is_some()) {
@@ -137,7 +177,7 @@ pub fn percentile_table(groups: &[FileGroup<'_>], differences: bool) -> Table {
             Metric::ALL
                 .iter()
                 .find(is_it)
-                .map_or_else(String::new, |metric| difference_cell(metric, first, group))
+                .map_or_else(String::new, |metric| difference_cell(metric, first, group, verbose))
         });
         if cells.iter().any(|cell| !cell.is_empty()) {
             table.row(["difference".to_owned(), String::new()].into_iter().chain(cells));
@@ -161,24 +201,27 @@ fn cell(parts: &[&Distribution], quantile: f64) -> String {
     if is_chance { format!("({text})") } else { text }
 }
 
-/// What a reader must know about the files, and about their table.
-pub fn file_notes(files: &[HdrFile], table: &Table) -> Vec<String> {
+/// All that disturbed the runs of these files, as the files state it.
+pub fn disturbed_files(files: &[HdrFile]) -> Vec<String> {
+    files
+        .iter()
+        .filter_map(|file| Some(format!("What disturbed {}: {}.", file.name, file.invalid_because.as_ref()?)))
+        .collect()
+}
+
+/// What a reader must know about the groups, and about their table.
+pub fn file_notes(groups: &[FileGroup<'_>], table: &Table) -> Vec<String> {
     let mut notes = Vec::new();
-    for file in files {
-        let path = &file.name;
-        notes.extend(
-            file.invalid_because
-                .as_ref()
-                .map(|because| format!("The times of {path} {MAY_BE_OFF}: {because}.")),
-        );
-        for (_, samples) in file.series.iter().filter(|(_, samples)| samples.not_granted > Some(0)) {
-            let (missing, all) = (whole(samples.count() - samples.timed()), whole(samples.count()));
+    for group in groups {
+        let all = Distribution::sum(group.parts.iter().map(|(_, samples)| *samples));
+        if let Some(missing @ 1..) = all.not_granted {
+            let (name, missing, all) = (&group.name, whole(missing), whole(all.count()));
             notes.push(format!(
-                "{path}: {missing} of {all} acquisitions were not granted, and count as the slowest."
+                "{name}: {missing} of {all} acquisitions were not granted, and count as the slowest."
             ));
         }
     }
-    if files.iter().any(|file| file.is_table) {
+    if groups.iter().flat_map(|group| &group.parts).any(|(file, _)| file.is_table) {
         notes.push(
             "A table lists only some percentiles. For any other, this shows the next higher one.".to_owned(),
         );

@@ -4,12 +4,14 @@
 //! search goes six folders deep, and follows no symbolic links. Runs with a mark are left out if five others
 //! remain.
 
-use loadgen_record::{Count, Doubt, Exit, Run, disturbances, title};
+use std::collections::BTreeMap;
+
+use loadgen_record::{Count, Doubt, Exit, OutageKind, Run, disturbances, main_disturbance, title};
 
 use super::failure::{Failure, Kind};
 use super::turns::{Turns, turns};
 use super::workload::{NotComparable, are_repeats, distinctions};
-use super::{Figure, Metric, RUNS_MIN, Reading, Sample, Side, median};
+use super::{Figure, Marks, Metric, RUNS_MIN, Reading, Sample, Side, median};
 
 /// Runs of one lock.
 #[derive(Clone, Debug)]
@@ -86,6 +88,25 @@ impl<'a> Group<'a> {
         self.runs.iter().any(|run| !run.safety.unsafe_because().is_empty())
     }
 
+    /// Why it has not shown its lock to be safe: a run fails for a doubt, or all have one.
+    pub(super) fn doubt_about_safety(&self) -> Option<Doubt> {
+        let doubts: Vec<Doubt> = self.runs.iter().filter_map(|run| Doubt::of(run)).collect();
+        let all_have_one = doubts.len() == self.runs.len();
+        doubts.into_iter().max_by_key(|doubt| doubt.fails).filter(|doubt| doubt.fails || all_have_one)
+    }
+
+    /// How long each endpoint did not answer or vote, at most in one run.
+    pub(super) fn longest_outages_ms(&self) -> BTreeMap<(usize, OutageKind), u64> {
+        let mut all = BTreeMap::new();
+        for (endpoint, server) in self.runs.iter().flat_map(|run| run.servers_with_outages()) {
+            for (kind, length_ms) in server.outages_ms() {
+                let longest_ms = all.entry((endpoint, kind)).or_insert(0);
+                *longest_ms = length_ms.max(*longest_ms);
+            }
+        }
+        all
+    }
+
     /// The runs that stand for a measured figure, and whether it may be off. Runs that were interrupted are left out
     /// if any other remains, and those with a mark if enough others do.
     pub(crate) fn shown_runs(&self, metric: &Metric) -> (Vec<&'a Run>, bool) {
@@ -155,6 +176,14 @@ impl Side for Group<'_> {
         turns([self, other], metric.quantile().filter(|_| [self, other].iter().any(is_short))?)
     }
 
+    fn can_take_turns(&self) -> bool {
+        self.runs.iter().all(|run| run.usage.others_share.is_some())
+    }
+
+    fn has_faults(&self) -> bool {
+        self.runs.iter().any(|run| !run.parameters.faults.is_empty())
+    }
+
     fn rate_option(&self) -> &'static str {
         self.runs[0].parameters.rate_option()
     }
@@ -173,6 +202,11 @@ impl Side for Group<'_> {
 
     fn disturbances(&self) -> String {
         disturbances(self.runs.iter().copied()).unwrap_or_default()
+    }
+
+    fn marks(sides: &[Self]) -> Option<Marks> {
+        let runs: Vec<&Run> = sides.iter().flat_map(|side| side.runs.iter().copied()).collect();
+        main_disturbance(&runs).map(|(cause, remedy)| Marks { cause, remedy })
     }
 
     fn pooled(&self, metric: &Metric) -> Option<Count> {

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use loadgen_record::text::{decimal, ms, per_second, percent, whole};
-use loadgen_record::{Count, Run};
+use loadgen_record::text::{decimal, ms, per_second, percent, time, whole};
+use loadgen_record::{Count, LONGEST_US, Run};
 
 /// A metric of a run.
 #[derive(Clone, Copy)]
@@ -220,6 +220,16 @@ impl Metric {
             Unit::PerSecond => per_second(value),
             Unit::Processor => format!("{} s", self.number(value)),
             _ => self.number(value),
+        }
+    }
+
+    /// A value with its unit. A time has three digits, and the unit that suits it.
+    pub(crate) fn brief(&self, value: f64) -> String {
+        match self.unit {
+            // Only loadgen's own histograms end there.
+            Unit::Time if value == LONGEST_US => format!("at least {}", time(value * 1e3)),
+            Unit::Time if value.is_finite() => time(value * 1e3),
+            _ => self.show(value),
         }
     }
 

@@ -6,14 +6,18 @@
 //! - `group`, `files`: the two kinds of sides. `workload`: whether runs can be compared.
 //! - `metric`: the figures. `statistics`: whether a difference is more than noise. `threshold`: `--fail-if`.
 //! - `turns`: when runs on a busy machine decide all the same. `failure`: runs that keep a difference from being noise.
-//! - `answer`: what changed, in one line. `text`: the comparison of runs for people. `export`: JSON and CSV.
+//! - `answer`: the first lines. `doubt`: what remains open. `notes`: what else a reader must know.
+//! - `brief`: the comparison of runs that fits a screen. `text`: that with all figures. `export`: JSON and CSV.
 
 mod answer;
+mod brief;
+mod doubt;
 mod export;
 mod failure;
 mod files;
 mod group;
 mod metric;
+mod notes;
 mod statistics;
 mod text;
 mod threshold;
@@ -21,13 +25,17 @@ mod turns;
 mod workload;
 
 pub use answer::answers;
+pub(crate) use answer::failed_groups;
+pub use brief::brief;
+pub use doubt::{Marks, doubt};
 pub use export::{csv, json};
-pub use files::{FileGroup, file_notes, percentile_table};
+pub use files::{FileGroup, disturbed_files, file_notes, percentile_table};
 pub use group::Group;
 pub(crate) use metric::Figure;
 pub use metric::Metric;
+pub use notes::notes;
 pub use statistics::median;
-pub use text::{compare, notes, sentences};
+pub use text::{compare, sentences};
 pub(crate) use text::{figures, verdict_lines};
 pub use threshold::{Missed, Threshold};
 #[cfg(test)]
@@ -45,7 +53,7 @@ use turns::Turns;
 const RUNS_MIN: usize = 5;
 
 /// Repeated measurements of one thing.
-pub trait Side {
+pub trait Side: Sized {
     fn name(&self) -> &str;
 
     /// What was measured: a lock, or a tag in HDR files. Sides with the same subject are compared with each other.
@@ -62,6 +70,16 @@ pub trait Side {
         None
     }
 
+    /// Whether its runs tell enough about the machine to decide by turns.
+    fn can_take_turns(&self) -> bool {
+        false
+    }
+
+    /// Whether faults were planned, which may explain refusals.
+    fn has_faults(&self) -> bool {
+        false
+    }
+
     /// What a user changes for another rate.
     fn rate_option(&self) -> &'static str {
         "rate"
@@ -74,6 +92,9 @@ pub trait Side {
 
     /// What disturbed the measurements.
     fn disturbances(&self) -> String;
+
+    /// Why figures of these sides have a mark. `None` if nothing disturbed them.
+    fn marks(sides: &[Self]) -> Option<Marks>;
 
     /// The sum of a count over all runs. `None` if the figure is no count, or does not apply.
     fn pooled(&self, _metric: &Metric) -> Option<Count> {
@@ -167,6 +188,18 @@ pub(crate) fn pairs<S: Side>(sides: &[S]) -> Vec<(&S, &S)> {
     sides.iter().enumerate().filter_map(|(at, side)| Some((baseline(sides, at)?, side))).collect()
 }
 
+/// Each side without a baseline, followed by the sides whose baseline it is.
+fn families<S: Side>(sides: &[S]) -> Vec<Vec<&S>> {
+    let pairs = pairs(sides);
+    let heads = (0..sides.len()).filter(|at| baseline(sides, *at).is_none());
+    let family = |at: usize| {
+        let others =
+            pairs.iter().filter(|(first, _)| std::ptr::eq(*first, &sides[at])).map(|(_, side)| *side);
+        [&sides[at]].into_iter().chain(others).collect()
+    };
+    heads.map(family).collect()
+}
+
 /// The values that decide about a difference: those of the valid runs, or of all that took turns.
 fn deciding<S: Side>(metric: &Metric, a: &S, b: &S) -> [Vec<f64>; 2] {
     let valid = || [a, b].map(|side| side.sample(metric).valid);
@@ -244,15 +277,17 @@ fn ratio<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
     (ratio.is_normal() && count_alike(metric, a, b) && !a.has_failed()).then_some(ratio)
 }
 
-/// The cell for the difference of `b` from `a` in a measured figure. Empty if there is none.
-fn difference_cell<S: Side>(metric: &Metric, a: &S, b: &S) -> String {
-    match (ratio(metric, a, b), certainty(metric, a, b)) {
-        (None, _) => String::new(),
-        (Some(ratio), certainty) if metric.is_claimed() || certainty == Certainty::Undecided => {
-            format!("{}, {}", changed(ratio - 1.0), certainty.name())
-        }
-        (Some(ratio), _) => changed(ratio - 1.0),
-    }
+/// The cell for the difference of `b` from `a` in a measured figure. Empty if there is none. Unless it is `verbose`,
+/// it leaves doubts to the sentence of [`doubt()`].
+fn difference_cell<S: Side>(metric: &Metric, a: &S, b: &S, verbose: bool) -> String {
+    let Some(ratio) = ratio(metric, a, b) else { return String::new() };
+    let certainty = certainty(metric, a, b);
+    let is_told = match certainty {
+        Certainty::Undecided => verbose,
+        Certainty::Untested => verbose && metric.is_claimed(),
+        Certainty::Shown | Certainty::Likely | Certainty::Noise => metric.is_claimed(),
+    };
+    if is_told { format!("{}, {}", changed(ratio - 1.0), certainty.name()) } else { changed(ratio - 1.0) }
 }
 
 /// A change as text: `+12.0 %`, or `25 times` for a factor of at least ten.

@@ -168,19 +168,23 @@ impl Threshold {
         let text = format!("changed by {}, from {from} to {to}", changed(change));
         match self.is_beyond(change, bound).then(|| self.certainty(first, side, bound)) {
             None | Some(Certainty::Noise) => Ok(None),
-            Some(Certainty::Undecided) => Err(Missed::Unknown(match failure(&self.metric, first) {
-                Some(failure) => format!("{self}: {} {text}, but {} {failure}", side.name(), first.name()),
-                None => format!("{self}: {} {text}, but the send lag may be the cause", side.name()),
-            })),
+            Some(Certainty::Undecided) => {
+                let because =
+                    self.failed(first).unwrap_or_else(|| "the send lag may be the cause".to_owned());
+                Err(Missed::Unknown(format!("{self}: {} {text}, but {because}", side.name())))
+            }
             Some(_) => Ok(Some(text)),
         }
     }
 
     /// Names the failed runs that keep a rule about a change from passing.
     fn failed_runs<S: Side>(&self, first: &S, side: &S) -> Option<String> {
-        let told = |side: &S| Some(format!("{self}: {} {}", side.name(), failure(&self.metric, side)?));
-        told(side)
-            .or_else(|| told(first).filter(|_| certainty(&self.metric, first, side) == Certainty::Undecided))
+        let is_open = |_: &String| certainty(&self.metric, first, side) == Certainty::Undecided;
+        Some(format!("{self}: {}", self.failed(side).or_else(|| self.failed(first).filter(is_open))?))
+    }
+
+    fn failed(&self, side: &impl Side) -> Option<String> {
+        Some(failure(&self.metric, side)?.of_sides(&[side.name().to_owned()]))
     }
 
     /// Says that a change is beyond the bound, although it passed as noise.

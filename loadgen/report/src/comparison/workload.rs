@@ -43,6 +43,9 @@ const NOT_WORK: [&str; 8] = [
     "targets_left_out",
 ];
 
+/// The conditions that depend on the lock.
+const OF_THE_LOCK: [&str; 3] = ["servers", "pairs", "poll"];
+
 /// A parameter in which the runs of a comparison may differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Varied(&'static str);
@@ -136,10 +139,12 @@ pub(super) fn distinctions(run: &Run, others: &[&Run]) -> Vec<String> {
     described.collect()
 }
 
-/// The names of all settings and conditions in which two runs differ.
+/// The names of the settings and conditions in which two runs differ, beside those that come with another lock.
 pub(super) fn changes(a: &Run, b: &Run) -> Vec<String> {
     let work = differing_work(a, b).into_iter().map(|(field, _)| option_name(&field));
-    work.chain(other_conditions(a, b).into_iter().map(|(field, _)| field)).collect()
+    let conditions = other_conditions(a, b).into_iter().map(|(field, _)| field);
+    work.chain(conditions.filter(|field| a.lock == b.lock || !OF_THE_LOCK.contains(&field.as_str())))
+        .collect()
 }
 
 /// How the machine, the build, the servers and the settings of the lock differ between two runs: each field, and a text.

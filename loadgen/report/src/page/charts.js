@@ -4,6 +4,7 @@ const charts = JSON.parse(document.getElementById("charts").textContent);
 const style = getComputedStyle(document.documentElement);
 const colour = (name) => style.getPropertyValue("--" + name).trim();
 const colours = ["s1", "s2", "s3", "s4", "s5", "s6", "s7", "s8"].map(colour);
+const stroke = (series) => series.colour == null ? colour("ink") : colours[series.colour % colours.length];
 const time = (ms) => ms == null ? "" : ms < 1 ? +(ms * 1e3).toPrecision(3) + " µs" : ms < 1e3 ? +ms.toPrecision(3) + " ms" : ms === 6e4 ? "over 60 s" : +(ms / 1e3).toPrecision(3) + " s";
 const rate = (value) => value == null ? "" : +value.toPrecision(3) + "/s";
 // 2 nines are 99 %.
@@ -66,14 +67,21 @@ function draw(box) {
       { label: "at", value: (_, value) => value == null ? "" : kind.x(value) },
       ...data.series.map((series) => ({
         label: series.name,
-        stroke: series.colour == null ? colour("ink") : colours[series.colour % colours.length],
+        stroke: stroke(series),
         dash: series.dash?.map((length) => length * devicePixelRatio),
         width: 2,
-        points: { show: false, filter: () => isolated(series.values) },
+        ...series.dots
+          ? { paths: () => null, points: { show: true, size: 5, fill: stroke(series) } }
+          : { points: { show: false, filter: () => isolated(series.values) } },
         value: (_, value) => kind.y(value),
       })),
     ],
-    legend: { markers: { dash: (plot, at) => plot.series[at].dash ? (data.series[at - 1].dash[0] > 2 ? "dashed" : "dotted") : "solid" } },
+    legend: {
+      markers: {
+        dash: (plot, at) => plot.series[at].dash ? (data.series[at - 1].dash[0] > 2 ? "dashed" : "dotted") : "solid",
+        fill: (_, at) => data.series[at - 1].dots ? stroke(data.series[at - 1]) : null,
+      },
+    },
     padding: [lanes ? lanes * laneHeight + 6 : null, null, null, null],
     hooks: { drawClear: [(plot) => drawLanes(plot, marks)] },
   }, [data.x, ...data.series.map((series) => data.x.map((_, at) => series.values[at] ?? null))], box);

@@ -6,7 +6,7 @@ use std::slice;
 
 use hdrhistogram::Histogram;
 use loadgen_record::hdr::Distribution;
-use loadgen_record::text::{MAY_BE_OFF, percent};
+use loadgen_record::text::{DOUBT, percent};
 use loadgen_record::{LONGEST_US, Phase, Record, Run, Timeline, ViolationKind, new_histogram};
 use serde_json::{Value, json};
 
@@ -28,7 +28,6 @@ const PHASES: [(Phase, &str); 4] = [
 
 /// Numbers of the colours in `style.css`.
 const GREEN: usize = 2;
-const GREY: usize = 7;
 const NOT_GREEN: [usize; 4] = [6, 1, 3, 4];
 
 /// How a line is drawn.
@@ -38,10 +37,12 @@ enum Style {
     Solid(usize),
     /// Dashed, for times that may be off.
     Marked(usize),
-    /// Dotted, in the colour of the line that it belongs to.
-    Refused(usize),
-    /// Grey.
+    /// Dotted, so that a line below it is seen too.
+    Dotted(usize),
+    /// Dotted, in the colour of the text. For what other lines are measured against.
     Limit,
+    /// Dots without a line, for values that may be those of another line.
+    Dots(usize),
 }
 
 impl Style {
@@ -108,32 +109,32 @@ fn line_of<'a>(colour: usize, group: &Group<'_>, records: &[&'a Record]) -> (Str
     let (runs, may_be_off) = group.shown_runs(&Metric::P99);
     // Each run of a group has the record at its position.
     let shown = group.runs.iter().zip(records).filter(|(run, _)| runs.contains(run));
-    let name = if may_be_off { format!("{}, {MAY_BE_OFF}", group.name) } else { group.name.clone() };
+    let name = if may_be_off { format!("{}{DOUBT}", group.name) } else { group.name.clone() };
     (name, Style::of(colour, !may_be_off), shown.map(|(_, record)| *record).collect())
 }
 
 pub(super) fn run_charts(record: &Record) -> Value {
     let acquire = Curve::of_runs("acquire", Style::Solid(0), &[record]);
     let others = PHASES.into_iter().zip(1..).map(|((phase, name), colour)| {
-        Curve::new(name, Style::Solid(colour), [Distribution::of(&record.timeline.total(phase), 0)])
+        // An acquisition is often a single attempt.
+        let style = if phase == Phase::Attempt { Style::Dotted(colour) } else { Style::Solid(colour) };
+        Curve::new(name, style, [Distribution::of(&record.timeline.total(phase), 0)])
     });
     let curves = [acquire, Curve::of_perfect_queue(&[record])].into_iter().chain(others);
     let axis = TimeAxis::of(&[record]);
     let columns = axis.columns(&[record], |record| &record.timeline);
-    let mut rates = vec![
-        series("sent", Style::Solid(GREY), columns.rates(|column| column.sent as f64)),
-        series("granted", Style::Solid(GREEN), columns.rates(|column| column.acquire.len() as f64)),
-    ];
+    let mut rates =
+        vec![series("granted", Style::Solid(GREEN), columns.rates(|column| column.acquire.len() as f64))];
     for (reason, colour) in record.run.failures.over_time.keys().zip(NOT_GREEN.into_iter().cycle()) {
         let refused = axis.seconds().map(|second| refused_per_s(&record.run, second, |name| name == reason));
-        rates.push(series(&reason.replace('_', " "), Style::Solid(colour), refused));
+        rates.push(series(&record.run.refusal_cause(reason), Style::Solid(colour), refused));
     }
-    let slowest = columns.columns.iter().map(|column| &column.acquire);
-    let slowest = slowest.map(|acquire| (!acquire.is_empty()).then(|| ms(acquire.max())));
+    rates.push(series("sent", Style::Limit, columns.rates(|column| column.sent as f64)));
     let times = [
         series("p50", Style::Solid(0), columns.times(0.5)),
         series("p99", Style::Solid(1), columns.times(0.99)),
-        series("slowest grant", Style::Solid(2), slowest),
+        // With up to 100 acquisitions in a column, this is its p99.
+        series("slowest grant", Style::Dots(GREEN), columns.slowest()),
         perfect_p99(&axis, &[record]),
     ];
     let lanes = [fault_lanes(record, ""), outage_lanes(record, "")].concat();
@@ -153,19 +154,27 @@ pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) 
     for (colour, (group, records)) in groups.iter().zip(records).enumerate() {
         let (name, style, shown) = line_of(colour, group, records);
         curves.push(Curve::of_runs(&name, style, &shown));
-        let columns = axis.columns(&shown, |record| &record.timeline);
-        times.push(series(&format!("p99, {name}"), style, columns.times(0.99)));
+        let p99s_ms = axis.median_p99s_ms(&shown, |record| &record.timeline);
+        times.push(series(&format!("p99, {name}"), style, p99s_ms.clone()));
         // Counts hold for all runs.
         let columns = axis.columns(records, |record| &record.timeline);
+        // Otherwise, a lock that refuses too much all the time would be missing in the chart.
+        let in_gaps =
+            columns.slowest().zip(p99s_ms).map(|(ms, p99_ms)| ms.filter(|_| p99_ms == Some(f64::INFINITY)));
+        times.push(series(
+            &format!("slowest grant where there is no p99, {name}"),
+            Style::Dots(colour),
+            in_gaps,
+        ));
         let granted =
             series("granted", Style::Solid(GREEN), columns.rates(|column| column.acquire.len() as f64));
-        let refused = series("refused", Style::Refused(NOT_GREEN[0]), columns.rates(|column| column.refused));
+        let refused = series("refused", Style::Dotted(NOT_GREEN[0]), columns.rates(|column| column.refused));
         let mut own = chart(axis.seconds(), [granted, refused]);
         own["lanes"] = comparison_lanes(slice::from_ref(group), slice::from_ref(records)).into();
         rates.push(own);
         renewals.extend(
             columns
-                .renewal_lines(&format!(", {}", group.name), [Style::Solid(colour), Style::Refused(colour)]),
+                .renewal_lines(&format!(", {}", group.name), [Style::Solid(colour), Style::Dotted(colour)]),
         );
     }
     // With other loads, each group would have a perfect queue of its own.
@@ -208,8 +217,9 @@ pub(super) fn renewals_per_second(records: &[&Record]) -> Vec<(Range<u32>, f64)>
 fn perfect_p99(axis: &TimeAxis, records: &[&Record]) -> Value {
     // Its seconds are those in which acquisitions were due, and the other lines of older runs have another clock.
     let has_one_clock = records.iter().all(|record| record.run.intervals_by_due_time);
-    let columns = axis.columns(if has_one_clock { records } else { &[] }, |record| &record.perfect_queue);
-    series(&format!("p99, {PERFECT_QUEUE}"), Style::Limit, columns.times(0.99))
+    let p99s_ms =
+        axis.median_p99s_ms(if has_one_clock { records } else { &[] }, |record| &record.perfect_queue);
+    series(&format!("p99, {PERFECT_QUEUE}"), Style::Limit, p99s_ms)
 }
 
 /// The faults of the first run, and for each group the outages that no fault explains, and its violations.
@@ -272,11 +282,13 @@ fn series(name: &str, style: Style, values: impl IntoIterator<Item = impl Into<V
     let (colour, dash) = match style {
         Style::Solid(colour) => (Some(colour), [0, 0]),
         Style::Marked(colour) => (Some(colour), [8, 6]),
-        Style::Refused(colour) => (Some(colour), [2, 4]),
+        Style::Dotted(colour) => (Some(colour), [2, 4]),
         Style::Limit => (None, [2, 4]),
+        Style::Dots(colour) => (Some(colour), [0, 0]),
     };
     let values: Vec<Value> = values.into_iter().map(Into::into).collect();
-    json!({ "name": name, "colour": colour, "dash": (dash != [0, 0]).then_some(dash), "values": values })
+    let (dash, dots) = ((dash != [0, 0]).then_some(dash), matches!(style, Style::Dots(_)));
+    json!({ "name": name, "colour": colour, "dash": dash, "dots": dots, "values": values })
 }
 
 /// A chart of those lines that have a point.
@@ -344,6 +356,15 @@ impl TimeAxis {
         (0..self.length_s).step_by(self.width_s as usize)
     }
 
+    /// The median of the runs' p99 in each column, as in the tables. In a sum of the runs, one that refused much would
+    /// leave all without a p99.
+    fn median_p99s_ms(&self, records: &[&Record], timeline: fn(&Record) -> &Timeline) -> Vec<Option<f64>> {
+        let of_run = |record| self.columns(slice::from_ref(record), timeline).times(0.99).collect();
+        let runs: Vec<Vec<Option<f64>>> = records.iter().map(of_run).collect();
+        let of_column = |at| median(&runs.iter().filter_map(|run| *run.get(at)?).collect::<Vec<f64>>());
+        (0..self.seconds().count()).map(of_column).collect()
+    }
+
     fn columns(&self, records: &[&Record], timeline: fn(&Record) -> &Timeline) -> Columns {
         // Omit what ends after the measured part. It would look like a drop in the rate.
         let own_s = Self::of(records).length_s;
@@ -379,7 +400,7 @@ impl TimeAxis {
 
 /// The whole seconds of the measured part, and at least one.
 fn length_s(run: &Run) -> u32 {
-    u32::try_from(run.parameters.duration_ms / 1_000).unwrap_or(u32::MAX).max(1)
+    u32::try_from(run.measured_ms() / 1_000).unwrap_or(u32::MAX).max(1)
 }
 
 /// Acquisitions over the measured part, summed over several runs.
@@ -388,14 +409,23 @@ struct Columns {
 }
 
 impl Columns {
-    /// A quantile of each column. `None` if it is zero, or falls on acquisitions that were not granted.
+    /// A quantile of each column in milliseconds. `None` if it is zero, or if nothing was due. It is infinite if it
+    /// falls on acquisitions that were not granted, which JSON makes a gap too.
     fn times(&self, quantile: f64) -> impl Iterator<Item = Option<f64>> {
         self.columns.iter().map(move |Column { acquire, refused, .. }| {
             let granted = acquire.len() as f64;
             let among_granted = quantile * (granted + refused) / granted;
-            let ns = (among_granted <= 1.0).then(|| acquire.value_at_quantile(among_granted));
+            if among_granted > 1.0 {
+                return Some(f64::INFINITY);
+            }
+            let ns = (granted > 0.0).then(|| acquire.value_at_quantile(among_granted));
             ns.filter(|ns| *ns >= acquire.low()).map(ms)
         })
+    }
+
+    /// The longest time to a grant in each column, in milliseconds.
+    fn slowest(&self) -> impl Iterator<Item = Option<f64>> {
+        self.columns.iter().map(|Column { acquire, .. }| (!acquire.is_empty()).then(|| ms(acquire.max())))
     }
 
     /// The lines of renewals and of lost leases, unless there are none. `suffix` ends their names.

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use loadgen_record::Error;
 use maud::{Markup, html};
 
-use super::{PERFECT_QUEUE, Saved, banners, link, page, rate_charts, times_may_be_off, write};
+use super::{PERFECT_QUEUE, Saved, banners, link, page, rate_charts, remark, write};
 use crate::comparison::Group;
-use crate::summary::{why_times_may_be_off, workload};
+use crate::summary::{doubt_about_times, workload};
 use crate::table::Table;
 
 /// One load of the demo, and what it has shown.
@@ -26,7 +26,7 @@ pub fn write_demo(pauses: &Act<'_>, hot_name: &Act<'_>, file: &Path) -> Result<(
     let (first, second) = (Saved::read(pauses.folders)?, Saved::read(hot_name.folders)?);
     let mut charts = first.charts(&pauses.groups);
     charts["percentiles"] = second.charts(&hot_name.groups)["percentiles"].take();
-    let why = hot_name.groups.iter().flat_map(|group| &group.runs).find_map(|run| why_times_may_be_off(run));
+    let timed: Vec<_> = hot_name.groups.iter().flat_map(|group| group.runs.iter().copied()).collect();
     let title = pauses.groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>().join(" and ");
     let body = html! {
         header {
@@ -35,12 +35,12 @@ pub fn write_demo(pauses: &Act<'_>, hot_name: &Act<'_>, file: &Path) -> Result<(
             (banners(&pauses.groups))
             (banners(&hot_name.groups))
             ul.verdicts { li { (pauses.conclusion) } li { (hot_name.conclusion) } }
+            (remark(doubt_about_times(&timed)))
         }
         (opening(pauses))
         (rate_charts(&pauses.groups))
         (reports(pauses, &first, file))
         (opening(hot_name))
-        @if let Some(why) = why { (times_may_be_off(&why)) }
         div.chart data-chart="percentiles" {}
         p.note { (PERFECT_QUEUE) }
         (reports(hot_name, &second, file))

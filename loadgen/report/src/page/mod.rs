@@ -14,14 +14,17 @@ mod top;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use loadgen_record::text::{MAY_BE_OFF, listed};
+use loadgen_record::text::DOUBT;
 use loadgen_record::{Error, Exit, REPORT_FILE, Record, Run, conclusion, is_peer, title, verdicts};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value;
 
-use crate::comparison::{FileGroup, Group, Metric, Side, answers, figures, notes, sentences, verdict_lines};
+use crate::comparison::{
+    FileGroup, Group, Side, answers, doubt, failed_groups, figures, notes, sentences, verdict_lines,
+};
 use crate::summary::{
-    INTERRUPTED, facts, failures, latencies, names, remarks, safety, stages, why_times_may_be_off, workload,
+    INTERRUPTED, doubt_about_times, facts, failures, latencies, names, remarks, safety, stages,
+    why_times_may_be_off, workload,
 };
 use crate::table::Table;
 use charts::{comparison_charts, file_chart, run_charts};
@@ -40,7 +43,8 @@ const GAP: &str = "Each acquisition counts in the second in which it was due, ho
 /// The same for the runs of older versions.
 const GAP_BY_END: &str = "An older version counted each acquisition in the second in which it ended, so a queue \
     looks like an outage. A line for p99 has a gap where nothing was granted, or more than 1 % were refused.";
-const DASHED: &str = "Their lines are dashed";
+const UPPER_BOUND: &str =
+    "A run is a sample. With 95 % confidence, the true rate is below the bound in the last column.";
 const PERFECT_QUEUE: &str = "A perfect queue serves the same arrivals first come, first served, and hands over in no \
     time, or in one round trip if the run adds latency. Its line shows what the load causes, and begins where \
     acquisitions wait.";
@@ -63,6 +67,7 @@ pub(super) fn run_page(record: &Record) -> String {
             h1.banner[exit == Exit::Unsafe] { (conclusion(run)) }
             (key_figures(&Group { name: String::new(), runs: vec![run] }))
             (origin(&[run]))
+            (remark(doubt_about_times(&[run]).or_else(|| Some(format!("Warning: {}.", why_times_may_be_off(run)?)))))
             (verdict_list(run))
             @if !run.complete { p.remark { (INTERRUPTED) } }
             @for remark in remarks(run) { p.remark { (remark) } }
@@ -72,7 +77,7 @@ pub(super) fn run_page(record: &Record) -> String {
         @if has_course(run) {
             h2 { "Over time" }
             div.chart data-chart="time" {}
-            @if is_eventful(run) { div.chart data-chart="rate" {} }
+            div.chart data-chart="rate" {}
             p.note { (gap(&[record])) }
             @if run.renewals.attempted > 0 { div.chart data-chart="renewals" {} }
         }
@@ -81,11 +86,11 @@ pub(super) fn run_page(record: &Record) -> String {
         h2 { "Latency" }
         div.chart data-chart="percentiles" {}
         (latencies(run).html())
-        @if let Some(why) = why_times_may_be_off(run) { (times_may_be_off(&why)) }
-        p.note { "Latency counts from the time an acquisition was due. The part before its node sent it is \"sent late\": a paused node sends late. A percentile needs ten samples beyond it." }
+        p.note { "Latency counts from the time an acquisition was due, and one that was not granted is slower than all others. The part before its node sent it is \"sent late\": a paused node sends late. A percentile needs ten samples beyond it." }
         @if run.latency_us.perfect_queue.is_some() { p.note { (PERFECT_QUEUE) } }
         h2 { "Safety" }
         (safety(run).html())
+        p.note { (UPPER_BOUND) }
         (lifelines(record))
         @if !record.faults.is_empty() { h2 { "Faults" } (fault_list(record)) }
         h2 { "More" }
@@ -97,18 +102,6 @@ pub(super) fn run_page(record: &Record) -> String {
     page(&title, &body, &run_charts(record))
 }
 
-/// Names the sides that were not safe. That matters more than any speed.
-fn unsafe_sides(groups: &[Group<'_>]) -> Option<String> {
-    let names = |is_unsafe: bool| -> Vec<String> {
-        groups.iter().filter(|group| group.is_unsafe() == is_unsafe).map(|group| group.name.clone()).collect()
-    };
-    let (failed, others) = (names(true), names(false));
-    let verb = if failed.len() == 1 { "was" } else { "were" };
-    let others =
-        if others.is_empty() { String::new() } else { format!("; {} had no violation", listed(&others)) };
-    (!failed.is_empty()).then(|| format!("{} {verb} not safe{others}", listed(&failed)))
-}
-
 fn load_name(run: &Run) -> String {
     match run.parameters.trace.as_str() {
         "" => format!("scenario {}", run.scenario),
@@ -117,14 +110,8 @@ fn load_name(run: &Run) -> String {
 }
 
 /// Whether a chart over time has more than one point.
-const fn has_course(run: &Run) -> bool {
-    run.parameters.duration_ms >= 2_000
-}
-
-/// Whether the chart of grants shows more than the rate that was asked for.
-fn is_eventful(run: &Run) -> bool {
-    let is_steady = run.parameters.faults.is_empty() && run.parameters.profile == "constant";
-    has_course(run) && !(is_steady && run.granted == run.attempted && run.has_whole_load())
+fn has_course(run: &Run) -> bool {
+    run.measured_ms() >= 2_000
 }
 
 /// A chart of grants and refusals for each group, so that colours can tell those apart.
@@ -144,8 +131,16 @@ fn banners(groups: &[Group<'_>]) -> Markup {
     html! { @for group in failed { p.banner { (group.name) " was not safe." } } }
 }
 
-fn times_may_be_off(why: &str) -> Markup {
-    html! { p.note { "Counts hold on any machine. Some times " (MAY_BE_OFF) ", because " (why) "." } }
+/// The one sentence on what remains in doubt, if anything does.
+fn remark(doubt: Option<String>) -> Markup {
+    html! { @if let Some(doubt) = doubt { p.doubt { (doubt) } } }
+}
+
+/// The first lines of a comparison.
+fn headline(sides: &[impl Side]) -> Markup {
+    html! { @for (at, answer) in answers(sides).iter().enumerate() {
+        @if at == 0 { h1.answer { (answer) } } @else { p.answer { (answer) } }
+    } }
 }
 
 fn verdict_list(run: &Run) -> Markup {
@@ -226,15 +221,15 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
     let names = groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>().join(", ");
     let title =
         format!("{names}; {}", records.first().map(|record| load_name(&record.run)).unwrap_or_default());
-    let is_marked = groups.iter().any(|group| group.reading(&Metric::P99).may_be_off);
+    let figures = figures(groups, false);
     let has_queue = records.iter().any(|record| record.run.latency_us.perfect_queue.is_some());
     let body = html! {
         header {
             p.over { "loadgen compare: " (title) }
             (banners(groups))
-            @for (at, answer) in unsafe_sides(groups).into_iter().chain(answers(groups)).enumerate() {
-                @if at == 0 { h1.answer { (answer) "." } } @else { p { (answer) "." } }
-            }
+            (headline(groups))
+            @if let Some(failed) = failed_groups(groups) { p.failed { (failed) } }
+            (remark(doubt(groups, figures.has_mark())))
             @for group in groups {
                 h3 { (group.name) @if group.runs.len() > 1 { small { ", " (group.runs.len()) " runs" } } }
                 (key_figures(group))
@@ -248,15 +243,14 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
         h2 { "Latency of acquisitions" }
         div.chart data-chart="percentiles" {}
         div.chart data-chart="time" {}
-        p.note { "Percentiles are medians of the runs. Over time, the runs are added up. " (gap(&records)) @if has_queue { " " (PERFECT_QUEUE) } }
-        @if is_marked { (times_may_be_off(&format!("runs were disturbed. {DASHED}"))) }
-        @if records.iter().any(|record| is_eventful(&record.run)) { h2 { "Granted and refused" } (rate_charts(groups)) }
+        p.note { "Lines are medians of the runs, and dashed if their name has a " (DOUBT) ". " (gap(&records)) @if has_queue { " " (PERFECT_QUEUE) } }
+        @if records.iter().any(|record| has_course(&record.run)) { h2 { "Throughput" } (rate_charts(groups)) }
         @if records.iter().any(|record| record.run.renewals.attempted > 0) {
             h2 { "Renewals" }
             div.chart data-chart="renewals" {}
         }
         h2 { "Figures" }
-        (figures(groups).html())
+        (figures.html())
         ul { @for sentence in sentences(groups).into_iter().chain(notes(groups)) { li { (sentence) } } }
         h2 { "Runs" }
         div.scroll { table {
@@ -264,7 +258,7 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
             tbody { @for group in groups { @for (folder, record) in saved.of(group) {
                 @let [served, _, safe] = verdicts(&record.run);
                 tr {
-                    th scope="row" { a href=(link(file, folder)) { (group.name) } @if record.run.may_be_off_at(0.99) { " (" (MAY_BE_OFF) ")" } }
+                    th scope="row" { a href=(link(file, folder)) { (group.name) } @if record.run.may_be_off_at(0.99) { (DOUBT) } }
                     td { (Exit::of(&record.run).name().replace('_', " ")) } td { (served.answer()) } td { (safe.answer()) } td { (record.run.seed) }
                 }
             } } }
@@ -287,10 +281,12 @@ pub fn write_charts(folders: &[PathBuf], groups: &[Group<'_>], out: &Path) -> Re
 }
 
 /// Writes a page with the percentiles of HDR files: their table, its notes, and a chart for each tag that is compared.
+/// `doubt` is the sentence on what remains open.
 pub fn write_percentiles(
     groups: &[FileGroup<'_>],
     table: &Table,
     notes: &[String],
+    doubt: Option<String>,
     file: &Path,
 ) -> Result<(), Error> {
     let by_tag: Vec<&[FileGroup<'_>]> = groups.chunk_by(|a, b| a.subject() == b.subject()).collect();
@@ -301,16 +297,14 @@ pub fn write_percentiles(
     let body = html! {
         header {
             p.over { "HdrHistogram files" }
-            h1 { (title) }
+            (headline(groups))
+            (remark(doubt))
         }
         @for (at, groups) in by_tag.iter().enumerate() {
             @let tag = groups.first().filter(|_| by_tag.len() > 1).map_or("", Side::subject);
             div.chart data-chart=(at) data-kind="percentiles" data-title=(tag) {}
         }
         (table.html())
-        @if groups.iter().any(|group| group.parts(false).next().is_some()) {
-            (times_may_be_off(&format!("files are of disturbed runs. {DASHED}")))
-        }
         ul { @for note in notes { li { (note) } } }
     };
     write(file, &page(title, &body, &Value::Object(charts.collect())))

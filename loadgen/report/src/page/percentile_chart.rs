@@ -1,6 +1,6 @@
 //! The HDR percentile curves of several locks, as SVG.
 
-use loadgen_record::text::{counted, length, ms, per_second, printable};
+use loadgen_record::text::{DOUBT, MAY_BE_OFF, counted, ms, per_second, printable};
 use loadgen_record::{Record, Run};
 use maud::html;
 
@@ -8,6 +8,7 @@ use super::charts::Curve;
 use super::load_name;
 use super::top::{machine, servers};
 use crate::comparison::{Group, ends};
+use crate::summary::measured_length;
 use crate::svg::{BAD, COLOURS, GRID, INK, MUTED, Scale, WIDTH, as_time};
 
 const PLOT_HEIGHT: f64 = 240.0;
@@ -50,6 +51,9 @@ pub(crate) fn percentile_chart(groups: &[Group<'_>], records: &[Vec<&Record>]) -
             rect width=(WIDTH) height=(height) fill="#ffffff" {}
             text x="20" y="30" font-size="18" font-weight="600" { (heading) }
             text x="20" y="52" font-size="13" fill=(MUTED) { (load(run)) }
+            @if curves.iter().any(Curve::may_be_off) {
+                text x=(WIDTH - 20.0) y="30" text-anchor="end" font-size="13" fill=(MUTED) { (DOUBT) " " (MAY_BE_OFF) }
+            }
             @for us in y.ticks() {
                 line x1=(LEFT) x2=(x.positions.1) y1=(y.at(us)) y2=(y.at(us)) stroke=(GRID) {}
                 text x=(LEFT - 8.0) y=(y.at(us) + 4.0) text-anchor="end" font-size="12" fill=(MUTED) { (as_time(us)) }
@@ -73,7 +77,7 @@ pub(crate) fn percentile_chart(groups: &[Group<'_>], records: &[Vec<&Record>]) -
                 }
             }
             text x="20" y=(height - 10.0) font-size="12" fill=(MUTED) {
-                "Median of " (counted(groups[0].runs.len() as u64, "run")) " of " (length(run.parameters.duration_ms)) ". "
+                "Median of " (counted(groups[0].runs.len() as u64, "run")) " of " (measured_length(run)) ". "
                 (machine(run)) ", " (servers(run)) ", " (run.environment.profile) " build"
             }
         }

@@ -26,7 +26,11 @@ pub(super) fn renewal_chart(groups: &[Group<'_>], records: &[Vec<&Record>]) -> O
     let plots: Vec<_> = plots.filter(|(.., rates)| rates.iter().any(|(_, rate)| *rate > 0.0)).collect();
     let first = *plots.first()?.1.first()?;
     let most = plots.iter().flat_map(|(.., rates)| rates).map(|(_, rate)| *rate).fold(1.0, f64::max);
-    let length_s = (first.run.parameters.duration_ms / 1_000).max(1) as f64;
+    let length_s = plots
+        .iter()
+        .flat_map(|(.., rates)| rates)
+        .map(|(seconds, _)| f64::from(seconds.end))
+        .fold(1.0, f64::max);
     let x = Scale { is_logarithmic: false, values: (0.0, length_s), positions: (LEFT, WIDTH - 30.0) };
     let end = TOP + (HEAD + PLOT_HEIGHT) * plots.len() as f64;
     let (run, height) = (&first.run, end + 64.0);

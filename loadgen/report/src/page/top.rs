@@ -1,6 +1,6 @@
 //! The top of a page, for somebody who decides: the main figures, and where they were measured.
 
-use loadgen_record::text::{MAY_BE_OFF, NOTHING, counted, percent, time, whole};
+use loadgen_record::text::{DOUBT, NOTHING, counted, percent, time, whole};
 use loadgen_record::{Environment, LONGEST_US, Run};
 use maud::{Markup, html};
 
@@ -20,21 +20,19 @@ pub(super) fn key_figures(group: &Group<'_>) -> Markup {
                 (NOTHING.to_owned(), format!("{} not granted", percent(granted.map(|share| 1.0 - share))))
             }
             Some(us) if us >= LONGEST_US => (time(us * 1e3), "or longer".to_owned()),
-            Some(us) => (
-                time(us * 1e3).replace("us", "µs"),
-                if may_be_off { MAY_BE_OFF } else { "to the grant" }.to_owned(),
-            ),
+            Some(us) => (time(us * 1e3).replace("us", "µs"), "to the grant".to_owned()),
         };
+        let value = if may_be_off && value != NOTHING { format!("{value}{DOUBT}") } else { value };
         figure(metric.name, &value, &note, false)
     };
-    let (double, grants) = group.pooled(&Metric::DOUBLE).map_or((0, 0), |count| (count.count, count.of));
+    let double = group.pooled(&Metric::DOUBLE).map_or(0, |count| count.count);
     html! {
         div.figures {
             (figure("rate", &format!("{rate}/s"), &format!("{} granted", percent(granted)), false))
             (latency(Metric::P50))
             (latency(Metric::P99))
             (figure("contention", &percent(group.value(&Metric::CONTENTION)), "met a holder", false))
-            (figure("double acquisitions", &whole(double), &format!("in {}", counted(grants, "grant")), double > 0))
+            (figure("double acquisitions", &whole(double), "in the whole run", double > 0))
         }
     }
 }

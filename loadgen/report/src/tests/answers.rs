@@ -1,14 +1,13 @@
-//! The first line of a comparison, and its form in a terminal.
+//! The first line of a comparison, and its one sentence of doubt.
 
-use loadgen_record::text::Layout;
-use loadgen_record::{Count, Run, Usage};
+use loadgen_record::{Run, Usage};
 
 use super::{runs, safety, sent_late};
-use crate::comparison::{Group, Threshold, answers, compare, figures};
+use crate::comparison::{Group, Threshold, answers, doubt, figures};
 
-const BEFORE_US: [f64; 5] = [900.0, 950.0, 1_000.0, 1_100.0, 1_200.0];
+pub(super) const BEFORE_US: [f64; 5] = [900.0, 950.0, 1_000.0, 1_100.0, 1_200.0];
 
-fn sides<'a>(before: &'a [Run], after: &'a [Run]) -> Vec<Group<'a>> {
+pub(super) fn sides<'a>(before: &'a [Run], after: &'a [Run]) -> Vec<Group<'a>> {
     Group::sides(before, after, Some(&["before", "after"].map(str::to_owned))).unwrap()
 }
 
@@ -16,102 +15,100 @@ fn answer(before: &[Run], after: &[Run]) -> String {
     answers(&sides(before, after)).concat()
 }
 
-#[test]
-fn the_first_line_has_the_factor_the_ranges_and_what_differs() {
-    let (mut before, mut after) = (runs(&BEFORE_US), runs(&BEFORE_US.map(|us| us * 5.1)));
-    for (runs, value) in [(&mut before, "everysec"), (&mut after, "always")] {
-        for server in runs.iter_mut().filter_map(|run| run.environment.server.as_mut()) {
-            server.settings.insert("appendfsync".to_owned(), value.to_owned());
-        }
-    }
-    let expected =
-        "after: p99 is 5.1 times that of before (shown); the ranges do not overlap; appendfsync differs";
-    assert_eq!(answer(&before, &after), expected);
-    assert_eq!(
-        answer(&before, &before),
-        "after: p99 is 1.00 times that of before (noise); the ranges overlap"
-    );
-    assert!(!answer(&before, &after[1..]).contains("ranges"));
-    after[0].usage.others_share = Some(0.6);
-    let doubt = "a busy machine may be the cause, so add runs of both sides by turns";
-    assert_eq!(answer(&before, &after), format!("{expected}; {doubt}").replace("shown", "likely"));
-    after[1].safety = safety(None);
-    assert!(answer(&before, &after).starts_with("after: NOT safe; p99 is"));
-    assert!(answer(&after, &before).starts_with("after: no violation, where before was NOT safe; p99 is"));
+fn open(before: &[Run], after: &[Run]) -> String {
+    let groups = sides(before, after);
+    doubt(&groups, figures(&groups, false).has_mark()).unwrap_or_default()
+}
+
+fn busy(run: Run) -> Run {
+    Run { usage: Usage { others_share: Some(0.6), ..run.usage.clone() }, ..run }
 }
 
 #[test]
-fn the_line_the_table_and_the_rule_make_one_decision() {
-    let busy = |run: Run| Run { usage: Usage { others_share: Some(0.6), ..run.usage.clone() }, ..run };
+fn the_first_line_has_each_p99_and_the_lowest_first() {
+    let (fast, mut slow) = (runs(&[100e3]), runs(&[1_570e3]));
+    assert_eq!(answer(&fast, &slow), "p99: 100 ms with before, 1.57 s with after");
+    assert_eq!(answer(&slow, &[busy(fast[0].clone())]), "p99: 100 ms* with after, 1.57 s with before");
+    slow[0].granted = 21_000;
+    assert_eq!(answer(&slow, &fast), "p99: 100 ms with after, none with before (35.00 % granted)");
+}
+
+#[test]
+fn the_sentence_the_table_and_the_rule_make_one_decision() {
     let from = |least_us| runs(&[least_us, 2_000.0, 2_100.0, 2_200.0, 2_300.0]);
-    for (after, word, ruling) in [
-        (from(1_300.0), "shown", "MISSED"),
-        (from(1_300.0).into_iter().map(busy).collect(), "likely", "MISSED"),
-        (from(1_050.0), "likely", "MISSED"),
-        (from(800.0), "noise", "passed"),
-        (runs(&[2_000.0]), "untested", "MISSED"),
-        (vec![sent_late(); 5], "undecided", "undecided"),
+    for (after, word, ruling, told) in [
+        (from(1_300.0), "shown", "MISSED", ""),
+        (
+            from(1_300.0).into_iter().map(busy).collect(),
+            "likely",
+            "MISSED",
+            "a quiet machine would tell more.",
+        ),
+        (from(1_050.0), "likely", "MISSED", ""),
+        (from(800.0), "noise", "passed", ""),
+        (runs(&[2_000.0]), "untested", "MISSED", "may be noise; make five runs a side, by turns."),
+        (vec![sent_late(); 5], "undecided", "undecided", "is undecided; make five runs a side, by turns."),
     ] {
         let before = runs(&BEFORE_US);
         let groups = sides(&before, &after);
-        let row = figures(&groups).rows.into_iter().find(|row| row[0] == "acquire p99").unwrap();
+        let row = figures(&groups, true).rows.into_iter().find(|row| row[0] == "acquire p99").unwrap();
         let rule = "p99 > +10%".parse::<Threshold>().unwrap().check(&groups[0], &groups[1]);
         let rule = rule.map_or_else(|missed| missed.to_string(), |()| "passed".to_owned());
-        assert!(answer(&before, &after).contains(&format!("({word})")), "{word}");
+        let open = open(&before, &after);
+        assert!(open.ends_with(told) && open.is_empty() == told.is_empty(), "{word}: {open}");
         assert!(row[3].ends_with(word) && rule.starts_with(ruling), "{word}: {row:?}, {rule}");
     }
 }
 
 #[test]
-fn a_side_that_was_not_served_gets_its_share_and_no_ratio() {
+fn a_side_that_was_not_served_gets_no_ratio_and_a_lower_rate_unless_faults_explain_it() {
     let (mut before, mut after) = (runs(&[1_000.0]), runs(&[2_000.0]));
     before[0].granted = 45_000;
+    assert_eq!(open(&before, &after), "The difference in p99 is undecided; compare the counts instead.");
     before.iter_mut().chain(&mut after).for_each(|run| run.parameters.faults.clear());
-    let end = "failed, against 25.00 % for before; to compare p99, repeat both with a lower --rate";
-    assert!(answer(&before, &after).ends_with(end));
-    let rows = figures(&sides(&before, &after)).rows;
+    assert_eq!(
+        open(&before, &after),
+        "The difference in p99 is undecided; repeat all runs with a lower --rate."
+    );
+    let rows = figures(&sides(&before, &after), true).rows;
     assert!(rows.iter().all(|row| row[3].is_empty() || row[3].ends_with("points")), "{rows:?}");
 }
 
 #[test]
-fn a_send_lag_explains_only_a_difference_of_its_own_size() {
-    let after = |p99_us| {
-        let mut run = sent_late();
-        run.latency_us.acquire.p99 = Some(p99_us);
-        answer(&runs(&[1_000.0]), &[run])
+fn each_kind_of_failed_run_has_its_own_next_step() {
+    let step = |fail: fn(&mut Run)| {
+        let mut after = runs(&BEFORE_US);
+        fail(&mut after[2]);
+        open(&runs(&BEFORE_US), &after)
     };
-    assert!(after(3_900.0).contains("busy machine") && !after(4_100.0).contains("busy machine"));
+    assert!(step(|run| run.safety = safety(None)).ends_with("; compare the counts instead."));
+    assert!(step(|run| run.complete = false).ends_with("; repeat the runs that did not finish."));
 }
 
 #[test]
-fn any_number_of_groups_fits_a_terminal_with_one_warning_each_and_three_doubts() {
-    let mut one = sent_late();
-    one.usage.others_share = Some(0.6);
-    one.safety.exclusion_violations = Count::new(0, 7_200_000);
-    let locks = ["quorum", "leasehold-no-smoothing", "setnx", "redlock", &"x".repeat(90)];
-    let all: Vec<Run> =
-        locks.iter().flat_map(|lock| vec![Run { lock: (*lock).to_owned(), ..one.clone() }; 5]).collect();
-    for groups in [sides(&all[..5], &all[..5]), Group::by_lock(&all)] {
-        let text = compare(&groups, Layout::Terminal);
-        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
-        assert_eq!(text.matches("Some times of").count(), groups.len(), "{text}");
-        assert!(
-            ["invalid", "unaffected", "claim"].iter().all(|word| !text.to_lowercase().contains(word)),
-            "{text}"
-        );
-    }
+fn marks_and_an_open_difference_share_one_sentence() {
+    assert_eq!(
+        open(&runs(&[1_000.0]), &[busy(runs(&[2_000.0]).remove(0))]),
+        "Figures with * may be off, because other processes used up to 60.00 % of the processor time, and the \
+         difference in p99 may be noise; make five runs a side, by turns."
+    );
 }
 
 #[test]
-fn without_a_p99_the_line_has_a_remedy_and_does_not_judge_the_machine() {
+fn among_several_sides_the_sentence_names_those_in_doubt() {
+    let of = |lock: &str, p99s_us: &[f64]| -> Vec<Run> {
+        runs(p99s_us).into_iter().map(|run| Run { lock: lock.to_owned(), ..run }).collect()
+    };
+    let all = [of("quorum", &BEFORE_US), of("setnx", &[9e3; 5]), of("redlock", &[9e3])].concat();
+    let open = doubt(&Group::by_lock(&all), false).unwrap();
+    assert!(open.starts_with("The difference in p99 may be noise for rslock;"), "{open}");
+}
+
+#[test]
+fn without_a_p99_the_line_has_the_medians_and_the_sentence_a_remedy() {
     let (mut before, mut after) = (runs(&BEFORE_US), runs(&BEFORE_US));
-    for run in &mut after {
-        (run.latency_us.acquire.p99, run.latency_us.acquire_of_sent) = (None, None);
-    }
-    for run in before.iter_mut().chain(&mut after) {
-        run.usage.others_share = Some(0.6);
-    }
-    let expected =
-        "after: too few acquisitions to compare p99 with that of before, so give a longer --duration";
-    assert_eq!(answer(&before, &after), expected);
+    after.iter_mut().for_each(|run| run.latency_us.acquire.p99 = None);
+    before.iter_mut().chain(&mut after).for_each(|run| run.latency_us.acquire.p50 = Some(500.0));
+    assert_eq!(answer(&before, &after), "p50: 500 us with before, 500 us with after");
+    assert_eq!(open(&before, &after), "The runs are too short for a p99; give a longer --duration.");
 }

@@ -15,7 +15,7 @@ fn groups<'a>(a: &'a [Run], b: &'a [Run]) -> Vec<Group<'a>> {
 
 /// The cells of the row with this name in the table of two sides.
 fn row(a: &[Run], b: &[Run], name: &str) -> Option<Vec<String>> {
-    figures(&groups(a, b)).rows.into_iter().find(|row| row[0] == name).map(|row| row[1..].to_vec())
+    figures(&groups(a, b), true).rows.into_iter().find(|row| row[0] == name).map(|row| row[1..].to_vec())
 }
 
 fn certainty(a: &[f64], b: &[f64]) -> Certainty {
@@ -66,7 +66,8 @@ fn a_side_has_one_figure_which_keeps_the_marks_of_its_runs() {
     let cells = ["1.000 ms", "451.0 ms (2.000 to 900.0)*", "451 times, untested"];
     assert_eq!(row(a, b, "acquire p99").unwrap(), cells, "without the interrupted run");
     let text = compare(&groups(a, b));
-    let warning = "Some times of B (leasehold) may be off: in 2 of 3 runs, a run was interrupted; acquisitions were sent late.";
+    let warning =
+        "What disturbed B (leasehold): in 2 of 3 runs, a run was interrupted; acquisitions were sent late.";
     assert!(text.contains(" B (leasehold), 3 runs |") && text.contains(warning), "{text}");
     let enough = [runs(&[2_000.0; 5]), b[1..].to_vec()].concat();
     assert_eq!(row(a, &enough, "acquire p99").unwrap()[1], "2.000 ms (2.000 to 2.000)");
@@ -82,7 +83,7 @@ fn invalid_runs_show_their_percentiles_and_support_no_claim() {
     let cells = ["1115.0 ms (1115.0 to 1115.0)", "20.00 ms (20.00 to 20.00)*", "-98.2 %, undecided"];
     assert_eq!(row(&a, &b, "acquire p99").unwrap(), cells);
     let text = compare(&groups(&a, &b));
-    assert!(text.contains("p99 1115.0 ms; ") && text.contains("p99 20.00 ms (may be off)."), "{text}");
+    assert!(text.contains("p99 1.11 s; ") && text.contains("p99 20 ms*."), "{text}");
     assert!(!text.contains(" against "), "{text}");
     let all = json(&groups(&a, &b), &[Metric::P99], &[], &[]);
     let line = &all["figures"][1];

@@ -1,13 +1,16 @@
 //! Tests results, verdicts and comparisons with artificial runs.
 
 mod answers;
+mod brief;
 mod busy_machine;
+mod charts;
 mod compare;
 mod doubts;
 mod failed_sides;
 mod folder;
 mod formats;
 mod gates;
+mod meanings;
 mod percentile_chart;
 mod screen;
 mod sweep;

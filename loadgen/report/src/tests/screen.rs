@@ -25,7 +25,10 @@ fn a_calm_run_fits_a_screen_with_its_paths_even_on_a_busy_machine() {
 fn what_went_wrong_is_shown_and_colour_changes_no_letter() {
     let run = Run { safety: safety(None), ..run() };
     let [plain, coloured] = [false, true].map(|coloured| Style { verbose: false, coloured }.summary(&run));
-    assert!(plain.contains("| no quorum") && plain.contains("| stale writes accepted"), "{plain}");
+    assert!(
+        plain.contains("| too few servers voted") && plain.contains("| stale writes accepted"),
+        "{plain}"
+    );
     assert!(!plain.contains("unknown outcomes"), "{plain}");
     assert!(coloured.contains("safe   \x1b[1;31mNO\x1b[0m"), "{coloured}");
     let codes = ["1;31", "1;32", "1;33", "0"];

@@ -4,7 +4,7 @@ use loadgen_record::{Objection, Run};
 
 use super::busy_machine::disturbed;
 use super::safety;
-use crate::comparison::{Group, Missed, Threshold, answers};
+use crate::comparison::{Group, Metric, Missed, Threshold, certainty};
 
 const FAST_MS: [f64; 5] = [55.0, 71.0, 60.0, 58.0, 66.0];
 const SLOW_MS: [f64; 5] = [88.0, 137.0, 95.0, 110.0, 101.0];
@@ -20,12 +20,12 @@ fn side(p99s_ms: [f64; 5], lag_ms: f64, first_minute: usize, others_share: f64) 
     p99s_ms.into_iter().enumerate().map(run).collect()
 }
 
-/// The status of a rule about these runs, after checking that the first line has this word.
+/// The status of a rule about these runs, after checking that the comparison has this word.
 #[track_caller]
 fn status(after: &[Run], word: &str) -> u8 {
     let before = side(FAST_MS, 5.0, 0, 0.5);
     let groups = Group::sides(&before, after, None).unwrap();
-    assert!(answers(&groups)[0].contains(&format!("({word})")), "{:?}", answers(&groups));
+    assert_eq!(certainty(&Metric::P99, &groups[0], &groups[1]).name(), word);
     match "p99 > +10%".parse::<Threshold>().unwrap().check(&groups[0], &groups[1]) {
         Ok(()) => 0,
         Err(Missed::Failed(_)) => 2,
@@ -46,6 +46,13 @@ fn nothing_is_decided_if_anything_else_may_be_the_cause() {
     assert_eq!(status(&side(SLOW_MS, 5.0, 1, 0.8), "undecided"), 4, "a busier machine");
     assert_eq!(status(&side(SLOW_MS, 50.0, 1, 0.5), "undecided"), 4, "the send lag");
     assert_eq!(status(&side(SLOW_MS, 5.0, 1, 0.5)[..4], "undecided"), 4, "too few runs");
+}
+
+#[test]
+fn turns_decide_nothing_if_one_run_was_not_served() {
+    let mut after = side(SLOW_MS, 5.0, 1, 0.5);
+    after[2].granted /= 3;
+    assert_eq!(status(&after, "undecided"), 4);
 }
 
 #[test]

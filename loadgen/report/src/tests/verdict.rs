@@ -148,7 +148,7 @@ fn what_makes_a_run_unusable_comes_before_the_verdicts() {
     let mut run = run();
     run.valid = false;
     run.invalid_because = vec!["the machine was busy".to_owned()];
-    let legend = "A time with * may be off for that. Counts hold on any machine.";
+    let legend = "Figures with * may be off, because the machine was busy; repeat that run.";
     let status = "The run is undecided: it did not measure its whole load. That is status 4.";
     assert!(
         summary(&run).contains(&format!("\nWarning: the machine was busy\n{legend}\n{status}\n\nserved yes"))
@@ -217,7 +217,7 @@ fn leases_that_are_held_for_longer_than_others_wait_are_no_overload() {
          most 500.0/s. Shorten --hold, or use more --keys."
     );
     one_name.granted = one_name.attempted;
-    assert!(remarks(&one_name)[0].starts_with("No lock can"), "even if all were granted in the end");
+    assert!(remarks(&one_name)[0].starts_with("Waits grow for as long as this load lasts: the most popular"));
     let mut slow = crowded(30_000);
     slow.parameters.skew = "uniform".to_owned();
     assert!(remarks(&slow)[0].starts_with("The run offered more than this lock sustains here"));

@@ -125,7 +125,15 @@ impl Lock for Quorum {
             Err(AcquireError::Held { .. }) => return Err(Failure::Held.into()),
             Err(AcquireError::NoQuorum { endpoints, .. }) => (Failure::NoQuorum, endpoints),
             Err(AcquireError::ValidityExhausted { endpoints, .. }) => (Failure::ValidityExhausted, endpoints),
-            Err(_) => return Err(Failure::Refused.into()),
+            Err(AcquireError::NotALock { endpoints, .. }) => (Failure::Refused, endpoints),
+            Err(AcquireError::Overloaded { .. }) => return Err(Failure::Refused.into()),
+            // Its message has the name, which would keep equal causes apart.
+            Err(AcquireError::TtlTooLong { max, .. }) => {
+                return Err(
+                    Failure::Refused.because(0, format!("the servers allow a --ttl of at most {max:?}"))
+                );
+            }
+            Err(error) => return Err(Failure::Refused.because(0, error.to_string())),
         };
         // With several sets, only some endpoints have voted.
         let causes = (0..).zip(self.client.endpoints()).filter_map(|(endpoint, status)| {
