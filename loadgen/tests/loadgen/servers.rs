@@ -184,7 +184,7 @@ fn an_interrupted_suite_reports_the_runs_that_finished() {
     assert!(!rest.contains("nothing was written"), "{rest}");
     assert_eq!(suite.wait().unwrap().code(), Some(4), "{rest}");
     let comparison = std::fs::read_to_string(crate::only_folder(results.path()).join("suite.txt")).unwrap();
-    assert!(comparison.starts_with("SET NX PX was safe"), "{comparison}");
+    assert!(comparison.contains("\nSET NX PX was safe"), "{comparison}");
 }
 
 #[test]

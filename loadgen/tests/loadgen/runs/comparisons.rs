@@ -28,12 +28,10 @@ fn runs_are_compared_and_other_workloads_only_on_request() {
     }
     let compare = |rest: &str| loadgen_in(here.path(), &format!("compare {rest}"));
     let (status, text) = compare("a -- b --fail-if exclusion_violations>0");
-    assert!(
-        status == 0
-            && text.starts_with("b (leasehold): ")
-            && text.contains("\na (SET NX PX) was safe, granted "),
-        "{text}"
-    );
+    assert!(status == 0 && text.starts_with("p50: ") && text.contains(" with a (SET NX PX)"), "{text}");
+    let verbose = compare("a b --verbose").1;
+    assert!(verbose.contains("\na (SET NX PX) was safe, granted "), "{verbose}");
+    assert_eq!([&text, &verbose].map(|text| text.contains("| retries per grant")), [false, true]);
     assert_eq!(compare("a b --fail-if granted<101%").0, 2);
     assert_eq!(compare("a b --fail-if granted<99").0, 1);
     assert_eq!(figure(&compare("a b --json").1, "SET NX PX", "granted")["lock"], "setnx");
@@ -69,11 +67,12 @@ fn folders_of_suites_are_searched_and_a_regression_in_them_fails() {
     let (status, text) = loadgen("compare before after --fail-if p99>+10%");
     assert!(
         status == 2
-            && text.starts_with("after: p99 is 6.9 times that of before (likely); the ranges overlap\n"),
+            && text.starts_with("p99: 1.05 ms with before, 7.2 ms with after\n")
+            && text.contains(" %, likely |"),
         "{text}"
     );
-    assert!(loadgen("compare before/suite-0 after/suite-0").1.starts_with("after/suite-0: "));
-    assert!(loadgen("compare before/suite-0 before/suite-1 -- after").1.contains(" before, 5 runs |"));
+    assert!(loadgen("compare before/suite-0 after/suite-0").1.contains(" ms with after/suite-0\n"));
+    assert!(loadgen("compare before/suite-0 before/suite-1 -- after -v").1.contains(" before, 5 runs |"));
     assert_eq!(
         loadgen("compare after/suite-0 after/suite-1 after/suite.txt -- before --fail-if p99>+10%").0,
         0
@@ -275,6 +274,28 @@ fn a_log_that_lacks_lines_says_so_and_decides_no_rule() {
     fs::write(here.path().join("whole.hlog"), whole).unwrap();
     let (status, text) =
         loadgen_in(here.path(), "compare whole.hlog cut.hlog --tag acquire --fail-if p50>+10%");
-    assert!(status == 4 && text.contains("cut.hlog may be off: the file has only"), "{text}");
-    assert!(text.contains("| difference") && !text.contains("whole.hlog may be off: the file"), "{text}");
+    assert!(status == 4 && text.contains("the file has only"), "{text}");
+    assert!(
+        text.contains("| difference") && text.contains(" samples, so lines are missing (cut.hlog"),
+        "{text}"
+    );
+    assert_eq!(text.matches("may be off").count(), 1, "{text}");
+}
+
+#[test]
+fn the_logs_of_two_runs_lead_with_their_acquisitions_under_short_names() {
+    let here = tempfile::tempdir().unwrap();
+    let run = Run::of("--lock none --nodes 2 --rate 50 --warm-up 0s --duration 1s --cool-down 0s");
+    for side in ["runs/before/one", "runs/after/one"] {
+        copy_run(&run, &here.path().join(side), |_| {});
+    }
+    let files = "compare runs/before/one/intervals.hlog runs/after/one/intervals.hlog";
+    let [brief, verbose, json] =
+        ["", "-v", "--json"].map(|more| loadgen_in(here.path(), &format!("{files} {more}")).1);
+    assert!(
+        brief.starts_with("p50: ") && brief.contains("| after: acquire") && !brief.contains(": hold"),
+        "{brief}"
+    );
+    assert!(verbose.contains("| after: hold"), "{verbose}");
+    assert_eq!(figure(&json, "runs/after/one/intervals.hlog: acquire", "p50")["unit"], "us");
 }

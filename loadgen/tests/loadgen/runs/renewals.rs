@@ -27,7 +27,8 @@ fn leases_that_end_before_their_release_are_named_and_can_fail_a_pipeline() {
     copy_run(&short, &here.path().join("b"), |json| json["leases_lost"]["count"] = 400.into());
     let (status, printed) = loadgen_in(here.path(), "compare a b --vary ttl --fail-if lost>399");
     assert!(
-        status == 2 && printed.contains("lost 400 leases") && printed.contains("| leases lost"),
+        status == 2
+            && printed.lines().any(|line| line.starts_with("| leases lost") && line.contains(" 400 |")),
         "{printed}"
     );
     assert_eq!(loadgen_in(here.path(), "compare a b --vary ttl --fail-if lost>400").0, 0);
@@ -43,7 +44,7 @@ fn a_suite_shows_what_the_smoothing_of_renewals_buys() {
     let (_, printed) =
         loadgen_in(here.path(), &format!("suite {locks} {KEPT} --ttl 6s --duration 4s --out out"));
     for row in
-        ["| leases lost", "| renewals that succeeded", "| most renewals in 1 s", "| most renewals in 100 ms"]
+        ["leases lost", "| renewals that succeeded", "| most renewals in 1 s", "| most renewals in 100 ms"]
     {
         assert!(printed.contains(row), "{row}: {printed}");
     }
