@@ -29,7 +29,7 @@ pub use schema::findings::{Count, Safety, Undecided, Violation, ViolationKind, V
 pub use schema::grant::{GrantRecord, ReleaseOutcome};
 pub use schema::lock::{is_peer, title};
 pub use schema::renewals::{Delays, RenewalRate, RenewalTimes};
-pub use schema::replay::Replay;
+pub use schema::replay::{Replay, SkipReason, Skipped};
 pub use schema::shard::Shard;
 pub use schema::skew::Skew;
 pub use schema::stage::Stage;

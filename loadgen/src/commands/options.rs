@@ -1,7 +1,7 @@
 //! The options that several commands share.
 
 use std::ffi::OsStr;
-use std::io::{IsTerminal as _, stdout};
+use std::io::{IsTerminal as _, stderr, stdout};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,9 +12,11 @@ use loadgen_engine::coordinator::Watch;
 use loadgen_engine::locks::{self, Driver, Needs};
 use loadgen_engine::plan::{Plan, limits};
 use loadgen_engine::scenario::{
-    Arrivals, Choices, Columns, FaultKind, Hold, Load, Profile, Scenario, Times, duration, find, rate, share,
+    Arrivals, Choices, Columns, Condition, FaultKind, Hold, Load, Profile, Scenario, Selection, Times,
+    duration, find, rate, share,
 };
 use loadgen_engine::servers::{Backend, Servers, Source, Topology, variable};
+use loadgen_record::text::Layout;
 use loadgen_record::{Error, Run, Skew};
 use loadgen_report::Style;
 
@@ -145,12 +147,17 @@ pub(crate) struct LoadArgs {
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Replay of a log")]
 pub(crate) struct ReplayArgs {
-    /// Replay a CSV file, a web server's access log or another log, perhaps in gzip. --hold replaces its holds
+    /// Replay a CSV file, JSON lines, a web server's access log or another log, perhaps in gzip. --hold replaces its holds
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
-    /// Its columns, by title or number, such as time=1+2,name=account,hold=took:ms [default: by their titles]
+    /// Its columns, by title, number or dotted field, such as time=1+2,name=request.uri:path,hold=took:ms. :path takes
+    /// the path of a URL, without its query [default: by their titles]
     #[arg(long, value_name = "LIST")]
     columns: Option<Columns>,
+    /// Replay only the rows with this value in a column, such as 1=REQUEST, or those without it: status!=404. Repeat it
+    /// for other columns, or to allow several values
+    #[arg(long = "where", value_name = "COLUMN=VALUE")]
+    conditions: Vec<Condition>,
     /// Begin at this time of the log, such as 14:05, or so long after its first row, such as 90m. --duration ends the
     /// replay
     #[arg(long, value_name = "TIME")]
@@ -214,7 +221,7 @@ impl LoadArgs {
     /// The scenario that the command line names, with its profile or its trace.
     pub(crate) fn scenario(&self, watch: &WatchArgs) -> Result<Scenario, Error> {
         let mut scenario = find(self.scenario.as_deref().unwrap_or("calm"))?;
-        let ReplayArgs { trace, columns, from, speed, times } = self.replay.clone();
+        let ReplayArgs { trace, columns, conditions, from, speed, times } = self.replay.clone();
         // A file's length and hold were chosen for that file's own stages or trace.
         let has_length = scenario.states("duration") && self.profile.is_none() && trace.is_none();
         let has_hold = scenario.states("hold") && scenario.states("trace");
@@ -222,6 +229,9 @@ impl LoadArgs {
         load.profile = self.profile.as_ref().unwrap_or(&load.profile).clone();
         load.trace = trace.or_else(|| load.trace.take());
         load.columns = columns.unwrap_or_else(|| load.columns.clone());
+        if !conditions.is_empty() {
+            load.selection = Selection(conditions);
+        }
         load.from = from.or_else(|| load.from.take());
         load.speed = speed.unwrap_or(load.speed);
         load.times = times.or(load.times);
@@ -238,7 +248,10 @@ impl LoadArgs {
             replaces_holds: self.hold.is_some(),
             quiet: watch.quiet,
         };
-        scenario.read_trace(choices)?;
+        // It is no progress, so --quiet keeps it: a misread log makes the whole run worthless.
+        for sentence in scenario.read_trace(choices)? {
+            log!("{}", Layout::of(&stderr()).line(&sentence));
+        }
         if scenario.trace.is_some() && self.scenario.is_none() {
             "trace".clone_into(&mut scenario.name);
         }

@@ -3,9 +3,21 @@
 use crate::locks::{Driver, ExecOption};
 use crate::servers::{without_password, without_passwords};
 
-/// This program's arguments, without passwords, and without the command lines of programs.
+/// This program's arguments, without passwords, the command lines of programs, and the values of `--where`.
 pub(crate) fn shown_arguments() -> impl Iterator<Item = String> {
-    std::env::args().map(|argument| shown(&argument))
+    without_cells(std::env::args()).map(|argument| shown(&argument))
+}
+
+/// The value in a condition is a cell of the user's log, and may be a name.
+fn without_cells(arguments: impl Iterator<Item = String>) -> impl Iterator<Item = String> {
+    arguments.scan(false, |is_condition, argument| {
+        let follows_option = std::mem::replace(is_condition, argument == "--where");
+        let condition =
+            argument.strip_prefix("--where=").or_else(|| follows_option.then_some(argument.as_str()));
+        let value = condition.and_then(|condition| condition.split_once('=')).map(|(_, value)| value);
+        let kept = value.filter(|value| !value.is_empty()).and_then(|value| argument.strip_suffix(value));
+        Some(kept.map_or_else(|| argument.clone(), |kept| format!("{kept}…")))
+    })
 }
 
 fn shown(argument: &str) -> String {
@@ -57,7 +69,7 @@ fn without_path(part: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{shareable_command, shown};
+    use super::{shareable_command, shown, without_cells};
 
     fn shared(arguments: &[&str]) -> String {
         shareable_command(arguments.iter().map(|&argument| argument.to_owned()))
@@ -95,6 +107,14 @@ mod tests {
             "loadgen run --endpoints redis://h1:7001,rediss://h2,redis://h3:7003"
         );
         assert_eq!(shared(&["loadgen", "--endpoints=redis://u:p@h"]), "loadgen --endpoints=redis://h");
+    }
+
+    #[test]
+    fn a_command_names_no_cell_of_a_log() {
+        let arguments =
+            ["--where", "user=ann=1", "--where=2!=bob", "--where", "key!=", "--columns", "name=user"];
+        let shown: Vec<String> = without_cells(arguments.map(str::to_owned).into_iter()).collect();
+        assert_eq!(shown.join(" "), "--where user=… --where=2!=… --where key!= --columns name=user");
     }
 
     #[test]

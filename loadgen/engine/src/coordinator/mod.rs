@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
-use loadgen_record::text::{Layout, percent, whole};
+use loadgen_record::text::{Layout, percent};
 use loadgen_record::{Environment, Error, ExtraFiles, Record, ServerInfo};
 
 use crate::checker::HistoryWriter;
@@ -83,10 +83,6 @@ async fn coordinate(
         plan.lock.needs == Needs::First && !servers.are_given() && plan.topology.cluster_sets().is_none();
     let which = if is_one_of_own && plan.endpoints.len() > 1 { "the first of " } else { "" };
     watch.tell(format_args!("{} lock on {which}{servers}", plan.lock.title));
-    if let Some(trace) = &plan.trace {
-        let (rows, length) = (whole(trace.replay.rows_in_window), plan.load.duration);
-        watch.tell(format_args!("replaying {}: {rows} of them in {length:?}", trace.about));
-    }
     if let Some(namespace) = &plan.namespace {
         watch.tell(format_args!("leasehold's namespace is {namespace}"));
     }

@@ -8,7 +8,7 @@ use loadgen_record::Skew;
 use serde::{Deserialize, Serialize};
 
 use super::profile::fitted;
-use super::{Columns, Hold, Profile, Stretch, Times, text};
+use super::{Columns, Hold, Profile, Selection, Stretch, Times, text};
 use crate::system::clock::duration_ns;
 
 /// The table `[load]` in a scenario file.
@@ -58,6 +58,9 @@ pub struct Load {
     pub speed: f64,
     #[serde(with = "text::parsed")]
     pub columns: Columns,
+    /// Which of its rows are replayed. Without conditions, all are.
+    #[serde(rename = "where")]
+    pub selection: Selection,
     /// Where its replay begins: a time of the log, or a distance from its first row.
     pub from: Option<String>,
     /// By default, only dates, times of day and Unix times are spread.
@@ -100,6 +103,7 @@ impl Default for Load {
             trace: None,
             speed: 1.0,
             columns: Columns::default(),
+            selection: Selection::default(),
             from: None,
             times: None,
         }

@@ -30,7 +30,7 @@ pub use load::{Arrivals, Load, LogReader};
 pub use profile::{Profile, Stretch};
 pub use text::{duration, rate, share};
 pub(crate) use trace::Rows;
-pub use trace::{Choices, Columns, Times, Trace};
+pub use trace::{Choices, Columns, Condition, Selection, Times, Trace};
 
 /// A load, and the faults that occur under it.
 #[derive(Clone, Debug, PartialEq)]

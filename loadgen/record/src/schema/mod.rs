@@ -32,6 +32,7 @@
 //! | run folders up to 0.1.3 | They lack `safe`, `safety.expired_at_grant`, `usage.others_share`, `usage.steal_share` and `usage.request_bytes`. |
 //! | run folders up to 0.1.4 | They lack `leases_lost`, `kept`, `kept_lost` and `renewals.peak_per_100ms`. |
 //! | run folders up to 0.1.6 | They lack `parameters.replay`, `grantable` and `faults_off_plan`. |
+//! | run folders up to 0.1.7 | They lack `parameters.replay.skipped`. |
 
 pub(crate) mod contention;
 pub(crate) mod environment;
@@ -145,7 +146,8 @@ pub struct Run {
     /// Empty unless the load has several. Missing in older runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stages: Vec<Stage>,
-    /// What a trace calls the keys in `contention.names` and in the violations.
+    /// What a trace calls the keys in `contention.names` and in the violations. `--json` prints them, but only the
+    /// files of runs up to 0.1.7 have them, because reports get passed on.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub trace_names: BTreeMap<u32, String>,
     /// The median round trip through a link that `--latency` delays, without any work of a server.

@@ -49,8 +49,10 @@ const PERFECT_QUEUE: &str = "A perfect queue serves the same arrivals first come
     time, or in one round trip if the run adds latency. Its line shows what the load causes, and begins where \
     acquisitions wait.";
 
-/// Writes a run with its page to a new folder, and returns the folder.
+/// Writes a run with its page to a new folder, and returns the folder. It removes a trace's names from the record first,
+/// because reports get passed on.
 pub fn save_run(record: &mut Record, results: &Path) -> Result<PathBuf, Error> {
+    record.run.trace_names.clear();
     let page = run_page(record);
     record.save(results, page)
 }

@@ -2,12 +2,13 @@
 
 use std::fs;
 use std::io::Write as _;
+use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::Value;
 
 use super::loadgen_in;
-use crate::{Run, command, count, only_folder};
+use crate::{Run, command, count, only_folder, text};
 
 #[test]
 fn a_trace_is_replayed_row_by_row_and_its_names_stay_text() {
@@ -21,13 +22,41 @@ fn a_trace_is_replayed_row_by_row_and_its_names_stay_text() {
     let (_, summary) = loadgen_in(here.path(), "run -q --verbose --scenario day/replay.toml");
     assert!(summary.contains(r"</script><b>\u{1b}[2J") && summary.contains("| 1 to 2 s"), "{summary}");
     let read = |file| fs::read_to_string(only_folder(&here.path().join("results")).join(file)).unwrap();
-    assert!(
-        read("report.html").contains("&lt;/script&gt;&lt;b&gt;") && read("report.html").contains("1 to 2 s")
-    );
+    assert!(read("report.html").contains("1 to 2 s") && !summary.contains('\u{1b}'));
     let run: Value = serde_json::from_str(&read("run.json")).unwrap();
     assert_eq!([0, 1].map(|stage| count(&run["stages"][stage]["granted"])), [3, 1]);
     assert!(run["latency_us"]["hold"]["max"].as_f64() >= Some(1e6));
-    assert_eq!((&run["parameters"]["hold_us"], &run["trace_names"]["0"]), (&257_500.into(), &name.into()));
+    assert_eq!(run["parameters"]["hold_us"], 257_500);
+}
+
+/// The text of all files below this folder.
+fn all_text(path: &Path) -> String {
+    if path.is_file() {
+        return String::from_utf8_lossy(&fs::read(path).unwrap()).into_owned();
+    }
+    fs::read_dir(path).unwrap().map(|entry| all_text(&entry.unwrap().path())).collect()
+}
+
+#[test]
+fn the_names_of_a_log_are_printed_before_the_run_and_enter_no_file() {
+    let here = tempfile::tempdir().unwrap();
+    let line =
+        |row| format!(r#"{{"ts":1798700000.{row:02},"lock":"secret-{}","user":"secret"}}"#, row % 2) + "\n";
+    fs::write(here.path().join("locks.json"), (1..=20).map(line).collect::<String>()).unwrap();
+    let load = "-q --nodes 4 --trace locks.json --where user=secret --hold 50ms --out out";
+    // Without a lock, reports have violations to name.
+    let output = command(&format!("run --lock none --json {load}")).current_dir(&here).output().unwrap();
+    let run: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!((&run["attempted"], &run["trace_names"]["0"]), (&20.into(), &"secret-1".into()));
+    let told = text(&output.stderr);
+    assert!(
+        told.starts_with("trace: locks.json, 20 rows read") && told.contains(r#""secret-0" (50.00 %)"#),
+        "{told}"
+    );
+    let (_, told) = loadgen_in(here.path(), &format!("suite --memory --locks setnx,leasehold {load}"));
+    assert_eq!(told.matches("most wanted").count(), 1, "{told}");
+    let saved = all_text(&here.path().join("out"));
+    assert!(saved.contains("Name 0: double acquisition") && !saved.contains("secret"));
 }
 
 #[test]
@@ -86,8 +115,8 @@ fn a_read_that_is_killed_leaves_no_file() {
         .spawn()
         .unwrap();
     // More than the sample and the pipe hold, so rows have been taken when this returns.
-    let text = "time_s,name,hold_ms\n".to_owned() + &format!("1,{},1\n", "a".repeat(500)).repeat(2_000);
-    reading.stdin.as_mut().unwrap().write_all(text.as_bytes()).unwrap();
+    let log = "time_s,name,hold_ms\n".to_owned() + &format!("1,{},1\n", "a".repeat(500)).repeat(2_000);
+    reading.stdin.as_mut().unwrap().write_all(log.as_bytes()).unwrap();
     reading.kill().unwrap();
     reading.wait().unwrap();
     assert_eq!(fs::read_dir(&temporary).unwrap().count(), 0);

@@ -8,7 +8,7 @@ pub(super) const ROLES: [&str; 3] = ["time", "name", "hold"];
 /// That of Windows.
 pub(super) const TICK_NS: f64 = 100.0;
 
-/// Where a log has its times, names and holds, such as `time=Date+Time,name=3,hold=elapsed:ms`.
+/// Where a log has its times, names and holds, such as `time=Date+Time,name=3:path,hold=elapsed:ms`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Columns {
     text: String,
@@ -21,6 +21,8 @@ pub(super) struct Named {
     /// Titles, or numbers from 1. Their cells are joined.
     pub(super) parts: Vec<String>,
     pub(super) unit_ns: Option<f64>,
+    /// Whether only the path of a URL or a request line counts.
+    pub(super) takes_path: bool,
 }
 
 /// The length of a unit.
@@ -49,11 +51,14 @@ impl FromStr for Columns {
             let with_unit = column.rsplit_once(':').map(|(column, unit)| (column, unit_ns(unit.trim())));
             let (column, unit_ns) =
                 with_unit.filter(|(_, unit_ns)| unit_ns.is_some()).unwrap_or((column, None));
+            let of_path =
+                column.trim().strip_suffix(":path").filter(|rest| ROLES[role] == "name" && !rest.is_empty());
+            let (column, takes_path) = (of_path.unwrap_or(column), of_path.is_some());
             let parts: Vec<String> = column.split('+').map(|part| part.trim().to_owned()).collect();
             if named[role].is_some() || parts.iter().any(|part| part.is_empty() || part == "0") {
                 return Err(EXPECTED);
             }
-            named[role] = Some(Named { parts, unit_ns });
+            named[role] = Some(Named { parts, unit_ns, takes_path });
         }
         Ok(Self { text: text.to_owned(), named })
     }

@@ -3,7 +3,8 @@
 //! The user's file is read once, before the run, into a temporary file. So errors come early, and workers parse
 //! nothing. Only the distinct names stay in memory.
 //!
-//! - `log`: reads the file. `columns`: which of its columns the user names.
+//! - `log`: reads the file. `columns`, `selection`: the columns and the rows that the user names. `name`: its names.
+//! - `preview`: tells what was read.
 //! - `spool`: the temporary file. `spread`: times within a second, for a log that has none.
 
 #![cfg_attr(not(feature = "traces"), allow(dead_code))]
@@ -11,6 +12,9 @@
 mod columns;
 #[cfg(feature = "traces")]
 mod log;
+mod name;
+mod preview;
+mod selection;
 mod spool;
 mod spread;
 #[cfg(test)]
@@ -29,6 +33,8 @@ use super::{Hold, Load, Profile, Scenario, Stretch};
 pub use columns::Columns;
 #[cfg(feature = "traces")]
 use log::read;
+use preview::Demand;
+pub use selection::{Condition, Selection};
 use spool::{Row, Spool};
 use spread::spread;
 
@@ -78,33 +84,48 @@ pub struct Trace {
     /// The key of each name. Servers and workers see only the keys.
     #[serde(skip)]
     keys: Arc<HashMap<String, u32>>,
+    #[serde(skip)]
+    hints: Hints,
+}
+
+/// What the reader knows about options that the user may have missed.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Hints {
+    /// A warning that the rows are of several kinds.
+    kinds: Option<String>,
+    /// The value of `--columns` that would leave the names' queries out, unless they are left out already.
+    columns_for_paths: Option<String>,
 }
 
 impl Scenario {
     /// Reads the trace that the load names, if any. Its figures replace the load's rate, names and holds.
-    pub fn read_trace(&mut self, choices: Choices) -> Result<(), Error> {
+    ///
+    /// Returns sentences that show the user what was read. They have the log's names, so they belong in no report.
+    pub fn read_trace(&mut self, choices: Choices) -> Result<Vec<String>, Error> {
         let Some(path) = self.load.trace.take() else {
-            let Load { speed, columns, from, times, .. } = &self.load;
-            return if *speed == 1.0 && *columns == Columns::default() && from.is_none() && times.is_none() {
-                Ok(())
+            let Load { speed, columns, selection, from, times, .. } = &self.load;
+            let chooses_cells = *columns != Columns::default() || !selection.0.is_empty();
+            return if *speed == 1.0 && !chooses_cells && from.is_none() && times.is_none() {
+                Ok(Vec::new())
             } else {
-                Err("--speed, --columns, --from and --times need a trace; add --trace FILE".into())
+                Err("--speed, --columns, --where, --from and --times need a trace; add --trace FILE".into())
             };
         };
         if !(0.01..=100_000.0).contains(&self.load.speed) {
             return Err("the speed must be 0.01 to 100000".into());
         }
         let trace = read(&path, &self.load, choices)?;
-        trace.describe(choices.length, &mut self.load)?;
+        let demand = trace.describe(choices.length, &mut self.load)?;
         self.load.hold = choices.hold.filter(|_| !trace.replay.own_holds).unwrap_or(self.load.hold);
+        let preview = trace.preview(&Demand { hold: self.load.hold.mean(), ..demand });
         self.trace = Some(trace);
-        Ok(())
+        Ok(preview)
     }
 }
 
 impl Trace {
     /// Sets the load's figures to those of this trace, for limits, progress and reports.
-    fn describe(&self, run_length: Option<Duration>, load: &mut Load) -> Result<(), Error> {
+    fn describe(&self, run_length: Option<Duration>, load: &mut Load) -> Result<Demand, Error> {
         let length_s = self.length.as_secs();
         let stage_s = length_s.div_ceil(STAGES_MAX);
         let mut by_stage = vec![0_u32; usize::try_from(length_s.div_ceil(stage_s))?];
@@ -130,7 +151,7 @@ impl Trace {
         load.skew = Skew::Hot((f64::from(hottest) / f64::from(rows) * 1e4).round() / 1e4);
         load.hold = Hold::Constant(held / rows);
         (load.warm_up, load.cool_down) = (Duration::ZERO, Duration::ZERO);
-        Ok(())
+        Ok(Demand { rows_by_key: by_key, hold: held / rows, length: run_length.unwrap_or(self.length) })
     }
 
     pub(crate) fn rows(&self, seed: u64) -> io::Result<Rows> {

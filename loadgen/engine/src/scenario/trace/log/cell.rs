@@ -130,7 +130,8 @@ impl Spelling {
                 Ok(stamp)
             };
         }
-        let (date, time) = cell.split_once([' ', 'T']).ok_or(NO_TIME)?;
+        let (date, time) =
+            cell.split_once([' ', 'T']).filter(|(date, _)| date_fields(date).is_some()).ok_or(NO_TIME)?;
         let time = time_of_day(time.trim()).ok_or_else(|| {
             if time.matches(':').count() == 1 {
                 "has no seconds; format the column as yyyy-mm-dd hh:mm:ss.000"
@@ -144,6 +145,18 @@ impl Spelling {
     /// Whether the cell is meant as a time, even if it is ambiguous.
     pub(super) fn is_time(cell: &str) -> bool {
         Self::default().time(cell, Some(1.0)).err() != Some(NO_TIME)
+    }
+
+    /// Whether the cell is a date with a time, a time of day or a Unix time, and not just any number.
+    pub(super) fn is_clock_time(cell: &str) -> bool {
+        Self::default().time(cell, None).is_ok_and(|stamp| stamp.is_of_clock)
+    }
+
+    /// Whether the cell says that there is no length, as load balancers do for a request that reached no server.
+    pub(super) fn is_no_hold(cell: &str) -> bool {
+        let negated =
+            cell.strip_prefix('-').map(|rest| rest.trim_end_matches(char::is_alphabetic).trim_end());
+        matches!(cell, "" | "-") || negated.is_some_and(|digits| digits.replace(',', ".").parse() == Ok(1.0))
     }
 
     fn date(&mut self, text: &str) -> Result<Date, Complaint> {
@@ -233,11 +246,11 @@ fn zoned_time(text: &str) -> Option<(DateTime, Option<Offset>)> {
     Some((pieces.date().to_datetime(pieces.time()?), Some(pieces.to_numeric_offset()?)))
 }
 
-/// A time as mail, C, Redis and syslog write it. Syslog omits the year.
+/// A time as mail, C, Redis, Kibana and syslog write it. Syslog omits the year.
 fn worded_time(text: &str) -> Option<(DateTime, Option<Offset>)> {
     let of_mail = rfc2822::parse(text).ok().map(|time| (time.datetime(), Some(time.offset())));
     let with_year = || {
-        ["%a %b %d %H:%M:%S%.f %Y", "%d %b %Y %H:%M:%S%.f"]
+        ["%a %b %d %H:%M:%S%.f %Y", "%d %b %Y %H:%M:%S%.f", "%b %d, %Y @ %H:%M:%S%.f"]
             .into_iter()
             .find_map(|format| DateTime::strptime(format, text).ok())
     };

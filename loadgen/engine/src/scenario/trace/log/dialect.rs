@@ -1,18 +1,20 @@
 //! Splits a text into records and cells.
 
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::io::Read;
+use std::io::{BufReader, Read};
 
 use csv::{ByteRecord, ReaderBuilder, Terminator};
-use encoding_rs::WINDOWS_1252;
+
+use super::objects::{self, Object, Objects, Syntax};
+use super::source::decoded;
 
 /// The titles of the columns in a web server's log.
 pub(super) const ACCESS_TITLES: [&str; 9] =
     ["client", "identity", "user", "time", "path", "status", "bytes", "referer", "agent"];
 pub(super) const ACCESS_TIME: usize = 3;
 pub(super) const ACCESS_STATUS: usize = 5;
-/// A longer path ends with its hash, so that it fits a name.
-const PATH_CHARS_MAX: usize = 250;
+/// Those of the first columns of Redis's `MONITOR`.
+pub(super) const MONITOR_TITLES: [&str; 4] = ["time", "client", "command", "key"];
+pub(super) const MONITOR_COMMAND: usize = 2;
 /// Otherwise, an open quote would take the rest of a file into memory.
 const RECORD_BYTES_MAX: u64 = 16 << 20;
 
@@ -24,6 +26,10 @@ pub(super) enum Format {
     Words,
     /// The common and the combined log format of web servers.
     Access,
+    /// What Redis's `MONITOR` prints: words, whose second may have brackets within its own.
+    Monitor,
+    /// Each row has named fields.
+    Objects(Syntax),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +38,7 @@ pub(super) struct Dialect {
     pub(super) line_end: u8,
 }
 
+#[derive(Clone)]
 pub(super) struct Record {
     /// The line on which it begins, from 1.
     pub(super) line: u64,
@@ -41,11 +48,22 @@ pub(super) struct Record {
     pub(super) has_line_breaks: bool,
 }
 
+impl Record {
+    /// Its cells are these fields. A line without an object has none.
+    pub(super) fn of_object(line: u64, object: Option<&Object>, fields: &[String]) -> Self {
+        let cells = object.iter().flat_map(|object| fields.iter().map(|field| objects::cell(object, field)));
+        Self { line, cells: cells.collect(), has_line_breaks: false }
+    }
+}
+
 impl Dialect {
-    /// All that a file with this start may have, in order of preference.
+    /// All that a file with this start may have, in order of preference. Those of objects come on top.
     pub(super) fn candidates(sample: &[u8]) -> impl Iterator<Item = Self> {
-        let line_end = if sample.contains(&b'\n') { b'\n' } else { b'\r' };
-        let formats = [Format::Access].into_iter().chain(b",;\t|".map(Format::Table)).chain([Format::Words]);
+        let line_end = line_end(sample);
+        let formats = [Format::Access]
+            .into_iter()
+            .chain(b",;\t|".map(Format::Table))
+            .chain([Format::Words, Format::Monitor]);
         let is_log4j = sample
             .split(|byte| *byte == line_end)
             .find(|line| line.contains(&b','))
@@ -55,14 +73,26 @@ impl Dialect {
             .map(move |format| Self { format, line_end })
     }
 
+    /// Of objects, only these `fields` are read.
     pub(super) fn records<'a>(
         self,
         text: Box<dyn Read + 'a>,
-    ) -> impl Iterator<Item = Result<Record, String>> + 'a {
+        fields: Vec<String>,
+    ) -> Box<dyn Iterator<Item = Result<Record, String>> + 'a> {
+        let Format::Objects(syntax) = self.format else { return Box::new(self.split(text)) };
+        let objects = Objects::new(BufReader::new(text), self.line_end, syntax);
+        Box::new(
+            objects.map(move |read| {
+                read.map(|(line, object)| Record::of_object(line, object.as_ref(), &fields))
+            }),
+        )
+    }
+
+    fn split<'a>(self, text: Box<dyn Read + 'a>) -> impl Iterator<Item = Result<Record, String>> + 'a {
         let mut builder = ReaderBuilder::new();
         match self.format {
             Format::Table(delimiter) => builder.delimiter(delimiter),
-            Format::Words | Format::Access => builder.delimiter(0).quoting(false),
+            _ => builder.delimiter(0).quoting(false),
         };
         // Then the reader is always at the start of the next line, also after CRLF and at the end.
         builder.has_headers(false).flexible(true).terminator(Terminator::Any(self.line_end));
@@ -90,8 +120,9 @@ impl Dialect {
     fn cells(self, record: &ByteRecord) -> Vec<String> {
         let mut cells = match self.format {
             Format::Table(_) => record.iter().map(cell_text).collect(),
-            Format::Words => words(&cell_text(record.as_slice())),
             Format::Access => access_cells(&cell_text(record.as_slice())),
+            Format::Monitor => monitor_cells(&cell_text(record.as_slice())),
+            Format::Words | Format::Objects(_) => words(&cell_text(record.as_slice())),
         };
         // IIS and Zeek put this before their titles.
         if cells.first().is_some_and(|first| first.trim_end_matches(':').eq_ignore_ascii_case("#fields")) {
@@ -111,6 +142,10 @@ impl Dialect {
     }
 }
 
+pub(super) fn line_end(sample: &[u8]) -> u8 {
+    if sample.contains(&b'\n') || !sample.contains(&b'\r') { b'\n' } else { b'\r' }
+}
+
 /// Whether the first comma is within a time, as in `18:01:47,978 INFO`.
 fn has_decimal_comma(line: &[u8]) -> bool {
     let around =
@@ -118,10 +153,8 @@ fn has_decimal_comma(line: &[u8]) -> bool {
     matches!(around, Some([b':', _, _, _, b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', b' ' | b']']))
 }
 
-/// Excel saves in the system's code page, unless told otherwise.
 fn cell_text(bytes: &[u8]) -> String {
-    let legacy = |_| WINDOWS_1252.decode_without_bom_handling(bytes).0;
-    str::from_utf8(bytes).map_or_else(legacy, Into::into).trim().to_owned()
+    decoded(bytes).trim().to_owned()
 }
 
 fn words(mut line: &str) -> Vec<String> {
@@ -146,6 +179,19 @@ fn words(mut line: &str) -> Vec<String> {
     words
 }
 
+/// The cells of [`MONITOR_TITLES`], and the other arguments. A client on IPv6 looks like `[0 [::1]:50312]`.
+fn monitor_cells(line: &str) -> Vec<String> {
+    let parts = line.split_once(" [").and_then(|(time, rest)| Some((time, rest.split_once("] \"")?)));
+    let Some((time, (client, _))) = parts else { return vec![line.to_owned()] };
+    let command = &line[time.len() + " [".len() + client.len() + "] ".len()..];
+    [time.to_owned(), client.to_owned()].into_iter().chain(words(command)).collect()
+}
+
+/// Whether the cell is a database's number and a client, such as `0 127.0.0.1:50312` or `0 lua`.
+pub(super) fn is_monitor_client(cell: &str) -> bool {
+    cell.split_once(' ').is_some_and(|(database, _)| database.parse::<u32>().is_ok())
+}
+
 /// The cells of [`ACCESS_TITLES`], and any that follow. Servers may put a virtual host or several clients first.
 fn access_cells(line: &str) -> Vec<String> {
     let Some(at) = line.find(" [") else { return vec![line.to_owned()] };
@@ -157,13 +203,7 @@ fn access_cells(line: &str) -> Vec<String> {
         // A malformed request has no method.
         let target = request.split_whitespace().take(2).last();
         let path = target.and_then(|target| target.split('?').next()).filter(|path| !path.is_empty());
-        *request = match path.unwrap_or("-") {
-            path if path.len() <= PATH_CHARS_MAX => path.to_owned(),
-            path => format!(
-                "{path:.PATH_CHARS_MAX$} {:x}",
-                BuildHasherDefault::<DefaultHasher>::new().hash_one(path)
-            ),
-        };
+        *request = path.unwrap_or("-").to_owned();
     }
     cells
 }

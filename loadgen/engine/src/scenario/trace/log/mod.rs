@@ -1,32 +1,42 @@
 //! Reads the user's log.
 //!
-//! - `source`: its text. `dialect`: its records. `layout`: its columns. `cell`: its times and lengths.
-//! - `window`: the part to replay.
+//! - `source`: its text. `dialect`, `objects`, `logfmt`: its records. `cell`: its times and lengths. `window`: the part to replay.
+//! - `column`, `layout`: where it has what. `sample`, `well_known`: find that out. `advice`: tells the user what would help.
 
+mod advice;
 mod cell;
+mod column;
 mod dialect;
 mod layout;
+mod logfmt;
+mod objects;
+mod sample;
 mod source;
+mod well_known;
 mod window;
 
 use std::collections::HashMap;
-use std::io::Read as _;
+use std::fmt::Display;
+use std::io::{self, BufRead, BufReader, Read as _};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use loadgen_record::text::{counted, printable};
-use loadgen_record::{Error, Replay};
+use loadgen_record::text::{counted, listed, printable};
+use loadgen_record::{Error, Replay, SkipReason};
 
+use super::name::quoted;
 use super::spool::{Row, SpoolWriter};
 use super::spread::SECOND_NS;
-use super::{Choices, Times, Trace};
+use super::{Choices, Hints, Times, Trace};
 use crate::scenario::Load;
 use crate::system::clock::duration_ns;
 use cell::Stamp;
 use dialect::Record;
-use layout::Layout;
+use layout::{Layout, Wanted};
+use objects::OBJECT_BYTES_MAX;
+use sample::Sample;
 use source::Source;
 use window::{shown, window};
 
@@ -38,6 +48,8 @@ const NAMES_MAX: u32 = 5_000_000;
 const HOLD_MAX: Duration = Duration::from_secs(15 * 60);
 /// That of the replay, at its speed.
 const LENGTH_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// How many cells of skipped lines an error shows.
+const EXAMPLES_MAX: usize = 5;
 const A_PART: &str = "replay a part with --from and --duration";
 
 /// Errors name the file and the line.
@@ -56,8 +68,16 @@ pub(super) fn read(path: &Path, load: &Load, choices: Choices) -> Result<Trace, 
     pass.finish()
 }
 
-fn unreadable(path: &Path, error: &dyn std::fmt::Display) -> String {
+fn unreadable(path: &Path, error: &dyn Display) -> String {
     format!("cannot read the trace {}: {error}", path.display())
+}
+
+/// The first whole lines of a text, and the start of the next one if that is too long.
+fn read_start(text: &mut impl BufRead) -> io::Result<Vec<u8>> {
+    let mut start = Vec::new();
+    text.take(SAMPLE_BYTES).read_to_end(&mut start)?;
+    text.take(OBJECT_BYTES_MAX + 1).read_until(b'\n', &mut start)?;
+    Ok(start)
 }
 
 struct Log<'a> {
@@ -70,17 +90,24 @@ struct Log<'a> {
 impl Log<'_> {
     /// Reads the whole file once.
     fn pass(&self, earliest: Option<Stamp>) -> Result<Pass<'_>, Error> {
-        let (file, mut sample) = (self.path.display(), Vec::new());
-        let mut text = self.source.text().map_err(|error| unreadable(self.path, &error))?;
-        text.by_ref()
-            .take(SAMPLE_BYTES)
-            .read_to_end(&mut sample)
-            .map_err(|error| unreadable(self.path, &error))?;
-        let layout = self.layout(&sample).map_err(|error| format!("{file}: {error}"))?;
+        let (file, unreadable) = (self.path.display(), |error: &dyn Display| unreadable(self.path, error));
+        let mut text = BufReader::new(self.source.text().map_err(|error| unreadable(&error))?);
+        let start = read_start(&mut text).map_err(|error| unreadable(&error))?;
+        let is_whole = text.fill_buf().map_err(|error| unreadable(&error))?.is_empty();
+        // If lines end with a carriage return, the last one may be cut off.
+        let last_end =
+            start.iter().rposition(|byte| *byte == b'\r').filter(|_| !is_whole && !start.contains(&b'\n'));
+        let sample = Sample::new(last_end.map_or(&start[..], |end| &start[..end]), is_whole);
+        let (layout, hints) = self.layout(&sample).map_err(|error| format!("{file}: {error}"))?;
+        let fields = sample.has_objects().then(|| advice::fields(&sample));
+        drop(sample);
         let mut pass = Pass {
             log: self,
             window_ns: earliest.map(|earliest| self.window(earliest, &layout)).transpose()?,
             layout,
+            hints,
+            fields,
+            examples: Vec::new(),
             ends: None,
             has_fractions: false,
             replay: Replay::default(),
@@ -89,19 +116,17 @@ impl Log<'_> {
             kept_ns: (i64::MAX, i64::MIN),
             longest_hold: Duration::ZERO,
         };
-        for record in pass.layout.dialect.records(Box::new(sample.chain(text))) {
-            let record = record.map_err(|error| unreadable(self.path, &error))?;
+        for record in pass.layout.dialect.records(Box::new(start.chain(text)), pass.layout.header.clone()) {
+            let record = record.map_err(|error| unreadable(&error))?;
             pass.take(&record).map_err(|error| format!("{file}:{}: {error}", record.line))?;
         }
         Ok(pass)
     }
 
-    fn layout(&self, sample: &[u8]) -> Result<Layout, String> {
-        // The last line of a full sample may be cut off.
-        let last_end = sample.iter().rposition(|byte| b"\r\n".contains(byte));
-        let sample =
-            last_end.filter(|_| sample.len() as u64 == SAMPLE_BYTES).map_or(sample, |end| &sample[..end]);
-        let mut layout = Layout::of(sample, &self.load.columns)?;
+    fn layout(&self, sample: &Sample) -> Result<(Layout, Hints), String> {
+        let wanted = Wanted { columns: &self.load.columns, selection: &self.load.selection };
+        let (mut layout, records) =
+            sample.layout(wanted).ok_or_else(|| advice::no_columns(sample, wanted))?;
         layout.hold.take_if(|_| self.choices.replaces_holds);
         if layout.hold.is_none() && self.choices.hold.is_none() {
             return Err(
@@ -109,7 +134,9 @@ impl Log<'_> {
                     .to_owned(),
             );
         }
-        Ok(layout)
+        let (kinds, columns_for_paths) =
+            (advice::kinds(&layout, &records), advice::columns_for_paths(&layout, wanted));
+        Ok((layout, Hints { kinds, columns_for_paths }))
     }
 
     fn window(&self, earliest: Stamp, layout: &Layout) -> Result<Range<i64>, String> {
@@ -122,6 +149,10 @@ impl Log<'_> {
 struct Pass<'a> {
     log: &'a Log<'a>,
     layout: Layout,
+    hints: Hints,
+    /// For an error: a sentence on the fields of a log of objects, and some cells for which lines were skipped.
+    fields: Option<String>,
+    examples: Vec<(SkipReason, String)>,
     /// The earliest and the latest of all rows.
     ends: Option<[Stamp; 2]>,
     /// Whether any time is no whole second.
@@ -142,10 +173,12 @@ impl Pass<'_> {
         if !self.layout.is_row(record) {
             return Ok(());
         }
-        let Some(stamp) = self.layout.time(&record.cells)? else {
-            self.replay.lines_skipped += 1;
-            self.replay.first_skipped_line.get_or_insert(record.line);
-            return Ok(());
+        let stamp = match self.layout.time(&record.cells)? {
+            Ok(stamp) => stamp,
+            Err(reason) => {
+                self.skip(reason, record);
+                return Ok(());
+            }
         };
         self.replay.rows_read += 1;
         self.has_fractions |= stamp.ns % SECOND_NS != 0;
@@ -161,8 +194,43 @@ impl Pass<'_> {
         if !window_ns.contains(&stamp.ns) {
             return Ok(());
         }
-        let (name, hold) = self.layout.name_and_hold(&record.cells)?;
+        let (name, hold) = self.layout.name_and_hold(record)?;
         self.keep(stamp.ns, &name, hold)
+    }
+
+    fn skip(&mut self, reason: SkipReason, Record { line, cells, .. }: &Record) {
+        self.replay.skip(reason, *line);
+        if self.ends.is_some() || self.examples.len() == EXAMPLES_MAX {
+            return;
+        }
+        let cell = match reason {
+            SkipReason::NotSelected => self.layout.rejected_cell(cells).unwrap_or_default().into(),
+            SkipReason::NoTime => self.layout.time_cell(cells),
+            _ => return,
+        };
+        let example = (reason, quoted(&cell));
+        if !self.examples.contains(&example) {
+            self.examples.push(example);
+        }
+    }
+
+    /// Says why the log has no row.
+    fn no_rows(&self) -> String {
+        let file = self.log.path.display();
+        let skipped = self.replay.skipped.iter().map(|skipped| {
+            let cells = self.examples.iter().filter(|(reason, _)| *reason == skipped.reason);
+            match cells.map(|(_, cell)| cell.clone()).collect::<Vec<_>>() {
+                cells if cells.is_empty() => skipped.to_string(),
+                cells => format!("{skipped}, with cells such as {}", listed(&cells)),
+            }
+        });
+        let Some(skipped) = skipped.reduce(|all, next| format!("{all}; {next}")) else {
+            return format!("{file} has no rows below its header");
+        };
+        let (columns, fields) = (self.layout.columns(), self.fields.as_deref().unwrap_or_default());
+        format!("{file} has no rows with {columns}: skipped {skipped}. Check --columns and --where. {fields}")
+            .trim_end()
+            .to_owned()
     }
 
     fn keep(&mut self, time_ns: i64, name: &str, hold: Duration) -> Result<(), Error> {
@@ -195,7 +263,7 @@ impl Pass<'_> {
     fn finish(self) -> Result<Trace, Error> {
         let Log { path, load, .. } = self.log;
         let (Some([earliest, latest]), Some(window_ns)) = (self.ends, &self.window_ns) else {
-            return Err(format!("{} has no rows below its header", path.display()).into());
+            return Err(self.no_rows().into());
         };
         if self.replay.rows_in_window == 0 {
             let (file, from, to) = (path.display(), shown(earliest), shown(latest));
@@ -222,6 +290,7 @@ impl Pass<'_> {
                 own_holds: self.layout.hold.is_some(),
                 ..self.replay
             },
+            hints: self.hints,
             keys: Arc::new(self.keys),
             spool: self.spool.finish()?,
         })

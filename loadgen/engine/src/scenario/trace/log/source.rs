@@ -1,10 +1,12 @@
 //! Opens a log as text, and shows how much of it has been read.
 
+use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read, Seek as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use encoding_rs::WINDOWS_1252;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::bufread::MultiGzDecoder;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
@@ -48,6 +50,9 @@ impl Source {
                 "it is neither text nor gzip; use --trace <({command} FILE), or save a spreadsheet as CSV"
             )));
         }
+        if start.starts_with(b"<?xml") {
+            return Err(io::Error::other("it is XML; save it as CSV or as JSON lines"));
+        }
         let bytes: Box<dyn Read> =
             if start.starts_with(GZIP) { Box::new(MultiGzDecoder::new(bytes)) } else { Box::new(bytes) };
         Ok(DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(bytes))
@@ -67,6 +72,11 @@ impl Source {
             shown_at: Instant::now(),
         })
     }
+}
+
+/// Some bytes of the text. Excel saves in the system's code page, unless told otherwise.
+pub(super) fn decoded(bytes: &[u8]) -> Cow<'_, str> {
+    str::from_utf8(bytes).map_or_else(|_| WINDOWS_1252.decode_without_bom_handling(bytes).0, Cow::from)
 }
 
 struct Progress<'a> {

@@ -1,38 +1,14 @@
-use std::io::Write as _;
-use std::time::Duration;
+//! Tables, access logs and free text, their times, and the window to replay.
 
-use super::{Choices, Trace};
-use crate::scenario::{Hold, Scenario};
+use std::io::Write as _;
+
+use super::{read, replayed};
 
 const ACCESS_LOG: &str = r#"::1 - - [30/Dec/2026:23:59:58 -0700] "GET /a?b=1,2 HTTP/1.1" 200 5 "-" "say \"hi, there\"" 0.002
 shop:80 10.0.0.2 - ann [30/Dec/2026:23:59:59 -0700] "-" 408 - "-" "-" 0.003
 cut of
 ::1 - - [31/Dec/2026:00:00:01 -0700] "POST /a" 200 5 "-" "-" 0.004
 "#;
-
-/// Reads a log with these keys of `[load]`, as a scenario file would have them.
-fn read(text: impl AsRef<[u8]>, keys: &str) -> Result<Trace, String> {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, text).unwrap();
-    let mut scenario = Scenario::parse("test", "test", &format!("load = {{ {keys} }}")).unwrap();
-    scenario.load.trace = Some(file.path().to_owned());
-    let hold = scenario.states("hold").then_some(Hold::Constant(Duration::ZERO));
-    let length = scenario.states("duration").then_some(scenario.load.duration);
-    scenario
-        .read_trace(Choices { length, hold, replaces_holds: hold.is_some(), quiet: true })
-        .map_err(|error| error.to_string())?;
-    Ok(scenario.trace.unwrap())
-}
-
-/// Each row as `due name hold`, with times in milliseconds.
-fn replayed(text: impl AsRef<[u8]>, keys: &str) -> Result<Vec<String>, String> {
-    let trace = read(text, keys)?;
-    let name = |key| trace.names().find(|(of, _)| *of == key).unwrap().1;
-    let rows = trace.rows(1).unwrap().map(|(due, key, hold)| {
-        format!("{:.0} {} {:.1}", due.as_secs_f64() * 1e3, name(key), hold.as_secs_f64() * 1e3)
-    });
-    Ok(rows.collect())
-}
 
 #[test]
 fn the_same_rows_may_be_saved_in_many_ways() {
@@ -56,6 +32,7 @@ fn the_same_rows_may_be_saved_in_many_ways() {
         "timestamp,key,durationMs\n2026-12-30T23:59:59Z,007,2.5\n2026-12-31 01:00:00.25+01,Zoë,\"1,200\"\n",
         "Date;Time;Lock;Hold\n01.02.2026;23:59:59;007;00:00:00,0025\n02.02.2026;0:00:00,250;Zoë;1200 ms\n",
         "time,name,hold_s\n12/31/26 11:59:59 PM,007,2.5E-03\n1/1/27 12:00:00.25 AM,Zoë,1.2\n",
+        "\"@timestamp\",\"url.path\",hold_ms\n\"Dec 4, 2026 @ 09:00:00.123\",007,2.5\n\"Dec 4, 2026 @ 09:00:01.373\",Zoë,1200\n",
         "time, name, hold_ms\n9:00:00, 007, 2.5\n9:00:01.25, Zoë, 1 200\n",
     ];
     for text in texts.map(Vec::from).into_iter().chain([utf_16, latin, gzip.concat()]) {
@@ -79,7 +56,7 @@ fn an_error_names_its_line_and_nothing_is_guessed() {
         ("time,name,hold\n", "no rows"),
         ("", "it is empty"),
         ("9:00:00 started\n9:00:01 no time to lock it\n", "Choose by title or number"),
-        ("{\"time\":1}\n", "jq -r"),
+        ("<?xml version=\"1.0\"?>\n<testResults>\n", "it is XML"),
         ("2015-10-18 18:01:47,978 INFO [main] a\n", "2 \"18:01:47,978\", 3 \"INFO\""),
         ("haproxy: 10.0.0.1:5 [26/Feb/2019:23:08:47.266] front back/a 0/1 200\n", "no column called time"),
         ("time,name,hold_ms\n1.54768E+12,a,1\n", "rounded by a spreadsheet"),
@@ -191,6 +168,9 @@ fn long_paths_stay_apart() {
     let path = "/é".repeat(600);
     let line = |end| format!("::1 - - [30/Dec/2026:14:00:00 +0000] \"GET {path}{end}\" 200 5\n");
     assert_eq!(read([1, 2, 1].map(line).concat(), "hold = '0s'").unwrap().names().count(), 2);
+    let row = |end| format!("1,{path}{end},1\n");
+    let trace = read("time_s,name,hold_ms\n".to_owned() + &[1, 2, 1].map(row).concat(), "").unwrap();
+    assert!(trace.names().count() == 2 && trace.names().all(|(_, name)| name.len() <= 1_024));
 }
 
 #[test]

@@ -1,0 +1,118 @@
+//! One column of a log: how its title or number finds it, and its cell in a row.
+
+use std::borrow::Cow;
+
+use loadgen_record::text::printable;
+
+use super::cell::NO_UNIT;
+use crate::scenario::trace::columns::{Columns, Named, unit_ns};
+use crate::scenario::trace::name::{path, quoted};
+
+/// What the columns of times, names and holds may be called, in order of preference.
+pub(super) const TITLES: [&[&str]; 3] = [
+    &["time", "timestamp", "starttime", "start", "datetime", "ts", "date"],
+    &["name", "lockname", "lock", "key", "label", "path", "url", "uri", "csuristem", "urlpath", "requesturi"],
+    &["hold", "holdtime", "held", "duration", "elapsed"],
+];
+/// k6 has a row for each metric of a request, and calls their column so.
+pub(super) const KIND_TITLES: [&str; 2] = ["metric_name", "metric"];
+
+#[derive(Clone)]
+pub(super) struct Column {
+    /// The positions of its cells.
+    pub(super) parts: Vec<usize>,
+    pub(super) unit_ns: Option<f64>,
+    /// Whether only the path of a URL counts.
+    pub(super) takes_path: bool,
+}
+
+impl Column {
+    /// The column with the earliest of these titles, in any letter case, and perhaps with a unit.
+    pub(super) fn find(header: &[String], titles: &[&str]) -> Option<Self> {
+        let letters = |cell: &String| cell.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+        let header: Vec<String> = header.iter().map(letters).collect();
+        titles.iter().find_map(|title| {
+            header.iter().enumerate().find_map(|(at, cell)| {
+                let unit_ns = match cell.strip_prefix(title)? {
+                    "" | "utc" => None,
+                    unit => Some(unit_ns(unit.trim_start_matches("in"))?),
+                };
+                Some(Self { parts: vec![at], unit_ns, takes_path: false })
+            })
+        })
+    }
+
+    fn named(header: &[String], named: &Named) -> Option<Self> {
+        let parts: Vec<usize> =
+            named.parts.iter().map(|part| position(header, part)).collect::<Option<_>>()?;
+        let title = header.get(*parts.first()?).map(|title| title.to_lowercase()).unwrap_or_default();
+        let last_word = title.rsplit(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty());
+        Some(Self {
+            parts,
+            unit_ns: named.unit_ns.or_else(|| unit_ns(last_word?)),
+            takes_path: named.takes_path,
+        })
+    }
+
+    /// The column of each role under this header.
+    pub(super) fn all(header: &[String], columns: &Columns) -> [Option<Self>; 3] {
+        [0, 1, 2].map(|role| match &columns.named[role] {
+            Some(named) => Self::named(header, named),
+            None => Self::find(header, TITLES[role]),
+        })
+    }
+
+    /// Empty if the row lacks it.
+    pub(super) fn of<'a>(&self, cells: &'a [String]) -> Cow<'a, str> {
+        let cell = |at: &usize| match cells.get(*at) {
+            Some(cell) if self.takes_path => path(cell),
+            cell => cell.map_or("", String::as_str),
+        };
+        match &self.parts[..] {
+            [at] => cell(at).into(),
+            parts => parts.iter().map(cell).collect::<Vec<_>>().join(" ").trim().to_owned().into(),
+        }
+    }
+
+    /// As `--columns` names it, without a unit.
+    pub(super) fn title(&self, header: &[String]) -> String {
+        let parts: Vec<String> = self.parts.iter().map(|at| title(header, *at)).collect();
+        parts.join("+") + if self.takes_path { ":path" } else { "" }
+    }
+
+    /// Says why one of its cells cannot be read.
+    pub(super) fn complaint(&self, header: &[String], role: &str, cell: &str, why: &str) -> String {
+        let (title, shown) = (self.title(header), quoted(cell));
+        match why {
+            _ if cell.is_empty() => format!(
+                "the {role} is missing in column {title}; check --columns, or skip such rows with --where {}",
+                argument(&format!("{}!=", self::title(header, self.parts[0])))
+            ),
+            NO_UNIT => format!(
+                "the {role} {shown} {why}; add {role}={title}:UNIT to --columns, with s, ms, us, 100ns or ns"
+            ),
+            _ => format!("the {role} {shown} {why}"),
+        }
+    }
+}
+
+/// Where the column with this title, or this number from 1, is.
+pub(super) fn position(header: &[String], column: &str) -> Option<usize> {
+    match column.parse::<usize>() {
+        Ok(number) => number.checked_sub(1),
+        Err(_) => (header.iter().position(|title| title == column))
+            .or_else(|| header.iter().position(|title| title.eq_ignore_ascii_case(column))),
+    }
+}
+
+/// The title at this position, or else its number.
+pub(super) fn title(header: &[String], at: usize) -> String {
+    let title = header.get(at).filter(|title| !title.is_empty());
+    title.map_or_else(|| at.saturating_add(1).to_string(), |title| printable(&format!("{title:.100}")))
+}
+
+/// The value of an option, in quotes if a shell needs them.
+pub(super) fn argument(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "=,+:._-@/".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", printable(text).replace('\'', r"'\''")) }
+}

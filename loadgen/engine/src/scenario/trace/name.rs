@@ -1,0 +1,39 @@
+//! The names in a log: their paths, their length, and how messages show them.
+
+use std::borrow::Cow;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+/// That of a lease. It also bounds the memory for each name.
+pub(super) const NAME_BYTES_MAX: usize = 1_024;
+/// How much of a longer name is kept. A character has up to four bytes.
+const KEPT_CHARS: usize = 250;
+/// How much of a cell a message shows.
+const SHOWN_CHARS: usize = 60;
+
+/// The path in a URL or in a request line, such as `GET https://shop:443/cart?id=7 HTTP/1.1`. Other text stays as it is.
+pub(super) fn path(text: &str) -> &str {
+    let is_method = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase());
+    let request = text.split_once(' ').filter(|(method, _)| is_method(method));
+    let target =
+        request.map_or(text, |(_, rest)| rest.rsplit_once(" HTTP/").map_or(rest, |(target, _)| target));
+    let target = target.split(['?', '#']).next().unwrap_or(target);
+    match target.split_once("://").filter(|(scheme, _)| !scheme.contains('/')) {
+        Some((_, rest)) => rest.find('/').map_or("/", |at| &rest[at..]),
+        None if target.contains('/') => target,
+        None => text,
+    }
+}
+
+/// The name, or its start and its hash if it is too long, so that different names stay apart.
+pub(super) fn fitted(name: Cow<'_, str>) -> Cow<'_, str> {
+    if name.len() <= NAME_BYTES_MAX {
+        return name;
+    }
+    format!("{name:.KEPT_CHARS$} {:x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(&name)).into()
+}
+
+/// A cell in quotes, with escapes for what a terminal would obey.
+pub(super) fn quoted(cell: &str) -> String {
+    let start: String = cell.chars().take(SHOWN_CHARS).collect();
+    format!("{start:?}{}", if start.len() < cell.len() { "…" } else { "" })
+}

@@ -1,0 +1,58 @@
+//! What the user is told about a log before its replay.
+
+use super::{preview, replayed};
+use crate::scenario::trace::name::path;
+
+#[test]
+fn it_tells_the_rows_the_skipped_lines_the_rate_and_three_names() {
+    let rows = ["a", "b\u{1b}[2J", "c", "d", "d", "b\u{1b}[2J", "d", "d"]
+        .map(|name| format!("1.5,{name},20\n"))
+        .concat();
+    let told = preview(
+        format!("time_s,name,hold_ms\n{rows}total,,\n9,e,-1\n5,e,20\n99,f,1\n"),
+        "speed = 2, duration = '3s'",
+    );
+    let lines: Vec<&str> = told.lines().collect();
+    assert!(lines[0].ends_with(", 10 rows read (time=time_s,name=name,hold=hold_ms)"), "{told}");
+    assert_eq!(
+        lines[1..],
+        [
+            "trace: skipped 1 line without a time (first: line 10)",
+            "trace: skipped 1 line with a hold of -1 or none (first: line 11)",
+            "trace: replaying 9 rows in 3 s, which is 3.0/s, held for 20 ms on average",
+            r#"trace: 5 names; most wanted: "d" (44.44 %), "b\u{1b}[2J" (22.22 %), "a" (11.11 %)"#,
+        ]
+    );
+}
+
+#[test]
+fn names_with_queries_get_a_warning_whose_option_takes_the_paths() {
+    let line = |row| {
+        format!("h2 9:00:00.{row} 0.020 \"GET https://shop:443/cart/{}?trace={row} HTTP/2.0\"\n", row % 2)
+    };
+    let text: String = (1..=6).map(line).collect();
+    let told = preview(&text, "columns = 'time=2,name=4,hold=3:s'");
+    let (_, advice) = told.split_once("6 of 6 names have one, on 2 paths. --columns ").expect(&told);
+    let keys = format!("columns = '{}'", advice.strip_suffix(" takes the path alone").unwrap());
+    assert_eq!(
+        replayed(&text, &keys).unwrap()[..3],
+        ["0 /cart/1 20.0", "100 /cart/0 20.0", "200 /cart/1 20.0"]
+    );
+    assert!(!preview(&text, &keys).contains("warning"));
+    assert!(!preview("time_s,name,hold_ms\n0,Ready?,1\n", "").contains("warning"), "a question is no query");
+}
+
+#[test]
+fn a_path_has_no_method_host_query_or_fragment() {
+    for (text, expected) in [
+        ("GET /a?b=/c HTTP/1.1", "/a"),
+        ("GET /a b HTTP/1.1", "/a b"),
+        ("POST http://shop:80/a/b#top", "/a/b"),
+        ("https://shop?next=/a", "/"),
+        ("/go/https://shop/a?b", "/go/https://shop/a"),
+        ("Get cart", "Get cart"),
+        ("- - -", "- - -"),
+    ] {
+        assert_eq!(path(text), expected);
+    }
+}
