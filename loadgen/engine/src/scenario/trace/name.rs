@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
+use loadgen_record::text::printable;
+
 /// That of a lease. It also bounds the memory for each name.
 pub(super) const NAME_BYTES_MAX: usize = 1_024;
 /// How much of a longer name is kept. A character has up to four bytes.
@@ -35,5 +37,9 @@ pub(super) fn fitted(name: Cow<'_, str>) -> Cow<'_, str> {
 /// A cell in quotes, with escapes for what a terminal would obey.
 pub(super) fn quoted(cell: &str) -> String {
     let start: String = cell.chars().take(SHOWN_CHARS).collect();
-    format!("{start:?}{}", if start.len() < cell.len() { "…" } else { "" })
+    format!(
+        "\"{}\"{}",
+        printable(&start.replace('\\', r"\\").replace('"', "\\\"")),
+        if start.len() < cell.len() { "…" } else { "" }
+    )
 }

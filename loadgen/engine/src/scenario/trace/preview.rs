@@ -23,6 +23,11 @@ pub(super) struct Demand {
     pub(super) length: Duration,
 }
 
+/// A rate that would round to nothing gets a longer unit.
+fn rate(per_s: f64) -> String {
+    if per_s < 0.1 { format!("{:.1} an hour", per_s * 3_600.0) } else { per_second(per_s) }
+}
+
 impl Trace {
     /// Sentences on the rows, the skipped lines, the rate and the most wanted names, and then any warnings.
     pub(super) fn preview(&self, demand: &Demand) -> Vec<String> {
@@ -33,7 +38,7 @@ impl Trace {
         lines.push(format!(
             "trace: replaying {} in {length_s} s, which is {}, held for {} on average",
             counted(rows, "row"),
-            per_second(rows as f64 / length_s),
+            rate(rows as f64 / length_s),
             time(demand.hold.as_secs_f64() * 1e9),
         ));
         let names = self.most_wanted(&demand.rows_by_key).into_iter();

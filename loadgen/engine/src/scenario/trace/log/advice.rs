@@ -140,10 +140,14 @@ pub(super) fn kinds(layout: &Layout, records: &[Record]) -> Option<String> {
         }
         _ => layout.header.iter().position(|title| KIND_TITLES.contains(&title.as_str()))?,
     };
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    rows.iter().filter_map(|cells| cells.get(at)).for_each(|kind| *counts.entry(kind).or_default() += 1);
-    let mut kinds: Vec<(&str, usize)> = counts.into_iter().collect();
-    kinds.sort_by_key(|(kind, rows)| (*kind != K6_REQUESTS, std::cmp::Reverse(*rows)));
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for kind in rows.iter().filter_map(|cells| cells.get(at)) {
+        let kind =
+            if layout.dialect.format == Format::Monitor { kind.to_ascii_uppercase() } else { kind.clone() };
+        *counts.entry(kind).or_default() += 1;
+    }
+    let mut kinds: Vec<(String, usize)> = counts.into_iter().collect();
+    kinds.sort_by_key(|(kind, rows)| (kind != K6_REQUESTS, std::cmp::Reverse(*rows)));
     let shown: Vec<String> = kinds.iter().take(KINDS_MAX).map(|(kind, _)| quoted(kind)).collect();
     (kinds.len() > 1 && !layout.name.parts.contains(&at) && !layout.selects_by(at)).then(|| {
         let condition = argument(&format!("{}={:.60}", title(&layout.header, at), kinds[0].0));

@@ -45,13 +45,8 @@ impl Column {
     fn named(header: &[String], named: &Named) -> Option<Self> {
         let parts: Vec<usize> =
             named.parts.iter().map(|part| position(header, part)).collect::<Option<_>>()?;
-        let title = header.get(*parts.first()?).map(|title| title.to_lowercase()).unwrap_or_default();
-        let last_word = title.rsplit(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty());
-        Some(Self {
-            parts,
-            unit_ns: named.unit_ns.or_else(|| unit_ns(last_word?)),
-            takes_path: named.takes_path,
-        })
+        let title = header.get(*parts.first()?);
+        Some(Self { parts, unit_ns: named.unit_ns.or_else(|| unit_in(title?)), takes_path: named.takes_path })
     }
 
     /// The column of each role under this header.
@@ -94,6 +89,13 @@ impl Column {
             _ => format!("the {role} {shown} {why}"),
         }
     }
+}
+
+/// The unit at the end of a title, as in `Took (ms)` or `durationMillis`.
+fn unit_in(title: &str) -> Option<f64> {
+    let word = title.rsplit(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty())?;
+    let hump = word.rfind(char::is_uppercase).filter(|at| word[..*at].ends_with(char::is_lowercase));
+    unit_ns(&word.to_lowercase()).or_else(|| unit_ns(&word[hump?..].to_lowercase()))
 }
 
 /// Where the column with this title, or this number from 1, is.

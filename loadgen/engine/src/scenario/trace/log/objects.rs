@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::io::{self, BufRead, Read as _};
 
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
 use super::logfmt;
@@ -131,6 +132,14 @@ impl<R: BufRead> Iterator for Objects<R> {
             Err(error) => Err(format!("line {}: {error}", self.line)),
         })
     }
+}
+
+/// The first mistake in a text that begins like JSON. A sample that is not the whole text may end anywhere.
+pub(super) fn mistake(sample: &[u8], syntax: Syntax, is_whole: bool) -> Option<String> {
+    let mut values = serde_json::Deserializer::from_slice(sample).into_iter::<IgnoredAny>();
+    let is_meant = syntax == Syntax::JsonDocument || sample.trim_ascii_start().starts_with(b"{\"");
+    let error = values.find_map(Result::err).filter(|error| is_meant && (is_whole || !error.is_eof()))?;
+    Some(format!("its JSON is not valid: {error}; correct what writes it"))
 }
 
 /// The text of the field with this dotted name. Empty if it is missing, null or an object.

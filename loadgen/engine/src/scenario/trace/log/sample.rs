@@ -20,7 +20,7 @@ pub(super) struct Sample {
     of_objects: Dialect,
     /// Each with its line. `None` for a line without an object.
     objects: Vec<(u64, Option<Object>)>,
-    /// Why those end early.
+    /// Why those end early, or why a text that looks like JSON has none.
     pub(super) object_error: Option<String>,
     /// The dotted names of their fields.
     pub(super) fields: Vec<String>,
@@ -46,6 +46,8 @@ impl Sample {
         let objects: Vec<_> =
             objects.map_while(|read| read.map_err(|error| object_error = Some(error)).ok()).collect();
         let fields = objects::fields(objects.iter().filter_map(|(_, object)| object.as_ref()));
+        let object_error =
+            object_error.or_else(|| objects::mistake(text, syntax, is_whole).filter(|_| fields.is_empty()));
         Self { splits, of_objects, objects, object_error, fields, is_whole }
     }
 

@@ -104,7 +104,10 @@ fn monitor_has_commands_in_any_letter_case_from_any_kind_of_client() {
     for keys in ["where = 'command=SET'", "where = '3=SET', columns = 'time=1,name=4'"] {
         assert_eq!(names(MONITOR, keys), ["lock:a b", "lock:c"], "{keys}");
     }
-    assert!(preview(MONITOR, "hold = '0s'").contains("--where command="));
+    assert!(
+        preview(MONITOR, "hold = '0s'")
+            .contains(r#""SET" and "GET", and all are replayed. --where command=SET"#)
+    );
     let only_ipv6 = MONITOR.lines().nth(2).unwrap();
     assert_eq!(names(only_ipv6, "columns = 'time=1,name=5'"), ["lock:c"], "as other text counts its words");
 }

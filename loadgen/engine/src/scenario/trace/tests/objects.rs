@@ -53,10 +53,13 @@ fn the_same_objects_may_be_saved_in_many_ways() {
 
 #[test]
 fn any_field_is_named_with_dots() {
-    let text = two_rows(r#"{"at":{"$date":"9:00:0$S"},"a.b":{"c":[{"d":"$N"}]},"ids":[$H],"took":$H}"#);
+    let text = two_rows(
+        r#"{"at":{"$date":"9:00:0$S"},"a.b":{"c":[{"d":"$N"}]},"ids":[$H],"took":$H,"tookMillis":$H}"#,
+    );
     let rows = |columns| replayed(&text, &format!("columns = 'time=at.$date,{columns}'")).unwrap();
     assert_eq!(rows("name=a.b.c.0.d,hold=took:ms"), ["0 /a?id=1 2.0", "1500 /b 3.0"]);
     assert_eq!(rows("name=a.b.c.0.d:path,hold=Took:ms"), TWO_ROWS);
+    assert_eq!(rows("name=a.b.c.0.d:path,hold=tookMillis"), TWO_ROWS);
     assert_eq!(rows("name=ids+took,hold=ids.0:ms"), ["0 2 2 2.0", "1500 3 3 3.0"]);
     let of_caddy = replayed(two_rows(CADDY), "columns = 'name=request.headers.X-Id,hold=duration'");
     assert_eq!(of_caddy.unwrap(), ["0 2 2.0", "1500 3 3.0"]);
@@ -113,6 +116,8 @@ fn an_error_lists_the_fields_and_names_the_way_out() {
         (r#"{"time":"1s","name":"a"}"#, "columns = 'time=1,name=2'", "fields have names, and no numbers"),
         (r#"{"time":"1s","name":"a"}"#, "where = 'kind=x'", "no field called kind"),
         (r#"{"time":"1s","name":"a","duration":5}"#, "", "add hold=duration:UNIT to --columns"),
+        ("[\n {\n  \"time\": \"1s\",\n }\n]\n", "", "its JSON is not valid: key must be a string at line 4"),
+        (r#"{"time":"1s","name":a"}"#, "", "its JSON is not valid: expected value at line 1 column 21"),
         (r#"{"Records":[{"time":"1s","name":"a"}]}"#, "", "jq -c '.FIELD[]'"),
         (r#"{"log":"GET /\n","stream":"stdout","time":"2026-12-30T09:00:00Z"}"#, "", "jq -j .log"),
     ] {

@@ -26,6 +26,12 @@ fn it_tells_the_rows_the_skipped_lines_the_rate_and_three_names() {
 }
 
 #[test]
+fn a_slow_rate_and_a_name_in_any_script_stay_readable() {
+    let told = preview("time_s,name,hold_ms\n0,खाते,1\n3599,खाते,1\n", "");
+    assert!(told.contains("which is 2.0 an hour") && told.contains("\"खाते\" (100 %)"), "{told}");
+}
+
+#[test]
 fn names_with_queries_get_a_warning_whose_option_takes_the_paths() {
     let line = |row| {
         format!("h2 9:00:00.{row} 0.020 \"GET https://shop:443/cart/{}?trace={row} HTTP/2.0\"\n", row % 2)
