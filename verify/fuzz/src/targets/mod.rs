@@ -2,11 +2,12 @@
 //!
 //! - `urls`, `passwords`, `settings`: input from users of the library.
 //! - `streams`, `replies`, `records`, `engine`: replies from endpoints, and their data.
-//! - `adapter`, `histograms`: what loadgen reads from programs and from other tools' files.
+//! - `adapter`, `histograms`, `logs`: what loadgen reads from programs, from other tools' files, and to replay it.
 
 mod adapter;
 mod engine;
 mod histograms;
+mod logs;
 mod passwords;
 mod records;
 mod replies;
@@ -36,7 +37,7 @@ impl Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 10] = [
+pub const TARGETS: [Target; 11] = [
     Target::new("urls", |bytes| urls::run(&text(bytes))),
     Target::new("passwords", |bytes| passwords::run(&text(bytes))),
     Target::new("settings", |bytes| settings::run(&text(bytes))),
@@ -47,6 +48,7 @@ pub const TARGETS: [Target; 10] = [
     Target::new("engine", engine::run),
     Target::new("adapter", adapter::run),
     Target::new("histograms", |bytes| histograms::run(&text(bytes))),
+    Target::new("logs", logs::run),
 ];
 
 /// The bytes as text, with invalid UTF-8 replaced.
