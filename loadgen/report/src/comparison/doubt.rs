@@ -80,9 +80,11 @@ impl Open {
             (Self::Refusals, rate) => format!("repeat all runs with a lower {rate}"),
             (Self::Incomplete, _) => "repeat the runs that did not finish".to_owned(),
             (Self::SendLag, _) => "add five more runs a side, by turns".to_owned(),
-            (Self::Disturbed, _) if side.can_take_turns() => "make five runs a side, by turns".to_owned(),
-            (Self::Disturbed, _) => RECORD_AGAIN.to_owned(),
-            (Self::FewRuns, _) => "make five runs a side, by turns".to_owned(),
+            (Self::Disturbed, _) if !side.can_take_turns() => RECORD_AGAIN.to_owned(),
+            (Self::Disturbed, _) if side.reading(&Metric::P99).values.len() >= RUNS_MIN => {
+                "repeat the runs by turns, or on a quiet machine".to_owned()
+            }
+            (Self::Disturbed | Self::FewRuns, _) => "make five runs a side, by turns".to_owned(),
             (Self::Failed, _) => "compare the counts instead".to_owned(),
         }
     }

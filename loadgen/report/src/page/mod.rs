@@ -141,6 +141,8 @@ fn remark(doubt: Option<String>) -> Markup {
 /// The first lines of a comparison.
 fn headline(sides: &[impl Side]) -> Markup {
     html! { @for (at, answer) in answers(sides).iter().enumerate() {
+        // A narrow page breaks the line between sides, and not within a figure.
+        @let answer = html! { @for side in answer.split_inclusive(", ") { span { (side.trim_end()) } " " } };
         @if at == 0 { h1.answer { (answer) } } @else { p.answer { (answer) } }
     } }
 }

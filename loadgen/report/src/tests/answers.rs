@@ -47,7 +47,12 @@ fn the_sentence_the_table_and_the_rule_make_one_decision() {
         (from(1_050.0), "likely", "MISSED", ""),
         (from(800.0), "noise", "passed", ""),
         (runs(&[2_000.0]), "untested", "MISSED", "may be noise; make five runs a side, by turns."),
-        (vec![sent_late(); 5], "undecided", "undecided", "is undecided; make five runs a side, by turns."),
+        (
+            vec![sent_late(); 5],
+            "undecided",
+            "undecided",
+            "is undecided; repeat the runs by turns, or on a quiet machine.",
+        ),
     ] {
         let before = runs(&BEFORE_US);
         let groups = sides(&before, &after);
