@@ -26,7 +26,8 @@ Examples:
   loadgen compare before.hlog after.hgrm --unit us,ms        HdrHistogram files of any tool
 
 A change that is smaller than the spread of the runs is noise, and fails nothing. Status 4 means that a rule is \
-undecided, because runs were disturbed, unserved, incomplete or unsafe. For violations and lost leases, a whole number is a count: 'lost > 0'.
+undecided, because runs were disturbed, unserved, incomplete or unsafe. For violations and lost leases, a whole \
+number is a count: 'lost > 0'.
 
 Figures: granted exclusion_violations stale_holder_overlaps stale_writes stale_writes_accepted done_twice lost kept_lost renewed \
 contention p50 p90 p99 p999 perfect_p99 rate retries handoff_p50 renewal_peak renewal_burst client_cpu server_cpu \

@@ -37,6 +37,9 @@ use top::{key_figures, origin};
 const STYLE: &str = concat!(include_str!("uplot.min.css"), include_str!("style.css"));
 const SCRIPTS: &str = concat!(include_str!("uplot.min.js"), "\n", include_str!("charts.js"));
 
+/// How many HDR files a headline names.
+const HEADLINE_SIDES_MAX: usize = 3;
+
 /// Explains the charts over time.
 const GAP: &str = "Each acquisition counts in the second in which it was due, however late it was granted. \
     A line for p99 has a gap where nothing was granted, or more than 1 % were refused.";
@@ -301,7 +304,11 @@ pub fn write_percentiles(
     let body = html! {
         header {
             p.over { "HdrHistogram files" }
-            (headline(groups))
+            @match by_tag.first().filter(|first| first.len() <= HEADLINE_SIDES_MAX) {
+                Some(first) => (headline(first)),
+                // The tags of one log are too many for a headline.
+                None => h1 { (title) },
+            }
             (remark(doubt))
         }
         @for (at, groups) in by_tag.iter().enumerate() {

@@ -1,7 +1,8 @@
 //! Reads the user's log.
 //!
-//! - `source`: its text. `dialect`, `objects`, `logfmt`: its records. `cell`: its times and lengths. `window`: the part to replay.
-//! - `column`, `layout`: where it has what. `sample`, `well_known`: find that out. `advice`: tells the user what would help.
+//! - `source`: its text. `dialect`, `objects`, `logfmt`: its records. `cell`: its times and lengths.
+//! - `column`, `layout`: where it has what. `sample`, `well_known`: find that out.
+//! - `advice`: tells the user what would help. `window`: the part to replay.
 
 mod advice;
 mod cell;
