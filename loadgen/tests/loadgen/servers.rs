@@ -116,12 +116,12 @@ fn all_locks_use_encrypted_servers() {
         .each_ref()
         .map(|server| format!("rediss://127.0.0.1:{}", server.tls_port().unwrap()));
     let load = "--nodes 3 --rate 50 --keys 2 --hold 20ms --wait 10s --warm-up 0s --duration 1s --cool-down 0s --no-mutations";
-    let args = format!("suite --locks quorum,redlock,setnx {load} --endpoints {}", urls.join(","));
+    let args = format!("suite --verbose --locks quorum,redlock,setnx {load} --endpoints {}", urls.join(","));
     let suite =
         command(&args).env("LEASEHOLD_TLS_CA", roots).arg("--out").arg(files.path()).output().unwrap();
     let (told, stderr) = (text(&suite.stdout), text(&suite.stderr));
     assert!(matches!(suite.status.code(), Some(0 | 4)), "{stderr}");
-    assert_eq!(told.lines().next().unwrap().matches("was safe, granted 100").count(), 3, "{told}\n{stderr}");
+    assert_eq!(told.matches("was safe, granted 100").count(), 3, "{told}\n{stderr}");
 }
 
 #[test]
@@ -148,16 +148,12 @@ fn a_self_signed_certificate_serves_each_lock_but_rslock_which_is_named() {
         let url = |server: &Server| format!("rediss://127.0.0.1:{}{option}", server.tls_port().unwrap());
         let urls = servers.servers().each_ref().map(url).join(",");
         let suite = |locks: &str| {
-            let mut suite = command(&format!("suite --locks {locks} {load} --endpoints {urls}"));
+            let mut suite = command(&format!("suite --verbose --locks {locks} {load} --endpoints {urls}"));
             suite.env("LEASEHOLD_TLS_CA", roots).arg("--out").arg(files.path()).output().unwrap()
         };
         let (able, unable) = (suite("leasehold,setnx"), suite("rslock"));
         let (told, stderr) = (text(&able.stdout), text(&able.stderr));
-        assert_eq!(
-            told.lines().next().unwrap_or_default().matches("was safe, granted 100").count(),
-            2,
-            "{told}\n{stderr}"
-        );
+        assert_eq!(told.matches("was safe, granted 100").count(), 2, "{told}\n{stderr}");
         assert_eq!(stderr.matches("not verified").count(), usize::from(roots.is_empty()), "{stderr}");
         let stderr = text(&unable.stderr);
         assert!(!unable.status.success() && stderr.contains("rslock cannot use the TLS of"), "{stderr}");

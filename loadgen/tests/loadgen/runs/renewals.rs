@@ -42,7 +42,7 @@ fn a_suite_shows_what_the_smoothing_of_renewals_buys() {
     let here = tempfile::tempdir().unwrap();
     let locks = "--locks leasehold-no-smoothing,leasehold-no-bucket,leasehold";
     let (_, printed) =
-        loadgen_in(here.path(), &format!("suite {locks} {KEPT} --ttl 6s --duration 4s --out out"));
+        loadgen_in(here.path(), &format!("suite {locks} {KEPT} --ttl 6s --duration 6s --out out"));
     for row in
         ["leases lost", "| renewals that succeeded", "| most renewals in 1 s", "| most renewals in 100 ms"]
     {
@@ -61,7 +61,7 @@ fn a_suite_shows_what_the_smoothing_of_renewals_buys() {
     let burst = |run: &Value| count(&run["renewals"]["peak_per_100ms"]);
     assert!(burst(&full) < burst(&none) && burst(&no_bucket) < burst(&none), "{printed}");
     let chart = fs::read_to_string(suite.join("renewals.svg")).unwrap();
-    assert!(chart.contains(">leasehold-no-bucket<") && chart.matches("<path").count() == 3 * 4, "{chart}");
+    assert!(chart.contains(">leasehold-no-bucket<") && chart.matches("<path").count() == 3 * 6, "{chart}");
     let chart = fs::read_to_string(suite.join("percentiles.svg")).unwrap();
     assert_eq!(chart.matches("<polyline").count(), 3, "{chart}");
     assert!(fs::read_to_string(suite.join("suite.html")).unwrap().contains("renewals, leasehold-no-bucket"));
