@@ -13,7 +13,9 @@ const LOG2_NS_MIN: u32 = 23;
 /// The longest one that any TTL allows, about 1 s.
 const LOG2_NS_MAX: u32 = 30;
 /// A slot is at most this part of the TTL, because renewals that come earlier also come more often.
-const TTL_PARTS: u64 = 32;
+const TTL_PARTS_MIN: u64 = 32;
+/// And at least about this part, which costs a lease next to nothing.
+const TTL_PARTS_MAX: u64 = 1_024;
 
 /// The slots of one client, at its current rate of renewals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,8 +41,8 @@ impl Slots {
     /// The start of the slot in which a lease with this TTL is due `at`.
     #[must_use]
     pub fn start(self, at: Moment, ttl_ms: u32) -> Moment {
-        let longest_ns = (u64::from(ttl_ms) * NS_PER_MS / TTL_PARTS).max(1);
-        let slot_ns: u64 = 1 << self.log2_ns.min(longest_ns.ilog2());
+        let log2_of_part = |parts: u64| (u64::from(ttl_ms) * NS_PER_MS / parts).max(1).ilog2();
+        let slot_ns: u64 = 1 << self.log2_ns.clamp(log2_of_part(TTL_PARTS_MAX), log2_of_part(TTL_PARTS_MIN));
         at.minus_ns(at.as_nanos().wrapping_sub(self.phase_ns.into()) & (slot_ns - 1))
     }
 }

@@ -19,6 +19,7 @@ fn a_slot_holds_a_dozen_renewals_within_8_ms_and_a_32nd_of_the_ttl() {
     let lengths_ms = [1, 250, 500, 1_000, 7_000, 8_000, 100_000].map(|leases| length_ms(leases, 10_000));
     assert_eq!(lengths_ms, [268, 268, 134, 67, 16, 8, 8]);
     assert_eq!([100, 1_000, 30_000].map(|ttl_ms| length_ms(1, ttl_ms)), [2, 16, 536]);
+    assert_eq!(length_ms(100_000, 30_000), 16);
 }
 
 #[test]
