@@ -150,9 +150,10 @@ end
 local SHARDS = 256
 local UNSPREAD_MAX = 100 -- so few stay in the first shard, which saves the hash
 local SWEEP_US = 25000 -- each shard's part of a sweep, which takes 6.4 s
+local NOTE_BYTES = 280 -- what a note takes besides its name: its table, its slot, and a value such as OWNER:TOKEN
 
 local function new_notes()
-  return {len = 0, shards = {}, is_spread = false, swept = 0}
+  return {len = 0, bytes = 0, shards = {}, is_spread = false, swept = 0}
 end
 
 -- Returns the name of a key's note. Spaces in different databases have the same keys.
@@ -183,17 +184,21 @@ local function add_note(notes, key, value, ttl)
   if note then
     note[1], note[2] = max(note[1], until_us), value
   else
-    shard[name], notes.len = {until_us, value}, notes.len + 1
+    shard[name], notes.len, notes.bytes = {until_us, value}, notes.len + 1, notes.bytes + NOTE_BYTES + #name
   end
   if notes.len <= UNSPREAD_MAX or notes.is_spread then return end
   notes.shards, notes.is_spread = {}, true
   for other, its_note in pairs(shard) do shard_of(notes, other)[other] = its_note end
 end
 
+local function remove_note(notes, shard, name)
+  shard[name], notes.len, notes.bytes = nil, notes.len - 1, notes.bytes - NOTE_BYTES - #name
+end
+
 local function drop_note(notes, key)
   if notes.len == 0 then return end
   local shard, name = shard_of(notes, note_name(key))
-  if shard[name] then shard[name], notes.len = nil, notes.len - 1 end
+  if shard[name] then remove_note(notes, shard, name) end
 end
 
 -- Frees the expired notes of as many shards as are due after this time.
@@ -205,10 +210,20 @@ local function sweep_notes(notes, elapsed_us)
     local number = format('%02x', notes.swept)
     local shard = notes.shards[number] or {}
     for name, note in pairs(shard) do
-      if note[1] < now_us then shard[name], notes.len = nil, notes.len - 1 end
+      if note[1] < now_us then remove_note(notes, shard, name) end
     end
     if not next(shard) then notes.shards[number] = nil end -- an empty table keeps its slots
   end
+end
+
+-- Completes notes that another version of this library has made.
+local function weigh_notes(notes)
+  local bytes = notes.len * NOTE_BYTES
+  for _, shard in pairs(notes.shards) do
+    for name in pairs(shard) do bytes = bytes + #name end
+  end
+  notes.bytes = bytes
+  return notes
 end
 
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
@@ -268,9 +283,13 @@ local function new_space(name)
     is_founder = false,       -- whether this process accepted the set itself
     expected = new_notes(),   -- in a cluster, until when each key must exist: see migration.lua
     needs_notes = true,       -- false once a further lock would change nothing in this library's memory
-    counters = {},            -- in a cluster or with copies, the last token written to each stripe: see copies.lua
+    counters = {},            -- in a cluster or with copies, the last token of each stripe that was written lately: see counters.lua
+    old_counter = nil,        -- the largest of the other stripes' tokens
+    folded_us = 0,            -- when tokens last moved from the first to the second
+    touch_us = math.huge,     -- with copies, when to use the record again, so that the server does not take it for unused
     copied_from_us = 0,       -- with copies, every vote that counts after this time has one
     uncopied_job_us = 0,      -- with copies, no record of a job was written without one after this time
+    uncopied_until_us = 0,    -- when the last of those that found no room ends
     lost_job_us = 0,          -- the same, as of the last loss of keys
     history = nil,            -- with copies, the server's replication id when the record was last compared
     eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not known yet
@@ -360,14 +379,32 @@ end
 -- the keys that it reads. So neither an eviction nor a flush makes the server forget a vote, and it need not tell them apart.
 --
 -- Votes from before the first copy have none. Until they have ended, any loss of keys starts a quarantine.
+--
+-- From 7.4 on, Redis counts this memory towards maxmemory, so copies take it away from the cache's owner. They have a budget, for all spaces
+-- together, and jobs may use half of it. Only new leases are refused for it: a vote always gets its copy. Valkey calls itself Redis 7.2.
 
+local IS_COUNTED = redis.REDIS_VERSION_NUM >= 0x070400
+local LIBRARY_BYTES = 300000 -- this library without any copy
 local COPIES_MAX = 150000 -- with this many copies, in all spaces together, the server grants no new lease
 local FULL = 'FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with maxmemory-policy noeviction'
+local SMALL = 'FULL it may evict keys, and its copies of locks would take over a quarter of its maxmemory: hold fewer locks, give them '
+  .. 'shorter names, or raise maxmemory'
 local EVICTED = 'keys were evicted, because its memory is full'
 
 local is_copying = false -- stays true whatever the policy becomes: a key that is gone exists only as its copy
 local copies = new_notes()     -- of locks, grace locks and revocations
 local job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
+local budget_bytes = math.huge
+
+-- Sets the budget, so that the library stays within a quarter of the server's memory.
+local function set_budget(max_bytes)
+  budget_bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
+end
+
+-- Returns why no new lease is granted, or false. Jobs beyond their half, from an earlier library or limit, crowd out no locks.
+local function why_full()
+  return copies.len >= COPIES_MAX and FULL or IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) >= budget_bytes and SMALL
+end
 
 -- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
 local function copy_of(key)
@@ -386,16 +423,9 @@ local function put_back_locks(name)
   put_back(space.lock .. name)
 end
 
--- Returns what a stripe's counter holds, given the reply to reading it. A key that holds no token stays an error.
-local function counter_of(fence, found)
-  local copy = space.counters[fence]
-  if not copy or copy == found then return found end
-  return (tonumber(found or 0) or math.huge) < tonumber(copy) and copy or found
-end
-
 -- Call this for each space that has existed without copies.
 local function begin_copies(of)
-  of.needs_notes = true
+  of.needs_notes, of.touch_us = true, 0
   if not has_voted[of.name] then return end
   of.uncopied_job_us = now_us
   of.copied_from_us = now_us + max(outlasting_ms(of.ttl_ms), QUARANTINE_MS_MIN) * 1000
@@ -411,6 +441,35 @@ end
 -- Gives up all votes, so that the next call of each space starts a quarantine.
 local function forget_spaces()
   spaces, callers, copies, job_copies = {}, {}, new_notes(), new_notes()
+end
+
+-- In a cluster, and on a server that evicts keys, a stripe's counter may vanish. So this library's memory has a copy of each.
+--
+-- A copy for each of 4,096 stripes would take half a megabyte in every space. But a token that is older than any acceptable proposal
+-- matters only after the clock was set back. So all of those share one copy, the largest.
+
+local PROPOSAL_SLACK_US = 1000000 -- how far a proposed token may be from this server's clock
+local FOLD_US = 1000000 -- how often a space looks for such tokens
+
+-- Returns what a stripe's counter holds, given the reply to reading it. A key that holds no token stays an error.
+local function counter_of(fence, found)
+  local copy = space.counters[fence] or space.old_counter
+  if not copy or copy == found then return found end
+  return (tonumber(found or 0) or math.huge) < tonumber(copy) and copy or found
+end
+
+local function fold_counters(of)
+  if not next(of.counters) or math.abs(now_us - of.folded_us) < FOLD_US then return end
+  local recent, largest = {}, tonumber(of.old_counter or 0) -- a new table, because an old one keeps its slots
+  for fence, text in pairs(of.counters) do
+    local token = text + 0
+    if token >= now_us - PROPOSAL_SLACK_US then
+      recent[fence] = text
+    elseif token > largest then
+      largest, of.old_counter = token, text
+    end
+  end
+  of.counters, of.folded_us = recent, now_us
 end
 
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
@@ -431,7 +490,6 @@ local REPLICA = 'it has a replica, which would vote a second time if it were pro
 local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
   .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
 local counts_evictions, evicted_keys = false, '0'
-local max_bytes = 0 -- its maxmemory
 local INSPECTION_US = 100000
 
 -- Returns the value of a field, or nil if it is missing. Finds it by plain search, because a pattern would take longer than INFO itself.
@@ -472,7 +530,7 @@ end
 -- Adjusts deadlines after the clock was set back, so that no wait gets longer. Lock keys do last longer.
 local function set_back(of, step_us)
   of.quarantine_until_us = max(0, of.quarantine_until_us - step_us)
-  of.voted_us, of.copied_from_us = of.voted_us - step_us, of.copied_from_us - step_us
+  of.voted_us, of.copied_from_us, of.touch_us = of.voted_us - step_us, of.copied_from_us - step_us, of.touch_us - step_us
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
@@ -529,7 +587,8 @@ local function inspect_evictions(info)
     if has_lost then handle_loss(of, EVICTED) end
     counts_evictions = counts_evictions or now_us < of.copied_from_us
   end
-  is_copying, history, max_bytes = true, info_field(info, 'master_replid'), tonumber(limit or 0) or 0
+  is_copying, history = true, info_field(info, 'master_replid')
+  set_budget(tonumber(limit or 0) or 0)
   sweep_notes(copies, now_us - inspected_us)
   sweep_notes(job_copies, now_us - inspected_us)
 end
@@ -551,10 +610,11 @@ local function inspect()
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
     if now_us < of.queue_until_us then
       of.eavesdroppers = count_eavesdroppers(of)
-    elseif of.queued_len > 0 then
-      of.queued, of.queued_len = {}, 0
+    elseif of.queue_until_us > inspected_us or of.queued_len > 0 then
+      of.queued, of.queued_len = {}, 0 -- an empty table keeps its slots
     end
     update_plain(of)
+    fold_counters(of)
     sweep_notes(of.expected, now_us - inspected_us)
   end
   inspect_evictions(info)
@@ -564,7 +624,7 @@ end
 -- In a cluster, a slot may begin to migrate, lose some keys to the other node, and then stay here. The record may be among those that
 -- remain, and no counter in INFO tells one slot from another. So a member of a cluster remembers until when each key that it has
 -- written must exist. If one is missing earlier, the member has forgotten a vote, and goes into quarantine.
--- A key that has a copy is put back instead (copies.lua), and counters always have one here.
+-- A key that has a copy is put back instead (copies.lua), and counters always have one here (counters.lua).
 
 local CHECKS_MAX = 1000 -- how many keys a request about membership checks; a vote checks the keys that it depends on
 
@@ -626,6 +686,10 @@ local function settle(name)
     write_record()
   elseif not found or found ~= space.record then
     local loss = not found and space.record and (is_copying and 'its record was evicted or deleted' or 'its data was deleted')
+    -- Nothing in INFO proves that a server with a new replication id was never a replica.
+    if loss and is_copying and space.history and not is_cluster then
+      loss = loss .. ' while its replication id changed, as after a failover, or a backup by redis-cli --rdb'
+    end
     -- While its slot was elsewhere, a member may have joined a set with a longer TTL. So it is like a replica with an old record.
     if loss and is_cluster and space.failovers then found = space.record end
     -- In a set for failovers, another process may have written the record, and knows better.
@@ -658,6 +722,7 @@ local function settle(name)
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
   space.history = history
+  if is_copying then space.touch_us = now_us + INSPECTION_US end
   if is_cluster then check_slot() end
   return reason
 end
@@ -669,7 +734,6 @@ end
 local GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED = 1, 2, 3, 4, 5, 6, 7, 8, 9
 local WAITING = 10
 
-local PROPOSAL_SLACK_US = 1000000 -- how far a proposed token may be from this server's clock
 local TOKEN_END = 9007199254740992 -- 2^53: Lua's integers are exact below it
 local COLON = 58
 local NO_TOKEN = ' does not hold a token; restore or delete it'
@@ -725,9 +789,9 @@ end
 -- Returns the largest token drawn from a stripe.
 local function drawn_from(fence)
   local found = call('GET', fence)
+  if not (found or space.counters[fence]) then check_key(fence) end
   local text = counter_of(fence, found)
   if text ~= found then raise_stripe(fence, text) end
-  if not text then check_key(fence) end
   return tonumber(text or 0) or error({err = 'key ' .. fence .. NO_TOKEN})
 end
 
@@ -782,9 +846,9 @@ end
 local function settle_token(lock, holder, fence, text, token, ttl, last)
   local has_counters = is_copying or is_cluster
   if has_counters then
-    last = counter_of(fence, last)
     -- Up to version 11, a counter was only expected.
-    if not last and check_key(fence) then return delete(lock) end
+    if not (last or space.counters[fence]) and check_key(fence) then return delete(lock) end
+    last = counter_of(fence, last)
   end
   if last and not (#last == #text and last < text) and (tonumber(last) or token) >= token then
     token = (tonumber(last) or TOKEN_END) + 1
@@ -1108,7 +1172,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
 
   if not left_ms then
     if not found then
-      if copies.len >= COPIES_MAX and call('EXISTS', lock) == 0 then return REFUSED, FULL end
+      if is_copying and why_full() and call('EXISTS', lock) == 0 then return REFUSED, why_full() end
       local token, refusal
       token, found, refusal = take(lock, owner, proposal, stripe, ttl)
       if token then return GRANTED, token end
@@ -1153,16 +1217,18 @@ end
 -- 0.1.7 do both by SET, which this library does not see. So a mark's copy ends wherever such a write may follow.
 
 local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
--- Each needs this much of maxmemory, and uses about a tenth of that. Redis 8 counts them, and they must not fill a small cache for weeks.
-local JOB_COPY_BYTES = 4096
 
--- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist.
+-- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist. Returns whether there was room.
 local function copy_job(key, value, ttl)
   drop_note(job_copies, key)
-  local has_room = job_copies.len < JOB_COPIES_MAX and (max_bytes == 0 or job_copies.len * JOB_COPY_BYTES < max_bytes)
-  if has_room then return add_note(job_copies, key, value, ttl) end
-  space.uncopied_job_us = now_us
+  -- They last for weeks, so the budget applies even where the server does not count them.
+  if job_copies.len < JOB_COPIES_MAX and job_copies.bytes < budget_bytes / 2 then
+    add_note(job_copies, key, value, ttl)
+    return true
+  end
+  space.uncopied_job_us, space.uncopied_until_us = now_us, max(space.uncopied_until_us, now_us + ttl * 1000)
   if is_cluster then space.lost_job_us = now_us end -- nothing counts the keys that a migration takes
+  return false
 end
 
 -- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
@@ -1188,15 +1254,15 @@ local function last_start_before_set(name, owner, period)
   return code, value
 end
 
--- Records that the job starts now. Only the holder of the lock may do so.
+-- Records that the job starts now. Only the holder of the lock may do so. The value is 1 if the start needs a copy, and has none.
 local function record_start(name, owner, period)
   local is_own, code, value = lock_of(space.lock .. name, owner)
   if is_own == nil then return MISSING, 0 end
   if not is_own then return code, value end
   local key = space.last_start .. name
   call('SET', key, owner, 'PX', period)
+  local lacks_copy = is_copying and not copy_job(key, owner, period)
   if is_copying then
-    copy_job(key, owner, period)
     -- Without a tick, the next start would pass for the first, after which half a period is enough. A tick lasts 15 tenths of the
     -- schedule's period, and a start 9.
     copy_job(key .. '@tick', nil, floor(period * 15 / 9))
@@ -1204,7 +1270,7 @@ local function record_start(name, owner, period)
   elseif is_cluster then
     add_note(space.expected, key, nil, period)
   end
-  return yes(0)
+  return yes(lacks_copy and 1 or 0)
 end
 
 -- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be.
@@ -1263,6 +1329,9 @@ local function begin(name, voter)
     read_clock()
     local reason = settle(name)
     if reason then return reason end
+  elseif now_us >= space.touch_us then -- another space has had the inspection, and PTTL is no use of a key
+    pcall_redis('GET', space.member)
+    space.touch_us = now_us + INSPECTION_US
   end
   if voter ~= space.voter then return 'it does not vote as this member of this set' end
   quarantine_ms, space.voted_us = 0, now_us
@@ -1309,7 +1378,7 @@ local function begin_for(caller)
   if not of then return begin(match(caller, '^(%S+) (.*)$')) end
   local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
   if time_us < inspected_us or time_us >= inspected_us + INSPECTION_US or time_us < of.quarantine_until_us or counts_evictions
-    or replication and not of.failovers then return begin(of.name, of.voter) end
+    or is_copying and time_us >= of.touch_us or replication and not of.failovers then return begin(of.name, of.voter) end
   space, now_us, of.voted_us, quarantine_ms, trouble = of, time_us, time_us, 0, false
 end
 
@@ -1326,7 +1395,7 @@ local function acquire_fast(lock, holder, fence, ttl)
   local of, proposal = space, sub(holder, 34)
   local ahead_us = proposal - now_us
   if now_us < of.plain_from_us or trouble or ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US
-    or (is_copying or of.queued_len > 0) and (copies.len >= COPIES_MAX or has_queue_or_copy(lock)) then return end
+    or (is_copying or of.queued_len > 0) and (why_full() or has_queue_or_copy(lock)) then return end
   if ttl ~= of.fit_ttl then
     if ttl - of.ttl_ms > 0 then return end
     of.fit_ttl = ttl
@@ -1627,7 +1696,8 @@ end
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
--- has voted or was promoted, 1 if it is declared new, 1 if it was promoted}. The last three are otherwise 0. Strings may be empty.
+-- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts}.
+-- The last four are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
 do
 
@@ -1794,7 +1864,8 @@ local function join(arguments)
   local may_have_voted = has_voted[space.name] or space.is_promoted
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication_text() or '', space.process, peers_text(true), roster_text(),
-    space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0}
+    space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
+    max(space.uncopied_until_us - now_us, 0) / 1000}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -1909,7 +1980,7 @@ local HANDOVER_MS = 10000
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
   'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
-  'lost_job_us', 'history', 'is_promoted'}
+  'lost_job_us', 'history', 'is_promoted', 'old_counter', 'uncopied_until_us'}
 
 local function depart(arguments)
   read_clock()
@@ -1949,7 +2020,7 @@ local function complete_space(state, arriving)
     space.is_promoted, space.is_declared = true, false
     if space.is_precaution then space.quarantine_reason, space.is_precaution = PROMOTED, false end
   end
-  if arriving.has_voted then return end
+  if arriving.has_voted then return weigh_notes(space.expected) end
   -- Up to version 11, nothing tells whether a member has voted since its first wait, and `expected` is one table.
   local is_first_wait = space.is_unknown and now_us < space.quarantine_until_us
   has_voted[space.name] = (space.voter or space.from ~= '-') and not is_first_wait or nil
@@ -1969,7 +2040,7 @@ local function arrive(arguments)
   for name in pairs(arriving.has_voted or {}) do has_voted[name] = true end
   if arriving.copies then
     if next(spaces) then return 0 end -- outside a transaction, other calls may have made copies of their own
-    is_copying, copies, job_copies = true, arriving.copies, arriving.job_copies
+    is_copying, copies, job_copies = true, weigh_notes(arriving.copies), weigh_notes(arriving.job_copies)
   end
   local count = 0
   for name, state in pairs(arriving.noted_spaces or arriving.spaces) do
@@ -1980,6 +2051,7 @@ local function arrive(arguments)
       space.failovers = is_for_failovers(space.members)
       complete_space(state, arriving)
       if is_copying and not arriving.copies then begin_copies(space) end
+      if is_copying then space.touch_us = 0 end
       update_plain(space)
       spaces[name], count = space, count + 1
     end

@@ -20,10 +20,13 @@ pub(crate) fn cost_of_cache(policy: &str, can_copy: bool, label: &str) -> String
     } else if label.starts_with(SLOT) {
         "leases are safe there, but it serves a quarantine whenever it evicts its record, and a scheduled job may be repeated"
     } else {
-        "leases are safe there, but it holds at most 150,000, waiters can lose their turn, and a scheduled job may be repeated"
+        "leases are safe there, but its memory limits their number, waiters can lose their turn, and a scheduled job may be repeated"
     };
     format!("it may evict keys (maxmemory-policy {policy}): {cost}")
 }
+
+/// What to do if the starts of jobs have no room for copies.
+pub(crate) const MORE_ROOM_FOR_JOBS: &str = "raise its maxmemory, or have fewer scheduled jobs with shorter names: all namespaces share an eighth of that memory";
 
 /// One endpoint as a client sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]

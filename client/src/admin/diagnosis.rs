@@ -11,17 +11,14 @@ use leasehold_proto::trouble::{Remedy, Trouble};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{Action, ClientId, LeaseName, Moment, Operation, OwnerId, Reply};
 
+use super::memory::check_memory;
 use super::servers::Servers;
 use super::{AdminError, DECLARED};
 use crate::config::{ClientBuilder, UNVERIFIED};
 use crate::endpoint::{
     CallError, ClusterNode, Endpoint, ServerFacts, eviction_policy, field, redis_cli_address,
 };
-use crate::status::cost_of_cache;
 use crate::system::clock;
-
-/// The highest acceptable memory usage, in percent.
-const MEMORY_PERCENT_MAX: u64 = 90;
 
 /// The first version of the function library that shortens no wait by a record that may be out of date.
 const RECORDS_DOUBTED_SINCE: u32 = 10;
@@ -63,7 +60,7 @@ pub(super) struct Checkup {
     /// Why this user cannot hold a lease on the endpoint, or none was tried, although the endpoint votes.
     refusal: Option<Trouble>,
     /// Whether the trial lease was refused for lack of memory.
-    is_out_of_memory: bool,
+    pub(super) is_out_of_memory: bool,
     /// The options for TLS that `redis-cli` needs.
     redis_cli_tls: String,
 }
@@ -458,7 +455,11 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
         findings.push(Finding::advice(
             checkup,
             format!("its function library has version {}, this command has {LIBRARY_VERSION}{risk}", reply.library_version),
-            "allow this user +function|load, and run this command again; a library that is loaded by hand costs a quarantine",
+            if checkup.is_out_of_memory {
+                "first raise its maxmemory, which has no room for the upgrade, and then run this command again"
+            } else {
+                "allow this user +function|load, and run this command again; a library that is loaded by hand costs a quarantine"
+            },
         ));
     }
     if let Some(trouble) = checkup.refusal.as_ref().filter(|_| reply.obstacle(failovers).is_none()) {
@@ -475,32 +476,7 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
             .chain(notifications.iter().filter(|_| !checkup.is_out_of_memory))
             .map(|trouble| Finding { is_fault: false, ..Finding::of(checkup, trouble) }),
     );
-    let number =
-        |name: &str| field(info, name).and_then(|value| value.parse::<u64>().ok()).unwrap_or_default();
-    let (used, most) = (number("used_memory"), number("maxmemory"));
-    if let Some(policy) = eviction_policy(info) {
-        findings.push(Finding::advice(
-            checkup,
-            cost_of_cache(policy, checkup.endpoint.can_copy(), checkup.endpoint.label()),
-            "if you can, give the locks a server of their own, with maxmemory-policy noeviction; see \"Caches\" in docs/operations.md",
-        ));
-    }
-    // A cache is meant to be full, as long as it finds keys to evict.
-    let makes_room =
-        eviction_policy(info).is_some() && checkup.endpoint.can_copy() && !checkup.is_out_of_memory;
-    if most > 0 && used >= most / 100 * MEMORY_PERCENT_MAX && !makes_room {
-        findings.push(Finding::fault(
-            checkup,
-            format!(
-                "its memory is {} % full; when it is full, it grants nothing",
-                used.saturating_mul(100) / most
-            ),
-            format!(
-                "find out what else is kept there, or raise it: {}",
-                configure(checkup, &format!("CONFIG SET maxmemory {}mb", (most >> 20).max(1) * 2))
-            ),
-        ));
-    }
+    check_memory(checkup, info, findings);
     for (name, what) in
         [("rdb_last_bgsave_status", "snapshot"), ("aof_last_write_status", "append-only file")]
     {
@@ -530,7 +506,7 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
         ));
     }
     if field(info, "aof_enabled") == Some("0")
-        && number("connected_slaves") == 0
+        && field(info, "connected_slaves").is_none_or(|count| count == "0")
         && save.as_deref() == Some("")
     {
         findings.push(Finding::advice(
@@ -552,7 +528,7 @@ pub(super) fn redis_cli(checkup: &Checkup, command: &str) -> String {
 }
 
 /// Like [`redis_cli`], for a change that must survive a restart.
-fn configure(checkup: &Checkup, command: &str) -> String {
+pub(super) fn configure(checkup: &Checkup, command: &str) -> String {
     let now = redis_cli(checkup, command);
     format!(
         "{now}, and change its configuration file too; a managed service has it among its settings instead"

@@ -25,6 +25,7 @@ mod declaration;
 mod diagnosis;
 mod keys;
 mod leases;
+mod memory;
 mod moves;
 mod operator;
 mod revocation;

@@ -94,6 +94,11 @@ impl RedisEndpoint {
                     "upgraded the function library"
                 );
             }
+            Err(_) if self.is_out_of_memory(timeout_ms).await => tracing::warn!(
+                endpoint = self.label,
+                "the function library is old, and the server has no memory for the new one; first raise its maxmemory, and then \
+                 run `leasehold doctor`"
+            ),
             // The older library still works as before.
             Err(error) => tracing::warn!(
                 endpoint = self.label,
@@ -102,6 +107,12 @@ impl RedisEndpoint {
             ),
         }
         self.try_join(&JoinRequest::Look, timeout_ms).await
+    }
+
+    /// A refused transaction does not say why. This empty batch needs memory too, and is for no voter.
+    async fn is_out_of_memory(&self, timeout_ms: u32) -> bool {
+        let reply = self.call(&["FCALL", "lh_run", NO_KEYS, &self.space_text, ""], timeout_ms).await;
+        matches!(reply, Err(CallError::OutOfMemory(_)))
     }
 
     async fn try_join(&self, request: &JoinRequest, timeout_ms: u32) -> Result<JoinReply, CallError> {

@@ -23,6 +23,7 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use crate::config::Config;
 use crate::endpoint::{Batch, Batches, CallError, Endpoint, READING_TIME};
 use crate::runtime::descriptions::{Description, Descriptions};
+use crate::runtime::eviction;
 use crate::runtime::inbox::{Inbox, Input, Validated};
 use crate::runtime::metrics::Outcome;
 use crate::runtime::registry::Registry;
@@ -143,7 +144,13 @@ impl Driver {
         let mut is_any = false;
         for index in 0..self.batches.len() {
             while let Some((batch, reply)) = self.batches[index].1.poll_answer(context) {
-                self.handle_answer(self.batches[index].0, batch.id, batch.asked, Answer::Run(reply));
+                let endpoint = self.batches[index].0;
+                if let Ok(reply) = &reply {
+                    let (server, warning) =
+                        (&*self.endpoints[endpoint.index()], &self.reports.of_set.job_warning);
+                    eviction::check_starts(server, &batch.operations, reply, warning);
+                }
+                self.handle_answer(endpoint, batch.id, batch.asked, Answer::Run(reply));
                 is_any = true;
             }
         }

@@ -3,10 +3,12 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use leasehold_proto::engine::SessionState;
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::wire::operation::{Action, Operation, Reply, UNCOPIED_START};
 use tokio::sync::watch;
 
 use crate::endpoint::{Endpoint, eviction_policy};
-use crate::status::{STOP_EVICTING, cost_of_cache};
+use crate::status::{MORE_ROOM_FOR_JOBS, STOP_EVICTING, cost_of_cache};
 
 /// Asks an endpoint once, when it is first admitted. Logs the warning, and keeps it in `warning`.
 pub(super) async fn check(
@@ -23,4 +25,28 @@ pub(super) async fn check(
     let warning = warning.get_or_init(|| format!("{label}: {cost}; if you can, {STOP_EVICTING}"));
     tracing::warn!("{warning}");
     Some(())
+}
+
+/// Warns once of a job's start that this endpoint could not copy, and keeps the text in `warning`.
+pub(super) fn check_starts(
+    server: &dyn Endpoint,
+    operations: &[Operation],
+    reply: &BatchReply,
+    warning: &OnceLock<String>,
+) {
+    let BatchReply::Done { replies, .. } = reply else { return };
+    let is_uncopied = |(operation, reply): &(&Operation, &Reply)| {
+        matches!(operation.action, Action::RecordStart { .. })
+            && **reply == Reply::Granted { fence: UNCOPIED_START }
+    };
+    if let Some((Operation { name, .. }, _)) = operations.iter().zip(replies).find(is_uncopied) {
+        let text = format!(
+            "{}: it has no room to copy the start of job {:?}, so an eviction may repeat or skip that job, and others; {MORE_ROOM_FOR_JOBS}",
+            server.label(),
+            name.as_str()
+        );
+        if warning.set(text.clone()).is_ok() {
+            tracing::warn!("{text}");
+        }
+    }
 }

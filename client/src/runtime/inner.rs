@@ -366,7 +366,11 @@ impl ClientInner {
 
     pub(crate) fn warnings(&self) -> Vec<String> {
         let evictions = self.endpoints.iter().filter_map(|endpoint| endpoint.eviction.get());
-        evictions.chain(self.counters.list_warning.get()).cloned().collect()
+        evictions
+            .chain(self.counters.list_warning.get())
+            .chain(self.counters.job_warning.get())
+            .cloned()
+            .collect()
     }
 
     /// The endpoints in certain states, with their states as reasons.

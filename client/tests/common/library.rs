@@ -49,7 +49,7 @@ pub fn next_version() -> Library {
     let changes = [
         (version(LIBRARY_VERSION), version(LIBRARY_VERSION + 1)),
         (" peers=%s',".to_owned(), " peers=%s color=red',".to_owned()),
-        ("and 1 or 0}".to_owned(), "and 1 or 0, 'red'}".to_owned()),
+        ("0) / 1000}".to_owned(), "0) / 1000, 'red'}".to_owned()),
     ];
     let text = changes.iter().fold(LIBRARY.to_owned(), |text, (now, next)| {
         assert_eq!(text.matches(now).count(), 1, "{now}");

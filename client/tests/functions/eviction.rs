@@ -3,7 +3,7 @@
 use leasehold_proto::server::library::LIBRARY;
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{Action, FencingToken, JoinRequest, Operation, Reply, SetRecord};
-use leasehold_test_servers::ServerOptions;
+use leasehold_test_servers::{ServerOptions, isolated};
 
 use crate::library;
 use crate::member::{
@@ -159,7 +159,34 @@ fn a_primary_that_was_a_replica_meanwhile_does_not_forgive_a_missing_record() {
         subject.server.says("INFO replication", "master_replid2:00000000")
     });
     subject.server.evict_all().unwrap();
-    assert_eq!(subject.quarantine().as_deref(), Some("its record was evicted or deleted"));
+    assert!(
+        subject
+            .quarantine()
+            .unwrap()
+            .starts_with("its record was evicted or deleted while its replication id")
+    );
+}
+
+/// That is why a backup costs a quarantine: it can also wipe out the traces of a promotion.
+#[test]
+fn a_backup_is_named_but_not_forgiven() {
+    for was_replica in [false, true] {
+        let subject = VotingServer::start_with(ServerOptions::default().cache());
+        subject.take("job");
+        if was_replica {
+            subject.command(&["REPLICAOF", "127.0.0.1", "1"]);
+            promote(&subject.server);
+        }
+        subject.server.evict_all().unwrap();
+        let mut backup = isolated("redis-cli");
+        backup
+            .args(["-p", &subject.server.port().to_string(), "--rdb"])
+            .arg(subject.server.dir().join("backup.rdb"));
+        assert!(backup.output().unwrap().status.success());
+        subject.command(&["CONFIG", "RESETSTAT"]);
+        assert!(subject.server.says("INFO replication", "master_replid2:00000000"));
+        assert!(subject.quarantine().unwrap().contains("or a backup by redis-cli --rdb"));
+    }
 }
 
 #[test]

@@ -98,6 +98,7 @@ fn member(now: Moment, endpoint: EndpointId) -> JoinReply {
         has_voted: false,
         is_declared: false,
         is_promoted: false,
+        uncopied_start_ms: 0,
         is_named: true,
     }
 }

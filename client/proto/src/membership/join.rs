@@ -200,6 +200,8 @@ pub struct JoinReply {
     pub is_declared: bool,
     /// Whether its data came from a replica, so that it cannot be declared new. Always `false` before library version 13.
     pub is_promoted: bool,
+    /// For how long a job's start or mark lasts that had no room for a copy. Always zero before library version 13.
+    pub uncopied_start_ms: u64,
     /// `false` if the client reached the server without the word of its Sentinels, which may have replaced it. The
     /// connection adds this to the reply. Such a server keeps a place that it has, and gets none.
     pub is_named: bool,
@@ -223,6 +225,7 @@ impl JoinReply {
             has_voted: false,
             is_declared: false,
             is_promoted: false,
+            uncopied_start_ms: 0,
             is_named: true,
         }
     }

@@ -19,7 +19,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
 
   if not left_ms then
     if not found then
-      if copies.len >= COPIES_MAX and call('EXISTS', lock) == 0 then return REFUSED, FULL end
+      if is_copying and why_full() and call('EXISTS', lock) == 0 then return REFUSED, why_full() end
       local token, refusal
       token, found, refusal = take(lock, owner, proposal, stripe, ttl)
       if token then return GRANTED, token end

@@ -1,7 +1,7 @@
 //! Takes a lock, and gives it back: `acquire_release.lua` in Rust.
 
 use super::batch::{Batch, OperationError, Target};
-use super::copies::{Copies, FULL};
+use super::copies::Copies;
 use super::keyspace::Value;
 use super::locks::LockState;
 use super::queue::WaiterRequest;
@@ -49,10 +49,10 @@ impl Batch<'_> {
                 Reply::Granted { fence: held.token(target)? }
             }
             LockState::Foreign(reply) => self.held(target, reply, place, request),
-            LockState::Nothing if self.copies.as_deref().is_some_and(Copies::is_full) => {
-                Reply::Refused(FULL.into())
-            }
             LockState::Nothing => {
+                if let Some(reason) = self.copies.as_deref().and_then(Copies::why_full) {
+                    return Ok(Reply::Refused(reason.into()));
+                }
                 let fence = self.next_token(&target.fence, proposal)?;
                 let value = Value::Text(target.value(fence));
                 self.keys.set(&target.lock, value, Some(ttl_ms.into()), self.now_ms);

@@ -3,14 +3,32 @@
 -- the keys that it reads. So neither an eviction nor a flush makes the server forget a vote, and it need not tell them apart.
 --
 -- Votes from before the first copy have none. Until they have ended, any loss of keys starts a quarantine.
+--
+-- From 7.4 on, Redis counts this memory towards maxmemory, so copies take it away from the cache's owner. They have a budget, for all spaces
+-- together, and jobs may use half of it. Only new leases are refused for it: a vote always gets its copy. Valkey calls itself Redis 7.2.
 
+local IS_COUNTED = redis.REDIS_VERSION_NUM >= 0x070400
+local LIBRARY_BYTES = 300000 -- this library without any copy
 local COPIES_MAX = 150000 -- with this many copies, in all spaces together, the server grants no new lease
 local FULL = 'FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with maxmemory-policy noeviction'
+local SMALL = 'FULL it may evict keys, and its copies of locks would take over a quarter of its maxmemory: hold fewer locks, give them '
+  .. 'shorter names, or raise maxmemory'
 local EVICTED = 'keys were evicted, because its memory is full'
 
 local is_copying = false -- stays true whatever the policy becomes: a key that is gone exists only as its copy
 local copies = new_notes()     -- of locks, grace locks and revocations
 local job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
+local budget_bytes = math.huge
+
+-- Sets the budget, so that the library stays within a quarter of the server's memory.
+local function set_budget(max_bytes)
+  budget_bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
+end
+
+-- Returns why no new lease is granted, or false. Jobs beyond their half, from an earlier library or limit, crowd out no locks.
+local function why_full()
+  return copies.len >= COPIES_MAX and FULL or IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) >= budget_bytes and SMALL
+end
 
 -- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
 local function copy_of(key)
@@ -29,16 +47,9 @@ local function put_back_locks(name)
   put_back(space.lock .. name)
 end
 
--- Returns what a stripe's counter holds, given the reply to reading it. A key that holds no token stays an error.
-local function counter_of(fence, found)
-  local copy = space.counters[fence]
-  if not copy or copy == found then return found end
-  return (tonumber(found or 0) or math.huge) < tonumber(copy) and copy or found
-end
-
 -- Call this for each space that has existed without copies.
 local function begin_copies(of)
-  of.needs_notes = true
+  of.needs_notes, of.touch_us = true, 0
   if not has_voted[of.name] then return end
   of.uncopied_job_us = now_us
   of.copied_from_us = now_us + max(outlasting_ms(of.ttl_ms), QUARANTINE_MS_MIN) * 1000

@@ -1,6 +1,6 @@
 //! The copies by which a server that evicts keys forgets no vote: `copies.lua` in Rust.
 //!
-//! A server that loses its record just as it gets its first replica still serves a quarantine.
+//! A server that loses its record just as it gets its first replica, or a backup, still serves a quarantine.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,13 @@ use super::record::{AdmissionRecord, QUARANTINE_MS_MIN, outlasting_ms};
 const COPIES_MAX: usize = 150_000;
 /// With this many copies of starts and marks, further ones get none.
 const JOB_COPIES_MAX: usize = 100_000;
+/// What a copy takes besides its key, and the library without any.
+const COPY_BYTES: usize = 280;
+const LIBRARY_BYTES: usize = 300_000;
 
-pub(super) const FULL: &str = "FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with \
+const SMALL: &str = "FULL it may evict keys, and its copies of locks would take over a quarter of its maxmemory: hold fewer locks, \
+     give them shorter names, or raise maxmemory";
+const FULL: &str = "FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with \
      maxmemory-policy noeviction";
 pub(super) const EVICTED: &str = "keys were evicted, because its memory is full";
 
@@ -23,11 +28,37 @@ pub(super) struct Copies {
     votes: BTreeMap<String, (u64, String)>,
     /// Starts and marks of jobs. One without a text only says that its key may exist.
     jobs: BTreeMap<String, (u64, Option<String>)>,
+    pub(super) limit: Option<MemoryLimit>,
+}
+
+/// A server's `maxmemory`.
+#[derive(Clone, Copy, Debug)]
+pub struct MemoryLimit {
+    /// The limit.
+    pub bytes: usize,
+    /// Whether the library's memory counts towards it, as from Redis 7.4 on.
+    pub counts_library: bool,
+}
+
+impl MemoryLimit {
+    /// What all copies may take. Jobs may use half of it.
+    const fn budget_bytes(self) -> usize {
+        (self.bytes / 4).saturating_sub(LIBRARY_BYTES)
+    }
+}
+
+fn bytes_of<T>(copies: &BTreeMap<String, T>) -> usize {
+    copies.keys().map(|key| COPY_BYTES + key.len()).sum()
 }
 
 impl Copies {
-    pub(super) fn is_full(&self) -> bool {
-        self.votes.len() >= COPIES_MAX
+    /// Why no new lease is granted, if so.
+    pub(super) fn why_full(&self) -> Option<&'static str> {
+        if self.votes.len() >= COPIES_MAX {
+            return Some(FULL);
+        }
+        let budget_bytes = self.limit.filter(|limit| limit.counts_library)?.budget_bytes();
+        (bytes_of(&self.votes) + bytes_of(&self.jobs).min(budget_bytes / 2) >= budget_bytes).then_some(SMALL)
     }
 
     /// The text of a key's copy, and how many milliseconds it lasts.
@@ -78,7 +109,7 @@ impl Copies {
         Some((text.as_deref(), until_ms.checked_sub(now_ms)?))
     }
 
-    /// Copies a start or a mark, or tells its space that there was no room.
+    /// Copies a start or a mark, or tells its space that there was no room. Returns whether there was.
     pub(super) fn add_job(
         &mut self,
         of: &mut Uncopied,
@@ -86,12 +117,16 @@ impl Copies {
         text: Option<String>,
         ttl_ms: u64,
         now_ms: u64,
-    ) {
-        if self.jobs.len() < JOB_COPIES_MAX || self.jobs.contains_key(&key) {
+    ) -> bool {
+        self.jobs.remove(&key);
+        let fits = |limit: MemoryLimit| 2 * bytes_of(&self.jobs) < limit.budget_bytes();
+        let has_room = self.jobs.len() < JOB_COPIES_MAX && self.limit.is_none_or(fits);
+        if has_room {
             self.jobs.insert(key, (now_ms + ttl_ms, text));
         } else {
-            of.job_us = now_ms * 1_000;
+            (of.job_us, of.job_until_ms) = (now_ms * 1_000, of.job_until_ms.max(now_ms + ttl_ms));
         }
+        has_room
     }
 
     pub(super) fn remove_expired(&mut self, now_ms: u64) {
@@ -109,6 +144,8 @@ pub(super) struct Uncopied {
     job_us: u64,
     /// The same, as of the last loss of keys.
     pub(super) lost_job_us: u64,
+    /// When the last record of a job ends that found no room, in milliseconds.
+    pub(super) job_until_ms: u64,
 }
 
 impl AdmissionRecord {
@@ -116,7 +153,7 @@ impl AdmissionRecord {
     pub(super) fn begin_copies(&mut self, now_us: u64) {
         let lasts_ms = outlasting_ms(self.ttl_ms().into()).max(QUARANTINE_MS_MIN);
         self.uncopied =
-            Uncopied { votes_until_us: now_us + lasts_ms * 1_000, job_us: now_us, lost_job_us: 0 };
+            Uncopied { votes_until_us: now_us + lasts_ms * 1_000, job_us: now_us, ..Uncopied::default() };
     }
 
     /// Handles a loss of keys, which matters only for those without a copy.

@@ -19,7 +19,7 @@ local function begin_for(caller)
   if not of then return begin(match(caller, '^(%S+) (.*)$')) end
   local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
   if time_us < inspected_us or time_us >= inspected_us + INSPECTION_US or time_us < of.quarantine_until_us or counts_evictions
-    or replication and not of.failovers then return begin(of.name, of.voter) end
+    or is_copying and time_us >= of.touch_us or replication and not of.failovers then return begin(of.name, of.voter) end
   space, now_us, of.voted_us, quarantine_ms, trouble = of, time_us, time_us, 0, false
 end
 
@@ -36,7 +36,7 @@ local function acquire_fast(lock, holder, fence, ttl)
   local of, proposal = space, sub(holder, 34)
   local ahead_us = proposal - now_us
   if now_us < of.plain_from_us or trouble or ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US
-    or (is_copying or of.queued_len > 0) and (copies.len >= COPIES_MAX or has_queue_or_copy(lock)) then return end
+    or (is_copying or of.queued_len > 0) and (why_full() or has_queue_or_copy(lock)) then return end
   if ttl ~= of.fit_ttl then
     if ttl - of.ttl_ms > 0 then return end
     of.fit_ttl = ttl

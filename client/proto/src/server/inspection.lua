@@ -17,7 +17,6 @@ local REPLICA = 'it has a replica, which would vote a second time if it were pro
 local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
   .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
 local counts_evictions, evicted_keys = false, '0'
-local max_bytes = 0 -- its maxmemory
 local INSPECTION_US = 100000
 
 -- Returns the value of a field, or nil if it is missing. Finds it by plain search, because a pattern would take longer than INFO itself.
@@ -58,7 +57,7 @@ end
 -- Adjusts deadlines after the clock was set back, so that no wait gets longer. Lock keys do last longer.
 local function set_back(of, step_us)
   of.quarantine_until_us = max(0, of.quarantine_until_us - step_us)
-  of.voted_us, of.copied_from_us = of.voted_us - step_us, of.copied_from_us - step_us
+  of.voted_us, of.copied_from_us, of.touch_us = of.voted_us - step_us, of.copied_from_us - step_us, of.touch_us - step_us
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
@@ -115,7 +114,8 @@ local function inspect_evictions(info)
     if has_lost then handle_loss(of, EVICTED) end
     counts_evictions = counts_evictions or now_us < of.copied_from_us
   end
-  is_copying, history, max_bytes = true, info_field(info, 'master_replid'), tonumber(limit or 0) or 0
+  is_copying, history = true, info_field(info, 'master_replid')
+  set_budget(tonumber(limit or 0) or 0)
   sweep_notes(copies, now_us - inspected_us)
   sweep_notes(job_copies, now_us - inspected_us)
 end
@@ -137,10 +137,11 @@ local function inspect()
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
     if now_us < of.queue_until_us then
       of.eavesdroppers = count_eavesdroppers(of)
-    elseif of.queued_len > 0 then
-      of.queued, of.queued_len = {}, 0
+    elseif of.queue_until_us > inspected_us or of.queued_len > 0 then
+      of.queued, of.queued_len = {}, 0 -- an empty table keeps its slots
     end
     update_plain(of)
+    fold_counters(of)
     sweep_notes(of.expected, now_us - inspected_us)
   end
   inspect_evictions(info)

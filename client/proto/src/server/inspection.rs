@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::copies::{Copies, EVICTED};
+use super::copies::{Copies, EVICTED, MemoryLimit};
 use super::record::AdmissionRecord;
 use crate::Space;
 use crate::membership::join::MemberId;
@@ -32,6 +32,8 @@ pub(super) struct Server {
     pub(super) role: Role,
     /// Whether the server evicts keys when its memory is full.
     pub(super) may_evict: bool,
+    /// `None` if the limit is too large to matter.
+    pub(super) limit: Option<MemoryLimit>,
     /// The number of keys evicted since the server started.
     pub(super) evicted_keys: u64,
     /// How often the server was promoted from replica to master.
@@ -114,6 +116,7 @@ impl LibraryMemory {
                 admission.queued.clear();
             }
             admission.update_plain();
+            admission.counters.fold(now_us);
         }
         self.inspected_us = Some(now_us);
     }
@@ -137,7 +140,9 @@ impl LibraryMemory {
                 }
                 self.counts_evictions |= now_us < admission.uncopied.votes_until_us;
             }
-            self.copies.get_or_insert_default().remove_expired(now_us / 1_000);
+            let copies = self.copies.get_or_insert_default();
+            copies.limit = server.limit;
+            copies.remove_expired(now_us / 1_000);
         }
     }
 

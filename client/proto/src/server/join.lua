@@ -23,7 +23,8 @@
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
--- has voted or was promoted, 1 if it is declared new, 1 if it was promoted}. The last three are otherwise 0. Strings may be empty.
+-- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts}.
+-- The last four are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
 do
 
@@ -190,7 +191,8 @@ local function join(arguments)
   local may_have_voted = has_voted[space.name] or space.is_promoted
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication_text() or '', space.process, peers_text(true), roster_text(),
-    space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0}
+    space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
+    max(space.uncopied_until_us - now_us, 0) / 1000}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.

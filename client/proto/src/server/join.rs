@@ -204,6 +204,7 @@ impl LibraryMemory {
             has_voted: has_voted || admission.is_promoted,
             is_declared: admission.is_declared,
             is_promoted: admission.is_promoted,
+            uncopied_start_ms: admission.uncopied.job_until_ms.saturating_sub(now_us / 1_000),
             is_named: true,
         }
     }

@@ -9,6 +9,7 @@ pub const LIBRARY: &str = concat!(
     include_str!("notes.lua"),
     include_str!("record.lua"),
     include_str!("copies.lua"),
+    include_str!("counters.lua"),
     include_str!("inspection.lua"),
     include_str!("migration.lua"),
     include_str!("settle.lua"),

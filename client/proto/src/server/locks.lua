@@ -6,7 +6,6 @@
 local GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED = 1, 2, 3, 4, 5, 6, 7, 8, 9
 local WAITING = 10
 
-local PROPOSAL_SLACK_US = 1000000 -- how far a proposed token may be from this server's clock
 local TOKEN_END = 9007199254740992 -- 2^53: Lua's integers are exact below it
 local COLON = 58
 local NO_TOKEN = ' does not hold a token; restore or delete it'
@@ -62,9 +61,9 @@ end
 -- Returns the largest token drawn from a stripe.
 local function drawn_from(fence)
   local found = call('GET', fence)
+  if not (found or space.counters[fence]) then check_key(fence) end
   local text = counter_of(fence, found)
   if text ~= found then raise_stripe(fence, text) end
-  if not text then check_key(fence) end
   return tonumber(text or 0) or error({err = 'key ' .. fence .. NO_TOKEN})
 end
 
@@ -119,9 +118,9 @@ end
 local function settle_token(lock, holder, fence, text, token, ttl, last)
   local has_counters = is_copying or is_cluster
   if has_counters then
-    last = counter_of(fence, last)
     -- Up to version 11, a counter was only expected.
-    if not last and check_key(fence) then return delete(lock) end
+    if not (last or space.counters[fence]) and check_key(fence) then return delete(lock) end
+    last = counter_of(fence, last)
   end
   if last and not (#last == #text and last < text) and (tonumber(last) or token) >= token then
     token = (tonumber(last) or TOKEN_END) + 1

@@ -1,12 +1,11 @@
 //! Operations on a lock, and its tokens: `locks.lua` in Rust.
 
 use super::batch::{Batch, OperationError, Target, refuse};
+use super::counters::PROPOSAL_SLACK_US;
 use super::keyspace::{Left, Value, WrongType};
 use crate::wire::operation::Reply;
 use crate::{FencingToken, OwnerId};
 
-/// The largest accepted difference between a proposal and the endpoint's clock.
-const PROPOSAL_SLACK_US: u64 = 1_000_000;
 /// Tokens stay below 2^53, up to which Lua numbers are exact.
 const TOKEN_END: u64 = 1 << 53;
 
@@ -200,7 +199,7 @@ impl Batch<'_> {
         let no_token =
             |_| OperationError(format!("key {key} does not hold a token; restore or delete it").into());
         let found = self.keys.text(key, self.now_ms)?.map_or(Ok(0), str::parse).map_err(no_token)?;
-        let copy = self.admission.counters.get(key).copied().unwrap_or_default();
+        let copy = self.admission.counters.get(key);
         if found < copy {
             self.write_stripe(key, FencingToken::new(copy));
         }
@@ -228,7 +227,7 @@ impl Batch<'_> {
     pub(super) fn write_stripe(&mut self, key: &str, fence: FencingToken) {
         self.keys.set(key, Value::Text(fence.to_string()), None, self.now_ms);
         if self.copies.is_some() {
-            self.admission.counters.insert(key.to_owned(), fence.get());
+            self.admission.counters.set(key, fence.get());
         }
     }
 }

@@ -2,7 +2,7 @@
 -- In a cluster, a slot may begin to migrate, lose some keys to the other node, and then stay here. The record may be among those that
 -- remain, and no counter in INFO tells one slot from another. So a member of a cluster remembers until when each key that it has
 -- written must exist. If one is missing earlier, the member has forgotten a vote, and goes into quarantine.
--- A key that has a copy is put back instead (copies.lua), and counters always have one here.
+-- A key that has a copy is put back instead (copies.lua), and counters always have one here (counters.lua).
 
 local CHECKS_MAX = 1000 -- how many keys a request about membership checks; a vote checks the keys that it depends on
 

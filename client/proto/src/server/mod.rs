@@ -58,6 +58,7 @@
 mod acquire_release;
 mod batch;
 mod copies;
+mod counters;
 mod inspection;
 mod join;
 mod keyspace;

@@ -7,9 +7,10 @@
 local SHARDS = 256
 local UNSPREAD_MAX = 100 -- so few stay in the first shard, which saves the hash
 local SWEEP_US = 25000 -- each shard's part of a sweep, which takes 6.4 s
+local NOTE_BYTES = 280 -- what a note takes besides its name: its table, its slot, and a value such as OWNER:TOKEN
 
 local function new_notes()
-  return {len = 0, shards = {}, is_spread = false, swept = 0}
+  return {len = 0, bytes = 0, shards = {}, is_spread = false, swept = 0}
 end
 
 -- Returns the name of a key's note. Spaces in different databases have the same keys.
@@ -40,17 +41,21 @@ local function add_note(notes, key, value, ttl)
   if note then
     note[1], note[2] = max(note[1], until_us), value
   else
-    shard[name], notes.len = {until_us, value}, notes.len + 1
+    shard[name], notes.len, notes.bytes = {until_us, value}, notes.len + 1, notes.bytes + NOTE_BYTES + #name
   end
   if notes.len <= UNSPREAD_MAX or notes.is_spread then return end
   notes.shards, notes.is_spread = {}, true
   for other, its_note in pairs(shard) do shard_of(notes, other)[other] = its_note end
 end
 
+local function remove_note(notes, shard, name)
+  shard[name], notes.len, notes.bytes = nil, notes.len - 1, notes.bytes - NOTE_BYTES - #name
+end
+
 local function drop_note(notes, key)
   if notes.len == 0 then return end
   local shard, name = shard_of(notes, note_name(key))
-  if shard[name] then shard[name], notes.len = nil, notes.len - 1 end
+  if shard[name] then remove_note(notes, shard, name) end
 end
 
 -- Frees the expired notes of as many shards as are due after this time.
@@ -62,8 +67,18 @@ local function sweep_notes(notes, elapsed_us)
     local number = format('%02x', notes.swept)
     local shard = notes.shards[number] or {}
     for name, note in pairs(shard) do
-      if note[1] < now_us then shard[name], notes.len = nil, notes.len - 1 end
+      if note[1] < now_us then remove_note(notes, shard, name) end
     end
     if not next(shard) then notes.shards[number] = nil end -- an empty table keeps its slots
   end
+end
+
+-- Completes notes that another version of this library has made.
+local function weigh_notes(notes)
+  local bytes = notes.len * NOTE_BYTES
+  for _, shard in pairs(notes.shards) do
+    for name in pairs(shard) do bytes = bytes + #name end
+  end
+  notes.bytes = bytes
+  return notes
 end

@@ -56,9 +56,13 @@ local function new_space(name)
     is_founder = false,       -- whether this process accepted the set itself
     expected = new_notes(),   -- in a cluster, until when each key must exist: see migration.lua
     needs_notes = true,       -- false once a further lock would change nothing in this library's memory
-    counters = {},            -- in a cluster or with copies, the last token written to each stripe: see copies.lua
+    counters = {},            -- in a cluster or with copies, the last token of each stripe that was written lately: see counters.lua
+    old_counter = nil,        -- the largest of the other stripes' tokens
+    folded_us = 0,            -- when tokens last moved from the first to the second
+    touch_us = math.huge,     -- with copies, when to use the record again, so that the server does not take it for unused
     copied_from_us = 0,       -- with copies, every vote that counts after this time has one
     uncopied_job_us = 0,      -- with copies, no record of a job was written without one after this time
+    uncopied_until_us = 0,    -- when the last of those that found no room ends
     lost_job_us = 0,          -- the same, as of the last loss of keys
     history = nil,            -- with copies, the server's replication id when the record was last compared
     eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not known yet

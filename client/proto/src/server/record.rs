@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::copies::Uncopied;
+use super::counters::Counters;
 use super::keyspace::{Keyspace, Value};
 use super::peers::Peers;
 use crate::membership::join::{MemberId, ProcessId, SetId, SetRecord};
@@ -78,8 +79,8 @@ pub(super) struct AdmissionRecord {
     pub(super) locks_until_us: u64,
     /// Whether this process accepted the set itself.
     pub(super) is_founder: bool,
-    /// With copies, the last token written to each stripe, by its key.
-    pub(super) counters: BTreeMap<String, u64>,
+    /// Empty without copies.
+    pub(super) counters: Counters,
     pub(super) uncopied: Uncopied,
     /// With copies, the server's history when the record was last compared.
     pub(super) history: Option<u64>,
@@ -125,7 +126,7 @@ impl AdmissionRecord {
             roster: None,
             locks_until_us: 0,
             is_founder: false,
-            counters: BTreeMap::new(),
+            counters: Counters::default(),
             uncopied: Uncopied::default(),
             history: None,
         }

@@ -5,16 +5,18 @@
 -- 0.1.7 do both by SET, which this library does not see. So a mark's copy ends wherever such a write may follow.
 
 local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
--- Each needs this much of maxmemory, and uses about a tenth of that. Redis 8 counts them, and they must not fill a small cache for weeks.
-local JOB_COPY_BYTES = 4096
 
--- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist.
+-- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist. Returns whether there was room.
 local function copy_job(key, value, ttl)
   drop_note(job_copies, key)
-  local has_room = job_copies.len < JOB_COPIES_MAX and (max_bytes == 0 or job_copies.len * JOB_COPY_BYTES < max_bytes)
-  if has_room then return add_note(job_copies, key, value, ttl) end
-  space.uncopied_job_us = now_us
+  -- They last for weeks, so the budget applies even where the server does not count them.
+  if job_copies.len < JOB_COPIES_MAX and job_copies.bytes < budget_bytes / 2 then
+    add_note(job_copies, key, value, ttl)
+    return true
+  end
+  space.uncopied_job_us, space.uncopied_until_us = now_us, max(space.uncopied_until_us, now_us + ttl * 1000)
   if is_cluster then space.lost_job_us = now_us end -- nothing counts the keys that a migration takes
+  return false
 end
 
 -- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
@@ -40,15 +42,15 @@ local function last_start_before_set(name, owner, period)
   return code, value
 end
 
--- Records that the job starts now. Only the holder of the lock may do so.
+-- Records that the job starts now. Only the holder of the lock may do so. The value is 1 if the start needs a copy, and has none.
 local function record_start(name, owner, period)
   local is_own, code, value = lock_of(space.lock .. name, owner)
   if is_own == nil then return MISSING, 0 end
   if not is_own then return code, value end
   local key = space.last_start .. name
   call('SET', key, owner, 'PX', period)
+  local lacks_copy = is_copying and not copy_job(key, owner, period)
   if is_copying then
-    copy_job(key, owner, period)
     -- Without a tick, the next start would pass for the first, after which half a period is enough. A tick lasts 15 tenths of the
     -- schedule's period, and a start 9.
     copy_job(key .. '@tick', nil, floor(period * 15 / 9))
@@ -56,5 +58,5 @@ local function record_start(name, owner, period)
   elseif is_cluster then
     add_note(space.expected, key, nil, period)
   end
-  return yes(0)
+  return yes(lacks_copy and 1 or 0)
 end

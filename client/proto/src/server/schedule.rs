@@ -5,7 +5,7 @@ use super::copies::EVICTED;
 use super::keyspace::{Left, Value};
 use super::locks::LockState;
 use crate::FencingToken;
-use crate::wire::operation::Reply;
+use crate::wire::operation::{Reply, UNCOPIED_START};
 
 impl Batch<'_> {
     pub(super) fn last_start(&mut self, target: &Target, period_ms: u32) -> Reply {
@@ -36,13 +36,14 @@ impl Batch<'_> {
                 let key = self.space.started_key(&target.name);
                 let owner = target.owner.to_string();
                 self.keys.set(&key, Value::Text(owner.clone()), Some(period_ms.into()), self.now_ms);
+                let mut lacks_copy = false;
                 if let Some(copies) = &mut self.copies {
                     let (of, period_ms) = (&mut self.admission.uncopied, u64::from(period_ms));
-                    copies.add_job(of, key.clone(), Some(owner), period_ms, self.now_ms);
+                    lacks_copy = !copies.add_job(of, key.clone(), Some(owner), period_ms, self.now_ms);
                     copies.add_job(of, format!("{key}@tick"), None, period_ms * 15 / 9, self.now_ms);
                     copies.remove(&format!("{key}@open"));
                 }
-                self.yes(FencingToken::new(0))
+                self.yes(if lacks_copy { UNCOPIED_START } else { FencingToken::new(0) })
             }
         }
     }

@@ -26,6 +26,10 @@ local function settle(name)
     write_record()
   elseif not found or found ~= space.record then
     local loss = not found and space.record and (is_copying and 'its record was evicted or deleted' or 'its data was deleted')
+    -- Nothing in INFO proves that a server with a new replication id was never a replica.
+    if loss and is_copying and space.history and not is_cluster then
+      loss = loss .. ' while its replication id changed, as after a failover, or a backup by redis-cli --rdb'
+    end
     -- While its slot was elsewhere, a member may have joined a set with a longer TTL. So it is like a replica with an old record.
     if loss and is_cluster and space.failovers then found = space.record end
     -- In a set for failovers, another process may have written the record, and knows better.
@@ -58,6 +62,7 @@ local function settle(name)
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
   space.history = history
+  if is_copying then space.touch_us = now_us + INSPECTION_US end
   if is_cluster then check_slot() end
   return reason
 end

@@ -50,6 +50,10 @@ impl LibraryMemory {
             let known = known.filter(|known| !yields(known));
             let why = match (known, &found) {
                 (Some(_), Some(_)) => "older data returned",
+                (Some(known), None) if known.history.is_some() => {
+                    "its record was evicted or deleted while its replication id changed, as after a failover, or a backup by \
+                     redis-cli --rdb"
+                }
                 (Some(_), None) if history.is_some() => "its record was evicted or deleted",
                 (Some(_), None) => "its data was deleted",
                 (None, Some(_)) => "it restarted, or its data was replaced",

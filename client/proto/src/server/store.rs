@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use super::batch::{Batch, Notifications, OperationError};
+pub use super::copies::MemoryLimit;
 pub use super::inspection::Role;
 use super::inspection::{LibraryMemory, Server};
 use super::keyspace::Keyspace;
@@ -194,9 +195,9 @@ impl Store {
 
     /// Restarts the server with all its data.
     pub fn restart(&mut self, incarnation: u64) {
-        let Self { server: Server { role, may_evict, lacks_copies, .. }, .. } = *self;
+        let Self { server: Server { role, may_evict, limit, lacks_copies, .. }, .. } = *self;
         let keys = std::mem::take(&mut self.keys);
-        let server = Server { role, may_evict, lacks_copies, ..Server::default() };
+        let server = Server { role, may_evict, limit, lacks_copies, ..Server::default() };
         *self = Self { keys, server, ..Self::new(incarnation) };
     }
 
@@ -243,6 +244,11 @@ impl Store {
     /// Sets whether the server may evict keys when its memory is full. By default, it may not.
     pub const fn set_may_evict(&mut self, may_evict: bool) {
         self.server.may_evict = may_evict;
+    }
+
+    /// Sets `maxmemory`, which bounds the copies of a server that may evict keys. It evicts nothing by itself.
+    pub const fn set_memory_limit(&mut self, limit: MemoryLimit) {
+        self.server.limit = Some(limit);
     }
 
     /// Makes each eviction start a quarantine, as with a library before version 12, or undoes that.

@@ -10,7 +10,7 @@ local HANDOVER_MS = 10000
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
   'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
-  'lost_job_us', 'history', 'is_promoted'}
+  'lost_job_us', 'history', 'is_promoted', 'old_counter', 'uncopied_until_us'}
 
 local function depart(arguments)
   read_clock()
@@ -50,7 +50,7 @@ local function complete_space(state, arriving)
     space.is_promoted, space.is_declared = true, false
     if space.is_precaution then space.quarantine_reason, space.is_precaution = PROMOTED, false end
   end
-  if arriving.has_voted then return end
+  if arriving.has_voted then return weigh_notes(space.expected) end
   -- Up to version 11, nothing tells whether a member has voted since its first wait, and `expected` is one table.
   local is_first_wait = space.is_unknown and now_us < space.quarantine_until_us
   has_voted[space.name] = (space.voter or space.from ~= '-') and not is_first_wait or nil
@@ -70,7 +70,7 @@ local function arrive(arguments)
   for name in pairs(arriving.has_voted or {}) do has_voted[name] = true end
   if arriving.copies then
     if next(spaces) then return 0 end -- outside a transaction, other calls may have made copies of their own
-    is_copying, copies, job_copies = true, arriving.copies, arriving.job_copies
+    is_copying, copies, job_copies = true, weigh_notes(arriving.copies), weigh_notes(arriving.job_copies)
   end
   local count = 0
   for name, state in pairs(arriving.noted_spaces or arriving.spaces) do
@@ -81,6 +81,7 @@ local function arrive(arguments)
       space.failovers = is_for_failovers(space.members)
       complete_space(state, arriving)
       if is_copying and not arriving.copies then begin_copies(space) end
+      if is_copying then space.touch_us = 0 end
       update_plain(space)
       spaces[name], count = space, count + 1
     end

@@ -160,6 +160,7 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     // That of version 12 ends here.
     let is_declared = fields.next() == Some(Field::Int(1));
     let is_promoted = fields.next() == Some(Field::Int(1));
+    let uncopied_start_ms = unsigned(fields.next()).unwrap_or_default();
     let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
     Ok(JoinReply {
         server_time_us,
@@ -175,6 +176,7 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         has_voted,
         is_declared,
         is_promoted,
+        uncopied_start_ms,
         is_named: true,
     })
 }

@@ -6,6 +6,9 @@ use crate::fence::{FencingToken, OwnerId};
 use crate::name::LeaseName;
 use crate::quorum::EndpointSet;
 
+/// Stands for the token in the yes to [`Action::RecordStart`], if the server may evict the start, and has no room for a copy.
+pub const UNCOPIED_START: FencingToken = FencingToken::new(1);
+
 /// One operation on one name. The endpoint executes it atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use leasehold::admin::{self, AdminError, LeaseStanding};
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
 use leasehold::{AcquireError, Client, ClientBuilder, LossReason};
+use leasehold_proto::server::library::LIBRARY_VERSION;
+use leasehold_proto::wire::BatchReply;
+use leasehold_proto::{Action, JoinRequest, LeaseName, Operation, OwnerId, Reply};
 use leasehold_test_servers::{RedisServers, Server, ServerOptions};
 
-use crate::{common, library};
+use crate::{common, library, log_lines};
 
 async fn cache(options: ServerOptions) -> (Server, ClientBuilder, Client) {
     let server = Server::start(options).unwrap();
@@ -91,4 +95,80 @@ async fn servers_in_memory_that_keep_copies_lose_no_lease_and_no_tick() {
         }
     }
     held.release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_without_a_copy_is_told_by_the_client_and_by_doctor() {
+    let (_server, builder, client) =
+        cache(ServerOptions::default().cache().setting("maxmemory", "4mb")).await;
+    let is_told =
+        || client.warnings().iter().any(|warning| warning.contains("no room to copy the start of job"));
+    let findings = async || format!("{:?}", admin::diagnose(&builder).await.unwrap());
+    let told = findings().await;
+    assert!(told.contains("its function libraries hold 0.") && !told.contains("no room"), "{told}");
+    for number in 0..200 {
+        assert!(number > 50 || !is_told());
+        let job = client.lease(format!("{number:01000}")).once_per(Duration::from_secs(3_600));
+        job.acquire().await.unwrap().release().await.unwrap();
+    }
+    assert!(is_told() && findings().await.contains("no room to copy the start of a job"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cache_without_memory_for_the_upgrade_names_its_remedy() {
+    let (log, server) = (log_lines::record(), Server::start(ServerOptions::default().cache()).unwrap());
+    let builder = Client::builder().endpoints([server.url()]).connect_timeout(Duration::from_secs(10));
+    let builder = builder.request_timeout(common::REQUEST_TIMEOUT);
+    admin::declare_new(builder.clone().function_library(library::released(12))).await.unwrap();
+    server.ask("CONFIG SET maxmemory 1").unwrap();
+    let told = format!("{:?}", admin::diagnose(&builder).await.unwrap());
+    assert!(told.contains("first raise its maxmemory"), "{told}");
+    let is_logged = || log.about(&server).iter().any(|line| line.contains("first raise its maxmemory"));
+    common::eventually("it is logged", is_logged).await;
+    server.ask("CONFIG SET maxmemory 16mb").unwrap();
+    let findings = admin::diagnose(&builder).await.unwrap();
+    assert!(
+        findings.iter().all(|found| !found.is_fault && !found.finding.contains("version")),
+        "{findings:?}"
+    );
+}
+
+/// The server pauses while it hands them over.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "trial: make trials"]
+async fn an_upgrade_with_a_quarter_of_a_million_copies_loses_no_lease_with_the_default_ttl() {
+    let server = Server::start(ServerOptions::default().cache()).unwrap();
+    let builder = Client::builder().endpoints([server.url()]).connect_timeout(Duration::from_secs(30));
+    let old = builder.clone().function_library(library::released(12));
+    admin::declare_new(old.clone()).await.unwrap();
+    let old = common::connect(old).await;
+    let voter = library::join(&server, &JoinRequest::Look).unwrap().voter.unwrap();
+    let run = |kind: &str, thousands, actions: &[Action]| {
+        for thousand in 0..thousands {
+            let names =
+                (0..1_000).map(|number| LeaseName::new(&format!("{kind}:{thousand}.{number}")).unwrap());
+            let of = |name: LeaseName| {
+                actions.iter().map(move |&action| Operation {
+                    name: name.clone(),
+                    owner: OwnerId::new(1),
+                    action,
+                })
+            };
+            let reply = library::run_by(&server, "lh_run", &voter, &Vec::from_iter(names.flat_map(of)));
+            let Ok(BatchReply::Done { replies, .. }) = reply else { panic!("{reply:?}") };
+            assert!(replies.iter().all(|reply| matches!(reply, Reply::Granted { .. } | Reply::Released)));
+        }
+    };
+    let (acquire, period_ms) = (Action::Acquire { ttl_ms: 30_000, proposal: 0 }, 3_600_000);
+    run("job", 50, &[acquire, Action::RecordStart { period_ms }, Action::Release]);
+    let held =
+        try_join_all((0..500).map(|number| old.lease(format!("held:{number}")).acquire())).await.unwrap();
+    run("lock", 149, &[acquire]);
+
+    let new = common::connect(builder).await;
+    let reply = library::join(&server, &JoinRequest::Look).unwrap();
+    assert_eq!((reply.library_version, reply.quarantine), (LIBRARY_VERSION, None));
+    server.ask("FLUSHALL").unwrap();
+    try_join_all(held.iter().map(|lease| lease.renew())).await.unwrap();
+    assert!(new.lease("held:7").wait(Duration::from_secs(1)).acquire().await.unwrap_err().is_held());
 }

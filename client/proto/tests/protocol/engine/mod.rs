@@ -175,6 +175,7 @@ impl World {
             has_voted: false,
             is_declared: false,
             is_promoted: false,
+            uncopied_start_ms: 0,
             is_named: true,
         }
     }
