@@ -27,7 +27,7 @@ demo: ## SET NX PX and leasehold under pauses and on a hot name, in 80 s: what w
 check: ## Run what a change to the client needs: its tests, and the simulator's seeds
 	@$(WITH) redis redis-cli -- scripts/test $@
 
-test: ## Test the client, loadgen, the command, `once` on SQLite and the README's steps; needs only Redis
+test: ## Test the client, loadgen, the command and the README's steps; needs only Redis
 	@$(WITH) redis redis-cli -- scripts/test $@
 
 test-docs: ## Run the commands of the manual, the examples, and the tests of the alert rules
@@ -36,7 +36,7 @@ test-docs: ## Run the commands of the manual, the examples, and the tests of the
 test-failovers: ## Test the client on Redis Cluster, Sentinel and replicas
 	@$(WITH) redis redis-cli -- scripts/test $@
 
-test-once: ## Test `once` on PostgreSQL and PgBouncer
+test-once: ## Test `once` on SQLite, PostgreSQL and PgBouncer; needs Rust 1.94
 	@$(WITH) redis postgresql pgbouncer prometheus -- scripts/test $@
 
 test-simulator: ## Run the simulator's seeds, saved plans and mutations, and the model; needs no server
@@ -125,9 +125,9 @@ doc: ## Build the documentation, with warnings as errors
 fmt: ## Format the code
 	@cargo fmt --all
 
-lint: ## Run the linter, with warnings as errors
+lint: ## Run the linters, with warnings as errors; needs shellcheck
 	@cargo clippy --locked --workspace --all-targets -- -D warnings
-	@cargo clippy --locked --workspace --test failovers -- -D warnings
+	@scripts/check-shell
 	@# Users build the crate without the features that other crates in this workspace enable.
 	@cargo check --locked -p leasehold --lib
 

@@ -68,7 +68,7 @@ impl Holder {
     async fn start(servers: &RedisServers, log: &str) -> Self {
         let (reader, mut writer) = io::pipe().unwrap();
         let process = isolated(env::current_exe().unwrap())
-            .args(["--exact", "holds_and_logs", "--ignored", "--nocapture"])
+            .args(["--exact", "helper::holds_and_logs", "--ignored", "--nocapture"])
             .env("LEASEHOLD_TEST_LOG", log)
             .env("LEASEHOLD_ENDPOINTS", servers.urls().join(","))
             .stdout(Stdio::piped())
@@ -111,47 +111,6 @@ impl Drop for Holder {
             println!("{line}");
         }
     }
-}
-
-/// The other process. It does nothing unless a [`Holder`] starts it.
-#[test]
-#[ignore = "helper: other tests start it"]
-fn holds_and_logs() {
-    let Ok(log) = env::var("LEASEHOLD_TEST_LOG") else { return };
-    match log.as_str() {
-        "subscriber blocks" => tracing_subscriber::fmt().with_writer(io::stderr).init(),
-        "subscriber panics" => tracing_subscriber::fmt().with_writer(|| Panics).init(),
-        "logger blocks" => set_logger(&Logger(io::stderr)),
-        "logger panics" => set_logger(&Logger(|| Panics)),
-        _ => unreachable!("{log}"),
-    }
-    // On standard error, the panic message would also block.
-    std::panic::set_hook(Box::new(|panic| println!("holder: {panic}")));
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    runtime.block_on(async {
-        let patient = common::REQUEST_TIMEOUT * 5;
-        let client = ClientBuilder::from_env().unwrap().connect_timeout(patient).connect().await.unwrap();
-        client.wait_until_all_vote(patient).await.unwrap();
-        let work = client.lease("job").ttl(TTL).run(|lease| async move {
-            println!("holder: held");
-            let cancelled = lease.cancellation_token();
-            tokio::spawn(async move {
-                cancelled.cancelled().await;
-                println!("holder: cancelled");
-            });
-            let warned = lease.expiring_soon();
-            tokio::spawn(async move {
-                warned.await;
-                println!("holder: warned");
-            });
-            tokio::time::sleep(TTL * 3).await;
-        });
-        match work.await.unwrap() {
-            RunOutcome::Done { .. } => println!("holder: done"),
-            RunOutcome::Lost(reason) => println!("holder: lost {} {reason}", now_us()),
-        }
-        std::future::pending::<()>().await;
-    });
 }
 
 /// Checks that a process with this kind of log keeps its lease when one endpoint dies.
@@ -197,4 +156,50 @@ async fn where_a_logger_blocks_the_holder_is_told_before_another_has_the_lease()
     assert_eq!(reason, LossReason::Expired.to_string());
     assert!(told_us.parse::<u128>().unwrap() < granted_us, "it was told after another had the lease");
     assert!(lease.is_valid());
+}
+
+mod helper {
+    use super::*;
+
+    /// The other process. It does nothing unless a [`Holder`] starts it.
+    #[test]
+    #[ignore = "helper: other tests start it"]
+    fn holds_and_logs() {
+        let Ok(log) = env::var("LEASEHOLD_TEST_LOG") else { return };
+        match log.as_str() {
+            "subscriber blocks" => tracing_subscriber::fmt().with_writer(io::stderr).init(),
+            "subscriber panics" => tracing_subscriber::fmt().with_writer(|| Panics).init(),
+            "logger blocks" => set_logger(&Logger(io::stderr)),
+            "logger panics" => set_logger(&Logger(|| Panics)),
+            _ => unreachable!("{log}"),
+        }
+        // On standard error, the panic message would also block.
+        std::panic::set_hook(Box::new(|panic| println!("holder: {panic}")));
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+        runtime.block_on(async {
+            let patient = common::REQUEST_TIMEOUT * 5;
+            let client = ClientBuilder::from_env().unwrap().connect_timeout(patient).connect().await.unwrap();
+            client.wait_until_all_vote(patient).await.unwrap();
+            let work = client.lease("job").ttl(TTL).run(|lease| async move {
+                println!("holder: held");
+                let cancelled = lease.cancellation_token();
+                tokio::spawn(async move {
+                    cancelled.cancelled().await;
+                    println!("holder: cancelled");
+                });
+                let warned = lease.expiring_soon();
+                tokio::spawn(async move {
+                    warned.await;
+                    println!("holder: warned");
+                });
+                tokio::time::sleep(TTL * 3).await;
+            });
+            match work.await.unwrap() {
+                RunOutcome::Done { .. } => println!("holder: done"),
+                RunOutcome::Lost(reason) => println!("holder: lost {} {reason}", now_us()),
+            }
+            std::future::pending::<()>().await;
+        });
+    }
 }

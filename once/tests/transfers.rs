@@ -52,41 +52,6 @@ async fn transfer(pool: &PgPool, lease: &Lease, stops: bool) {
     tx.commit().await.unwrap();
 }
 
-/// Not a test, but the process that the test below starts. It moves money until its input ends.
-#[tokio::test]
-#[ignore = "helper: other tests start it"]
-async fn moves_money() {
-    let (Ok(redis), Ok(postgres)) = (env::var(REDIS), env::var(POSTGRES)) else { return };
-    let connect = Client::builder().endpoints(redis.split(',')).connect_timeout(Duration::from_secs(20));
-    let locks = connect.connect().await.unwrap();
-    let pool = PgPoolOptions::new().max_connections(TASKS).connect(&postgres).await.unwrap();
-    let is_over = Arc::new(AtomicBool::new(false));
-    let mut tasks = JoinSet::new();
-    for _ in 0..TASKS {
-        let (locks, pool, is_over) = (locks.clone(), pool.clone(), Arc::clone(&is_over));
-        tasks.spawn(async move {
-            for turn in 0.. {
-                if is_over.load(Ordering::Relaxed) {
-                    break;
-                }
-                let dice = RandomState::new().hash_one(turn);
-                let (one, distance) = (dice % ACCOUNTS, 1 + dice / ACCOUNTS % (ACCOUNTS - 1));
-                let name = |number: u64| format!("account:{}", number % ACCOUNTS);
-                let request = locks.lease(name(one)).and(name(one + distance)).ttl(TTL);
-                let lease = request.wait(Duration::from_secs(60)).acquire().await.unwrap();
-                transfer(&pool, &lease, turn == 5 && env::var(STOPS).is_ok()).await;
-                lease.release().await.unwrap();
-                // Accounts are free most of the time, as they are in a shop.
-                tokio::time::sleep(Duration::from_millis(dice % 400)).await;
-            }
-        });
-    }
-    tokio::task::spawn_blocking(|| std::io::stdin().read_line(&mut String::new())).await.unwrap().unwrap();
-    is_over.store(true, Ordering::Relaxed);
-    tasks.join_all().await;
-    eprintln!("done");
-}
-
 struct Mover {
     process: Process,
     words: BufReader<ChildStderr>,
@@ -95,7 +60,7 @@ struct Mover {
 impl Mover {
     fn start(redis: &RedisServers, postgres: &PostgresServer, stops: bool) -> Self {
         let mut command = Command::new(env::current_exe().unwrap());
-        command.args(["--exact", "moves_money", "--ignored", "--nocapture"]);
+        command.args(["--exact", "helper::moves_money", "--ignored", "--nocapture"]);
         command.env(REDIS, redis.urls().join(",")).env(POSTGRES, postgres.url());
         if stops {
             command.env(STOPS, "1");
@@ -151,4 +116,46 @@ async fn no_money_is_lost_and_a_dead_process_keeps_its_accounts_for_a_ttl_at_mos
     let total: i64 =
         sqlx::query_scalar("SELECT SUM(cents)::BIGINT FROM accounts").fetch_one(&pool).await.unwrap();
     assert_eq!(total, 20 * 1_000);
+}
+
+mod helper {
+    use super::*;
+
+    /// Not a test, but the process that the test below starts. It moves money until its input ends.
+    #[tokio::test]
+    #[ignore = "helper: other tests start it"]
+    async fn moves_money() {
+        let (Ok(redis), Ok(postgres)) = (env::var(REDIS), env::var(POSTGRES)) else { return };
+        let connect = Client::builder().endpoints(redis.split(',')).connect_timeout(Duration::from_secs(20));
+        let locks = connect.connect().await.unwrap();
+        let pool = PgPoolOptions::new().max_connections(TASKS).connect(&postgres).await.unwrap();
+        let is_over = Arc::new(AtomicBool::new(false));
+        let mut tasks = JoinSet::new();
+        for _ in 0..TASKS {
+            let (locks, pool, is_over) = (locks.clone(), pool.clone(), Arc::clone(&is_over));
+            tasks.spawn(async move {
+                for turn in 0.. {
+                    if is_over.load(Ordering::Relaxed) {
+                        break;
+                    }
+                    let dice = RandomState::new().hash_one(turn);
+                    let (one, distance) = (dice % ACCOUNTS, 1 + dice / ACCOUNTS % (ACCOUNTS - 1));
+                    let name = |number: u64| format!("account:{}", number % ACCOUNTS);
+                    let request = locks.lease(name(one)).and(name(one + distance)).ttl(TTL);
+                    let lease = request.wait(Duration::from_secs(60)).acquire().await.unwrap();
+                    transfer(&pool, &lease, turn == 5 && env::var(STOPS).is_ok()).await;
+                    lease.release().await.unwrap();
+                    // Accounts are free most of the time, as they are in a shop.
+                    tokio::time::sleep(Duration::from_millis(dice % 400)).await;
+                }
+            });
+        }
+        tokio::task::spawn_blocking(|| std::io::stdin().read_line(&mut String::new()))
+            .await
+            .unwrap()
+            .unwrap();
+        is_over.store(true, Ordering::Relaxed);
+        tasks.join_all().await;
+        eprintln!("done");
+    }
 }

@@ -42,7 +42,7 @@ fn slow_saves_run_side_by_side_and_are_named() {
         servers
             .servers()
             .iter()
-            .for_each(|server| drop(server.ask(&format!("CONFIG SET rdb-key-save-delay {us}")).unwrap()))
+            .for_each(|server| drop(server.ask(&format!("CONFIG SET rdb-key-save-delay {us}")).unwrap()));
     };
     set_delay(5_000_000);
     std::thread::scope(|scope| {

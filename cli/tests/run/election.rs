@@ -74,20 +74,24 @@ fn a_command_that_starts_a_daemon_keeps_the_lease_for_a_pause() {
     assert!(kept_ms >= 900 && said.contains("stay in the foreground"), "{kept_ms}, {said}");
 }
 
-/// A machine may boot long before the servers. But nobody mends a password that is refused.
-#[test]
-#[ignore = "long: make long"]
-fn servers_that_do_not_answer_are_waited_for() {
-    let (scene, strict) = (Scene::new(), Scene::new());
-    let lead = "exec leasehold elect relay -- sh -c 'echo leads >>log; kill $PPID; exec sleep 60'";
-    strict.servers.servers().iter().for_each(|server| {
-        server.command(&["CONFIG", "SET", "requirepass", "word"]).unwrap();
-    });
-    scene.servers.servers().iter().for_each(|server| server.pause().unwrap());
-    let (mut machine, mut refused) =
-        (scene.shell(lead).spawn().unwrap(), strict.shell(lead).spawn().unwrap());
-    assert_eq!(refused.wait().unwrap().code(), Some(125));
-    std::thread::sleep(std::time::Duration::from_secs(5));
-    scene.servers.servers().iter().for_each(|server| server.resume().unwrap());
-    assert_eq!((machine.wait().unwrap().code(), &*scene.read("log")), (Some(143), "leads\n"));
+mod long {
+    use super::*;
+
+    /// A machine may boot long before the servers. But nobody mends a password that is refused.
+    #[test]
+    #[ignore = "long: make long"]
+    fn servers_that_do_not_answer_are_waited_for() {
+        let (scene, strict) = (Scene::new(), Scene::new());
+        let lead = "exec leasehold elect relay -- sh -c 'echo leads >>log; kill $PPID; exec sleep 60'";
+        strict.servers.servers().iter().for_each(|server| {
+            server.command(&["CONFIG", "SET", "requirepass", "word"]).unwrap();
+        });
+        scene.servers.servers().iter().for_each(|server| server.pause().unwrap());
+        let (mut machine, mut refused) =
+            (scene.shell(lead).spawn().unwrap(), strict.shell(lead).spawn().unwrap());
+        assert_eq!(refused.wait().unwrap().code(), Some(125));
+        std::thread::sleep(std::time::Duration::from_secs(5));
+        scene.servers.servers().iter().for_each(|server| server.resume().unwrap());
+        assert_eq!((machine.wait().unwrap().code(), &*scene.read("log")), (Some(143), "leads\n"));
+    }
 }

@@ -2,7 +2,6 @@
 
 use std::io::{Read as _, Write as _};
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 
 use crate::support::Scene;
 
@@ -77,11 +76,14 @@ fn ctrl_c_ends_the_command_and_gives_the_terminal_back() {
 #[test]
 fn ctrl_c_reaches_processes_in_other_groups() {
     let scene = Scene::new();
-    let began = Instant::now();
-    let script =
-        "trap : INT; leasehold run job -- bash -c 'timeout 60 bash -c \"echo ready; sleep 60\"; exit 3'";
-    let shown = type_into(&scene, script, &[("ready", "\x03")]);
-    assert!(began.elapsed() < Duration::from_secs(30), "{shown}");
+    // `timeout` starts a group of its own. The terminal would end before that sleep does.
+    let inner =
+        r#"trap \"echo interrupted; exit 5\" INT; echo ready; for _ in {1..1000}; do sleep 0.1; done"#;
+    let script = format!(
+        "trap : INT; leasehold run job -- bash -c 'timeout 100 bash -c \"{inner}\"; exit $?'; echo status $?"
+    );
+    let shown = type_into(&scene, &script, &[("ready", "\x03")]);
+    assert!(shown.contains("interrupted\n") && shown.ends_with("status 5\n"), "{shown}");
 }
 
 #[test]

@@ -17,6 +17,7 @@ async fn clients(cluster: &RedisCluster) -> [Client; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_lease_continues_through_a_planned_failover_and_a_killed_primary() {
     let mut cluster = start_cluster(3, true, 0);
     let [holder, rival] = clients(&cluster).await;
@@ -37,6 +38,7 @@ async fn a_lease_continues_through_a_planned_failover_and_a_killed_primary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_lease_continues_while_a_slot_moves_away_and_back() {
     let cluster = start_cluster(3, false, 1);
     let [holder, rival] = clients(&cluster).await;
@@ -56,6 +58,7 @@ async fn a_lease_continues_while_a_slot_moves_away_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn commands_work_on_a_single_node_under_the_shipped_rights_and_warn_of_it() {
     let cluster = start_cluster(1, false, 0);
     let server = &cluster.nodes()[0];
@@ -100,6 +103,7 @@ async fn commands_work_on_a_single_node_under_the_shipped_rights_and_warn_of_it(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_server_that_is_no_cluster_says_so() {
     let server = common::lone_server();
     let url = server.url().replace("redis:", "redis-cluster:");
@@ -123,40 +127,7 @@ async fn compete(client: Client, last: &Mutex<Option<LeaseHandle>>, until: impl 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: make long"]
-async fn rebalancing_to_four_primaries_and_back_succeeds_under_load() {
-    let cluster = start_cluster(3, false, 1);
-    let clients = clients(&cluster).await;
-    let (first, spare) =
-        (format!("127.0.0.1:{}", cluster.nodes()[0].port()), command(&cluster.nodes()[3], "CLUSTER MYID"));
-    let rebalancing = tokio::task::spawn_blocking(move || {
-        for options in [vec!["--cluster-use-empty-masters"], vec!["--cluster-weight", &format!("{spare}=0")]]
-        {
-            // Nodes must agree on the slots first.
-            let check = || isolated("redis-cli").args(["--cluster", "check", &first]).output().unwrap();
-            let begun = Instant::now();
-            while !check().status.success() {
-                assert!(begun.elapsed() < Duration::from_secs(30), "{:?}", check());
-            }
-            let output = isolated("redis-cli")
-                .args(["--cluster", "rebalance", &first])
-                .args(options)
-                .output()
-                .unwrap();
-            assert!(output.status.success() && output.stdout.len() > 4_000, "{output:?}");
-        }
-    });
-    let last = Mutex::default();
-    let competitors = clients.clone().map(|client| compete(client, &last, || rebalancing.is_finished()));
-    let grants = futures::future::join_all(competitors).await;
-    println!("grants: {grants:?}");
-    rebalancing.await.unwrap();
-    for index in 0..3 {
-        await_state(&clients[0], index, |state| *state == EndpointState::Ready).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn credentials_are_asked_for_each_node_that_is_dialled() {
     let cluster = start_cluster(3, false, 0);
     for node in cluster.nodes() {
@@ -175,6 +146,7 @@ async fn credentials_are_asked_for_each_node_that_is_dialled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn nodes_that_announce_no_host_name_are_reached_at_their_addresses() {
     let cluster = start_cluster(3, false, 0);
     for node in cluster.nodes() {
@@ -184,4 +156,45 @@ async fn nodes_that_announce_no_host_name_are_reached_at_their_addresses() {
     admin::declare_new(builder([cluster.url()])).await.unwrap();
     let client = common::connect(builder([cluster.url()])).await;
     client.lease("job").acquire().await.unwrap().release().await.unwrap();
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "long: make long"]
+    async fn rebalancing_to_four_primaries_and_back_succeeds_under_load() {
+        let cluster = start_cluster(3, false, 1);
+        let clients = clients(&cluster).await;
+        let (first, spare) = (
+            format!("127.0.0.1:{}", cluster.nodes()[0].port()),
+            command(&cluster.nodes()[3], "CLUSTER MYID"),
+        );
+        let rebalancing = tokio::task::spawn_blocking(move || {
+            for options in
+                [vec!["--cluster-use-empty-masters"], vec!["--cluster-weight", &format!("{spare}=0")]]
+            {
+                // Nodes must agree on the slots first.
+                let check = || isolated("redis-cli").args(["--cluster", "check", &first]).output().unwrap();
+                let begun = Instant::now();
+                while !check().status.success() {
+                    assert!(begun.elapsed() < Duration::from_secs(30), "{:?}", check());
+                }
+                let output = isolated("redis-cli")
+                    .args(["--cluster", "rebalance", &first])
+                    .args(options)
+                    .output()
+                    .unwrap();
+                assert!(output.status.success() && output.stdout.len() > 4_000, "{output:?}");
+            }
+        });
+        let last = Mutex::default();
+        let competitors = clients.clone().map(|client| compete(client, &last, || rebalancing.is_finished()));
+        let grants = futures::future::join_all(competitors).await;
+        println!("grants: {grants:?}");
+        rebalancing.await.unwrap();
+        for index in 0..3 {
+            await_state(&clients[0], index, |state| *state == EndpointState::Ready).await;
+        }
+    }
 }

@@ -14,6 +14,7 @@ async fn grant(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn failovers_are_switched_on_for_a_set_with_a_replica_and_off_without() {
     let servers = RedisServers::start_with(support::options()).unwrap();
     let builder = builder(servers.urls());
@@ -52,6 +53,7 @@ async fn failovers_are_switched_on_for_a_set_with_a_replica_and_off_without() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn an_upgrade_of_the_library_keeps_the_roster_and_an_old_library_is_refused() {
     let servers = RedisServers::start().unwrap();
     let builder = builder(servers.urls());
@@ -82,6 +84,7 @@ async fn waiting_set() -> (RedisServers, Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn an_empty_server_in_place_of_a_missing_member_ends_the_wait() {
     let (mut servers, client) = waiting_set().await;
     servers.server(2).restart(Data::Discard).unwrap();
@@ -89,6 +92,7 @@ async fn an_empty_server_in_place_of_a_missing_member_ends_the_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_move_without_a_missing_member_ends_the_wait() {
     let ((servers, client), other) = (waiting_set().await, common::lone_server());
     library::load(&other);

@@ -38,6 +38,7 @@ async fn is_granted_in(client: &Client, cluster: &RedisCluster) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_client_neither_asks_nor_uses_a_node_of_another_cluster() {
     let (own, other) = (start_cluster(3, false, 0), start_cluster(1, false, 0));
     let announced = address_of(&own.nodes()[2]);
@@ -61,6 +62,7 @@ async fn a_client_neither_asks_nor_uses_a_node_of_another_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_minority_of_the_urls_nodes_does_not_decide_which_cluster_it_is() {
     let (mut own, other) = (start_cluster(1, false, 0), start_cluster(1, false, 0));
     let addresses = [(); 3].map(|()| address_of(&own.nodes()[0]));
@@ -81,6 +83,7 @@ async fn a_minority_of_the_urls_nodes_does_not_decide_which_cluster_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn all_members_follow_the_url_to_a_cluster_that_has_replaced_theirs() {
     for is_old_running in [false, true] {
         let (mut old, new) = (start_cluster(1, false, 0), start_cluster(1, false, 0));

@@ -50,16 +50,19 @@ async fn hand_over_after_a_failover(library: Library) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn one_waiter_gets_the_lease() {
     hand_over_after_a_failover(Library::CURRENT).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn one_waiter_gets_the_lease_from_a_library_that_takes_votes_back() {
     hand_over_after_a_failover(library::released(8)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn doctor_names_a_member_with_such_a_library() {
     let server = common::lone_server();
     let builder = builder([server.url()]);

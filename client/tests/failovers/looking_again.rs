@@ -8,6 +8,7 @@ use crate::support::{self, PATIENCE, await_state, builder, command, replica_of, 
 use crate::{common, library};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_client_starts_although_its_address_lags_behind_a_failover() {
     let primary = Server::start(support::options()).unwrap();
     let replica = replica_of(&primary);
@@ -27,6 +28,7 @@ async fn a_client_starts_although_its_address_lags_behind_a_failover() {
 
 /// With `min-replicas-to-write`, this is a primary that is cut off. It never becomes a replica.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_client_follows_its_address_away_from_a_primary_that_has_lost_its_replicas() {
     let old = Server::start(support::options()).unwrap();
     let new = replica_of(&old);
@@ -44,6 +46,7 @@ async fn a_client_follows_its_address_away_from_a_primary_that_has_lost_its_repl
 
 /// Such a node runs functions. Library 8 refuses only their writes, inside the reply.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_client_leaves_a_node_that_is_down_and_allows_reads() {
     for library in [Library::CURRENT, library::released(8)] {
         let cluster = start_cluster(1, false, 0);

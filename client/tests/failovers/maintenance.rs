@@ -32,6 +32,7 @@ async fn quarantine(client: &Client, index: usize) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_new_process_waits_for_the_locks_of_the_others_and_not_for_the_longest_ttl() {
     let (servers, builder) = start(|builder| builder).await;
     let client = common::connect(builder).await;
@@ -43,6 +44,7 @@ async fn a_new_process_waits_for_the_locks_of_the_others_and_not_for_the_longest
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn locks_that_an_older_library_wrote_count_as_the_longest() {
     for is_upgraded in [false, true] {
         let (servers, old) = start(|builder| builder.function_library(library::released(8))).await;
@@ -56,6 +58,7 @@ async fn locks_that_an_older_library_wrote_count_as_the_longest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn an_idle_client_finds_the_successor_of_a_primary_that_keeps_its_connections() {
     let servers = RedisServers::start_with(support::options()).unwrap();
     let (old, new) = (&servers.servers()[0], replica_of(&servers.servers()[0]));
@@ -72,6 +75,7 @@ async fn an_idle_client_finds_the_successor_of_a_primary_that_keeps_its_connecti
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn the_probe_passes_on_all_nodes_of_a_cluster_except_while_their_member_does_not_vote() {
     let cluster = start_cluster(3, true, 0);
     let builder = builder([cluster.url()]);
@@ -88,6 +92,7 @@ async fn the_probe_passes_on_all_nodes_of_a_cluster_except_while_their_member_do
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn the_probe_fails_on_a_replica_without_its_primary_and_on_a_server_that_is_down() {
     let mut primary = Server::start(support::options()).unwrap();
     let replica = replica_of(&primary);

@@ -80,6 +80,7 @@ impl<'a> Member<'a> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_member_that_has_lost_any_key_of_a_vote_goes_into_quarantine() {
     let cluster = start_cluster(1, false, 1);
     let acquire = format!("A job {OWNER}");
@@ -102,6 +103,7 @@ async fn a_member_that_has_lost_any_key_of_a_vote_goes_into_quarantine() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_health_check_sees_the_loss_of_a_lock_that_has_been_renewed_past_its_first_end() {
     let cluster = start_cluster(1, false, 1);
     let member = Member::new(&cluster, "lh").await;
@@ -115,6 +117,7 @@ async fn a_health_check_sees_the_loss_of_a_lock_that_has_been_renewed_past_its_f
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_member_keeps_voting_while_locks_end_and_other_slots_migrate() {
     let cluster = start_cluster(1, false, 1);
     let builder = builder([cluster.url()]);
@@ -143,6 +146,7 @@ async fn a_member_keeps_voting_while_locks_end_and_other_slots_migrate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn tokens_grow_after_a_member_has_lost_a_counter() {
     let cluster = start_cluster(1, false, 1);
     let member = Member::new(&cluster, "lh").await;
@@ -156,6 +160,7 @@ async fn tokens_grow_after_a_member_has_lost_a_counter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_member_still_expects_the_keys_that_it_wrote_before_an_upgrade() {
     let cluster = start_cluster(1, false, 1);
     let builder = Client::builder().endpoints([cluster.url()]).connect_timeout(PATIENCE);
@@ -177,6 +182,7 @@ async fn a_member_still_expects_the_keys_that_it_wrote_before_an_upgrade() {
 
 /// Its record may have been another node's, if the slot has left and returned.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_member_that_may_evict_puts_back_a_lock_but_never_its_record() {
     let cluster = start_cluster(1, false, 1);
     cluster.nodes()[0].evict_all().unwrap();
@@ -191,6 +197,7 @@ async fn a_member_that_may_evict_puts_back_a_lock_but_never_its_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn slots_that_return_without_their_records_wait_for_the_leases_of_a_later_set() {
     let cluster = start_cluster(1, false, 1);
     let [home, away] = cluster.nodes() else { unreachable!() };

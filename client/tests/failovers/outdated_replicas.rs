@@ -70,6 +70,7 @@ fn set_of(server: &Server) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn one_from_before_a_move_rejoins_although_another_member_has_just_restarted() {
     let mut fixture = Fixture::new(1).await;
     fixture.move_set(TTL).await;
@@ -79,6 +80,7 @@ async fn one_from_before_a_move_rejoins_although_another_member_has_just_restart
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn one_from_before_a_loss_of_all_data_rejoins() {
     let mut fixture = Fixture::new(1).await;
     fixture.lose_set().await;
@@ -87,6 +89,7 @@ async fn one_from_before_a_loss_of_all_data_rejoins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn three_that_missed_a_longer_ttl_wait_for_it() {
     let mut fixture = Fixture::new(3).await;
     fixture.move_set(Duration::from_secs(30)).await;
@@ -98,6 +101,7 @@ async fn three_that_missed_a_longer_ttl_wait_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn two_from_before_a_loss_of_all_data_need_the_move_that_doctor_advises() {
     let mut fixture = Fixture::new(2).await;
     fixture.lose_set().await;
@@ -116,6 +120,7 @@ async fn two_from_before_a_loss_of_all_data_need_the_move_that_doctor_advises() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn one_that_missed_the_upgrade_and_the_change_for_failovers_waits_for_any_ttl() {
     let primary = Server::start(support::options()).unwrap();
     admin::declare_new(builder([primary.url()]).function_library(crate::library::released(9))).await.unwrap();

@@ -13,6 +13,7 @@ async fn findings(builder: &ClientBuilder) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn with_consent_a_client_makes_a_set_of_an_empty_primary_that_waits_for_any_ttl() {
     let mut primary = Server::start(support::options()).unwrap();
     let replica = replica_of(&primary);
@@ -31,6 +32,7 @@ async fn with_consent_a_client_makes_a_set_of_an_empty_primary_that_waits_for_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn consent_is_not_advised_once_a_client_has_made_an_ordinary_set() {
     let primary = Server::start(support::options()).unwrap();
     let builder = builder([primary.url()]);
@@ -49,6 +51,7 @@ async fn consent_is_not_advised_once_a_client_has_made_an_ordinary_set() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_member_whose_slot_is_migrating_is_not_shown_as_voting() {
     let cluster = start_cluster(1, false, 1);
     let builder = builder([cluster.url()]);
@@ -68,6 +71,7 @@ async fn a_member_whose_slot_is_migrating_is_not_shown_as_voting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn doctor_names_a_member_without_a_replica_and_a_user_without_channels() {
     let primary = Server::start(support::options()).unwrap();
     let replica = replica_of(&primary);

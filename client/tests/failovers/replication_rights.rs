@@ -12,6 +12,7 @@ use crate::support::{self, Contest, LIST, PATIENCE, builder, command, create_use
 const RELEASED_LIST: &str = include_str!("../../../verify/released/b795f8ed/data/leasehold.acl");
 
 #[test]
+#[ignore = "slow: make test-failovers"]
 fn replicas_follow_and_a_sentinel_replaces_their_primary_as_their_own_users() {
     let options = support::options().setting("masteruser", "replica").setting("masterauth", "word");
     let [primary, replica] = [(); 2].map(|()| Server::start(options.clone()).unwrap());
@@ -35,6 +36,7 @@ fn replicas_follow_and_a_sentinel_replaces_their_primary_as_their_own_users() {
 
 /// Only Valkey 9 has such failovers, but every server can tell whether it would allow their commands.
 #[test]
+#[ignore = "slow: make test-failovers"]
 fn a_sentinel_may_pause_clients_for_a_coordinated_failover() {
     let server = common::lone_server();
     create_users(&server, LIST);
@@ -113,6 +115,7 @@ fn is_named(sentinel: &Sentinel, found: &Finding) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn doctor_names_a_sentinel_that_cannot_log_in_to_its_primary() {
     let set = GuardedPrimary::start("+sentinel|master").await;
     assert_eq!(set.findings().await, []);
@@ -128,6 +131,7 @@ async fn doctor_names_a_sentinel_that_cannot_log_in_to_its_primary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn with_the_rights_of_a_client_doctor_learns_from_the_primary_that_sentinels_cannot_log_in() {
     let set = GuardedPrimary::start("").await;
     assert_eq!(set.findings().await, []);
@@ -162,6 +166,7 @@ async fn with_the_rights_of_a_client_doctor_learns_from_the_primary_that_sentine
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_hand_over_stays_on_its_node_if_both_users_may_use_shard_channels() {
     for (holders, waiters, stays) in
         [(LIST, LIST, true), (LIST, RELEASED_LIST, false), (RELEASED_LIST, LIST, false)]

@@ -11,6 +11,7 @@ use crate::support::{self, Contest, await_successor, builder, replica_of};
 const DOWN_AFTER: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_lease_continues_when_a_primary_dies_and_when_one_is_replaced_that_still_answers() {
     let mut primaries = RedisServers::start_with(support::options()).unwrap();
     let _replicas = primaries.servers()[..2].iter().map(replica_of).collect::<Vec<_>>();
@@ -46,6 +47,7 @@ async fn a_lease_continues_when_a_primary_dies_and_when_one_is_replaced_that_sti
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn mistakes_are_refused_with_the_way_out() {
     let server = common::lone_server();
     let sentinel = Sentinel::start(&[("a", &server)], DOWN_AFTER).unwrap();

@@ -49,6 +49,7 @@ async fn change_behind_a_holder(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn one_set_is_spread() {
     let mut cluster = start_cluster(6, false, 0);
     let builder = builder([cluster.url()]).max_ttl(LONGEST);
@@ -64,6 +65,7 @@ async fn one_set_is_spread() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn the_way_back_needs_no_bgsave() {
     let (mut cluster, builder) = two_sets(false).await;
     let go_back = async |cluster: &mut RedisCluster| {
@@ -79,6 +81,7 @@ async fn the_way_back_needs_no_bgsave() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_move_keeps_the_list_and_gives_its_ttl_only_to_the_listed_sets() {
     let (mut cluster, builder) = two_sets(false).await;
     let shorten = async |cluster: &mut RedisCluster| {
@@ -90,6 +93,7 @@ async fn a_move_keeps_the_list_and_gives_its_ttl_only_to_the_listed_sets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_directory_is_forgotten() {
     let (mut cluster, builder) = two_sets(false).await;
     let forget = async |_: &mut RedisCluster| admin::forget(&builder).await.unwrap();
@@ -113,6 +117,7 @@ fn assert_names_spread(refusal: Option<AdminError>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_directory_loses_its_data() {
     let (mut cluster, builder) = two_sets(false).await;
     let lose = async |cluster: &mut RedisCluster| {
@@ -123,6 +128,7 @@ async fn a_directory_loses_its_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn an_empty_directory_is_not_declared_new_but_spread() {
     let (mut cluster, builder) = two_sets(false).await;
     empty_directory(&mut cluster).await;
@@ -145,6 +151,7 @@ async fn an_empty_directory_is_not_declared_new_but_spread() {
 
 /// It may have got an earlier list back, whose sets know nothing of later starts.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_start_is_unknown_after_the_directory_alone_has_lost_its_memory() {
     let (cluster, builder) = two_sets(false).await;
     DIRECTORY.iter().for_each(|&node| drop(command(&cluster.nodes()[node], "FUNCTION FLUSH")));
@@ -155,6 +162,7 @@ async fn a_start_is_unknown_after_the_directory_alone_has_lost_its_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn no_set_is_listed_that_cannot_be_made() {
     let (mut cluster, builder) = two_sets(false).await;
     let (client, [name, _]) = (common::connect(builder.clone()).await, names());

@@ -35,6 +35,7 @@ async fn one_in_each_set(client: &Client) -> Lease {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn names_holders_elections_and_jobs_work_across_sets() {
     let (cluster, builder) = two_sets(false).await;
     // Their first requests come before they know of the list.
@@ -90,6 +91,7 @@ async fn names_holders_elections_and_jobs_work_across_sets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn operators_see_and_revoke_leases_in_every_set_under_the_released_rights() {
     let cluster = start_cluster(6, false, 0);
     let rights = include_str!("../../../verify/released/d557f4f2/data/leasehold.acl");
@@ -112,6 +114,7 @@ async fn operators_see_and_revoke_leases_in_every_set_under_the_released_rights(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_lease_outlasts_its_client_and_the_connections_end_with_it() {
     let (cluster, builder) = two_sets(false).await;
     let both = one_in_each_set(&common::connect(builder).await).await;
@@ -122,6 +125,7 @@ async fn a_lease_outlasts_its_client_and_the_connections_end_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn failovers_of_one_primary_at_a_time_end_no_lease() {
     let (mut cluster, builder) = two_sets(true).await;
     let client = common::connect(builder).await;
@@ -134,6 +138,7 @@ async fn failovers_of_one_primary_at_a_time_end_no_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_rolling_restart_that_waits_for_the_probe_ends_no_lease() {
     let (mut cluster, builder) = two_sets(false).await;
     let both = one_in_each_set(&common::connect(builder.clone()).await).await;
@@ -150,6 +155,7 @@ async fn a_rolling_restart_that_waits_for_the_probe_ends_no_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_set_without_a_majority_stops_only_its_own_names() {
     let (mut cluster, builder) = two_sets(false).await;
     FIRST[1..].iter().for_each(|&node| cluster.nodes_mut()[node].kill().unwrap());
@@ -167,6 +173,7 @@ async fn a_set_without_a_majority_stops_only_its_own_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn without_the_directory_leases_end_after_a_permit_and_say_why() {
     let (cluster, builder) = two_sets(false).await;
     let (client, [name, _]) = (common::connect(builder).await, names());

@@ -56,6 +56,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_new_primary_does_not_vote_while_the_old_one_may() {
     let fixture = Fixture::new().await;
     // The holder keeps the old primary and the second member. Its rival gets the new primary and the third.
@@ -83,6 +84,7 @@ async fn a_new_primary_does_not_vote_while_the_old_one_may() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_lease_continues_while_one_member_after_the_other_fails_over() {
     let mut fixture = Fixture::new().await;
     // This replica lags: it never hears of the lease, or of the first failover.
@@ -107,6 +109,7 @@ async fn a_lease_continues_while_one_member_after_the_other_fails_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn after_all_members_failed_over_to_replicas_without_the_lock_the_set_grants_again() {
     let mut fixture = Fixture::new().await;
     (0..3).for_each(|member| fixture.promote(member));
@@ -119,6 +122,7 @@ async fn after_all_members_failed_over_to_replicas_without_the_lock_the_set_gran
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_single_primary_that_was_a_replica_unnoticed_does_not_grant_its_successors_lock_again() {
     let first = Server::start(support::options()).unwrap();
     let mut second = replica_of(&first);
@@ -142,6 +146,7 @@ async fn a_single_primary_that_was_a_replica_unnoticed_does_not_grant_its_succes
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_lease_outlasts_the_failover_of_a_cache_whose_replica_has_no_key_left() {
     let fixture = Fixture::with(support::options().cache()).await;
     let contest = fixture.contest().await;

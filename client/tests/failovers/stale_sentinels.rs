@@ -22,6 +22,7 @@ async fn take_lease(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_majority_of_the_urls_sentinels_decides_and_fewer_only_if_they_agree() {
     let (old, new) = (common::lone_server(), common::lone_server());
     let (stale, good) = (naming(&old), [naming(&new), naming(&new)]);
@@ -44,6 +45,7 @@ async fn a_majority_of_the_urls_sentinels_decides_and_fewer_only_if_they_agree()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn doctor_names_sentinels_that_are_stale_gone_or_too_few() {
     let (old, new) = (common::lone_server(), common::lone_server());
     let (stale, good, gone) = (naming(&old), [naming(&new), naming(&new)], ReservedPort::free().unwrap());
@@ -64,6 +66,7 @@ async fn doctor_names_sentinels_that_are_stale_gone_or_too_few() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn a_client_that_had_only_the_stale_sentinel_leaves_its_primary_when_the_others_answer() {
     let (old, new) = (common::lone_server(), common::lone_server());
     let (stale, good) = (naming(&old), [naming(&new), naming(&new)]);
@@ -80,6 +83,7 @@ async fn a_client_that_had_only_the_stale_sentinel_leaves_its_primary_when_the_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
 async fn without_sentinels_a_client_reconnects_only_to_the_same_process_and_gives_it_no_new_place() {
     let mut primary = common::lone_server();
     let sentinel = naming(&primary);

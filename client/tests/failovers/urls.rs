@@ -4,6 +4,7 @@ use leasehold::Client;
 use leasehold::settings::space;
 
 #[test]
+#[ignore = "slow: make test-failovers"]
 fn members_are_named_by_their_slots_or_services() {
     let cases = [
         ("redis-cluster://a", r#"["slot/5460", "slot/10922", "slot/16383"]"#),
@@ -22,6 +23,7 @@ fn members_are_named_by_their_slots_or_services() {
 }
 
 #[test]
+#[ignore = "slow: make test-failovers"]
 fn services_of_one_name_differ_by_their_sentinels_in_any_order() {
     let url = |first, second| format!("redis-sentinel://{first}?sentinelServiceName=mymaster&node={second}");
     space(&Client::builder().endpoints([url("a", "b"), url("c", "d"), url("e", "f")])).unwrap();
@@ -31,6 +33,7 @@ fn services_of_one_name_differ_by_their_sentinels_in_any_order() {
 }
 
 #[test]
+#[ignore = "slow: make test-failovers"]
 fn a_wrong_url_is_refused_with_the_reason_and_without_its_password() {
     let many = format!("redis-cluster://a?{}", "node=b&".repeat(16));
     let cases = [

@@ -174,46 +174,11 @@ async fn waits_beside_a_dead_receiver<D: leasehold_once::OnceDb>(pool: &Pool<D>,
     relay.abort();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make long"]
-async fn a_hundred_thousand_events_for_a_dead_receiver_keep_no_other_waiting() {
-    let Some((_kept, pool)) = crate::databases::postgres().await else { return };
-    waits_beside_a_dead_receiver(&pool, 100_000).await;
-}
-
-/// Uses the default settings.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make long"]
-async fn four_hundred_keys_that_hang_keep_an_event_for_less_than_a_minute() {
-    let Some((_kept, pool)) = crate::databases::postgres().await else { return };
-    let broker = Broker::new(|event| match event.key.starts_with("dead") {
-        true => Answer::Hangs,
-        false => Answer::Confirms,
-    });
-    for number in 0..400 {
-        write(&pool, "orders", &format!("dead {number}"), "lost").await;
-    }
-    let relay = spawn_with(&pool, Leases::database(), &broker, leasehold_once::OutboxSettings::default());
-    tokio::time::sleep(Duration::from_secs(30)).await;
-    let written_at = Instant::now();
-    write(&pool, "orders", "live", "tea").await;
-    broker.wait_for(1).await;
-    assert!(written_at.elapsed() < Duration::from_secs(60), "after {:?}", written_at.elapsed());
-    relay.abort();
-}
-
 /// The database is read-only, as with a full disk. Confirmed events are recorded later, and not delivered
 /// again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_database_that_only_reads_makes_no_event_go_out_again_and_again() {
     read_only_for(Duration::from_secs(2), Duration::from_secs(10)).await;
-}
-
-/// This is long enough for the relay to lose its term.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make long"]
-async fn a_database_that_only_reads_for_half_a_minute() {
-    read_only_for(Duration::from_secs(30), Duration::from_secs(10)).await;
 }
 
 async fn read_only_for(outage: Duration, ttl: Duration) {
@@ -242,4 +207,43 @@ async fn read_only_for(outage: Duration, ttl: Duration) {
     numbers.dedup();
     assert_eq!(numbers.len(), 50, "an event went out twice");
     relay.abort();
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: make long"]
+    async fn a_hundred_thousand_events_for_a_dead_receiver_keep_no_other_waiting() {
+        let Some((_kept, pool)) = crate::databases::postgres().await else { return };
+        waits_beside_a_dead_receiver(&pool, 100_000).await;
+    }
+
+    /// Uses the default settings.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: make long"]
+    async fn four_hundred_keys_that_hang_keep_an_event_for_less_than_a_minute() {
+        let Some((_kept, pool)) = crate::databases::postgres().await else { return };
+        let broker = Broker::new(|event| match event.key.starts_with("dead") {
+            true => Answer::Hangs,
+            false => Answer::Confirms,
+        });
+        for number in 0..400 {
+            write(&pool, "orders", &format!("dead {number}"), "lost").await;
+        }
+        let relay = spawn_with(&pool, Leases::database(), &broker, leasehold_once::OutboxSettings::default());
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        let written_at = Instant::now();
+        write(&pool, "orders", "live", "tea").await;
+        broker.wait_for(1).await;
+        assert!(written_at.elapsed() < Duration::from_secs(60), "after {:?}", written_at.elapsed());
+        relay.abort();
+    }
+
+    /// This is long enough for the relay to lose its term.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long: make long"]
+    async fn a_database_that_only_reads_for_half_a_minute() {
+        read_only_for(Duration::from_secs(30), Duration::from_secs(10)).await;
+    }
 }

@@ -58,13 +58,17 @@ async fn nobody_waits_for_a_row_that_another_one_removes() {
     wait_until_left(&pool, 0, Duration::from_secs(60)).await;
 }
 
-#[ignore = "long: make long"]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_million_expired_records_are_removed_without_a_deadlock() {
-    let Some((_kept, pool)) = postgres().await else { return };
-    write_expired(&pool, 1_000_000).await;
-    let _running = instances(&pool);
-    wait_until_left(&pool, 0, Duration::from_secs(600)).await;
-    let deadlocks = "SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()";
-    assert_eq!(sqlx::query_scalar::<_, i64>(deadlocks).fetch_one(&pool).await.unwrap(), 0);
+mod long {
+    use super::*;
+
+    #[ignore = "long: make long"]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_million_expired_records_are_removed_without_a_deadlock() {
+        let Some((_kept, pool)) = postgres().await else { return };
+        write_expired(&pool, 1_000_000).await;
+        let _running = instances(&pool);
+        wait_until_left(&pool, 0, Duration::from_secs(600)).await;
+        let deadlocks = "SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()";
+        assert_eq!(sqlx::query_scalar::<_, i64>(deadlocks).fetch_one(&pool).await.unwrap(), 0);
+    }
 }

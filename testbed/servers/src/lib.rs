@@ -45,7 +45,8 @@
 //! * `clock`: a separate wall clock for a server, which can be stepped and slowed down (Linux only, needs a C
 //!   compiler).
 //! * `fault`: faults of a server.
-//! * `proxy`: a TCP proxy in front of a server, for faults of the link.
+//! * `proxy`: a TCP proxy in front of a server, for faults of the link. `timer`: precise sleeps, for its delays and for
+//!   loadgen's arrivals.
 //! * `network`: a proxy for each pair of processes, so that clusters and Sentinels can be split. `preload`: builds
 //!   the C libraries for it and for `clock`.
 //! * `postgres`: a PostgreSQL server. `pgbouncer`: a connection pooler in front of it. `standby`: its
@@ -77,13 +78,12 @@ mod server;
 mod settings;
 mod spawner;
 mod standby;
+mod timer;
 mod tool;
 
 pub use cluster::{ClusterShape, RedisCluster};
 pub use error::{CommandError, ServerError, StartError};
 pub use fault::Fault;
-#[doc(hidden)]
-pub use loadgen_timer::{Alarm, Sleep};
 pub use network::{Host, Network};
 pub use options::{Fsync, Persistence, ServerOptions, TlsFiles};
 pub use pgbouncer::{PgBouncer, PoolMode};
@@ -100,4 +100,5 @@ pub use sentinel::Sentinel;
 pub use server::{Data, RedisServers, Server};
 pub use settings::isolated;
 pub use spawner::spawn;
+pub use timer::{Alarm, Sleep};
 pub use tool::{Tool, skip};

@@ -13,7 +13,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use loadgen_timer::Alarm;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{
@@ -23,6 +22,8 @@ use tokio::{
     sync::watch,
     time::timeout,
 };
+
+use crate::timer::Alarm;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed accept, for example when there are no file descriptors left.

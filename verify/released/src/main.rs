@@ -1,6 +1,8 @@
-//! Released versions beside this one. Each has a folder here, called like its commit, which nobody edits:
+//! Released versions beside this one. Each has a folder here, called like its commit, which nobody edits. docs/compatibility.md
+//! lists them by version.
 //!
-//! * `programs/`: programs as users wrote them, outside of the workspace. `scripts/released` runs them with today's crates.
+//! * `programs/`: programs as users wrote them, outside of the workspace. `scripts/released` runs them with today's crates,
+//!   and gives each folder the manifest `programs.toml`.
 //! * `python/`: the same for the Python package. `scripts/python` runs them.
 //! * `interfaces/`: names that users wrote into scripts, dashboards and alerts.
 //! * `data/`: what that version wrote, unless an earlier one wrote the same formats. The tests of this crate open it.

@@ -44,17 +44,6 @@ const TWICE_URL: &str = "LEASEHOLD_TEST_TWICE_URL";
 /// The timeout used by the process below.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Not a test, but a process in which a name has two addresses.
-#[tokio::test]
-#[ignore = "helper: other tests start it"]
-async fn connects_by_a_name_with_two_addresses() {
-    let Ok(url) = std::env::var(TWICE_URL) else { return };
-    let begun = Instant::now();
-    let client = Client::builder().endpoints([url]).connect_timeout(CONNECT_TIMEOUT).connect().await.unwrap();
-    println!("connected after {:?}", begun.elapsed());
-    client.lease("job").try_acquire().await.unwrap().release().await.unwrap();
-}
-
 /// Connects to a server on 127.0.0.1 by a name whose first address is `::1`.
 async fn connects_to_the_second_address(server: &Server) {
     admin::declare_new(Client::builder().endpoints([server.url()])).await.unwrap();
@@ -71,7 +60,7 @@ async fn connects_to_the_second_address(server: &Server) {
     if !resolved.is_ok_and(|resolved| resolved.stdout.starts_with(b"::1")) {
         return skip("this user cannot start a container; allow user namespaces");
     }
-    let name = "connections::addresses::connects_by_a_name_with_two_addresses";
+    let name = "connections::addresses::helper::connects_by_a_name_with_two_addresses";
     let test = with_hosts("exec \"$@\"")
         .arg(std::env::current_exe().unwrap())
         .args(["--ignored", "--exact", name, "--nocapture"])
@@ -151,4 +140,20 @@ async fn the_schemes_of_valkey() {
 async fn a_socket_that_is_not_there_is_named() {
     let error = common::refused(Client::builder().endpoints(["unix:///nowhere/redis.sock"])).await;
     assert!(error.to_string().contains("/nowhere/redis.sock: unreachable: No such file"), "{error}");
+}
+
+mod helper {
+    use super::*;
+
+    /// Not a test, but a process in which a name has two addresses.
+    #[tokio::test]
+    #[ignore = "helper: other tests start it"]
+    async fn connects_by_a_name_with_two_addresses() {
+        let Ok(url) = std::env::var(TWICE_URL) else { return };
+        let begun = Instant::now();
+        let client =
+            Client::builder().endpoints([url]).connect_timeout(CONNECT_TIMEOUT).connect().await.unwrap();
+        println!("connected after {:?}", begun.elapsed());
+        client.lease("job").try_acquire().await.unwrap().release().await.unwrap();
+    }
 }

@@ -23,42 +23,6 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 const HELPER_URLS: &str = "LEASEHOLD_TEST_HOLDER_URLS";
 
-/// Not a test, but the process that the tests below pause and kill. It acquires a lease and reports it, waits
-/// for a line of input, and then reports the state of the lease.
-#[tokio::test]
-#[ignore = "helper: other tests start it"]
-async fn holds_a_lease_until_told() {
-    let Ok(urls) = env::var(HELPER_URLS) else { return };
-    let connect = Client::builder().endpoints(urls.split(',')).connect_timeout(Duration::from_secs(10));
-    let client = connect.connect().await.unwrap();
-    let lease = client.lease("job").ttl(TTL).acquire().await.unwrap();
-    eprintln!("held {}", lease.fencing_token());
-    // Block this thread, so that nothing else runs in the process before the check below.
-    std::io::stdin().read_line(&mut String::new()).unwrap();
-    let valid = lease.is_valid();
-    let release = match lease.release().await {
-        Ok(()) => "released",
-        Err(ReleaseError::Lost { .. }) => "lost",
-        Err(_) => "unconfirmed",
-    };
-    eprintln!("valid={valid} release={release}");
-}
-
-/// Not a test. The process reports when it requests a lease, and the result of the first attempt.
-#[tokio::test]
-#[ignore = "helper: other tests start it"]
-async fn asks_once() {
-    let Ok(urls) = env::var(HELPER_URLS) else { return };
-    let connect = Client::builder()
-        .endpoints(urls.split(','))
-        .connect_timeout(Duration::from_secs(10))
-        .request_timeout(PATIENCE);
-    let client = common::connect(connect).await;
-    eprintln!("asks");
-    let lease = client.lease("job").ttl(Duration::from_secs(30)).try_acquire().await;
-    eprintln!("{}", lease.map_or_else(|error| error.to_string(), |lease| lease.fencing_token().to_string()));
-}
-
 struct Holder {
     process: Child,
     words: BufReader<ChildStderr>,
@@ -67,7 +31,8 @@ struct Holder {
 impl Holder {
     /// Starts the first process above, and waits until it holds the lease. Returns the lease's token.
     fn start(servers: &RedisServers) -> (Self, u64) {
-        let mut holder = Self::start_as("failures::holder::holds_a_lease_until_told", &servers.urls());
+        let mut holder =
+            Self::start_as("failures::holder::helper::holds_a_lease_until_told", &servers.urls());
         let line = holder.line();
         let fence = line.strip_prefix("held ").unwrap_or_else(|| panic!("{line:?}")).parse().unwrap();
         (holder, fence)
@@ -145,8 +110,10 @@ async fn stopped_while_answers_are_on_their_way() {
     for way in &slow {
         way.begin(LinkDirection::Both, LinkFault::Latency(Delay::Constant(LINK_DELAY)));
     }
-    let mut holder =
-        Holder::start_as("failures::holder::asks_once", &slow.iter().map(Proxy::url).collect::<Vec<_>>());
+    let mut holder = Holder::start_as(
+        "failures::holder::helper::asks_once",
+        &slow.iter().map(Proxy::url).collect::<Vec<_>>(),
+    );
     assert_eq!(holder.line(), "asks");
     let has_voted = |server: &Server| common::lock_value(server, "job").is_some();
     let votes = || servers.servers().iter().filter(|server| has_voted(server)).count();
@@ -210,4 +177,47 @@ fn its_runtime_shut_down() {
     assert!(lease.is_valid(), "nobody holds it");
     others.block_on(lease.release()).unwrap();
     drop(others.block_on(client.lease("job").acquire()).unwrap());
+}
+
+mod helper {
+    use super::*;
+
+    /// Not a test, but the process that the tests below pause and kill. It acquires a lease and reports it, waits
+    /// for a line of input, and then reports the state of the lease.
+    #[tokio::test]
+    #[ignore = "helper: other tests start it"]
+    async fn holds_a_lease_until_told() {
+        let Ok(urls) = env::var(HELPER_URLS) else { return };
+        let connect = Client::builder().endpoints(urls.split(',')).connect_timeout(Duration::from_secs(10));
+        let client = connect.connect().await.unwrap();
+        let lease = client.lease("job").ttl(TTL).acquire().await.unwrap();
+        eprintln!("held {}", lease.fencing_token());
+        // Block this thread, so that nothing else runs in the process before the check below.
+        std::io::stdin().read_line(&mut String::new()).unwrap();
+        let valid = lease.is_valid();
+        let release = match lease.release().await {
+            Ok(()) => "released",
+            Err(ReleaseError::Lost { .. }) => "lost",
+            Err(_) => "unconfirmed",
+        };
+        eprintln!("valid={valid} release={release}");
+    }
+
+    /// Not a test. The process reports when it requests a lease, and the result of the first attempt.
+    #[tokio::test]
+    #[ignore = "helper: other tests start it"]
+    async fn asks_once() {
+        let Ok(urls) = env::var(HELPER_URLS) else { return };
+        let connect = Client::builder()
+            .endpoints(urls.split(','))
+            .connect_timeout(Duration::from_secs(10))
+            .request_timeout(PATIENCE);
+        let client = common::connect(connect).await;
+        eprintln!("asks");
+        let lease = client.lease("job").ttl(Duration::from_secs(30)).try_acquire().await;
+        eprintln!(
+            "{}",
+            lease.map_or_else(|error| error.to_string(), |lease| lease.fencing_token().to_string())
+        );
+    }
 }

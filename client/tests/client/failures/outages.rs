@@ -59,8 +59,12 @@ async fn a_short_one() {
     comes_back_after(Duration::from_secs(1), 100).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: make long"]
-async fn one_of_more_than_a_minute() {
-    comes_back_after(LONG, 10).await;
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "long: make long"]
+    async fn one_of_more_than_a_minute() {
+        comes_back_after(LONG, 10).await;
+    }
 }

@@ -89,15 +89,21 @@ async fn callers_of_one_process_that_do_not_wait_long_enough_learn_that_the_leas
     let (_endpoints, client) = over(Duration::from_millis(1)).await;
     let client = &client;
     let callers = (0..12).map(|caller| async move {
+        let mut refusals = 0;
         for turn in 0..200_u64 {
             let request = client.lease(format!("account:{}", (caller + turn) % 2));
             match request.wait(Duration::from_micros(200 * caller)).acquire().await {
                 Ok(_lease) => sleep(Duration::from_millis(1)).await,
-                Err(error) => assert!(error.is_held(), "{error}"),
+                Err(error) => {
+                    assert!(error.is_held(), "{error}");
+                    refusals += 1;
+                }
             }
         }
+        refusals
     });
-    join_all(callers).await;
+    let refusals: u32 = join_all(callers).await.iter().sum();
+    assert!((100..2_300).contains(&refusals), "{refusals} of 2,400 were refused");
 }
 
 #[tokio::test(start_paused = true)]

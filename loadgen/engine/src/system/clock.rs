@@ -4,8 +4,8 @@ use std::mem::MaybeUninit;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use leasehold_test_servers::Alarm;
 use libc::{CLOCK_MONOTONIC, CLOCK_PROCESS_CPUTIME_ID, clock_gettime, clockid_t, timespec};
-use loadgen_timer::Alarm;
 
 use super::process::raise_priority;
 

@@ -68,27 +68,8 @@ fn a_server_outlives_the_thread_that_started_it() {
 }
 
 #[cfg(target_os = "linux")]
-const HELPER: &str = "end::hold_servers_until_killed";
+const HELPER: &str = "end::helper::hold_servers_until_killed";
 const HELPER_MARK: &str = "LEASEHOLD_TEST_HOLDS_SERVERS";
-
-/// Not a test, but the parent process for the test below, which kills it.
-#[test]
-#[ignore = "helper: other tests start it"]
-fn hold_servers_until_killed() {
-    if env::var_os(HELPER_MARK).is_none() {
-        return;
-    }
-    let servers = RedisServers::start().unwrap();
-    servers.servers()[2].pause().unwrap(); // a stopped process must go, too
-    let pids = servers.servers().each_ref().map(|server| server.pid().to_string());
-    eprintln!(
-        "{} {}",
-        pids.join(" "),
-        servers.servers().each_ref().map(|s| s.dir().display().to_string()).join(" ")
-    );
-    // Ends when the test that started this process ends, for any reason.
-    std::io::stdin().read_to_end(&mut Vec::new()).unwrap();
-}
 
 #[cfg(target_os = "linux")]
 #[test]
@@ -120,5 +101,28 @@ fn servers_die_with_a_killed_parent() {
     }
     for dir in &words[3..] {
         std::fs::remove_dir_all(dir).unwrap();
+    }
+}
+
+mod helper {
+    use super::*;
+
+    /// Not a test, but the parent process for the test below, which kills it.
+    #[test]
+    #[ignore = "helper: other tests start it"]
+    fn hold_servers_until_killed() {
+        if env::var_os(HELPER_MARK).is_none() {
+            return;
+        }
+        let servers = RedisServers::start().unwrap();
+        servers.servers()[2].pause().unwrap(); // a stopped process must go, too
+        let pids = servers.servers().each_ref().map(|server| server.pid().to_string());
+        eprintln!(
+            "{} {}",
+            pids.join(" "),
+            servers.servers().each_ref().map(|s| s.dir().display().to_string()).join(" ")
+        );
+        // Ends when the test that started this process ends, for any reason.
+        std::io::stdin().read_to_end(&mut Vec::new()).unwrap();
     }
 }

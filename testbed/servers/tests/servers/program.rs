@@ -10,17 +10,7 @@ use std::{
 use crate::{VERSION, impostor};
 use leasehold_test_servers::ServerProgram;
 
-const HELPER: &str = "program::say_what_is_found";
-
-/// Not a test. Prints the result for the tests below.
-#[test]
-#[ignore = "helper: other tests start it"]
-fn say_what_is_found() {
-    match ServerProgram::find() {
-        Ok(program) => eprintln!("{program} at {}", program.path().display()),
-        Err(error) => eprintln!("{error}"),
-    }
-}
+const HELPER: &str = "program::helper::say_what_is_found";
 
 fn found(variable: Option<&Path>, path: &Path) -> String {
     let mut helper = Command::new(env::current_exe().expect("this program"));
@@ -71,5 +61,19 @@ fn without_a_program_the_error_says_how_to_get_one() {
     let error = found(None, empty.path());
     for remedy in ["apt-get install", "brew install", "--memory", "LEASEHOLD_SERVER"] {
         assert!(error.contains(remedy), "{remedy} is missing in: {error}");
+    }
+}
+
+mod helper {
+    use super::*;
+
+    /// Not a test. Prints the result for the tests below.
+    #[test]
+    #[ignore = "helper: other tests start it"]
+    fn say_what_is_found() {
+        match ServerProgram::find() {
+            Ok(program) => eprintln!("{program} at {}", program.path().display()),
+            Err(error) => eprintln!("{error}"),
+        }
     }
 }
