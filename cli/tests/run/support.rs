@@ -11,9 +11,33 @@ use nix::unistd::{Pid, getpgid};
 /// Three voting servers, and a folder for the commands' output.
 pub(crate) struct Scene {
     pub(crate) servers: RedisServers,
-    pub(crate) dir: tempfile::TempDir,
+    pub(crate) dir: Folder,
     /// A program through which [`start`](Self::start) runs `leasehold`, or nothing.
     pub(crate) launcher: &'static str,
+}
+
+/// The folder in which a scene's processes run. Dropping it ends those that are left: the watchdogs of a killed `leasehold` stay
+/// until its lease would end, and keep the test's output open.
+pub(crate) struct Folder(tempfile::TempDir);
+
+impl Folder {
+    pub(crate) fn path(&self) -> &Path {
+        self.0.path()
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        let own = self.path().canonicalize().ok();
+        for process in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
+            if let Some(id) = process.file_name().to_str().and_then(|id| id.parse().ok())
+                && std::fs::read_link(process.path().join("cwd")).is_ok_and(|cwd| Some(cwd) == own)
+            {
+                // It may have ended meanwhile.
+                let _ = kill(Pid::from_raw(id), Signal::SIGKILL);
+            }
+        }
+    }
 }
 
 impl Scene {
@@ -23,7 +47,7 @@ impl Scene {
 
     /// Like `new`, with the longest TTL that the set allows.
     pub(crate) fn with_max_ttl(seconds: u64) -> Self {
-        let (servers, dir) = (RedisServers::start().unwrap(), tempfile::tempdir().unwrap());
+        let (servers, dir) = (RedisServers::start().unwrap(), Folder(tempfile::tempdir().unwrap()));
         let scene = Self { servers, dir, launcher: "" };
         let declare = format!("leasehold members new --max-ttl {seconds}");
         let (status, said) = scene.run(&declare);
