@@ -13,8 +13,8 @@ use crate::config;
 use crate::error::{AcquireError, EndpointReasons, HELD_HERE, LEFT_HERE};
 use crate::lease::Lease;
 use crate::runtime::acquisition::Acquisition;
-use crate::runtime::inner::ClientInner;
 use crate::runtime::router::Router;
+use crate::runtime::set::Set;
 use crate::status::EndpointState;
 
 /// How often a caller goes to another set. Each time takes a new list.
@@ -34,7 +34,7 @@ pub(crate) struct Acquirer {
 
 /// Cancels an acquisition when it is dropped, and releases what was granted.
 struct CancelOnDrop<'a> {
-    client: &'a ClientInner,
+    set: &'a Set,
     lease: LeaseId,
 }
 
@@ -56,10 +56,10 @@ impl Acquirer {
     where
         F: Future<Output = Result<Lease, AcquireError>>,
     {
-        if self.router.root.is_forked() {
+        if self.router.common.is_forked() {
             return Err(AcquireError::Forked);
         }
-        let acquisition = Acquisition::begin(&self.router.root, name);
+        let acquisition = Acquisition::begin(&self.router.common, name);
         let outcome = acquire().instrument(acquisition.span.clone()).await;
         match &outcome {
             Ok(lease) => acquisition.granted(lease.fencing_token()),
@@ -75,14 +75,14 @@ impl Acquirer {
         wait: Duration,
         seniority: Duration,
     ) -> Result<Lease, AcquireError> {
-        let began = self.router.root.clock.now();
-        let elapsed = || Duration::from_nanos(self.router.root.clock.now().ns_since(began));
+        let began = self.router.common.now();
+        let elapsed = || Duration::from_nanos(self.router.common.now().ns_since(began));
         let (mut waited, mut reroutes) = (Duration::ZERO, 0);
         loop {
             let terms = self.terms(name, wait.saturating_sub(waited), seniority + waited)?;
             let set = self.router.route(name);
             let lease = set.submit(terms);
-            let cancel = CancelOnDrop { client: &set, lease: lease.id };
+            let cancel = CancelOnDrop { set: &set, lease: lease.id };
             let outcome = poll_fn(|context| lease.poll_outcome(context)).await;
             // Nothing is left to cancel: from here on, the lease releases itself when dropped.
             std::mem::forget(cancel);
@@ -98,7 +98,7 @@ impl Acquirer {
                 return Err(self.error(&set, name, refusal));
             }
             let lease = Lease::new(set, lease);
-            if self.router.root.is_closed() {
+            if self.router.common.is_closed() {
                 return Err(AcquireError::Shutdown);
             }
             let Some(loss) = lease.loss() else { return Ok(lease) };
@@ -126,13 +126,13 @@ impl Acquirer {
 
     /// Checks everything that needs no endpoint.
     fn terms(&self, name: &LeaseName, wait: Duration, waited: Duration) -> Result<LeaseTerms, AcquireError> {
-        if self.router.root.is_closed() {
+        if self.router.common.is_closed() {
             return Err(AcquireError::Shutdown);
         }
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         Ok(LeaseTerms {
             name: name.clone(),
-            ttl: config::lease_ttl(self.ttl, &self.router.root.limits)?,
+            ttl: config::lease_ttl(self.ttl, &self.router.common.config.limits)?,
             wait_ns: nanos(wait),
             waited_ns: nanos(waited),
             renewal: self.renewal,
@@ -142,7 +142,7 @@ impl Acquirer {
         })
     }
 
-    fn error(&self, set: &ClientInner, name: &LeaseName, refusal: Refusal) -> AcquireError {
+    fn error(&self, set: &Set, name: &LeaseName, refusal: Refusal) -> AcquireError {
         let (failure, replies, ttl_ms) = match refusal {
             Refusal::Attempt { failure, replies, ttl_ms } => (failure, replies, ttl_ms),
             Refusal::OtherSet => (AttemptFailure::NoQuorum, Vec::new(), 0),
@@ -153,7 +153,7 @@ impl Acquirer {
         if replies.iter().flatten().any(|reply| matches!(reply, Reply::NotSent(why) if **why == *NO_PERMIT)) {
             endpoints.0.extend(self.router.root.endpoints_where(|state| *state != EndpointState::Ready).0);
         }
-        let key = set.space.lock_key(name);
+        let key = set.common.config.space.lock_key(name);
         let own = matches!(failure, AttemptFailure::Held { .. }).then(|| set.blocking(name)).flatten();
         let name = name.to_string();
         match failure {
@@ -188,6 +188,6 @@ impl Acquirer {
 
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
-        self.client.command(Command::Cancel(self.lease));
+        self.set.command(Command::Cancel(self.lease));
     }
 }

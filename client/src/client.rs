@@ -1,4 +1,4 @@
-//! The client: connects to one set of endpoints and requests leases.
+//! The client: connects to the endpoints and requests leases.
 
 use std::fmt;
 use std::io;
@@ -17,10 +17,11 @@ use crate::error::{ConfigError, ConnectError, EndpointReasons, ReauthenticateErr
 use crate::recipes::election::Election;
 use crate::redis::Connector;
 use crate::request::LeaseRequest;
+use crate::runtime::common::{Common, Runtimes};
 use crate::runtime::inbox::Input;
-use crate::runtime::inner::{ClientInner, Runtimes};
 use crate::runtime::metrics::Metrics;
 use crate::runtime::router::Router;
+use crate::runtime::set::Set;
 use crate::status::{EndpointState, EndpointStatus};
 use crate::system::log_thread;
 
@@ -29,7 +30,7 @@ const READY_CHECK_EVERY: Duration = Duration::from_millis(200);
 /// How much longer than the directory a listed set may take to connect before callers go on without it.
 const LISTED_SETS_GRACE: Duration = Duration::from_millis(250);
 
-/// A client of one set of endpoints. Clones are cheap. They share connections and tasks, which end when the
+/// Requests leases from the endpoints. Clones are cheap. They share connections and tasks, which end when the
 /// last clone and everything made from it are dropped.
 ///
 /// # Forks
@@ -77,7 +78,7 @@ impl Client {
 
     /// The same. Returns `false` if the time has ended while a small set waits for the rest of the list.
     async fn admitted(&self, within: Duration) -> Result<bool, ConnectError> {
-        if self.router.root.is_forked() {
+        if self.router.common.is_forked() {
             return Err(ConnectError::Forked);
         }
         let begun = time::Instant::now();
@@ -153,7 +154,7 @@ impl Client {
     /// # Errors
     /// [`ConnectError::NotAll`] names the endpoints that do not vote `within` this time, and why.
     pub async fn wait_until_all_vote(&self, within: Duration) -> Result<(), ConnectError> {
-        if self.router.root.is_forked() {
+        if self.router.common.is_forked() {
             return Err(ConnectError::Forked);
         }
         let voting = self.in_time(within, self.router.all_vote()).await?;
@@ -167,9 +168,9 @@ impl Client {
         within: Duration,
         event: impl Future<Output = T>,
     ) -> Result<Option<T>, ConnectError> {
-        let begun = self.router.root.clock.now();
+        let begun = self.router.common.now();
         let outcome = time::timeout(within, event).await.ok();
-        let took = Duration::from_nanos(self.router.root.clock.now().ns_since(begun));
+        let took = Duration::from_nanos(self.router.common.now().ns_since(begun));
         // Endpoints in memory follow tokio's clock, which a test may pause and advance.
         if outcome.is_none() && took < within / 2 { Err(ConnectError::PausedTime) } else { Ok(outcome) }
     }
@@ -253,7 +254,7 @@ impl Client {
     /// [`ReauthenticateError`] names each endpoint that did not accept the credentials. Its connection stays
     /// open.
     pub async fn reauthenticate(&self) -> Result<(), ReauthenticateError> {
-        if self.router.root.is_forked() {
+        if self.router.common.is_forked() {
             return Err(ReauthenticateError::Forked);
         }
         let failed = join_all(self.router.sets().iter().map(|set| set.reauthenticate())).await;
@@ -265,7 +266,7 @@ impl Client {
     #[doc(hidden)]
     #[must_use]
     pub fn is_shut_down(&self) -> bool {
-        self.router.root.is_closed()
+        self.router.common.is_closed()
     }
 
     /// Shuts down all clones of this client, and waits until endpoints have answered every release.
@@ -290,13 +291,13 @@ impl Client {
     /// | while the work of `run` or `run_in_task` is unfinished, even if `main` returns with `?` | after its TTL |
     /// | by a signal that it does not handle, or by a crash | after its TTL |
     pub async fn shutdown(&self, drain: Duration) -> Vec<String> {
-        if self.router.root.is_forked() {
+        if self.router.common.is_forked() {
             return Vec::new();
         }
-        let sets = self.router.close(ClientInner::close);
+        let sets = self.router.close(Set::close);
         let idle = || join_all(sets.iter().map(|set| set.ask(Input::WhenIdle)));
         // Each request has a timeout. This one matters if the driver is blocked or work does not stop.
-        let answers = Duration::from_millis(self.router.root.limits.request_timeout_ms.into()) * 2;
+        let answers = Duration::from_millis(self.router.common.config.limits.request_timeout_ms.into()) * 2;
         let mut held = Vec::new();
         if time::timeout(drain, idle()).await.is_err() {
             let released =
@@ -314,8 +315,8 @@ impl Client {
     ///
     /// Nothing is granted, renewed or released afterwards. [`metrics`](Self::metrics) keeps its last values.
     pub fn disconnect(&self) {
-        if !self.router.root.is_forked() {
-            self.router.close(ClientInner::disconnect);
+        if !self.router.common.is_forked() {
+            self.router.close(Set::disconnect);
         }
     }
 }
@@ -332,7 +333,7 @@ impl ClientBuilder {
     /// The error names each missing endpoint, and why.
     pub async fn connect(self) -> Result<Client, ConnectError> {
         let client = self.connect_lazy()?;
-        let timeout = Duration::from_millis(client.router.root.limits.connect_timeout_ms.into());
+        let timeout = Duration::from_millis(client.router.common.config.limits.connect_timeout_ms.into());
         if !client.admitted(timeout).await? {
             client.connected(timeout).await?;
         }
@@ -353,7 +354,8 @@ impl ClientBuilder {
             let _runtime = runtimes.tasks.enter();
             endpoints(&self, &config)?
         };
-        Ok(Client { router: Router::start(config, self.observer, endpoints, runtimes).map_err(no_thread)? })
+        let common = Arc::new(Common::new(config, self.observer, runtimes));
+        Ok(Client { router: Router::start(common, endpoints).map_err(no_thread)? })
     }
 
     /// Reads the system's root certificates, if these settings need them. All later clients of this process and its forks

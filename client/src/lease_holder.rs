@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::client::Client;
 use crate::error::{EndpointReason, EndpointReasons, HolderError};
-use crate::runtime::inner::ClientInner;
+use crate::runtime::set::Set;
 use crate::system::identity::Holder;
 
 /// A client describes itself just after its first grant. How long to wait for that before each further read.
@@ -51,7 +51,7 @@ impl Client {
     /// [`HolderError::NoQuorum`] if no majority of endpoints answers within the request timeout. A client that is
     /// still making its first connections waits for them, up to the connect timeout.
     pub async fn holder(&self, name: impl AsRef<str>) -> Result<Option<LeaseHolder>, HolderError> {
-        if self.router.root.is_forked() {
+        if self.router.common.is_forked() {
             return Err(HolderError::Forked);
         }
         let name = LeaseName::from_text(name.as_ref())?;
@@ -72,18 +72,18 @@ impl Client {
 }
 
 /// Asks all endpoints, and returns as soon as the others cannot change the answer.
-async fn read_holder(client: &ClientInner, name: &LeaseName) -> Result<Option<LeaseHolder>, HolderError> {
-    let (endpoints, mut majority) = (client.status(), client.majority());
+async fn read_holder(set: &Set, name: &LeaseName) -> Result<Option<LeaseHolder>, HolderError> {
+    let (endpoints, mut majority) = (set.status(), set.majority());
     let mut records = vec![None; endpoints.len()];
     let mut reasons = Vec::new();
-    let mut replies = client.show(name);
+    let mut replies = set.show(name);
     while let Some((place, reply)) = replies.next().await {
         match reply {
             Ok(record) => records[place] = Some(record),
             Err(reason) => reasons.push((place, reason)),
         }
         // A new client learns the size of its set with the first answers.
-        majority = client.majority();
+        majority = set.majority();
         let is_agreed =
             possible_holders(&records, majority).first().is_none_or(|(_, at)| at.len() >= majority);
         if is_agreed && records.iter().flatten().count() >= majority {
@@ -111,7 +111,7 @@ impl LeaseHolder {
             Lock::Foreign { .. } => None,
         };
         Some(Self {
-            client: owned().find_map(|record| Holder::parse(record.client.as_ref()?)),
+            client: owned().find_map(|record| Holder::parse(record.set.as_ref()?)),
             fencing_token: owned().filter_map(token).max(),
         })
     }
@@ -120,7 +120,7 @@ impl LeaseHolder {
 impl fmt::Display for LeaseHolder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.client {
-            Some(client) => client.fmt(f)?,
+            Some(client) => set.fmt(f)?,
             None => f.write_str("an unknown client")?,
         }
         self.fencing_token.map_or(Ok(()), |token| write!(f, ", token {token}"))

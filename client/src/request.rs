@@ -37,7 +37,7 @@ impl LeaseRequest {
             name: LeaseName::from_text(name),
             others: Vec::new(),
             holders: 1,
-            wait: router.root.limits.wait,
+            wait: router.common.config.limits.wait,
             once_per: None,
             on_unknown: OnUnknown::default(),
         }

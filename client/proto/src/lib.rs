@@ -16,7 +16,7 @@
 //!
 //! # Layout
 //!
-//! * [`engine`]: the state machine of a whole client. It combines the others.
+//! * [`engine`]: the state machine of a client for one set. It combines the others. [`sets`]: connects the engines of several.
 //! * [`attempt`]: one attempt to acquire a lease, and when a waiter asks again. [`lease`]: renewal, grace locks,
 //!   loss and release. [`validation`]: asks all endpoints one question.
 //! * [`membership`]: which endpoints vote, how they join a set, and how they move to another one.
@@ -44,6 +44,7 @@ pub mod round_times;
 #[cfg(feature = "serde")]
 mod serialization;
 pub mod server;
+pub mod sets;
 pub mod slots;
 pub mod tally;
 pub mod time;
@@ -63,6 +64,7 @@ pub use membership::join::{
 };
 pub use name::{LeaseName, NameError};
 pub use quorum::{EndpointId, EndpointSet, Quorum, QuorumError};
+pub use sets::Sets;
 pub use tally::Tally;
 pub use time::Moment;
 pub use validation::Validation;

@@ -12,6 +12,9 @@ pub enum Question {
     IsHeld,
     /// Whether nobody holds the lock.
     IsFree,
+    /// Whether the endpoint votes. It is sent as a question about a job that nobody can start, which writes nothing and
+    /// fails in quarantine. [`IsFree`](Self::IsFree) would succeed there.
+    IsVoting,
     /// Whether the scheduled job may start.
     MayStart {
         /// How long a start blocks the job.
@@ -42,6 +45,7 @@ impl Validation {
     pub fn new(quorum: Quorum, now: Moment, reply_timeout_ms: u32, question: Question) -> Self {
         let action = match question {
             Question::IsHeld | Question::IsFree => Action::Validate,
+            Question::IsVoting => Action::LastStart { period_ms: 1 },
             Question::MayStart { period_ms } => Action::LastStart { period_ms },
             Question::RecordStart { period_ms } => Action::RecordStart { period_ms },
         };
@@ -90,8 +94,8 @@ impl Validation {
     pub fn handle_reply(&mut self, endpoint: EndpointId, reply: Reply) {
         let is_free = self.question == Question::IsFree && reply == Reply::Missing;
         let vote = if is_free { Vote::Yes } else { reply.vote() };
-        // One endpoint may remember a start that the others have forgotten.
-        let waits_for_all = matches!(self.question, Question::MayStart { .. });
+        // One endpoint may remember a start that the others have forgotten. Each may tell when its quarantine ends.
+        let waits_for_all = matches!(self.question, Question::MayStart { .. } | Question::IsVoting);
         if self.outcome.is_none() && self.tally.cast(endpoint, vote) {
             self.replies[endpoint.index()] = Some(reply);
             if self.tally.has_majority() {

@@ -16,7 +16,7 @@ use tracing::Instrument as _;
 
 use crate::error::{RenewError, ValidateError};
 use crate::loss_text;
-use crate::runtime::inner::ClientInner;
+use crate::runtime::set::Set;
 use crate::runtime::shared_lease::{SharedLease, View};
 use crate::system::clock::Clock;
 use crate::system::threads;
@@ -32,7 +32,7 @@ pub struct LeaseHandle {
 /// The lease on one name, and the set that has granted it.
 #[derive(Clone)]
 pub(super) struct Part {
-    pub(super) set: Arc<ClientInner>,
+    pub(super) set: Arc<Set>,
     pub(super) state: Arc<SharedLease>,
 }
 
@@ -77,7 +77,7 @@ impl LeaseHandle {
     }
 
     /// The set that has granted the lease's own name.
-    pub(crate) fn set(&self) -> &ClientInner {
+    pub(crate) fn set(&self) -> &Set {
         &self.shared.set
     }
 
@@ -88,7 +88,7 @@ impl LeaseHandle {
 
     /// The states that this process may lock. A fork has none, because a thread of its parent may have held them.
     pub(super) fn each(&self) -> &[Part] {
-        if self.set().is_forked() { &[] } else { self.all() }
+        if self.set().common.is_forked() { &[] } else { self.all() }
     }
 
     /// Sends a command for each name. Returns `false` if the driver has ended.
@@ -98,7 +98,7 @@ impl LeaseHandle {
 
     /// Ends the lease.
     pub(super) fn end(&self, reason: LossReason) {
-        let now = self.set().clock.now();
+        let now = self.set().common.now();
         self.each().iter().for_each(|lease| _ = lease.end(now, reason));
     }
 
@@ -165,8 +165,8 @@ impl LeaseHandle {
     #[must_use]
     pub fn valid_until(&self) -> Instant {
         // Read the clocks in this order: a pause between them makes the answer too early, never too late.
-        let instant = self.set().clock.instant();
-        let now = self.set().clock.now();
+        let instant = self.set().common.config.clock.instant();
+        let now = self.set().common.now();
         let end = if self.loss().is_some() { self.ends_at().min(now) } else { self.ends_at() };
         let ahead = Duration::from_nanos(end.ns_since(now));
         let behind = Duration::from_nanos(now.ns_since(end));
@@ -183,7 +183,7 @@ impl LeaseHandle {
     /// The time until the lease ends, unless a renewal succeeds. Zero once the lease is over.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        let now = self.set().clock.now();
+        let now = self.set().common.now();
         let left_ns = match self.loss() {
             None => self.ends_at().ns_since(now),
             Some(_) => 0,
@@ -227,7 +227,7 @@ impl LeaseHandle {
     /// # Errors
     /// [`ValidateError`] distinguishes a lost lease from an unconfirmed one.
     pub async fn validate(&self) -> Result<(), ValidateError> {
-        if self.set().is_forked() {
+        if self.set().common.is_forked() {
             return Err(ValidateError::Forked { name: self.name().to_owned() });
         }
         let lost = |reason| ValidateError::Lost { name: self.name_for_loss(), reason };
@@ -259,10 +259,10 @@ impl LeaseHandle {
     /// # Errors
     /// [`RenewError`]. Without a majority, the lease keeps its old deadline.
     pub async fn renew(&self) -> Result<(), RenewError> {
-        if self.set().is_forked() {
+        if self.set().common.is_forked() {
             return Err(RenewError::Forked { name: self.name().to_owned() });
         }
-        let asked = self.set().clock.now();
+        let asked = self.set().common.now();
         self.command(Command::Renew);
         let ended = |shared: &SharedLease| match self.loss() {
             Some(reason) => Some(Err(reason)),
@@ -337,7 +337,7 @@ impl LeaseHandle {
     /// finish the current step, begin no other, and return. No further lease is granted.
     #[must_use]
     pub fn is_shutting_down(&self) -> bool {
-        self.set().is_closed()
+        self.set().common.is_closed()
     }
 
     /// Resolves when the client's shutdown [has begun](Self::is_shutting_down), or when the lease is over. Wait for it
@@ -384,11 +384,11 @@ impl LeaseHandle {
 
     /// The reason if the lease is over. If its deadline has just passed, this call ends the lease.
     pub(crate) fn loss(&self) -> Option<LossReason> {
-        if self.set().is_forked() {
+        if self.set().common.is_forked() {
             // The lease belongs to the parent process, and this one cannot learn when it ends.
             return Some(LossReason::Expired);
         }
-        let now = self.set().clock.now();
+        let now = self.set().common.now();
         let reason = self.each().iter().find_map(|lease| {
             let (loss, is_news) = lease.loss(now);
             if is_news {
@@ -406,7 +406,7 @@ impl LeaseHandle {
 
     /// Ends the leases on all names as soon as one is over, even if nobody looks at them.
     pub(super) fn end_together(self) {
-        let tasks = match self.set().clock {
+        let tasks = match self.set().common.config.clock {
             Clock::Machine => threads::clients().ok(),
             // Endpoints in memory use the caller's runtime.
             Clock::Runtime(_) => Handle::try_current().ok(),

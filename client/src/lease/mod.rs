@@ -13,7 +13,7 @@ use leasehold_proto::{LeaseName, LossReason};
 use self::handle::Part;
 pub use self::handle::{LeaseHandle, LeaseState};
 use crate::error::ReleaseError;
-use crate::runtime::inner::ClientInner;
+use crate::runtime::set::Set;
 use crate::runtime::shared_lease::{SharedLease, Work};
 
 /// A held lease. The client renews it, and releases it when this value is dropped. If the process then exits, it waits
@@ -46,7 +46,7 @@ pub(crate) struct Untaken {
 struct CancelOnDrop(Option<LeaseHandle>);
 
 impl Lease {
-    pub(crate) fn new(set: Arc<ClientInner>, state: Arc<SharedLease>) -> Self {
+    pub(crate) fn new(set: Arc<Set>, state: Arc<SharedLease>) -> Self {
         let handle = LeaseHandle { shared: Part { set, state }, joined: None };
         Self { handle, others: Vec::new() }
     }
@@ -74,7 +74,7 @@ impl Lease {
         self.each().iter().for_each(|lease| lease.set_work(work));
         // After a shutdown the lease is over, but its locks were kept for the work: release them.
         let is_shut_down = self.loss() == Some(LossReason::Released);
-        let has_resigned = work == Work::Resigned && self.set().is_closed();
+        let has_resigned = work == Work::Resigned && self.set().common.is_closed();
         self.end(LossReason::Released);
         self.command(if is_shut_down || has_resigned { Command::Cancel } else { Command::Abandon });
     }
@@ -131,7 +131,7 @@ impl Lease {
     /// with another holder's. What it has committed remains, so do not repeat it. If one of several names was lost, the
     /// others are released all the same.
     pub async fn release(self) -> Result<(), ReleaseError> {
-        if self.set().is_forked() {
+        if self.set().common.is_forked() {
             return Err(ReleaseError::Forked { name: self.name().to_owned() });
         }
         let lost = |reason| ReleaseError::Lost { name: self.name_for_loss(), reason };

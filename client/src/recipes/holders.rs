@@ -59,8 +59,8 @@ impl Caller<'_> {
             Ok(Names { first, others: names.others.iter().map(name_of).collect::<Result<_, _>>()? })
         };
         let mut slots = (1..=count).map(slot).collect::<Result<Vec<_>, _>>()?;
-        let client = &self.acquirer.router.root;
-        let begin = client.clock.wall_us().wrapping_add(client.next_serial());
+        let router = &self.acquirer.router;
+        let begin = router.common.config.clock.wall_us().wrapping_add(router.root.next_serial());
         slots.rotate_left(usize::try_from(begin % u64::from(count)).unwrap_or_default());
         Ok(slots)
     }

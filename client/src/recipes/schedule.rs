@@ -31,8 +31,8 @@ use crate::acquirer::Acquirer;
 use crate::config;
 use crate::error::{AcquireError, ConfigError, EndpointReasons};
 use crate::lease::{Lease, Untaken};
-use crate::runtime::inner::ClientInner;
 use crate::runtime::router::Router;
+use crate::runtime::set::Set;
 
 /// The longest period: 31 days.
 pub(crate) const PERIOD_MS_MAX: u32 = 31 * 24 * 3_600_000;
@@ -153,18 +153,18 @@ impl StartRequest {
             name: name.clone(),
             period_ms: config::millis("once_per", schedule.period, 1_000, PERIOD_MS_MAX)?,
             on_unknown: schedule.on_unknown,
-            begun: router.root.clock.now(),
+            begun: router.common.now(),
         })
     }
 
     /// The set that has all records of the job. The names of its marks would lead to others.
-    fn set(&self) -> Arc<ClientInner> {
+    fn set(&self) -> Arc<Set> {
         self.router.route(&self.name)
     }
 
     /// The time since the job was requested.
     fn waited(&self) -> Duration {
-        Duration::from_nanos(self.router.root.clock.now().ns_since(self.begun))
+        Duration::from_nanos(self.router.common.now().ns_since(self.begun))
     }
 
     fn waited_ms(&self) -> u64 {
@@ -299,7 +299,7 @@ impl StartRequest {
     }
 
     /// Asks the endpoints for a record. An endpoint that lost data within the period may have forgotten it.
-    async fn record(&self, set: &ClientInner, name: LeaseName) -> Record {
+    async fn record(&self, set: &Set, name: LeaseName) -> Record {
         let replies = match set.validate(|id| Command::LastStart(name, id, self.start_ms())).await {
             Ok(()) => return Record::Missing,
             Err(replies) => replies,
@@ -329,7 +329,7 @@ impl StartRequest {
     /// Writes `@tick` or `@open`, to be kept for `ttl_ms`. If this fails, the last start blocks the job
     /// for its full time.
     fn set_mark(&self, mark: &str, ttl_ms: u64) -> JoinHandle<()> {
-        let key = self.router.root.space.started_key(&marked(&self.name, mark));
+        let key = self.router.common.config.space.started_key(&marked(&self.name, mark));
         self.set().write(key, "1", ttl_ms)
     }
 }

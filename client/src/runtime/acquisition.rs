@@ -8,12 +8,12 @@ use tracing::field::Empty;
 
 use crate::error::AcquireError;
 use crate::observer::{AcquisitionOutcome, AcquisitionReport};
-use crate::runtime::inner::ClientInner;
+use crate::runtime::common::Common;
 use crate::runtime::observer_queue::Report;
 
 /// An acquisition in progress. It is reported when this is dropped: as cancelled, unless it has ended.
 pub(crate) struct Acquisition<'a> {
-    client: &'a ClientInner,
+    client: &'a Common,
     name: &'a str,
     begun: Moment,
     outcome: AcquisitionOutcome,
@@ -21,10 +21,10 @@ pub(crate) struct Acquisition<'a> {
 }
 
 impl<'a> Acquisition<'a> {
-    pub(crate) fn begin(client: &'a ClientInner, name: &'a str) -> Self {
+    pub(crate) fn begin(client: &'a Common, name: &'a str) -> Self {
         let span =
             tracing::info_span!("lease.acquire", lease.name = name, lease.token = Empty, outcome = Empty);
-        Self { client, name, begun: client.clock.now(), outcome: AcquisitionOutcome::Cancelled, span }
+        Self { client, name, begun: client.now(), outcome: AcquisitionOutcome::Cancelled, span }
     }
 
     pub(crate) fn granted(mut self, token: FencingToken) {
@@ -42,7 +42,7 @@ impl<'a> Acquisition<'a> {
     }
 
     fn waited_ns(&self) -> u64 {
-        self.client.clock.now().ns_since(self.begun)
+        self.client.now().ns_since(self.begun)
     }
 }
 

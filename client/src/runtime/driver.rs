@@ -560,7 +560,7 @@ impl Drop for Driver {
     /// Fails everything that is pending, because no reply will arrive. This also runs if the runtime shuts
     /// down first.
     fn drop(&mut self) {
-        // Close the queue first: a lease that is requested later then fails at once in `ClientInner::submit`.
+        // Close the queue first: a lease that is requested later then fails at once in `Set::submit`.
         self.inbox.close();
         let now = self.clock.now();
         for lease in self.leases.all() {

@@ -1,8 +1,8 @@
 //! Drives `leasehold_proto::Engine`: carries its messages and sets its timers, and reports what it does.
 //!
-//! * `router`: a client's sets, which is only one unless that is a directory. Each has an engine.
+//! * `router`: a client's sets, which is only one unless that is a directory. Each has an engine. `common`: what they share.
 //! * `driver`: the task that drives the engine. `inbox`: its queue of commands.
-//! * `inner`, `shared_lease`: the state that all handles of a set, or of a lease, share. `registry`: all
+//! * `set`, `shared_lease`: the state that all handles of a set, or of a lease, share. `registry`: all
 //!   leases of a set.
 //! * `watchdog`: notifies holders if a driver is blocked. `exit`: completes releases when the process exits.
 //! * `reports`: passes events on to `metrics`, to the log and to the [`Observer`](crate::Observer)
@@ -14,16 +14,17 @@
 //! whole TTL. The task would also panic on a runtime without I/O, which `connect` accepts and tokio cannot detect.
 
 pub(crate) mod acquisition;
+pub(crate) mod common;
 mod descriptions;
 mod driver;
 mod eviction;
 mod exit;
 pub(crate) mod inbox;
-pub(crate) mod inner;
 pub(crate) mod metrics;
 mod observer_queue;
 mod registry;
 mod reports;
 pub(crate) mod router;
+pub(crate) mod set;
 pub(crate) mod shared_lease;
 mod watchdog;

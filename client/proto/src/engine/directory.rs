@@ -4,20 +4,15 @@
 use std::sync::Arc;
 
 use super::context::Context;
-use super::messages::{DirectoryEvent, Event, Permit, ValidationId};
+use super::messages::{DirectoryEvent, Event, Permit};
 use super::timers::Timer;
 use crate::membership::directory::{PERMIT_MS, SetList};
-use crate::name::{LeaseName, marked};
 use crate::time::Moment;
-use crate::validation::Question;
 use crate::validity::{self, TTL_MS_MAX};
 
 /// The time between requests, and the least after one has failed.
 const ASK_EVERY_MS: u64 = 2_000;
 const RETRY_MS: u64 = 100;
-
-/// It writes nothing, and fails in quarantine. [`Question::IsFree`] would succeed there.
-pub(super) const QUESTION: Question = Question::MayStart { period_ms: 1 };
 
 /// The list, and the one request for a permit that may be pending.
 #[derive(Debug, Default)]
@@ -54,24 +49,15 @@ impl Directory {
         cx.events.extend(ask_at.map(|now| Event::Directory(DirectoryEvent::Permit(Permit::Until(now)))));
     }
 
-    /// Handles the timer. Returns a job that no user can start, and the id of the [`QUESTION`] about it.
-    pub(super) fn begin(&mut self, now: Moment) -> (LeaseName, ValidationId) {
+    /// Handles the timer. Returns the number of the request to make.
+    pub(super) fn begin(&mut self, now: Moment) -> u64 {
         (self.timer, self.asked) = (None, Some(now));
         self.requests += 1;
-        (marked(&LeaseName::new("leasehold").expect("a plain name is valid"), "permit"), self.last_id())
+        self.requests
     }
 
-    /// Callers count their ids upwards, and this part downwards.
-    const fn last_id(&self) -> ValidationId {
-        ValidationId(u64::MAX - self.requests)
-    }
-
-    pub(super) fn has_asked(&self, id: ValidationId) -> bool {
-        id >= self.last_id()
-    }
-
-    pub(super) fn handle_outcome(&mut self, cx: &mut Context, id: ValidationId, has_majority: bool) {
-        let Some(asked) = self.asked.filter(|_| id == self.last_id()) else { return };
+    pub(super) fn handle_outcome(&mut self, cx: &mut Context, request: u64, has_majority: bool) {
+        let Some(asked) = self.asked.filter(|_| request == self.requests) else { return };
         let usual = asked.plus_ms(ASK_EVERY_MS);
         // With a shorter TTL, the next set would not wait long enough.
         let (permit, ask_at) = if has_majority && cx.links.set().is_some_and(|set| set.ttl_ms >= TTL_MS_MAX) {

@@ -65,9 +65,17 @@ pub enum Smoothing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId(pub u64);
 
-/// Identifies one question about a lease. The caller assigns these numbers, below 2^63, and must not reuse one.
+/// Identifies one question about a lease. The caller assigns these numbers, and must not reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ValidationId(pub u64);
+
+/// Identifies a question by who has asked it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum QuestionId {
+    Caller(ValidationId),
+    /// The engine of a directory numbers its requests for permits.
+    Permit(u64),
+}
 
 /// The terms of a requested lease.
 #[derive(Clone, Debug)]
@@ -116,6 +124,8 @@ pub enum Command {
     /// Ask the endpoints whether a name is free, without changing anything. [`Event::Validated`] follows; it is a success
     /// if a majority has no lock.
     IsFree(LeaseName, ValidationId),
+    /// Ask the endpoints whether they vote, without changing anything. [`Event::Validated`] follows.
+    IsVoting(ValidationId),
     /// Ask the endpoints whether a scheduled job has started within this many milliseconds.
     /// [`Event::Validated`] follows; it is a success if the job may start.
     LastStart(LeaseName, ValidationId, u32),
@@ -142,12 +152,12 @@ pub enum Permit {
     Retired,
 }
 
-/// What the engine of a URL's set tells about the sets that it lists.
+/// What the engine of a URL's set tells about the sets that it lists. Pass it to [`Sets`](crate::Sets).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirectoryEvent {
-    /// The set has another list, or none any more. [Retire](Permit::Retired) the engines of the last one.
+    /// The set has another list, or none any more.
     List(Option<Arc<SetList>>),
-    /// Pass this on to the engines of the present list.
+    /// The answer to a request for a permit for the present list.
     Permit(Permit),
 }
 

@@ -67,6 +67,7 @@ use self::acquisitions::Acquisitions;
 use self::context::Context;
 use self::leases::Leases;
 use self::links::{Joined, ReplyTo, Requesters};
+use self::messages::QuestionId;
 pub use self::messages::{
     Answer, Ask, AttemptSummary, Call, CallId, Command, DirectoryEvent, EngineParams, Event, LeaseId,
     LeaseStatus, LeaseTerms, NO_PERMIT, Notification, Permit, Refusal, SessionState, Silence, Smoothing,
@@ -256,9 +257,17 @@ impl Engine {
                 let question = Question::RecordStart { period_ms };
                 validations.ask_about_lease(cx, leases.subject(lease), id, question);
             }
-            Command::IsFree(name, id) => validations.ask_about_name(cx, name, id, Question::IsFree),
+            Command::IsFree(name, id) => {
+                validations.ask_about_name(cx, name, QuestionId::Caller(id), Question::IsFree);
+            }
+            Command::IsVoting(id) => validations.ask_whether_voting(cx, QuestionId::Caller(id)),
             Command::LastStart(name, id, period_ms) => {
-                validations.ask_about_name(cx, name, id, Question::MayStart { period_ms });
+                validations.ask_about_name(
+                    cx,
+                    name,
+                    QuestionId::Caller(id),
+                    Question::MayStart { period_ms },
+                );
             }
             Command::Close => acquisitions.close(cx),
             Command::ReleaseAll(at_work) => leases.release_all(cx, &at_work),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::messages::{LeaseId, ValidationId};
+use super::messages::{LeaseId, QuestionId};
 use crate::time::Moment;
 
 /// The owner of a timer.
@@ -10,7 +10,7 @@ use crate::time::Moment;
 pub(super) enum Timer {
     Acquisition(LeaseId),
     Lease(LeaseId),
-    Validation(ValidationId),
+    Validation(QuestionId),
     Permit,
 }
 

@@ -3,27 +3,27 @@
 use std::collections::BTreeMap;
 
 use super::context::Context;
-use super::directory::{self, Directory};
+use super::directory::Directory;
 use super::events::Expected as _;
 use super::links::{Lane, ReplyTo, Subject};
-use super::messages::{Event, ValidationId};
+use super::messages::{Event, QuestionId, ValidationId};
 use super::timers::Timer;
 use super::timing;
 use crate::fence::OwnerId;
-use crate::name::LeaseName;
+use crate::name::{LeaseName, marked};
 use crate::time::Moment;
 use crate::validation::{Question, Validation};
 
 /// The undecided questions, each with its timer.
 #[derive(Debug, Default)]
 pub(super) struct Validations {
-    pending: BTreeMap<ValidationId, (Validation, Option<Moment>)>,
+    pending: BTreeMap<QuestionId, (Validation, Option<Moment>)>,
     /// It gets the outcomes of its own questions.
     pub(super) directory: Directory,
 }
 
 impl Validations {
-    pub(super) fn contains(&self, id: ValidationId) -> bool {
+    pub(super) fn contains(&self, id: QuestionId) -> bool {
         self.pending.contains_key(&id)
     }
 
@@ -36,7 +36,7 @@ impl Validations {
         question: Question,
     ) {
         match lease {
-            Some(subject) => self.ask(cx, Lane::Holder, subject, id, question),
+            Some(subject) => self.ask(cx, Lane::Holder, subject, QuestionId::Caller(id), question),
             None => cx.events.push_back(Event::Validated { validation: id, outcome: Err(Vec::new()) }),
         }
     }
@@ -46,7 +46,7 @@ impl Validations {
         &mut self,
         cx: &mut Context,
         name: LeaseName,
-        id: ValidationId,
+        id: QuestionId,
         question: Question,
     ) {
         let owner = OwnerId::of(cx.params.client, cx.stamps.next_random());
@@ -60,12 +60,17 @@ impl Validations {
         );
     }
 
-    pub(super) fn ask_for_permit(&mut self, cx: &mut Context) {
-        let (name, id) = self.directory.begin(cx.now);
-        self.ask_about_name(cx, name, id, directory::QUESTION);
+    pub(super) fn ask_whether_voting(&mut self, cx: &mut Context, id: QuestionId) {
+        let job = marked(&LeaseName::new("leasehold").expect("a plain name is valid"), "permit");
+        self.ask_about_name(cx, job, id, Question::IsVoting);
     }
 
-    fn ask(&mut self, cx: &mut Context, lane: Lane, subject: &Subject, id: ValidationId, question: Question) {
+    pub(super) fn ask_for_permit(&mut self, cx: &mut Context) {
+        let request = self.directory.begin(cx.now);
+        self.ask_whether_voting(cx, QuestionId::Permit(request));
+    }
+
+    fn ask(&mut self, cx: &mut Context, lane: Lane, subject: &Subject, id: QuestionId, question: Question) {
         let timeout_ms = timing::vote_timeout_ms(subject.timeout_ms);
         let sent_by = cx.links.needs_dials_until(cx.now).unwrap_or(cx.now);
         let mut machine = Validation::new(cx.links.quorum(), sent_by, timeout_ms, question);
@@ -76,7 +81,7 @@ impl Validations {
         self.drive(cx, id, |_| {});
     }
 
-    pub(super) fn handle_timeout(&mut self, cx: &mut Context, id: ValidationId) {
+    pub(super) fn handle_timeout(&mut self, cx: &mut Context, id: QuestionId) {
         let Some((machine, timer)) = self.pending.get_mut(&id).expected(&mut cx.events) else { return };
         *timer = None;
         machine.handle_timeout(cx.now);
@@ -84,7 +89,7 @@ impl Validations {
     }
 
     /// Passes an input to a question's state machine, and reports its outcome.
-    pub(super) fn drive(&mut self, cx: &mut Context, id: ValidationId, input: impl FnOnce(&mut Validation)) {
+    pub(super) fn drive(&mut self, cx: &mut Context, id: QuestionId, input: impl FnOnce(&mut Validation)) {
         // A majority may have decided it.
         let Some((machine, timer)) = self.pending.get_mut(&id) else { return };
         input(machine);
@@ -97,10 +102,9 @@ impl Validations {
                 Err(cx.links.explain(ReplyTo::Validation(id), replies, Moment::default(), is_timed_out))
             }
         };
-        if self.directory.has_asked(id) {
-            self.directory.handle_outcome(cx, id, outcome.is_ok());
-        } else {
-            cx.events.push_back(Event::Validated { validation: id, outcome });
+        match id {
+            QuestionId::Caller(validation) => cx.events.push_back(Event::Validated { validation, outcome }),
+            QuestionId::Permit(request) => self.directory.handle_outcome(cx, request, outcome.is_ok()),
         }
         self.pending.remove(&id);
     }
@@ -114,7 +118,7 @@ mod tests {
     #[test]
     fn a_question_that_nobody_answers_ends_with_a_reason_for_each_endpoint() {
         for (mut cx, ends_ms) in [(connected(), 1_000), (dialling(), 3_000)] {
-            let (mut validations, id) = (Validations::default(), ValidationId(1));
+            let (mut validations, id) = (Validations::default(), QuestionId::Caller(ValidationId(1)));
             validations.ask_about_name(&mut cx, subject().name, id, Question::IsFree);
             cx.now = T0.plus_ms(ends_ms);
             assert_eq!(cx.timers.next(), Some(cx.now));

@@ -20,6 +20,7 @@ mod reconnect_delay;
 mod rules;
 mod servers;
 mod set_move;
+mod sets;
 mod slots;
 mod successors;
 mod support;

@@ -18,7 +18,7 @@ use super::request_queue::{Displaced, RequestQueue};
 use super::session::{Readiness, Session, Verdict};
 use crate::clocks::ClockAlarm;
 use crate::engine::events::Events;
-use crate::engine::messages::{Ask, Call, CallId, Event, NO_PERMIT, SessionState, Silence, ValidationId};
+use crate::engine::messages::{Ask, Call, CallId, Event, NO_PERMIT, QuestionId, SessionState, Silence};
 use crate::engine::timers::earlier;
 use crate::engine::timing::{self, Timing};
 use crate::fence::OwnerId;
@@ -483,7 +483,7 @@ impl Link {
         requesters: &impl Requesters,
         (requests, reply): (Vec<QueuedRequest>, Reply),
         dial_ends: Moment,
-    ) -> Vec<(ValidationId, Moment)> {
+    ) -> Vec<(QuestionId, Moment)> {
         let mut extended = Vec::new();
         for request in requests {
             let is_release = request.operation.action == Action::Release;

@@ -31,7 +31,7 @@ use self::request::QueuedRequest;
 pub(super) use self::request::{AttemptId, Delivery, Lane, ReplyTo, Requesters, Subject};
 use self::roll_call::{Finding, RollCall};
 use super::events::Events;
-use super::messages::{Call, CallId, EngineParams, Event, LeaseId, Permit, SessionState, ValidationId};
+use super::messages::{Call, CallId, EngineParams, Event, LeaseId, Permit, QuestionId, SessionState};
 use super::timers::earlier;
 use super::timing::Timing;
 use crate::clocks::ClockAlarm;
@@ -345,7 +345,7 @@ impl Links {
         endpoint: EndpointId,
         call: CallId,
         answer: Result<BatchReply, CallError>,
-    ) -> Vec<(ValidationId, Moment)> {
+    ) -> Vec<(QuestionId, Moment)> {
         let (link, common) = (&mut self.links[endpoint.index()], &mut self.common);
         match link.handle_batch(now, common, requesters, call, answer) {
             Some(unanswered) => link.retry(now, common, requesters, unanswered, self.dials.end(endpoint)),

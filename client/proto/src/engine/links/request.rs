@@ -1,6 +1,6 @@
 //! What the links get from the other parts, and what they give back.
 
-use crate::engine::messages::{LeaseId, ValidationId};
+use crate::engine::messages::{LeaseId, QuestionId};
 use crate::fence::OwnerId;
 use crate::name::LeaseName;
 use crate::quorum::EndpointId;
@@ -36,7 +36,7 @@ pub(crate) struct AttemptId(pub(crate) u64);
 pub(crate) enum ReplyTo {
     Attempt(AttemptId),
     Lease(LeaseId),
-    Validation(ValidationId),
+    Validation(QuestionId),
     /// The request repeats a release that has been answered.
     Nobody,
 }

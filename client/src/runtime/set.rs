@@ -1,7 +1,7 @@
-//! The state that all handles of a client share, for one set.
+//! One set of a client, as its handles see it.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -15,18 +15,17 @@ use leasehold_proto::membership::CommandLine;
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::JoinRequest;
 use leasehold_proto::wire::operation::Reply;
-use leasehold_proto::{ClientId, FencingToken, LeaseName, LockRecord, Space};
-use tokio::runtime::Handle;
+use leasehold_proto::{ClientId, FencingToken, LeaseName, LockRecord};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::config::{Config, Endpoints, Limits};
+use crate::config::Config;
 use crate::endpoint::Endpoint;
 use crate::error::{self, ConnectError, EndpointReason, EndpointReasons};
+use crate::runtime::common::Common;
 use crate::runtime::driver::Driver;
 use crate::runtime::inbox::{Inbox, Input, Validated};
-use crate::runtime::metrics::{Counters, SetCounters, SetView};
-use crate::runtime::observer_queue::ObserverQueue;
+use crate::runtime::metrics::{SetCounters, SetView};
 use crate::runtime::registry::Registry;
 use crate::runtime::reports::Reports;
 use crate::runtime::shared_lease::SharedLease;
@@ -34,31 +33,19 @@ use crate::runtime::watchdog::Watchdog;
 use crate::runtime::{eviction, exit};
 use crate::status::{EndpointState, EndpointStatus};
 use crate::system::clock::{self, Clock};
-use crate::system::fork::Process;
-use crate::system::identity::Identity;
-use crate::system::threads;
 
 /// How long endpoints remember who ran a scheduled job. Longer than the longest period.
 const RUN_TTL_MS: u64 = 40 * 24 * 3_600_000;
 
-/// The shared state of a client for one set. Its driver ends after the last handle and the last lease are dropped.
-pub(crate) struct ClientInner {
-    pub(crate) limits: Limits,
-    pub(crate) clock: Clock,
-    pub(crate) space: Space,
-    identity: Identity,
+/// A set's endpoints and leases, and the way to its engine. Its driver ends after the last handle and the last lease are dropped.
+pub(crate) struct Set {
+    pub(crate) common: Arc<Common>,
     endpoints: Vec<EndpointHandle>,
     pub(super) inbox: Arc<Inbox>,
     leases: Arc<Registry>,
     counters: Arc<SetCounters>,
-    pub(crate) observer: ObserverQueue,
-    /// The runtime for calls to endpoints.
-    tasks: Handle,
-    /// The process in which the client's thread runs.
-    process: Process,
     /// The last number assigned to a lease or a validation.
     serial: AtomicU64,
-    is_closed: AtomicBool,
 }
 
 /// An endpoint, as handles see it.
@@ -69,39 +56,14 @@ struct EndpointHandle {
     eviction: Arc<OnceLock<String>>,
 }
 
-/// Where a client's code runs.
-pub(crate) struct Runtimes {
-    /// The runtime for connections, timers and the driver.
-    pub(crate) tasks: Handle,
-    /// The runtime for the user's callbacks.
-    pub(super) callbacks: Handle,
-}
-
-impl Runtimes {
-    /// With endpoints in memory, both are the caller's runtime, where a test may pause time.
-    pub(crate) fn of(endpoints: &Endpoints) -> io::Result<Self> {
-        Ok(match endpoints {
-            Endpoints::Urls(_) => Self { tasks: threads::clients()?, callbacks: threads::callbacks()? },
-            Endpoints::Memory(_) => Self { tasks: Handle::current(), callbacks: Handle::current() },
-        })
-    }
-}
-
-/// What the sets of a client have in common.
-pub(super) struct Common {
-    pub(super) config: Config,
-    pub(super) counters: Arc<Counters>,
-    pub(super) observer: ObserverQueue,
-    pub(super) tasks: Handle,
-}
-
-impl ClientInner {
+impl Set {
     /// Returns the state, and its driver to spawn. `list` is the one that has this set, if any.
     pub(super) fn new(
-        Common { config, counters, observer, tasks }: &Common,
+        common: &Arc<Common>,
         endpoints: Vec<Arc<dyn Endpoint>>,
         list: Option<&SetList>,
     ) -> io::Result<(Arc<Self>, Driver)> {
+        let Common { config, counters, observer, tasks, .. } = &**common;
         let Config { limits, clock, random, .. } = config;
         let engine = Engine::new(
             clock.now(),
@@ -170,22 +132,15 @@ impl ClientInner {
                 Reports::new(Arc::clone(counters), Arc::clone(&of_set), observer.clone()),
             )
         };
-        let inner = Self {
-            limits: *limits,
-            clock: clock.clone(),
-            space: config.space.clone(),
-            identity: config.identity.clone(),
+        let set = Self {
+            common: Arc::clone(common),
             endpoints: handles,
             inbox,
             leases,
             counters: of_set,
-            observer: observer.clone(),
-            tasks: tasks.clone(),
-            process: Process::current(),
             serial: AtomicU64::new(0),
-            is_closed: AtomicBool::new(false),
         };
-        Ok((Arc::new(inner), driver))
+        Ok((Arc::new(set), driver))
     }
 
     pub(super) fn first_endpoint(&self) -> &dyn Endpoint {
@@ -200,7 +155,7 @@ impl ClientInner {
     /// Requests a lease. The returned state will contain the outcome.
     pub(crate) fn submit(&self, terms: LeaseTerms) -> Arc<SharedLease> {
         let id = LeaseId(self.next_serial());
-        let lease = Arc::new(SharedLease::new(id, terms.name.clone(), self.clock.now()));
+        let lease = Arc::new(SharedLease::new(id, terms.name.clone(), self.common.now()));
         self.leases.insert(Arc::clone(&lease));
         if !self.command(Command::Acquire(id, Box::new(terms))) {
             self.leases.remove(id);
@@ -211,7 +166,7 @@ impl ClientInner {
 
     /// Sends a command to the engine. Returns `false` if the driver has ended, or belongs to the parent process.
     pub(crate) fn command(&self, command: Command) -> bool {
-        !self.is_forked() && self.inbox.push(Input::Command(command)).is_ok()
+        !self.common.is_forked() && self.inbox.push(Input::Command(command)).is_ok()
     }
 
     /// Sends a message to the driver, and waits for the reply. `None` if the driver has ended.
@@ -228,12 +183,6 @@ impl ClientInner {
         self.ask(|outcome| Input::Validate(id, command, outcome)).await.unwrap_or_else(|| Err(Vec::new()))
     }
 
-    /// Whether the client was created before this process was forked. The driver then does not exist in this
-    /// process, and may have left any of the client's locks locked.
-    pub(crate) fn is_forked(&self) -> bool {
-        self.process.is_left()
-    }
-
     /// This client's lease that has the locks of this name, as far as a quick check can tell.
     pub(crate) fn blocking(&self, name: &LeaseName) -> Option<Arc<SharedLease>> {
         self.leases.blocking(name)
@@ -243,14 +192,14 @@ impl ClientInner {
     /// Failures do not matter, because readers ask a majority.
     pub(crate) fn write(&self, key: String, text: &str, ttl_ms: u64) -> JoinHandle<()> {
         let text = text.to_owned();
-        let timeout_ms = self.limits.request_timeout_ms;
+        let timeout_ms = self.common.config.limits.request_timeout_ms;
         let endpoints: Vec<_> = self.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.server)).collect();
         let writes = endpoints.into_iter().map(move |endpoint| {
             let key = key.clone();
             let text = text.clone();
             async move { endpoint.write(key, text, ttl_ms, timeout_ms).await }
         });
-        self.tasks.spawn(join_all(writes).map(drop))
+        self.common.tasks.spawn(join_all(writes).map(drop))
     }
 
     /// Reads each endpoint's record of a name. Yields the endpoint's place, and its record or why it cannot tell, in
@@ -259,14 +208,14 @@ impl ClientInner {
         &self,
         name: &LeaseName,
     ) -> impl Stream<Item = (usize, Result<LockRecord, String>)> + use<> {
-        let timeout_ms = self.limits.request_timeout_ms;
-        let connect_timeout_ms = self.limits.connect_timeout_ms;
+        let timeout_ms = self.common.config.limits.request_timeout_ms;
+        let connect_timeout_ms = self.common.config.limits.connect_timeout_ms;
         let connect_timeout = Duration::from_millis(connect_timeout_ms.into());
         let show = |(place, endpoint): (usize, &EndpointHandle)| {
             let (server, mut session) = (Arc::clone(&endpoint.server), endpoint.session.clone());
-            let (clock, names) = (self.clock.clone(), [name.clone()]);
+            let (clock, names) = (self.common.config.clock.clone(), [name.clone()]);
             // In a task, because a call must run to its end even if nobody waits for it.
-            let reply = self.tasks.spawn(async move {
+            let reply = self.common.tasks.spawn(async move {
                 // A lazy client may be asked before its first connection.
                 let first_answer = session.wait_for(|state| !matches!(state, SessionState::Connecting));
                 drop(tokio::time::timeout(connect_timeout, first_answer).await);
@@ -313,15 +262,19 @@ impl ClientInner {
         end: Option<u8>,
     ) -> JoinHandle<()> {
         let ended_us = if end.is_some() { clock::wall_us() } else { 0 };
-        let text = format!("{started} {ended_us} {} {}", end.unwrap_or_default(), self.identity.text());
-        self.write(self.space.run_key(name), &text, RUN_TTL_MS)
+        let text = format!(
+            "{started} {ended_us} {} {}",
+            end.unwrap_or_default(),
+            self.common.config.identity.text()
+        );
+        self.write(self.common.config.space.run_key(name), &text, RUN_TTL_MS)
     }
 
     /// Describes each endpoint's reply. `None` means that the others had decided before it replied, and a
     /// missing entry that it was not asked.
     pub(crate) fn reasons(&self, replies: &[Option<Reply>]) -> EndpointReasons {
         let reason = |(index, endpoint): (usize, &EndpointHandle)| {
-            let reason = match (replies.get(index), endpoint.state(&self.clock)) {
+            let reason = match (replies.get(index), endpoint.state(&self.common.config.clock)) {
                 // The state also contains the reason, or the remedy.
                 (Some(Some(Reply::Quarantined { .. })), state @ EndpointState::Quarantined { .. })
                 | (
@@ -343,13 +296,14 @@ impl ClientInner {
     pub(crate) async fn learn_reasons(&self, replies: &[Option<Reply>]) {
         let is_news = |(endpoint, reply): (&EndpointHandle, &Option<Reply>)| {
             let Some(Reply::Quarantined { left_ms }) = *reply else { return None };
-            let limit = Duration::from_millis(left_ms.min(self.limits.request_timeout_ms.into()));
-            let (mut session, now) = (endpoint.session.clone(), self.clock.now());
+            let limit =
+                Duration::from_millis(left_ms.min(self.common.config.limits.request_timeout_ms.into()));
+            let (mut session, now) = (endpoint.session.clone(), self.common.now());
             let is_told = move |state: &SessionState| EndpointState::new(state, now) != EndpointState::Ready;
             let is_known = is_told(&session.borrow());
             // In a task, because the caller's runtime may have no timers.
             let told = async move { drop(tokio::time::timeout(limit, session.wait_for(is_told)).await) };
-            (!is_known).then(|| self.tasks.spawn(told))
+            (!is_known).then(|| self.common.tasks.spawn(told))
         };
         join_all(self.endpoints.iter().zip(replies).filter_map(is_news)).await;
     }
@@ -357,11 +311,11 @@ impl ClientInner {
     /// Whether so many endpoints need an operator that the others are no majority.
     pub(crate) fn needs_operator(&self) -> bool {
         let others = self.endpoints.iter().filter(|endpoint| !endpoint.session.borrow().needs_operator());
-        !self.is_forked() && others.count() < self.majority()
+        !self.common.is_forked() && others.count() < self.majority()
     }
 
     pub(crate) fn is_denied(&self) -> bool {
-        !self.is_forked() && self.counters.is_denied.load(Ordering::Relaxed)
+        !self.common.is_forked() && self.counters.is_denied.load(Ordering::Relaxed)
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {
@@ -383,9 +337,7 @@ impl ClientInner {
 
     /// Asks whether a majority votes. An idle client would notice neither a flush nor a declaration.
     pub(crate) async fn has_voting_majority(&self) -> bool {
-        // Outside a quarantine, a member says yes to the start of a job that nobody runs. That writes nothing.
-        let name = LeaseName::new("leasehold.ready").expect("a plain name is valid");
-        self.validate(|id| Command::LastStart(name, id, 0)).await.is_ok() && self.has_ready_majority()
+        self.validate(Command::IsVoting).await.is_ok() && self.has_ready_majority()
     }
 
     /// Whether a majority votes, by the latest answers.
@@ -395,8 +347,10 @@ impl ClientInner {
 
     /// Waits until every endpoint votes.
     pub(crate) async fn all_vote(&self) {
-        while let Some(endpoint) =
-            self.endpoints.iter().find(|endpoint| endpoint.state(&self.clock) != EndpointState::Ready)
+        while let Some(endpoint) = self
+            .endpoints
+            .iter()
+            .find(|endpoint| endpoint.state(&self.common.config.clock) != EndpointState::Ready)
         {
             let mut session = endpoint.session.clone();
             let quarantined_until = match &*session.borrow_and_update() {
@@ -406,7 +360,7 @@ impl ClientInner {
             tokio::select! {
                 // The sender lives as long as this client.
                 _ = session.changed() => {}
-                () = self.clock.sleep_until(quarantined_until.unwrap_or_default()), if quarantined_until.is_some() => {}
+                () = self.common.config.clock.sleep_until(quarantined_until.unwrap_or_default()), if quarantined_until.is_some() => {}
             }
         }
     }
@@ -414,10 +368,10 @@ impl ClientInner {
     pub(crate) fn status(&self) -> Vec<EndpointStatus> {
         let status = |endpoint: &EndpointHandle| EndpointStatus {
             label: endpoint.server.label().to_owned(),
-            state: if self.is_forked() {
+            state: if self.common.is_forked() {
                 EndpointState::Unreachable { reason: ConnectError::Forked.to_string() }
             } else {
-                endpoint.state(&self.clock)
+                endpoint.state(&self.common.config.clock)
             },
         };
         self.endpoints.iter().map(status).collect()
@@ -429,7 +383,7 @@ impl ClientInner {
 
     /// How many endpoints are on the same server as another.
     pub(super) fn sharing(&self) -> u64 {
-        let connected = self.endpoints.iter().filter(|_| !self.is_forked());
+        let connected = self.endpoints.iter().filter(|_| !self.common.is_forked());
         let servers: Vec<String> = connected.filter_map(|endpoint| endpoint.server.server()).collect();
         let is_shared = |server: &&String| servers.iter().filter(|other| other == server).count() > 1;
         servers.iter().filter(is_shared).count() as u64
@@ -439,7 +393,7 @@ impl ClientInner {
     pub(crate) async fn reauthenticate(&self) -> EndpointReasons {
         let reauthenticate = |endpoint: &EndpointHandle| {
             let server = Arc::clone(&endpoint.server);
-            let task = self.tasks.spawn(async move { server.reauthenticate().await });
+            let task = self.common.tasks.spawn(async move { server.reauthenticate().await });
             task.map(|outcome| outcome.unwrap_or_else(|error| Err(error.to_string().into())))
         };
         let outcomes = join_all(self.endpoints.iter().map(reauthenticate)).await;
@@ -452,7 +406,6 @@ impl ClientInner {
 
     /// Stops granting leases, tells holders, and releases the leases of dropped elections.
     pub(crate) fn close(&self) {
-        self.is_closed.store(true, Ordering::Release);
         self.command(Command::Close);
         for lease in self.leases.all() {
             lease.notify();
@@ -464,15 +417,10 @@ impl ClientInner {
 
     /// Ends the driver and the connections, although handles remain.
     pub(crate) fn disconnect(&self) {
-        self.is_closed.store(true, Ordering::Release);
         self.leases.all().iter().for_each(|lease| lease.notify());
         // The driver may have ended already.
         let _ = self.inbox.push(Input::End);
         self.endpoints.iter().for_each(|endpoint| endpoint.server.close());
-    }
-
-    pub(crate) fn is_closed(&self) -> bool {
-        self.is_closed.load(Ordering::Acquire)
     }
 }
 
@@ -482,9 +430,9 @@ impl EndpointHandle {
     }
 }
 
-impl Drop for ClientInner {
+impl Drop for Set {
     fn drop(&mut self) {
-        if self.is_forked() {
+        if self.common.is_forked() {
             return;
         }
         if *self.serial.get_mut() == 0 {
