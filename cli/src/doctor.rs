@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use leasehold::admin::{self, AdminError, Finding};
-use leasehold::terminal::{log, print_json, say};
+use leasehold::internal::terminal::{log, print_json, say};
 use serde_json::json;
 
 use crate::endpoints::Endpoints;

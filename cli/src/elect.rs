@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::ConnectError;
-use leasehold::terminal::log;
+use leasehold::internal::terminal::log;
 use tokio::time;
 
 use crate::endpoints::Endpoints;

@@ -5,8 +5,9 @@ use std::time::Duration;
 use std::{env, fs};
 
 use clap::Args;
-use leasehold::terminal::log;
-use leasehold::{ClientBuilder, ConfigError, settings};
+use leasehold::internal::terminal::log;
+use leasehold::internal::{builder_from_env, settings};
+use leasehold::{ClientBuilder, ConfigError};
 
 /// The settings of the command that is running.
 static IN_USE: OnceLock<ClientBuilder> = OnceLock::new();
@@ -60,7 +61,7 @@ impl Endpoints {
             "LEASEHOLD_TLS_INSECURE" => self.tls_insecure.then(|| "on".to_owned()),
             _ => None,
         };
-        let builder = ClientBuilder::from_env_with_warnings(argument, |warning| log!("warning: {warning}"))?;
+        let builder = builder_from_env(argument, |warning| log!("warning: {warning}"))?;
         let unverified = settings::unverified(&builder);
         if !unverified.is_empty() {
             log!("warning: {}: {}", unverified.join(", "), settings::UNVERIFIED);

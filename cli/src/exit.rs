@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::process::ExitCode;
 
-use leasehold::terminal::log;
+use leasehold::internal::terminal::log;
 use nix::libc::SIGINT;
 
 use crate::endpoints::complete;

@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use clap::{CommandFactory as _, Parser};
 use clap_complete::Shell;
-use leasehold::terminal::{log, print};
+use leasehold::internal::terminal::{log, print};
 use nix::libc::SIGCHLD;
 
 /// Distributed leases over independent Redis servers

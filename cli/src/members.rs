@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use leasehold::admin::{self, AdminError, EndpointReport, Failure, Operator};
-use leasehold::protocol::membership::directory::LISTED_TTL_MS_MAX;
-use leasehold::terminal::{log, say};
+use leasehold::admin::{self, AdminError, EndpointReport};
+use leasehold::internal::terminal::{log, say};
+use leasehold::internal::{Failure, LISTED_TTL_MS_MAX, Operator};
 
 use crate::endpoints::{Endpoints, complete};
 

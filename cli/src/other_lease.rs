@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use leasehold::terminal::log;
+use leasehold::internal::terminal::log;
 use leasehold::{Client, ClientBuilder, admin};
 use tokio::time;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::admin::{self, AdminError, LeaseReport, LeaseStanding};
-use leasehold::terminal::{log, say, span};
+use leasehold::internal::terminal::{log, say, span};
 
 use crate::endpoints::Endpoints;
 use crate::holder::holder;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
-use leasehold::terminal::{log, print_error};
+use leasehold::internal::terminal::{log, print_error};
 use leasehold::{AcquireError, Client, LeaseRequest, OnUnknown, admin};
 
 use crate::endpoints::Endpoints;

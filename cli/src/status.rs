@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use leasehold::ClientBuilder;
 use leasehold::admin::{self, AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Status};
-use leasehold::terminal::{print_json, print_line, print_table, say, span};
+use leasehold::internal::terminal::{print_json, print_line, print_table, say, span};
 use serde_json::{Value, json};
 
 use crate::endpoints::Endpoints;

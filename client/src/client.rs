@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use leasehold_proto::LeaseName;
 use tokio::time;
 
 use crate::config::{ClientBuilder, Config, Endpoints};
-use crate::endpoint::Endpoint;
+use crate::endpoint::AdminEndpoint;
 #[cfg(doc)]
 use crate::error::AcquireError;
 use crate::error::{ConfigError, ConnectError, EndpointReasons, ReauthenticateError};
@@ -108,14 +107,7 @@ impl Client {
     #[must_use]
     pub fn is_ready(&self) -> bool {
         let metrics = self.metrics();
-        !self.is_shut_down() && metrics.endpoints_voting() >= metrics.endpoints_needed()
-    }
-
-    /// For the command: the endpoints that these names depend on, unless enough of them vote.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn endpoints_in_trouble(&self, names: &[LeaseName]) -> Vec<EndpointStatus> {
-        self.router.sets_in_trouble(names).iter().flat_map(|set| set.status()).collect()
+        !self.router.common.is_closed() && metrics.endpoints_voting() >= metrics.endpoints_needed()
     }
 
     /// Waits until a majority of endpoints votes, so that leases can be granted. [`ClientBuilder::connect`] does not wait
@@ -130,7 +122,7 @@ impl Client {
         loop {
             let may_vote = match self.connected(within.saturating_sub(begun.elapsed())).await {
                 Err(ConnectError::NoQuorum { .. }) => false,
-                outcome => outcome.map(|()| !self.is_shut_down())?,
+                outcome => outcome.map(|()| !self.router.common.is_closed())?,
             };
             if may_vote
                 && self.router.root.has_voting_majority().await
@@ -231,13 +223,6 @@ impl Client {
         self.router.sets().iter().any(|set| set.is_denied())
     }
 
-    /// For the command, which has no log: the warnings about servers that may evict keys, or are no members.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
-        self.router.sets().iter().flat_map(|set| set.warnings()).collect()
-    }
-
     /// This client's metrics, as numbers and as text for Prometheus.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
@@ -260,13 +245,6 @@ impl Client {
         let failed = join_all(self.router.sets().iter().map(|set| set.reauthenticate())).await;
         let endpoints = EndpointReasons(failed.into_iter().flat_map(|of_set| of_set.0).collect());
         if endpoints.0.is_empty() { Ok(()) } else { Err(ReauthenticateError::Failed { endpoints }) }
-    }
-
-    /// For `leasehold-once`: whether [`shutdown`](Self::shutdown) was called.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_shut_down(&self) -> bool {
-        self.router.common.is_closed()
     }
 
     /// Shuts down all clones of this client, and waits until endpoints have answered every release.
@@ -368,20 +346,6 @@ impl ClientBuilder {
     }
 }
 
-#[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
-impl crate::Tls {
-    /// For `leasehold-once`: the configuration of rustls, and the host to verify if the user has named one.
-    #[doc(hidden)]
-    pub fn to_rustls(&self) -> Result<(rustls::ClientConfig, Option<&str>), ConfigError> {
-        let converted =
-            crate::redis::to_rustls(self).map_err(|error| crate::config::Origin::Code.reword_error(error))?;
-        if self.is_insecure {
-            tracing::warn!("{}", crate::config::UNVERIFIED);
-        }
-        Ok(converted)
-    }
-}
-
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client").field("endpoints", &self.endpoints()).finish_non_exhaustive()
@@ -392,12 +356,12 @@ impl fmt::Debug for Client {
 pub(crate) fn endpoints(
     builder: &ClientBuilder,
     config: &Config,
-) -> Result<Vec<Arc<dyn Endpoint>>, ConfigError> {
+) -> Result<Vec<Arc<dyn AdminEndpoint>>, ConfigError> {
     match &builder.endpoints {
         Endpoints::Memory(endpoints) => Ok(endpoints.endpoints(&config.space)),
         Endpoints::Urls(_) => {
             let mut connector = Connector::new(config)?;
-            let connect = |address| -> Arc<dyn Endpoint> { Arc::new(connector.connect(address)) };
+            let connect = |address| -> Arc<dyn AdminEndpoint> { Arc::new(connector.connect(address)) };
             Ok(config.addresses.iter().map(connect).collect())
         }
     }

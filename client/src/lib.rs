@@ -58,6 +58,7 @@
 //!
 //! For contributors. A module imports only from the lines below its own.
 //!
+//! * `internal`: what this repository's other crates need beyond the API.
 //! * [`admin`]: operators' commands. `lease_holder`: asks who holds a lease.
 //! * `client`, `request`: [`Client`] makes a [`LeaseRequest`].
 //! * `recipes`: elections, N holders, schedules and several names.
@@ -68,7 +69,7 @@
 //! * `config`: settings.
 //! * [`memory`]: endpoints in this process, for tests. `observer`: reports to the user.
 //! * `endpoint`: what the client requires of an endpoint. `error`, `status`: errors, and the states of endpoints.
-//!   `system`: clocks, threads and forks. `terminal`: the output of the commands.
+//!   `system`: clocks, threads and forks.
 
 mod acquirer;
 pub mod admin;
@@ -76,9 +77,8 @@ mod client;
 mod config;
 mod endpoint;
 mod error;
-#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
-pub mod fuzzing;
+pub mod internal;
 mod lease;
 mod lease_holder;
 mod loss_text;
@@ -90,16 +90,11 @@ mod request;
 mod runtime;
 mod status;
 mod system;
-#[cfg(feature = "terminal")]
-#[doc(hidden)]
-pub mod terminal;
 mod work;
 
 pub use client::Client;
 #[cfg(feature = "serde")]
 pub use config::Settings;
-#[doc(hidden)]
-pub use config::settings;
 pub use config::{ClientBuilder, Credentials, Destination, Tls};
 pub use error::{
     AcquireError, ConfigError, ConnectError, EndpointReason, EndpointReasons, HolderError,
@@ -107,9 +102,6 @@ pub use error::{
 };
 pub use lease::{Lease, LeaseHandle, LeaseState};
 pub use lease_holder::LeaseHolder;
-/// Paths that released versions had. They promise no stability.
-#[doc(hidden)]
-pub use leasehold_proto::{self as protocol, server::library as functions};
 pub use leasehold_proto::{FencingToken, LeaseName, LossReason, NameError, Quorum, QuorumError, Renewal};
 pub use observer::{
     AcquisitionOutcome, AcquisitionReport, AttemptOutcome, AttemptReport, LossReport, Observer, RenewalReport,
@@ -119,9 +111,14 @@ pub use recipes::schedule::OnUnknown;
 pub use request::LeaseRequest;
 pub use runtime::metrics::Metrics;
 pub use status::{EndpointState, EndpointStatus};
-#[doc(hidden)]
-pub use system::fork::PerProcess;
 pub use work::RunOutcome;
+
+/// Paths that released versions had. They only forward, and promise no stability.
+#[doc(hidden)]
+pub use {
+    internal::{PerProcess, settings},
+    leasehold_proto::{self as protocol, server::library as functions},
+};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -5,7 +5,7 @@ use std::any::{TypeId, type_name};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 
-use leasehold::PerProcess;
+use leasehold::internal::PerProcess;
 
 use crate::locked;
 

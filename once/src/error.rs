@@ -175,7 +175,7 @@ pub enum RunError {
     EmptyKey,
 }
 
-leasehold::protocol::debug_as_display!(RunError);
+leasehold::internal::debug_as_display!(RunError);
 
 fn remedy(error: &sqlx::Error) -> &'static str {
     match error {

@@ -35,7 +35,7 @@ pub enum FenceError {
     },
 }
 
-leasehold::protocol::debug_as_display!(FenceError);
+leasehold::internal::debug_as_display!(FenceError);
 
 /// Registers the fencing token of a lease in a transaction, and rejects it if a larger one was registered
 /// before.

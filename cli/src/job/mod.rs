@@ -23,7 +23,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use leasehold::LeaseHandle;
-use leasehold::terminal::log;
+use leasehold::internal::renewed_after;
+use leasehold::internal::terminal::log;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use rustix::io::{FdFlags, fcntl_setfd};
@@ -199,7 +200,7 @@ impl Job {
                     self.watchdogs.kill();
                 }
                 // A late renewal may come just before the watchdogs would act.
-                renewed = self.lease.renewed_after(generation) => {
+                renewed = renewed_after(self.lease, generation) => {
                     generation = renewed;
                     follow.reset_immediately();
                 }

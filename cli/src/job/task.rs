@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use clap::Args;
-use leasehold::terminal::log;
+use leasehold::internal::terminal::log;
 use leasehold::{LeaseName, NameError};
 
 /// A command with its arguments, or a shell script.

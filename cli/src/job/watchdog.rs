@@ -19,7 +19,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use leasehold::LeaseHandle;
-use leasehold::terminal::log;
+use leasehold::internal::terminal::log;
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{Pid, getpgrp, getpid, setpgid};
 use rustix::time::{ClockId, clock_gettime};

@@ -5,7 +5,8 @@ use std::io::{self, ErrorKind, IsTerminal as _};
 use std::sync::Once;
 use std::time::Duration;
 
-use leasehold::terminal::log;
+use leasehold::internal::terminal::log;
+use leasehold::internal::{endpoints_in_trouble, record_exit, warnings};
 use leasehold::{
     AcquireError, Client, ConnectError, EndpointState, EndpointStatus, Lease, LeaseName, LeaseRequest,
     LeaseState, LossReason,
@@ -107,11 +108,11 @@ pub(crate) async fn work(
     };
     // The servers have answered that question by now. `elect` comes here again for each term.
     static WARNED: Once = Once::new();
-    WARNED.call_once(|| client.warnings().iter().for_each(|warning| log!("warning: {warning}")));
+    WARNED.call_once(|| warnings(client).iter().for_each(|warning| log!("warning: {warning}")));
     let lease = outcome?;
     let mut work = run_under(client, &lease, &words, plan.output, signals).await;
     if plan.is_scheduled {
-        lease.record_exit(work.status).await;
+        record_exit(&lease, work.status).await;
     }
     let is_daemon = work.status == 0 && work.time.is_some_and(|time| time < DAEMON_MAX);
     if is_daemon && !work.is_last && !plan.pause.is_zero() {
@@ -182,7 +183,7 @@ pub(crate) fn own_lease(name: &str) -> &'static str {
 fn trouble(client: &Client, name: &str, holders: u16) -> String {
     let slot = |number| if holders > 1 { format!("{name}.{number}") } else { name.to_owned() };
     let names: Vec<_> = (1..=holders).filter_map(|number| LeaseName::from_text(&slot(number)).ok()).collect();
-    let endpoints = client.endpoints_in_trouble(&names);
+    let endpoints = endpoints_in_trouble(client, &names);
     if endpoints.is_empty() {
         return String::new();
     }

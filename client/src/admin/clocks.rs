@@ -10,12 +10,12 @@ use leasehold_proto::membership::set_move::SetMove;
 
 use super::AdminError;
 use super::servers::Servers;
-use crate::endpoint::Endpoint;
+use crate::endpoint::AdminEndpoint;
 
 /// An endpoint's clock.
 #[derive(Clone)]
 struct Reading {
-    endpoint: Arc<dyn Endpoint>,
+    endpoint: Arc<dyn AdminEndpoint>,
     set: Option<SetId>,
     clock: ClockOffset,
 }
@@ -94,7 +94,7 @@ impl Servers {
 
     /// The clock of each endpoint that answers.
     async fn read_clocks(&self) -> Vec<Reading> {
-        let read = async |endpoint: &Arc<dyn Endpoint>| {
+        let read = async |endpoint: &Arc<dyn AdminEndpoint>| {
             let (sent, reply, received) = self.ask_timed(endpoint, &JoinRequest::Look).await;
             let reply = reply.ok()?;
             let clock = ClockOffset::new(received, reply.server_time_us, received.ns_since(sent) / 1_000);

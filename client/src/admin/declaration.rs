@@ -16,7 +16,7 @@ use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member, SetId};
 use super::servers::{Servers, addresses, failed};
 use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;
-use crate::endpoint::{CallError, Endpoint};
+use crate::endpoint::{AdminEndpoint, CallError};
 use crate::error::{ConfigError, ConnectError, EndpointReason, EndpointReasons};
 
 /// The effects of a failure after the declaration.
@@ -201,7 +201,7 @@ impl Servers {
         let started = replies.iter().flatten().filter(|reply| reply.voter.is_some());
         let members: Vec<&Member> =
             started.flat_map(|reply| &reply.record).flat_map(|set| &set.members).collect();
-        let withdraw = async |(endpoint, reply): (&Arc<dyn Endpoint>, &Result<JoinReply, CallError>)| {
+        let withdraw = async |(endpoint, reply): (&Arc<dyn AdminEndpoint>, &Result<JoinReply, CallError>)| {
             let is_it = |member: &&Member| match reply {
                 Ok(reply) => reply.id == member.id,
                 Err(_) => is_same(&member.address, endpoint.label()),
@@ -249,7 +249,7 @@ impl Servers {
     /// Describes a trace of an earlier vote or set on an endpoint, if it has one.
     async fn find_trace(
         &self,
-        endpoint: &Arc<dyn Endpoint>,
+        endpoint: &Arc<dyn AdminEndpoint>,
         reply: &JoinReply,
     ) -> Result<Option<String>, CallError> {
         if let Some(quarantine) = reply.quarantine.as_ref().filter(|quarantine| !quarantine.is_precaution) {

@@ -16,7 +16,7 @@ use super::servers::Servers;
 use super::{AdminError, DECLARED};
 use crate::config::{ClientBuilder, UNVERIFIED};
 use crate::endpoint::{
-    CallError, ClusterNode, Endpoint, ServerFacts, eviction_policy, field, redis_cli_address,
+    AdminEndpoint, CallError, ClusterNode, ServerFacts, eviction_policy, field, redis_cli_address,
 };
 use crate::system::clock;
 
@@ -50,7 +50,7 @@ const TRIAL_MS: u32 = 1_000;
 
 /// One endpoint's reply.
 pub(super) struct Checkup {
-    pub(super) endpoint: Arc<dyn Endpoint>,
+    pub(super) endpoint: Arc<dyn AdminEndpoint>,
     /// When the request was sent, and when the reply arrived.
     sent: Moment,
     received: Moment,
@@ -198,7 +198,7 @@ impl Servers {
     }
 
     /// Performs every lock operation that clients use, on an unused name. Returns the first error.
-    async fn try_lease(&self, endpoint: &Arc<dyn Endpoint>, voter: &str) -> Option<CallError> {
+    async fn try_lease(&self, endpoint: &Arc<dyn AdminEndpoint>, voter: &str) -> Option<CallError> {
         let number: u64 = rand::random();
         let name = LeaseName::new(&format!("leasehold.doctor:{number}")).ok()?;
         let [holder, waiter] = [1, 2].map(|attempt| OwnerId::of(ClientId::new(number), attempt));

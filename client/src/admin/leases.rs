@@ -14,7 +14,7 @@ use leasehold_proto::wire::lock_record::{Lock, LockRecord, possible_holders};
 use super::servers::{Seen, Servers, failed};
 use super::{AdminError, EndpointReport, Holder, JobRun};
 use crate::config::ClientBuilder;
-use crate::endpoint::{CallError, Endpoint, KeySource, NAMES_LEN_MAX};
+use crate::endpoint::{AdminEndpoint, CallError, KeySource, NAMES_LEN_MAX};
 
 /// The most `SCAN` calls per endpoint. Each covers about a thousand keys, so this many take about a second.
 const SCANS_MAX: u32 = 2_000;
@@ -195,7 +195,7 @@ impl Servers {
     /// The names of all keys with these prefixes on one endpoint, and whether there are more.
     pub(super) async fn names_on(
         &self,
-        endpoint: &Arc<dyn Endpoint>,
+        endpoint: &Arc<dyn AdminEndpoint>,
         prefixes: &[String],
         len_max: usize,
     ) -> Result<(BTreeSet<LeaseName>, bool), CallError> {

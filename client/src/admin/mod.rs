@@ -27,7 +27,7 @@ mod keys;
 mod leases;
 mod memory;
 mod moves;
-mod operator;
+pub(crate) mod operator;
 mod revocation;
 mod runs;
 mod servers;
@@ -45,14 +45,13 @@ pub use self::declaration::{declare_new, declare_new_for_failovers, declare_new_
 pub use self::diagnosis::{Finding, diagnose};
 pub use self::leases::{LeaseReport, LeaseStanding, Status, status};
 pub use self::moves::{forget, move_set, set_failovers};
-#[doc(hidden)]
-pub use self::operator::{Failure, Operator};
+use self::operator::{Failure, Operator};
 pub use self::revocation::revoke;
 pub use self::runs::JobRun;
 use self::servers::{Servers, Sets, addresses};
 pub use self::spread::spread;
 use crate::config::ClientBuilder;
-use crate::endpoint::{CallError, Endpoint};
+use crate::endpoint::{AdminEndpoint, CallError};
 use crate::error::{ConfigError, ConnectError, EndpointReasons};
 pub use crate::system::identity::Holder;
 
@@ -185,7 +184,7 @@ impl fmt::Display for EndpointReport {
 }
 
 impl EndpointReport {
-    fn new(endpoint: &Arc<dyn Endpoint>, reply: &Result<JoinReply, CallError>) -> Self {
+    fn new(endpoint: &Arc<dyn AdminEndpoint>, reply: &Result<JoinReply, CallError>) -> Self {
         let endpoint = endpoint.label().to_owned();
         let reply = match reply {
             Ok(reply) => reply,

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::servers::{Servers, addresses, failed};
 use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;
-use crate::endpoint::{Endpoint, Saved};
+use crate::endpoint::{AdminEndpoint, Saved};
 
 /// After how long a save says that it is still running.
 const LONG_SAVE: Duration = Duration::from_secs(3);
@@ -344,7 +344,7 @@ impl<'a> Change<'a> {
     /// Makes these endpoints save their data, side by side: nothing is granted meanwhile.
     async fn save(&mut self, places: &[usize]) -> Result<(), AdminError> {
         let (servers, tell) = (self.servers, self.tell);
-        let save = async |endpoint: &Arc<dyn Endpoint>| {
+        let save = async |endpoint: &Arc<dyn AdminEndpoint>| {
             let mut saving = pin!(endpoint.save(servers.timeout_ms));
             if let Ok(outcome) = timeout(LONG_SAVE, &mut saving).await {
                 return outcome;

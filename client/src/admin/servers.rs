@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use super::AdminError;
 use crate::client::endpoints;
 use crate::config::ClientBuilder;
-use crate::endpoint::{CallError, Connection, Endpoint};
+use crate::endpoint::{AdminEndpoint, CallError, Connection};
 use crate::system::clock::{self, Clock};
 
 /// How long to keep trying an endpoint that refuses connections.
@@ -26,7 +26,7 @@ const RESTORE_STEPS_MAX: usize = 16;
 /// The endpoints that an operator's command talks to.
 #[derive(Clone)]
 pub(super) struct Servers {
-    pub(super) endpoints: Vec<Arc<dyn Endpoint>>,
+    pub(super) endpoints: Vec<Arc<dyn AdminEndpoint>>,
     /// It has no URLs for endpoints in memory.
     pub(super) command_line: CommandLine,
     /// The labels of those whose certificates are not verified.
@@ -123,7 +123,7 @@ impl Servers {
 
     pub(super) async fn ask(
         &self,
-        endpoint: &Arc<dyn Endpoint>,
+        endpoint: &Arc<dyn AdminEndpoint>,
         request: &JoinRequest,
     ) -> Result<JoinReply, CallError> {
         self.wait_for(endpoint).await?;
@@ -133,7 +133,7 @@ impl Servers {
     /// Like [`ask`](Self::ask), between the moments at which the request was sent and answered.
     pub(super) async fn ask_timed(
         &self,
-        endpoint: &Arc<dyn Endpoint>,
+        endpoint: &Arc<dyn AdminEndpoint>,
         request: &JoinRequest,
     ) -> (Moment, Result<JoinReply, CallError>, Moment) {
         let connected = self.wait_for(endpoint).await;
@@ -259,7 +259,7 @@ impl Servers {
     }
 
     /// Waits until the endpoint is connected.
-    pub(super) async fn wait_for(&self, endpoint: &Arc<dyn Endpoint>) -> Result<(), CallError> {
+    pub(super) async fn wait_for(&self, endpoint: &Arc<dyn AdminEndpoint>) -> Result<(), CallError> {
         let begun = Instant::now();
         let after = |ms: u32| begun + Duration::from_millis(ms.into());
         let mut connection = endpoint.connection();
@@ -297,7 +297,7 @@ fn restores(membership: &Membership, ids: &[EndpointId], request: &JoinRequest) 
     }
 }
 
-pub(super) fn failed(endpoint: &Arc<dyn Endpoint>, error: &CallError) -> AdminError {
+pub(super) fn failed(endpoint: &Arc<dyn AdminEndpoint>, error: &CallError) -> AdminError {
     AdminError::Endpoint { endpoint: endpoint.label().to_owned(), reason: error.to_string() }
 }
 

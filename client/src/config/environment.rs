@@ -66,12 +66,11 @@ impl ClientBuilder {
     /// Like [`from_env`](Self::from_env), but a command-line argument overrides its environment variable.
     #[doc(hidden)]
     pub fn from_env_and(argument: impl Fn(&str) -> Option<String>) -> Result<Self, ConfigError> {
-        Self::from_env_with_warnings(argument, |warning| tracing::warn!("{warning}"))
+        Self::read_env(argument, |warning| tracing::warn!("{warning}"))
     }
 
     /// Like [`from_env_and`](Self::from_env_and), but tells `warn` of each line of the file that is ignored.
-    #[doc(hidden)]
-    pub fn from_env_with_warnings(
+    pub(crate) fn read_env(
         argument: impl Fn(&str) -> Option<String>,
         warn: impl Fn(&str),
     ) -> Result<Self, ConfigError> {

@@ -68,7 +68,7 @@ pub struct ClientBuilder {
     pub(crate) observer: Option<Arc<dyn Observer>>,
     application: Option<String>,
     library: Library,
-    smoothing: Smoothing,
+    pub(crate) smoothing: Smoothing,
     origin: Origin,
     /// Whether the client only serves an operator's command, whose result says what is wrong. It logs no warnings.
     pub(crate) is_quiet: bool,
@@ -382,14 +382,6 @@ impl ClientBuilder {
     #[must_use]
     pub const fn function_library(mut self, library: Library) -> Self {
         self.library = library;
-        self
-    }
-
-    /// Switches the token bucket or all smoothing of renewals off, to measure what they buy. No promise of stability.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn smoothing(mut self, smoothing: Smoothing) -> Self {
-        self.smoothing = smoothing;
         self
     }
 

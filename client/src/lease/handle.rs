@@ -81,6 +81,11 @@ impl LeaseHandle {
         &self.shared.set
     }
 
+    /// The state of the lease on its own name.
+    pub(crate) fn shared(&self) -> &SharedLease {
+        &self.shared
+    }
+
     /// The state of each name's lease.
     fn all(&self) -> &[Part] {
         self.joined.as_deref().unwrap_or_else(|| slice::from_ref(&self.shared))
@@ -350,18 +355,6 @@ impl LeaseHandle {
                 handle.shared.until(|_| must_stop().then_some(())).await;
             }
         }
-    }
-
-    /// For the command's watchdogs: resolves with the lease's [generation](Self::generation) once that exceeds this one.
-    #[doc(hidden)]
-    pub async fn renewed_after(&self, generation: u32) -> u32 {
-        self.shared.until(|lease| Some(lease.generation()).filter(|&now| now > generation)).await
-    }
-
-    /// Records the exit status of the scheduled job that ran under this lease. `leasehold status` shows it.
-    #[doc(hidden)]
-    pub async fn record_exit(&self, status: u8) {
-        drop(self.set().record_run(&self.shared.name, self.fencing_token(), Some(status)).await);
     }
 
     /// The reason that an operator gave for revoking the lease. `None` if it was not revoked.

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time;
 
 use super::server::{MemoryServer, Passage, ServerProcess};
-use crate::endpoint::{CallError, Connection, Endpoint, KeySource, Saved, ServerFacts};
+use crate::endpoint::{AdminEndpoint, CallError, Connection, Endpoint, KeySource, Saved, ServerFacts};
 use crate::system::sync::lock;
 
 pub(super) struct MemoryEndpoint {
@@ -181,23 +181,6 @@ impl Endpoint for MemoryEndpoint {
         self.call(timeout_ms, move |process| Ok(process.store.show(&space, &names, process.now_us())))
     }
 
-    fn scan(
-        &self,
-        source: KeySource,
-        prefix: &str,
-        _: u64,
-        timeout_ms: u32,
-    ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>> {
-        let prefix = prefix.to_owned();
-        self.call(timeout_ms, move |process| {
-            let keys: Vec<&str> = match source {
-                KeySource::Data => process.store.iter(process.now_us()).map(|(key, _, _)| key).collect(),
-                KeySource::Copies => process.store.copied_keys(process.now_us()).collect(),
-            };
-            Ok((0, keys.into_iter().filter(|key| key.starts_with(&prefix)).map(str::to_owned).collect()))
-        })
-    }
-
     fn write(
         &self,
         key: String,
@@ -213,6 +196,29 @@ impl Endpoint for MemoryEndpoint {
             }
             process.store.set(&key, Value::Text(text), Some(ttl_ms), now_us);
             Ok(())
+        })
+    }
+
+    fn reauthenticate(&self) -> BoxFuture<'_, Result<(), Arc<str>>> {
+        future::ready(Ok(())).boxed()
+    }
+}
+
+impl AdminEndpoint for MemoryEndpoint {
+    fn scan(
+        &self,
+        source: KeySource,
+        prefix: &str,
+        _: u64,
+        timeout_ms: u32,
+    ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>> {
+        let prefix = prefix.to_owned();
+        self.call(timeout_ms, move |process| {
+            let keys: Vec<&str> = match source {
+                KeySource::Data => process.store.iter(process.now_us()).map(|(key, _, _)| key).collect(),
+                KeySource::Copies => process.store.copied_keys(process.now_us()).collect(),
+            };
+            Ok((0, keys.into_iter().filter(|key| key.starts_with(&prefix)).map(str::to_owned).collect()))
         })
     }
 
@@ -232,9 +238,5 @@ impl Endpoint for MemoryEndpoint {
 
     fn save(&self, _: u32) -> BoxFuture<'_, Result<Saved, CallError>> {
         future::ready(Ok(Saved::AsConfigured)).boxed()
-    }
-
-    fn reauthenticate(&self) -> BoxFuture<'_, Result<(), Arc<str>>> {
-        future::ready(Ok(())).boxed()
     }
 }

@@ -47,7 +47,7 @@ use leasehold_proto::{Quorum, QuorumError, Space};
 
 use self::endpoint::MemoryEndpoint;
 pub use self::server::{MemoryServer, Snapshot};
-use crate::endpoint::Endpoint;
+use crate::endpoint::AdminEndpoint;
 use crate::system::clock::{self, Clock};
 use crate::system::random::RandomSource;
 
@@ -118,8 +118,8 @@ impl MemoryEndpoints {
         &self.random
     }
 
-    pub(crate) fn endpoints(&self, space: &Space) -> Vec<Arc<dyn Endpoint>> {
-        let endpoint = |server: &MemoryServer| -> Arc<dyn Endpoint> {
+    pub(crate) fn endpoints(&self, space: &Space) -> Vec<Arc<dyn AdminEndpoint>> {
+        let endpoint = |server: &MemoryServer| -> Arc<dyn AdminEndpoint> {
             Arc::new(MemoryEndpoint::new(server.clone(), space.clone()))
         };
         self.servers.iter().map(endpoint).collect()

@@ -7,7 +7,7 @@
 //! * `dial`: what both kinds share. `tls`, `credentials`: encrypt and authenticate them. `verifier`: which
 //!   certificates they accept.
 //! * `batches`, `library`: call the endpoint's functions. `reply`: classifies replies and errors. `saving`: writes
-//!   the server's data to disk.
+//!   the server's data to disk. `admin`: inspects the server for operators.
 //! * `failure`: what can go wrong on any connection. `fred_errors`: translates fred's errors into that.
 //! * `fuzzing`: entry points for fuzzing. `no_tls`: replaces `tls` in builds without TLS.
 //!
@@ -29,6 +29,7 @@
 //!   to once a second.
 
 mod activity;
+mod admin;
 mod batches;
 mod connection;
 mod credentials;
@@ -76,7 +77,7 @@ use self::credentials::Login;
 use self::dial::Dialer;
 use self::failure::Failure;
 use self::finder::{Cluster, Finder};
-use self::library::{NO_KEYS, Uploads};
+use self::library::Uploads;
 use self::pipeline::Command;
 use self::reconnect::{keep_authenticated, keep_connected};
 use self::reply::{call_error, closed, outage_of};
@@ -84,13 +85,8 @@ use self::tls::Encryption;
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
 pub(crate) use self::tls::to_rustls;
 use crate::config::{Address, Config, TlsParts, UNVERIFIED};
-use crate::endpoint::{
-    Batches, CallError, ClusterNode, Connection, Endpoint, KeySource, READING_TIME, Saved, ServerFacts,
-};
+use crate::endpoint::{AdminEndpoint, Batches, CallError, Connection, Endpoint, READING_TIME};
 use crate::error::ConfigError;
-
-/// The number of keys that a server checks in one step of a scan. A step takes less than a millisecond.
-const SCAN_LEN: &str = "1000";
 
 /// Connects to the endpoints of one client.
 pub(crate) struct Connector<'a> {
@@ -324,10 +320,6 @@ impl Endpoint for RedisEndpoint {
         self.command_connection.borrow().as_ref().map(|open| open.location().label())
     }
 
-    fn stored_key(&self, key: &str) -> String {
-        [&self.space.namespace, key.strip_prefix(&self.namespace).unwrap_or(key)].concat()
-    }
-
     fn connection(&self) -> watch::Receiver<Connection> {
         self.state.clone()
     }
@@ -373,32 +365,6 @@ impl Endpoint for RedisEndpoint {
         self.show_locks(names, timeout_ms).boxed()
     }
 
-    fn scan(
-        &self,
-        source: KeySource,
-        prefix: &str,
-        cursor: u64,
-        timeout_ms: u32,
-    ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>> {
-        let (prefix, cursor) = (self.stored_key(prefix), cursor.to_string());
-        async move {
-            let pattern = format!("{prefix}*");
-            let words = match source {
-                KeySource::Data => ["SCAN", &cursor, "MATCH", &pattern, "COUNT", SCAN_LEN],
-                KeySource::Copies if !self.can_copy() => return Ok((0, Vec::new())),
-                KeySource::Copies => ["FCALL", "lh_copies", NO_KEYS, &self.space_text, &cursor, &prefix],
-            };
-            let page = self.call(&words, timeout_ms).await?;
-            let unreadable = |_| CallError::Unknown("unexpected reply to SCAN".into());
-            let (cursor, keys): (String, Vec<String>) = page.convert().map_err(unreadable)?;
-            let key = |stored: &String| {
-                Some([&self.namespace, stored.strip_prefix(&self.space.namespace)?].concat())
-            };
-            Ok((cursor.parse().unwrap_or_default(), keys.iter().filter_map(key).collect()))
-        }
-        .boxed()
-    }
-
     fn write(
         &self,
         key: String,
@@ -409,28 +375,6 @@ impl Endpoint for RedisEndpoint {
         async move { self.write_key(&self.stored_key(&key), &text, ttl_ms, timeout_ms).await }.boxed()
     }
 
-    fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>> {
-        let key = self.stored_key(&key);
-        async move { Ok(self.call(&["GET", &key], timeout_ms).await?.into_string()) }.boxed()
-    }
-
-    fn facts(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Option<ServerFacts>, CallError>> {
-        async move {
-            let info = self.call(&["INFO"], timeout_ms).await?.into_string().unwrap_or_default();
-            let save = self.setting("save", timeout_ms).await;
-            let full_coverage = self.setting("cluster-require-full-coverage", timeout_ms).await;
-            let open = self.wait_for_connection(deadline(timeout_ms)).await?;
-            Ok(Some(ServerFacts {
-                sentinels: Finder::check_sentinels(&self.dialer, &open).await,
-                notifications: notifications::find_trouble(&open, &self.space).await,
-                info,
-                save,
-                requires_full_coverage: full_coverage.as_deref() == Some("yes"),
-            }))
-        }
-        .boxed()
-    }
-
     fn can_copy(&self) -> bool {
         self.library_version() >= COPIES_SINCE
     }
@@ -439,8 +383,8 @@ impl Endpoint for RedisEndpoint {
         async move { self.call(&["INFO", "memory"], timeout_ms).await.ok()?.into_string() }.boxed()
     }
 
-    fn connect_listed(&self, list: &SetList) -> Vec<Vec<Arc<dyn Endpoint>>> {
-        let member = |index, tag, tags: [u32; 3]| -> Arc<dyn Endpoint> {
+    fn connect_listed(&self, list: &SetList) -> Vec<Vec<Arc<dyn AdminEndpoint>>> {
+        let member = |index, tag, tags: [u32; 3]| -> Arc<dyn AdminEndpoint> {
             let address = self.dialer.address.listed(index, finder::slot_of(tag), tags.map(finder::slot_of));
             let login = self.dialer.login.clone().map(|login| Login { refusals: Arc::default(), ..login });
             let dialer = Dialer { address, login, ..self.dialer.clone() };
@@ -459,17 +403,6 @@ impl Endpoint for RedisEndpoint {
         };
         let sets = list.sets().iter().enumerate().filter(|_| self.cluster.is_some());
         sets.map(|(index, &tags)| tags.map(|tag| member(index, tag, tags)).into()).collect()
-    }
-
-    fn survey(&self) -> BoxFuture<'_, Vec<ClusterNode>> {
-        match &self.cluster {
-            Some(cluster) => cluster.survey(&self.dialer, &self.namespace).boxed(),
-            None => async { Vec::new() }.boxed(),
-        }
-    }
-
-    fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Saved, CallError>> {
-        self.save_data(timeout_ms).boxed()
     }
 
     fn reauthenticate(&self) -> BoxFuture<'_, Result<(), Arc<str>>> {

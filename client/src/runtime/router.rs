@@ -13,7 +13,7 @@ use leasehold_proto::engine::{Command, DirectoryEvent, Permit};
 use leasehold_proto::membership::directory::{SetList, set_of};
 use leasehold_proto::{LeaseName, Moment, Sets};
 
-use crate::endpoint::Endpoint;
+use crate::endpoint::AdminEndpoint;
 use crate::error::EndpointReasons;
 use crate::runtime::common::Common;
 use crate::runtime::inbox::{Inbox, Input};
@@ -45,7 +45,10 @@ struct Listed {
 
 impl Router {
     /// Starts the driver of the URL's set.
-    pub(crate) fn start(common: Arc<Common>, endpoints: Vec<Arc<dyn Endpoint>>) -> io::Result<Arc<Self>> {
+    pub(crate) fn start(
+        common: Arc<Common>,
+        endpoints: Vec<Arc<dyn AdminEndpoint>>,
+    ) -> io::Result<Arc<Self>> {
         let (root, mut driver) = Set::new(&common, endpoints, None)?;
         let router = Arc::new(Self { root, listed: Mutex::default(), common });
         driver.on_directory = Box::new(follow(Arc::downgrade(&router)));

@@ -20,7 +20,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::config::Config;
-use crate::endpoint::Endpoint;
+use crate::endpoint::{AdminEndpoint, Endpoint};
 use crate::error::{self, ConnectError, EndpointReason, EndpointReasons};
 use crate::runtime::common::Common;
 use crate::runtime::driver::Driver;
@@ -60,9 +60,10 @@ impl Set {
     /// Returns the state, and its driver to spawn. `list` is the one that has this set, if any.
     pub(super) fn new(
         common: &Arc<Common>,
-        endpoints: Vec<Arc<dyn Endpoint>>,
+        endpoints: Vec<Arc<dyn AdminEndpoint>>,
         list: Option<&SetList>,
     ) -> io::Result<(Arc<Self>, Driver)> {
+        let endpoints: Vec<_> = endpoints.into_iter().map(|endpoint| endpoint as Arc<dyn Endpoint>).collect();
         let Common { config, counters, observer, tasks, .. } = &**common;
         let Config { limits, clock, random, .. } = config;
         let engine = Engine::new(

@@ -1,7 +1,7 @@
 //! Tests how the URLs of clusters and Sentinels are read. Nothing connects.
 
 use leasehold::Client;
-use leasehold::settings::space;
+use leasehold::internal::settings::space;
 
 #[test]
 #[ignore = "slow: make test-failovers"]

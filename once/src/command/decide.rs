@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::terminal::{log, say};
+use leasehold::internal::terminal::{log, say};
 use leasehold_once::OnceDb;
 use leasehold_once::admin::{Admin, Decided, RequestState};
 use sqlx::Pool;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use leasehold::terminal::{log, print_json, print_table, say, span};
+use leasehold::internal::terminal::{log, print_json, print_table, say, span};
 use leasehold_once::OnceDb;
 use leasehold_once::admin::{Admin, EventReport, EventSearch};
 use serde::ser::SerializeMap as _;

@@ -12,7 +12,7 @@ use std::error::Error;
 use std::process::ExitCode;
 
 use clap::{Args, Parser};
-use leasehold::terminal::{log, say};
+use leasehold::internal::terminal::{log, say};
 use leasehold_once::{OnceDb, create_tables};
 use sqlx::Pool;
 
@@ -98,7 +98,7 @@ impl<T: Subcommand> Task<T> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    leasehold::terminal::set_program(env!("CARGO_BIN_NAME"));
+    leasehold::internal::terminal::set_program(env!("CARGO_BIN_NAME"));
     let outcome = match Command::parse() {
         Command::List(task) => task.run().await,
         Command::Show(task) => task.run().await,

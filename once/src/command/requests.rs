@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::Timestamp;
-use leasehold::terminal::{log, print_json, print_table, say, span};
+use leasehold::internal::terminal::{log, print_json, print_table, say, span};
 use leasehold_once::admin::{Admin, RequestDetails, RequestReport, RequestSearch};
 use leasehold_once::{Key, OnceDb};
 use serde::ser::SerializeMap;

@@ -220,7 +220,7 @@ impl<D: OnceDb, R: Relay> Outbox<D, R> {
         let mut complain_at = Instant::now();
         loop {
             let ttl = match &self.leases {
-                Leases::Redis(client) if client.is_shut_down() => return,
+                Leases::Redis(client) if leasehold::internal::is_shut_down(client) => return,
                 Leases::Redis(_) => TTL,
                 Leases::Database { ttl } => *ttl,
             };

@@ -38,7 +38,7 @@ pub struct RedisRelayError {
     reason: String,
 }
 
-leasehold::protocol::debug_as_display!(RedisRelayError);
+leasehold::internal::debug_as_display!(RedisRelayError);
 
 impl RedisStreamRelay {
     /// Connects to one server: `redis://[[user]:password@]host[:port]`, or `rediss://` with the feature
@@ -133,7 +133,7 @@ fn without_tls(url: &str) -> Option<String> {
 fn encrypt(config: &mut Config, tls: &Tls) -> Result<(), String> {
     use fred::types::config::{ServerConfig, TlsConnector};
 
-    let (rustls, server_name) = tls.to_rustls().map_err(|error| error.to_string())?;
+    let (rustls, server_name) = leasehold::internal::to_rustls(tls).map_err(|error| error.to_string())?;
     config.tls = Some(TlsConnector::from(rustls).into());
     match (&mut config.server, server_name) {
         (ServerConfig::Centralized { server }, name) => server.tls_server_name = name.map(Into::into),

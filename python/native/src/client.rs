@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use leasehold::admin::{self, AdminError};
-use leasehold::{ClientBuilder, OnUnknown, Renewal, Settings, settings};
+use leasehold::internal::settings;
+use leasehold::{ClientBuilder, OnUnknown, Renewal, Settings};
 use pyo3::prelude::*;
 
 use crate::access::Access;

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use futures::future::{join, join_all};
-use leasehold::fuzzing::{BareEndpoint, Element};
+use leasehold::internal::fuzzing::{BareEndpoint, Element};
 use leasehold::{Client, admin};
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::call::{CallError, Connection};

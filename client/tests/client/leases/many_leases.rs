@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
+use leasehold::internal::{Smoothing, with_smoothing};
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
-use leasehold::protocol::engine::Smoothing;
 use leasehold::{Client, ClientBuilder, Lease, LossReason, Observer, ReleaseError, Renewal, RenewalReport};
 use tokio::time::{Instant, sleep};
 
@@ -160,7 +160,7 @@ async fn a_name_that_was_dropped_is_free_for_the_next_request_behind_any_backlog
 async fn each_kind_of_smoothing_lowers_the_peak() {
     let mut peaks = Vec::new();
     for smoothing in [Smoothing::None, Smoothing::NoBucket, Smoothing::Full] {
-        let scene = Scene::with(ms(2), Client::builder().smoothing(smoothing)).await;
+        let scene = Scene::with(ms(2), with_smoothing(Client::builder(), smoothing)).await;
         let _leases = scene.hold(1_000, TTL, Renewal::Auto).await;
         sleep(ms(3_000)).await;
         // The renewals that are due meanwhile still have time afterwards.

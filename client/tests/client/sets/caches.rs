@@ -101,8 +101,11 @@ async fn servers_in_memory_that_keep_copies_lose_no_lease_and_no_tick() {
 async fn a_start_without_a_copy_is_told_by_the_client_and_by_doctor() {
     let (_server, builder, client) =
         cache(ServerOptions::default().cache().setting("maxmemory", "4mb")).await;
-    let is_told =
-        || client.warnings().iter().any(|warning| warning.contains("no room to copy the start of job"));
+    let is_told = || {
+        leasehold::internal::warnings(&client)
+            .iter()
+            .any(|warning| warning.contains("no room to copy the start of job"))
+    };
     let findings = async || format!("{:?}", admin::diagnose(&builder).await.unwrap());
     let told = findings().await;
     assert!(told.contains("its function libraries hold 0.") && !told.contains("no room"), "{told}");

@@ -1,7 +1,7 @@
 //! Tests that settings are read from a file as people and their tools write it.
 
 use leasehold::ClientBuilder;
-use leasehold::settings::{decode, odd_line, urls, value_of};
+use leasehold::internal::settings::{decode, odd_line, urls, value_of};
 
 const NAME: &str = "LEASEHOLD_ENDPOINTS";
 

@@ -1,6 +1,7 @@
 //! Tests that a URL which was written for redis-py means the same here, or that the difference is told.
 
-use leasehold::{Client, settings};
+use leasehold::Client;
+use leasehold::internal::settings;
 
 #[test]
 fn a_trailing_slash_and_empty_options_change_nothing() {

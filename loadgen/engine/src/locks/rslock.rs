@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::join_all;
-use leasehold::settings::endpoint;
+use leasehold::internal::settings::endpoint;
 use loadgen_record::ReleaseOutcome;
 use redis::{ConnectionAddr, IntoConnectionInfo as _, RedisConnectionInfo};
 use rslock::{LockError, LockGuard, LockManager};

@@ -9,7 +9,7 @@ use fred::types::config::{
     Config, ConnectionConfig, Options, PerformanceConfig, ReconnectPolicy, ServerConfig, TcpConfig,
     UnresponsiveConfig,
 };
-use leasehold::settings::endpoint;
+use leasehold::internal::settings::endpoint;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -64,13 +64,13 @@ fn over_tcp(url: &str) -> Result<Config, ConnectError> {
     let read = |url: &str| Config::from_url(url).map_err(|error| ConnectError::to(url, error.details()));
     #[cfg(feature = "tls")]
     if let Some(rest) = url.strip_prefix("rediss") {
-        use leasehold::settings::{tls, tls_of};
+        use leasehold::internal::settings::{tls, tls_of};
 
         // With this scheme, fred would read the system's roots, which there may not be.
         let mut config = read(&format!("redis{rest}"))?;
         let tls = tls(super::variable).and_then(|common| tls_of(url, &common)).map_err(ConnectError::of)?;
         let tls = tls.unwrap_or_default();
-        let (rustls, server_name) = tls.to_rustls().map_err(ConnectError::of)?;
+        let (rustls, server_name) = leasehold::internal::to_rustls(&tls).map_err(ConnectError::of)?;
         if let ServerConfig::Centralized { server } = &mut config.server {
             server.tls_server_name = server_name.map(Into::into);
         }

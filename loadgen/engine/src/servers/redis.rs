@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use fred::interfaces::ClientLike;
 use fred::types::{ClusterHash, CustomCommand};
 use futures::future::join_all;
-use leasehold::settings::endpoint;
+use leasehold::internal::settings::endpoint;
 use leasehold_test_servers::{Data, RedisServers, Server};
 use loadgen_record::Error;
 use tokio::net::lookup_host;

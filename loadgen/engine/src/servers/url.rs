@@ -2,7 +2,7 @@
 
 use std::sync::Once;
 
-use leasehold::settings::{self, Named, endpoint, space};
+use leasehold::internal::settings::{self, Named, endpoint, space};
 use loadgen_record::Error;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use url::Url;

@@ -1,7 +1,7 @@
 //! Passwords in URLs, valid or not. No message and no debug output may contain one.
 
 use leasehold::Client;
-use leasehold::settings::{endpoint, space};
+use leasehold::internal::settings::{endpoint, space};
 
 /// A part of every password. It has only letters and digits, which no encoding changes.
 const SECRET: &str = "Zq7secretXw9";

@@ -1,7 +1,7 @@
 //! An endpoint's reply, with an element on each line: `:` and an integer, `$` and text, `%` and bytes, `*` and a nested
 //! element, or `-` for null. The first line is the number of operations.
 
-use leasehold::fuzzing::{Element, batch_reply, join_reply, server_error, wake};
+use leasehold::internal::fuzzing::{Element, batch_reply, join_reply, server_error, wake};
 use leasehold_proto::wire::call::CallError;
 use leasehold_proto::wire::{BATCH_LEN_MAX, BatchReply};
 use leasehold_proto::{HandOver, Reply};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::settings::space;
+use leasehold::internal::settings::space;
 use leasehold::{Client, Credentials, Tls};
 
 /// More lines than any configuration has.

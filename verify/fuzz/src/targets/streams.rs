@@ -1,6 +1,6 @@
 //! The bytes that an endpoint sends, in any parts.
 
-use leasehold::fuzzing::{Element, stream};
+use leasehold::internal::fuzzing::{Element, stream};
 use leasehold_proto::wire::call::CallError;
 
 pub(super) fn run(bytes: &[u8]) {

@@ -1,6 +1,6 @@
 //! URLs of endpoints.
 
-use leasehold::settings::endpoint;
+use leasehold::internal::settings::endpoint;
 
 pub(super) fn run(text: &str) {
     let named = match endpoint(text) {

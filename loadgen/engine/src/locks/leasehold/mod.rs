@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use leasehold::protocol::engine::Smoothing;
+use leasehold::internal::{Smoothing, settings, with_smoothing};
 use leasehold::{
     AcquireError, AttemptReport, Client, ClientBuilder, EndpointState, Lease, LeaseRequest, LossReport,
-    Observer, ReleaseError, RenewalReport, settings,
+    Observer, ReleaseError, RenewalReport,
 };
 use loadgen_record::{Phase, ReleaseOutcome};
 
@@ -102,7 +102,7 @@ fn builder(setup: &Setup, endpoints: &[String]) -> Result<ClientBuilder, Connect
     let mut builder =
         Client::builder().ttl(setup.ttl).request_timeout(REQUEST_TIMEOUT.min(setup.ttl * 2 / 5));
     if let Some((_, smoothing)) = VARIANTS.into_iter().find(|(lock, _)| *lock == setup.lock) {
-        builder = builder.smoothing(smoothing);
+        builder = with_smoothing(builder, smoothing);
     }
     if let Some(namespace) = &setup.namespace {
         builder = builder.namespace(namespace);

@@ -1,5 +1,7 @@
 //! What the client requires of an endpoint, whether it is a real server or in memory.
 
+mod admin;
+
 use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
@@ -9,12 +11,13 @@ use leasehold_proto::engine::{CallId, Notification, Silence};
 use leasehold_proto::membership::command_line::quoted;
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
-use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::BatchReply;
 pub(crate) use leasehold_proto::wire::call::{CallError, Connection};
 use leasehold_proto::wire::operation::Operation;
 use leasehold_proto::{ClientId, LeaseName, LockRecord, Moment};
 use tokio::sync::{mpsc, watch};
+
+pub(crate) use self::admin::{AdminEndpoint, ClusterNode, KeySource, Saved, ServerFacts};
 
 /// The most names in one call to [`Endpoint::show`].
 pub(crate) const NAMES_LEN_MAX: usize = 256;
@@ -33,11 +36,6 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     /// The server that the open connection leads to: host and port, or the path of a socket.
     fn server(&self) -> Option<String> {
         None
-    }
-
-    /// The name that one of the space's keys has on the server. Other methods convert keys themselves.
-    fn stored_key(&self, key: &str) -> String {
-        key.to_owned()
     }
 
     /// The state of the connection, and its changes.
@@ -82,16 +80,6 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
         timeout_ms: u32,
     ) -> BoxFuture<'a, Result<Vec<LockRecord>, CallError>>;
 
-    /// Some of the keys with a prefix, and the cursor for the next call. Begin with cursor 0; it is 0 again
-    /// after the last part.
-    fn scan(
-        &self,
-        source: KeySource,
-        prefix: &str,
-        cursor: u64,
-        timeout_ms: u32,
-    ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>>;
-
     /// Writes a text that expires. Exclusion never depends on it. A revocation or a job's mark outlasts an eviction.
     fn write(
         &self,
@@ -100,12 +88,6 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
         ttl_ms: u64,
         timeout_ms: u32,
     ) -> BoxFuture<'_, Result<(), CallError>>;
-
-    /// Reads a text written by [`write`](Self::write), unless it has expired.
-    fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>>;
-
-    /// What the server reports about itself. `None` for endpoints in memory.
-    fn facts(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Option<ServerFacts>, CallError>>;
 
     /// Whether the server's function library keeps copies of votes where keys may be evicted.
     fn can_copy(&self) -> bool {
@@ -119,39 +101,13 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
 
     /// Starts to connect to the members of each listed set, in this endpoint's cluster. Empty outside a cluster. They take the
     /// keys of this endpoint's space, and store them in their own. Must be called on the runtime for connections.
-    fn connect_listed(&self, _list: &SetList) -> Vec<Vec<Arc<dyn Endpoint>>> {
+    fn connect_listed(&self, _list: &SetList) -> Vec<Vec<Arc<dyn AdminEndpoint>>> {
         Vec::new()
     }
-
-    /// Asks every node of this endpoint's cluster, and changes nothing there. Empty outside a cluster, and until one is known.
-    fn survey(&self) -> BoxFuture<'_, Vec<ClusterNode>> {
-        Box::pin(async { Vec::new() })
-    }
-
-    /// Makes sure that neither a restart nor a failover brings back older data, and waits until that is so. Each call to the
-    /// server ends within `timeout_ms`.
-    fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Saved, CallError>>;
 
     /// Authenticates open connections again. `Err` is the reason for a failure; the connections then keep
     /// their old user.
     fn reauthenticate(&self) -> BoxFuture<'_, Result<(), Arc<str>>>;
-}
-
-/// What a [save](Endpoint::save) has left on a server's disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Saved {
-    /// Only what the server is set up to write.
-    AsConfigured,
-    /// A snapshot that its settings may not ask for, because an older one may have been there.
-    InDoubt,
-}
-
-/// Where a scan looks for keys.
-#[derive(Clone, Copy)]
-pub(crate) enum KeySource {
-    Data,
-    /// The function library's copies of locks and grace locks, whose keys may have been evicted.
-    Copies,
 }
 
 /// A driver's batches to one endpoint. A future for each would add 8 % to the client's work for a grant.
@@ -176,42 +132,6 @@ pub(crate) struct Batch {
     pub(crate) operations: Vec<Operation>,
     /// It must be the same for all batches of a driver, because only the oldest one is polled.
     pub(crate) timeout_ms: u32,
-}
-
-/// What a server reports about itself.
-#[derive(Clone, Debug)]
-pub(crate) struct ServerFacts {
-    /// The reply to `INFO`.
-    pub(crate) info: String,
-    /// The setting `save`, which says when the server writes snapshots. `None` if this user may not read it.
-    pub(crate) save: Option<String>,
-    /// Whether the server, if it is in a cluster, stops while any slot has no primary.
-    pub(crate) requires_full_coverage: bool,
-    /// Problems with its Sentinels, if it has any.
-    pub(crate) sentinels: Vec<Trouble>,
-    /// Why this user's waiters would not be notified.
-    pub(crate) notifications: Option<Trouble>,
-}
-
-/// A node of a cluster.
-pub(crate) struct ClusterNode {
-    /// Host and port.
-    pub(crate) label: String,
-    /// A hash tag of its highest slot, if it is a primary. Rebalancing moves that slot last.
-    pub(crate) tag: Option<u32>,
-    /// Its reply to `INFO memory`.
-    pub(crate) info: Result<String, Trouble>,
-    /// Why it refuses writes, if it is a primary that answers.
-    pub(crate) refusal: Option<Trouble>,
-    /// Whether it has a member of a listed set of this namespace, from any list.
-    pub(crate) has_listed_set: bool,
-}
-
-impl ClusterNode {
-    /// Whether it is a primary that answers, and accepts writes.
-    pub(crate) const fn is_fit(&self) -> bool {
-        self.tag.is_some() && self.info.is_ok() && self.refusal.is_none()
-    }
 }
 
 /// The options by which `redis-cli` reaches the server with this label.

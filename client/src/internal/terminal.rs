@@ -12,14 +12,14 @@ use std::time::Duration;
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __say {
-    ($($text:tt)+) => { $crate::terminal::print_line(format_args!($($text)+)) };
+    ($($text:tt)+) => { $crate::internal::terminal::print_line(format_args!($($text)+)) };
 }
 
 /// Prints a line to standard error. `eprintln!` would panic if writing fails, and end the work under a lease.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __log {
-    ($($text:tt)+) => { $crate::terminal::print_error(format_args!($($text)+)) };
+    ($($text:tt)+) => { $crate::internal::terminal::print_error(format_args!($($text)+)) };
 }
 
 pub use {__log as log, __say as say};

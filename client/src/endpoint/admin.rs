@@ -1,0 +1,92 @@
+//! What operators' commands require of an endpoint, beyond what clients do.
+
+use futures::future::BoxFuture;
+use leasehold_proto::trouble::Trouble;
+
+use super::{CallError, Endpoint};
+
+/// A server that an operator inspects and maintains. No vote passes through these methods.
+pub(crate) trait AdminEndpoint: Endpoint {
+    /// The name that one of the space's keys has on the server. Other methods convert keys themselves.
+    fn stored_key(&self, key: &str) -> String {
+        key.to_owned()
+    }
+
+    /// Some of the keys with a prefix, and the cursor for the next call. Begin with cursor 0; it is 0 again
+    /// after the last part.
+    fn scan(
+        &self,
+        source: KeySource,
+        prefix: &str,
+        cursor: u64,
+        timeout_ms: u32,
+    ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>>;
+
+    /// Reads a text written by [`write`](Endpoint::write), unless it has expired.
+    fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>>;
+
+    /// What the server reports about itself. `None` for endpoints in memory.
+    fn facts(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Option<ServerFacts>, CallError>>;
+
+    /// Asks every node of this endpoint's cluster, and changes nothing there. Empty outside a cluster, and until one is known.
+    fn survey(&self) -> BoxFuture<'_, Vec<ClusterNode>> {
+        Box::pin(async { Vec::new() })
+    }
+
+    /// Makes sure that neither a restart nor a failover brings back older data, and waits until that is so. Each call to the
+    /// server ends within `timeout_ms`.
+    fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Saved, CallError>>;
+}
+
+/// What a [save](AdminEndpoint::save) has left on a server's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Saved {
+    /// Only what the server is set up to write.
+    AsConfigured,
+    /// A snapshot that its settings may not ask for, because an older one may have been there.
+    InDoubt,
+}
+
+/// Where a scan looks for keys.
+#[derive(Clone, Copy)]
+pub(crate) enum KeySource {
+    Data,
+    /// The function library's copies of locks and grace locks, whose keys may have been evicted.
+    Copies,
+}
+
+/// What a server reports about itself.
+#[derive(Clone, Debug)]
+pub(crate) struct ServerFacts {
+    /// The reply to `INFO`.
+    pub(crate) info: String,
+    /// The setting `save`, which says when the server writes snapshots. `None` if this user may not read it.
+    pub(crate) save: Option<String>,
+    /// Whether the server, if it is in a cluster, stops while any slot has no primary.
+    pub(crate) requires_full_coverage: bool,
+    /// Problems with its Sentinels, if it has any.
+    pub(crate) sentinels: Vec<Trouble>,
+    /// Why this user's waiters would not be notified.
+    pub(crate) notifications: Option<Trouble>,
+}
+
+/// A node of a cluster.
+pub(crate) struct ClusterNode {
+    /// Host and port.
+    pub(crate) label: String,
+    /// A hash tag of its highest slot, if it is a primary. Rebalancing moves that slot last.
+    pub(crate) tag: Option<u32>,
+    /// Its reply to `INFO memory`.
+    pub(crate) info: Result<String, Trouble>,
+    /// Why it refuses writes, if it is a primary that answers.
+    pub(crate) refusal: Option<Trouble>,
+    /// Whether it has a member of a listed set of this namespace, from any list.
+    pub(crate) has_listed_set: bool,
+}
+
+impl ClusterNode {
+    /// Whether it is a primary that answers, and accepts writes.
+    pub(crate) const fn is_fit(&self) -> bool {
+        self.tag.is_some() && self.info.is_ok() && self.refusal.is_none()
+    }
+}

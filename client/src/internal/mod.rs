@@ -1,0 +1,81 @@
+//! The only way from this repository's other crates into the client's insides. **No promise of stability:** anything here may
+//! change in any version, so those crates pin the client's exact version.
+//!
+//! Its users are the command (`cli/`), `once/`, `loadgen/`, `python/`, and the tests and fuzz targets.
+
+mod released;
+#[cfg(feature = "terminal")]
+pub mod terminal;
+
+use leasehold_proto::LeaseName;
+pub use leasehold_proto::debug_as_display;
+pub use leasehold_proto::engine::Smoothing;
+pub use leasehold_proto::membership::directory::LISTED_TTL_MS_MAX;
+
+pub use crate::admin::operator::{Failure, Operator};
+pub use crate::config::settings;
+pub use crate::system::fork::PerProcess;
+use crate::{Client, ClientBuilder, ConfigError, EndpointStatus, LeaseHandle};
+
+/// The parsers of servers' replies, and a bare connection.
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing {
+    pub use crate::redis::fuzzing::{
+        BareEndpoint, Element, batch_reply, join_reply, server_error, stream, wake,
+    };
+}
+
+/// Like [`ClientBuilder::from_env`], but a command-line argument overrides its variable. Tells `warn` of each line of the file
+/// that is ignored.
+pub fn builder_from_env(
+    argument: impl Fn(&str) -> Option<String>,
+    warn: impl Fn(&str),
+) -> Result<ClientBuilder, ConfigError> {
+    ClientBuilder::read_env(argument, warn)
+}
+
+/// Switches the token bucket or all smoothing of renewals off, to measure what they buy.
+#[must_use]
+pub const fn with_smoothing(mut builder: ClientBuilder, smoothing: Smoothing) -> ClientBuilder {
+    builder.smoothing = smoothing;
+    builder
+}
+
+/// The configuration of rustls, and the host to verify if the user has named one.
+#[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
+pub fn to_rustls(tls: &crate::Tls) -> Result<(rustls::ClientConfig, Option<&str>), ConfigError> {
+    let converted =
+        crate::redis::to_rustls(tls).map_err(|error| crate::config::Origin::Code.reword_error(error))?;
+    if tls.is_insecure {
+        tracing::warn!("{}", settings::UNVERIFIED);
+    }
+    Ok(converted)
+}
+
+/// The endpoints that these names depend on, unless enough of them vote.
+#[must_use]
+pub fn endpoints_in_trouble(client: &Client, names: &[LeaseName]) -> Vec<EndpointStatus> {
+    client.router.sets_in_trouble(names).iter().flat_map(|set| set.status()).collect()
+}
+
+/// For a program without a log: the warnings about servers that may evict keys, or are no members.
+#[must_use]
+pub fn warnings(client: &Client) -> Vec<String> {
+    client.router.sets().iter().flat_map(|set| set.warnings()).collect()
+}
+
+/// Whether [`Client::shutdown`] was called.
+#[must_use]
+pub fn is_shut_down(client: &Client) -> bool {
+    client.router.common.is_closed()
+}
+
+/// Resolves with the lease's [generation](LeaseHandle::generation) once that exceeds this one.
+pub async fn renewed_after(lease: &LeaseHandle, generation: u32) -> u32 {
+    lease.shared().until(|lease| Some(lease.generation()).filter(|&now| now > generation)).await
+}
+
+/// Records the exit status of the scheduled job that ran under this lease. `leasehold status` shows it.
+pub async fn record_exit(lease: &LeaseHandle, status: u8) {
+    drop(lease.set().record_run(&lease.shared().name, lease.fencing_token(), Some(status)).await);
+}

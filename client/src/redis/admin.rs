@@ -1,0 +1,77 @@
+//! Inspects a real server for operators' commands.
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+
+use super::finder::Finder;
+use super::library::NO_KEYS;
+use super::{RedisEndpoint, deadline, notifications};
+use crate::endpoint::{AdminEndpoint, CallError, ClusterNode, Endpoint as _, KeySource, Saved, ServerFacts};
+
+/// The number of keys that a server checks in one step of a scan. A step takes less than a millisecond.
+const SCAN_LEN: &str = "1000";
+
+impl AdminEndpoint for RedisEndpoint {
+    fn stored_key(&self, key: &str) -> String {
+        [&self.space.namespace, key.strip_prefix(&self.namespace).unwrap_or(key)].concat()
+    }
+
+    fn scan(
+        &self,
+        source: KeySource,
+        prefix: &str,
+        cursor: u64,
+        timeout_ms: u32,
+    ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>> {
+        let (prefix, cursor) = (self.stored_key(prefix), cursor.to_string());
+        async move {
+            let pattern = format!("{prefix}*");
+            let words = match source {
+                KeySource::Data => ["SCAN", &cursor, "MATCH", &pattern, "COUNT", SCAN_LEN],
+                KeySource::Copies if !self.can_copy() => return Ok((0, Vec::new())),
+                KeySource::Copies => ["FCALL", "lh_copies", NO_KEYS, &self.space_text, &cursor, &prefix],
+            };
+            let page = self.call(&words, timeout_ms).await?;
+            let unreadable = |_| CallError::Unknown("unexpected reply to SCAN".into());
+            let (cursor, keys): (String, Vec<String>) = page.convert().map_err(unreadable)?;
+            let key = |stored: &String| {
+                Some([&self.namespace, stored.strip_prefix(&self.space.namespace)?].concat())
+            };
+            Ok((cursor.parse().unwrap_or_default(), keys.iter().filter_map(key).collect()))
+        }
+        .boxed()
+    }
+
+    fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>> {
+        let key = self.stored_key(&key);
+        async move { Ok(self.call(&["GET", &key], timeout_ms).await?.into_string()) }.boxed()
+    }
+
+    fn facts(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Option<ServerFacts>, CallError>> {
+        async move {
+            let info = self.call(&["INFO"], timeout_ms).await?.into_string().unwrap_or_default();
+            let save = self.setting("save", timeout_ms).await;
+            let full_coverage = self.setting("cluster-require-full-coverage", timeout_ms).await;
+            let open = self.wait_for_connection(deadline(timeout_ms)).await?;
+            Ok(Some(ServerFacts {
+                sentinels: Finder::check_sentinels(&self.dialer, &open).await,
+                notifications: notifications::find_trouble(&open, &self.space).await,
+                info,
+                save,
+                requires_full_coverage: full_coverage.as_deref() == Some("yes"),
+            }))
+        }
+        .boxed()
+    }
+
+    fn survey(&self) -> BoxFuture<'_, Vec<ClusterNode>> {
+        match &self.cluster {
+            Some(cluster) => cluster.survey(&self.dialer, &self.namespace).boxed(),
+            None => async { Vec::new() }.boxed(),
+        }
+    }
+
+    fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Saved, CallError>> {
+        self.save_data(timeout_ms).boxed()
+    }
+}
