@@ -44,18 +44,6 @@ impl Answering {
     }
 }
 
-/// What a holder may expect of its next renewal.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Term {
-    /// When the holder learned of its grant, or of its last renewal.
-    pub(super) since: At,
-    pub(super) ttl_ms: u32,
-    /// Whether the lease was handed over. It is due only when 30 % of its TTL is left.
-    pub(super) is_provisional: bool,
-    /// The holder's first heartbeat in this term.
-    pub(super) beat_at: Option<At>,
-}
-
 impl World<'_> {
     /// Records the outcome of a call that was sent at this moment.
     pub(super) fn note_answer(&mut self, host: usize, endpoint: usize, sent: At, answer: &Answer) {

@@ -64,7 +64,7 @@
 //! judged.
 //!
 //! `plans.jsonl` keeps a shrunk plan for each rare situation in which the client or the checker has been wrong
-//! (`src/situation.rs`). A test asserts that the situation still occurs, and that no rule is broken.
+//! (`src/saved_plan.rs`). A test asserts that the situation still occurs, and that no rule is broken.
 //!
 //! The test `overload` runs further simulations, in which all processes share a few cores.
 //!
@@ -77,7 +77,7 @@
 //! * [`mutation`]: deliberately broken rules that the checker must find. [`detection`]: how many seeds each
 //!   one needs.
 //! * [`swarm`]: runs many seeds in parallel. [`shrink`]: reduces a failing plan.
-//! * [`situation`]: rare situations, and the saved plans in which they occur.
+//! * [`situation`]: rare situations. [`saved_plan`]: the plans in which they occur.
 //! * [`time`], [`random`], [`queue`]: clocks, random numbers, and the event queue.
 
 pub mod checker;
@@ -86,6 +86,7 @@ pub mod mutation;
 pub mod plan;
 pub mod queue;
 pub mod random;
+pub mod saved_plan;
 mod server;
 pub mod shrink;
 pub mod situation;

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use leasehold_sim::plan::{Assumptions, Bias, FaultKind, Plan};
-use leasehold_sim::situation::{SavedPlan, Situation};
+use leasehold_sim::saved_plan::SavedPlan;
+use leasehold_sim::situation::Situation;
 use leasehold_sim::swarm::Swarm;
 use leasehold_sim::world::{Options, simulate};
 

@@ -5,7 +5,7 @@
 use std::error::Error;
 use std::fs;
 
-use leasehold_sim::situation::SavedPlan;
+use leasehold_sim::saved_plan::SavedPlan;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/plans.jsonl");
 /// About a quarter of an hour on one core.

@@ -8,7 +8,6 @@ use leasehold_proto::engine::{Command, Event as Told, LeaseId, LeaseStatus, Refu
 use leasehold_proto::{AttemptFailure, LeaseEvent, LossReason, Moment, OwnerId, Renewal};
 
 use super::World;
-use super::renewals::Term;
 use crate::checker::{End, GrantId};
 use crate::mutation::SimMutation;
 use crate::time::At;
@@ -41,6 +40,18 @@ pub(super) struct Lease {
     pub(super) loss: Option<LossReason>,
     /// Whether the caller has released the lease, or lets it expire.
     pub(super) is_given_up: bool,
+}
+
+/// What a holder may expect of its next renewal.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Term {
+    /// When the holder learned of its grant, or of its last renewal.
+    pub(super) since: At,
+    pub(super) ttl_ms: u32,
+    /// Whether the lease was handed over. It is due only when 30 % of its TTL is left.
+    pub(super) is_provisional: bool,
+    /// The holder's first heartbeat in this term.
+    pub(super) beat_at: Option<At>,
 }
 
 impl Lease {

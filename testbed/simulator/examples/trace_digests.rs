@@ -6,7 +6,7 @@ use std::error::Error;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use leasehold_sim::plan::Plan;
-use leasehold_sim::situation::SavedPlan;
+use leasehold_sim::saved_plan::SavedPlan;
 use leasehold_sim::world::{Options, simulate};
 
 fn main() -> Result<(), Box<dyn Error>> {
