@@ -111,7 +111,7 @@ impl LeaseHolder {
             Lock::Foreign { .. } => None,
         };
         Some(Self {
-            client: owned().find_map(|record| Holder::parse(record.set.as_ref()?)),
+            client: owned().find_map(|record| Holder::parse(record.client.as_ref()?)),
             fencing_token: owned().filter_map(token).max(),
         })
     }
@@ -120,7 +120,7 @@ impl LeaseHolder {
 impl fmt::Display for LeaseHolder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.client {
-            Some(client) => set.fmt(f)?,
+            Some(client) => client.fmt(f)?,
             None => f.write_str("an unknown client")?,
         }
         self.fencing_token.map_or(Ok(()), |token| write!(f, ", token {token}"))

@@ -200,7 +200,7 @@ impl Job {
                     self.watchdogs.kill();
                 }
                 // A late renewal may come just before the watchdogs would act.
-                renewed = renewed_after(self.lease, generation) => {
+                renewed = renewed_after(&self.lease, generation) => {
                     generation = renewed;
                     follow.reset_immediately();
                 }

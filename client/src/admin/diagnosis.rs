@@ -7,17 +7,16 @@ use leasehold_proto::membership::address::{SLOT, is_found, is_same};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member};
 use leasehold_proto::membership::{Membership, MembershipError, NextStep};
 use leasehold_proto::server::library::LIBRARY_VERSION;
-use leasehold_proto::trouble::{Remedy, Trouble};
+use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::BatchReply;
-use leasehold_proto::{Action, ClientId, LeaseName, Moment, Operation, OwnerId, Reply};
+use leasehold_proto::{Action, ClientId, LeaseName, Operation, OwnerId, Reply};
 
+use super::finding::{Checkup, Finding, server};
 use super::memory::check_memory;
 use super::servers::Servers;
 use super::{AdminError, DECLARED};
 use crate::config::{ClientBuilder, UNVERIFIED};
-use crate::endpoint::{
-    AdminEndpoint, CallError, ClusterNode, ServerFacts, eviction_policy, field, redis_cli_address,
-};
+use crate::endpoint::{AdminEndpoint, CallError, ClusterNode, ServerFacts, eviction_policy, field};
 use crate::system::clock;
 
 /// The first version of the function library that shortens no wait by a record that may be out of date.
@@ -27,43 +26,11 @@ const SPARES_WAIT_SINCE: u32 = 12;
 /// The first in which a promoted replica cannot be declared new.
 const PROMOTED_WAIT_SINCE: u32 = 13;
 
-/// A problem with a set, or a risk.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Finding {
-    /// The endpoint, if the finding is about a single one.
-    pub endpoint: Option<String>,
-    /// Whether this must be fixed because an endpoint cannot vote or a name cannot be locked. Otherwise it is
-    /// advice.
-    pub is_fault: bool,
-    /// What was found.
-    pub finding: String,
-    /// What to do.
-    pub remedy: String,
-}
-
 /// How far an endpoint's clock may be ahead of this machine's for a trial lease.
 const CLOCK_AHEAD_US_MAX: u64 = 1_000_000;
 
 /// The TTL of trial locks, in case this process dies before it releases them.
 const TRIAL_MS: u32 = 1_000;
-
-/// One endpoint's reply.
-pub(super) struct Checkup {
-    pub(super) endpoint: Arc<dyn AdminEndpoint>,
-    /// When the request was sent, and when the reply arrived.
-    sent: Moment,
-    received: Moment,
-    pub(super) reply: Result<JoinReply, CallError>,
-    /// What the server reports about itself. `None` if it did not answer, and for endpoints in memory.
-    facts: Option<ServerFacts>,
-    /// Why this user cannot hold a lease on the endpoint, or none was tried, although the endpoint votes.
-    refusal: Option<Trouble>,
-    /// Whether the trial lease was refused for lack of memory.
-    pub(super) is_out_of_memory: bool,
-    /// The options for TLS that `redis-cli` needs.
-    redis_cli_tls: String,
-}
 
 /// Looks for problems that keep these endpoints from voting, or soon may. Checks connections, permissions,
 /// versions, roles, memory, persistence, clocks, sets, quarantines, and keys that prevent locks.
@@ -108,33 +75,6 @@ pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminErro
 
 fn lacks_majority(checkups: &[Checkup]) -> bool {
     checkups.iter().filter(|checkup| checkup.reply.is_ok()).count() <= checkups.len() / 2
-}
-
-impl Finding {
-    /// In a cluster, the silent endpoints alone do not tell which names are affected, nor how to do without their primaries.
-    fn outage(set: String, effect: &str, otherwise: &str) -> Self {
-        let (finding, remedy) =
-            (format!("no majority answers, so {effect}"), format!("start its servers. Or {otherwise}"));
-        Self { endpoint: Some(set), is_fault: true, finding, remedy }
-    }
-
-    pub(super) fn fault(checkup: &Checkup, finding: impl Into<String>, remedy: impl Into<String>) -> Self {
-        let endpoint = Some(checkup.endpoint.label().to_owned());
-        Self { endpoint, is_fault: true, finding: finding.into(), remedy: remedy.into() }
-    }
-
-    pub(super) fn advice(checkup: &Checkup, finding: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { is_fault: false, ..Self::fault(checkup, finding, remedy) }
-    }
-
-    fn of(checkup: &Checkup, Trouble { problem, remedy, .. }: &Trouble) -> Self {
-        let remedy = match remedy {
-            Some(Remedy::Advice(advice)) => advice.to_string(),
-            Some(Remedy::Command(command)) => configure(checkup, command),
-            None => "look at its log".to_owned(),
-        };
-        Self::fault(checkup, &**problem, remedy)
-    }
 }
 
 impl Servers {
@@ -515,22 +455,4 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
             "set `appendonly yes` in its configuration file: without data, nothing is granted for 31 s after a restart of all servers",
         ));
     }
-}
-
-/// The server behind an endpoint.
-fn server(checkup: &Checkup) -> String {
-    checkup.endpoint.server().unwrap_or_else(|| checkup.endpoint.label().to_owned())
-}
-
-/// A shell command that sends `command` to the endpoint.
-pub(super) fn redis_cli(checkup: &Checkup, command: &str) -> String {
-    format!("`redis-cli{} {} {command}`", checkup.redis_cli_tls, redis_cli_address(&server(checkup)))
-}
-
-/// Like [`redis_cli`], for a change that must survive a restart.
-pub(super) fn configure(checkup: &Checkup, command: &str) -> String {
-    let now = redis_cli(checkup, command);
-    format!(
-        "{now}, and change its configuration file too; a managed service has it among its settings instead"
-    )
 }

@@ -11,7 +11,7 @@ use leasehold_proto::wire::lock_record::Lock;
 use leasehold_proto::wire::{BATCH_LEN_MAX, BatchReply};
 use leasehold_proto::{Action, ClientId, LeaseName, Operation, OwnerId, Reply};
 
-use super::diagnosis::{Checkup, Finding, redis_cli};
+use super::finding::{Checkup, Finding, redis_cli};
 use super::servers::Servers;
 use crate::endpoint::{CallError, NAMES_LEN_MAX};
 use crate::recipes::schedule::{PERIOD_MS_MAX, TICK};

@@ -1,6 +1,6 @@
 //! The part of a diagnosis that is about a server's memory: evictions, the function library's share, and shortage.
 
-use super::diagnosis::{Checkup, Finding, configure};
+use super::finding::{Checkup, Finding, configure};
 use crate::endpoint::{eviction_policy, field};
 use crate::status::{MORE_ROOM_FOR_JOBS, cost_of_cache};
 

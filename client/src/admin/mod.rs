@@ -23,6 +23,7 @@
 mod clocks;
 mod declaration;
 mod diagnosis;
+mod finding;
 mod keys;
 mod leases;
 mod memory;
@@ -42,7 +43,8 @@ use leasehold_proto::membership::join::JoinReply;
 use leasehold_proto::membership::set_move::MoveError;
 
 pub use self::declaration::{declare_new, declare_new_for_failovers, declare_new_sets, force_new};
-pub use self::diagnosis::{Finding, diagnose};
+pub use self::diagnosis::diagnose;
+pub use self::finding::Finding;
 pub use self::leases::{LeaseReport, LeaseStanding, Status, status};
 pub use self::moves::{forget, move_set, set_failovers};
 use self::operator::{Failure, Operator};
