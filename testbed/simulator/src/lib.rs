@@ -2,8 +2,8 @@
 //! sees everything.
 //!
 //! The simulator does not model the client. Each host runs the client's own
-//! [`Engine`](leasehold_proto::Engine), as a production process does. Servers run the in-memory store,
-//! which a differential test compares with the function library. Sockets, tasks and timers are events in one
+//! [`Engine`](leasehold_proto::Engine) and [`Sets`](leasehold_proto::Sets), as a production process does. Servers run the
+//! in-memory store, which a differential test compares with the function library. Sockets, tasks and timers are events in one
 //! queue, and the seed determines all of them.
 //!
 //! # What is simulated
@@ -17,6 +17,8 @@
 //! | a fifth | a set for failovers, with fail-backs and old primaries that keep serving some hosts; or a server that starts with a copy of a member's data |
 //! | a twentieth | hosts that disagree about the longest TTL; all servers lose their data, and some again; replicas miss a move or a new set |
 //! | a twentieth | servers that begin as any partition into sets and blanks, and a list that may omit members |
+//! | a twentieth | names that are spread over several sets: commands are interrupted, the directory loses its data, and hosts are paused or cut off from it |
+//! | a hundredth | the only server is a cache, which fails over and back |
 //! | a tenth | elections with leases of 10 s, and one fault at a time: an endpoint hangs, restarts or is cut off, or connections fall silent |
 //! | a tenth | a client with hundreds of leases, under mixed TTLs, heartbeats, pauses, hangs, slow links and floods of acquisitions |
 //! | a tenth | a steady stream of callers, on healthy links that take 0 to 150 ms each way, jitter and change; one server may die, hang, be cut off or have a full disk |
@@ -56,6 +58,9 @@
 //!   that missed a renewal because the client had to admit it again.
 //! * In the elections, no lease is lost.
 //! * A failed attempt or a release leaves no key, also if the endpoint refused the release at first.
+//!
+//! In sets that a directory lists, the checker judges exclusion, fencing, late and false losses, and keys and grants after the
+//! faults. It does not time grants and renewals there.
 //!
 //! Behind a proxy, a late request may block its name for a TTL. The checker excuses only that: exclusion, fencing
 //! and the rules for losses still apply. A client may create a second set, which is a documented limit if all

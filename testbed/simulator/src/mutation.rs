@@ -133,11 +133,17 @@ pub enum SimMutation {
     EarlierVotesIgnored,
     /// A server that was a replica meanwhile takes its missing record for evicted, whatever its replication id says.
     HistoryIgnored,
+    /// The sets of a replaced list get the permits of the new one.
+    PermitOfOtherList,
+    /// A client keeps using listed sets after its permit has ended.
+    PermitIgnored,
+    /// A permit counts from its reply instead of from before its request.
+    PermitFromReply,
 }
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 60] = [
+    pub const ALL: [Self; 63] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -198,6 +204,9 @@ impl SimMutation {
         Self::VotesUncopied,
         Self::EarlierVotesIgnored,
         Self::HistoryIgnored,
+        Self::PermitOfOtherList,
+        Self::PermitIgnored,
+        Self::PermitFromReply,
     ];
 
     /// The bias for this mutation's seeds, if it needs one.
@@ -223,6 +232,7 @@ impl SimMutation {
             Self::SmallSetTrusted => Bias::SetUpApart,
             Self::VotesUncopied | Self::EarlierVotesIgnored => Bias::CachesFill,
             Self::HistoryIgnored => Bias::CacheFailsBack,
+            Self::PermitOfOtherList | Self::PermitIgnored | Self::PermitFromReply => Bias::NamesSpread,
             Self::NoReset => Bias::NetworkAway,
             Self::ReturnIgnoresQuarantines => Bias::EmptyAgain,
             Self::SuccessorTrustsRecord | Self::OutdatedStays => Bias::ReplicasBehind,

@@ -52,6 +52,8 @@ pub enum Stream {
     RawClocks = 21,
     /// Whether servers evict keys, and when.
     Caches = 22,
+    /// Whether a plan spreads its names over several sets, or a cache fails back.
+    Spreads = 23,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

@@ -76,6 +76,14 @@ fn each_rule_of_a_cache_prevents_two_holders() {
     }
 }
 
+#[test]
+fn each_rule_of_a_permit_prevents_two_holders() {
+    for mutation in [SimMutation::PermitOfOtherList, SimMutation::PermitIgnored, SimMutation::PermitFromReply]
+    {
+        assert_two_holders_only_with(mutation);
+    }
+}
+
 fn assert_two_holders_only_with(mutation: SimMutation) {
     let bias = mutation.bias();
     let has_two_holders = |seed, mutation| {

@@ -52,8 +52,16 @@ fn a_fixed_range_of_seeds_finds_nothing() {
         "{counts:?}"
     );
     assert!(counts.crowd_runs > 5 && counts.expiries_judged > 100, "{counts:?}");
-    assert!(counts.callers_judged > 5_000, "{counts:?}");
+    assert!(counts.callers_judged > 5_000 && counts.listed_grants > 100, "{counts:?}");
     assert!(counts.stranded > 10 && counts.resets > 10 && counts.late_locks > 0, "{counts:?}");
+}
+
+#[test]
+fn ordinary_seeds_draw_spreads_interrupted_spreads_and_fail_backs() {
+    let kinds = Vec::from_iter((0..500).flat_map(|seed| Plan::draw(seed).faults).map(|fault| fault.kind));
+    assert!(kinds.iter().any(|kind| matches!(kind, FaultKind::Spread { steps: u32::MAX, .. })));
+    assert!(kinds.iter().any(|kind| matches!(kind, FaultKind::Spread { steps: ..10, .. })));
+    assert!(kinds.iter().any(|kind| matches!(kind, FaultKind::FailBack { .. })));
 }
 
 /// An idle client learns of two failovers at once. One healthy member is admitted only by the others' replies.

@@ -152,6 +152,7 @@ fn print_counts(counts: &Counts) {
         counts.copy_runs,
         counts.crowd_runs
     );
+    say!("{} grants came from sets that a directory lists", counts.listed_grants);
     say!(
         "{} attempts, {} grants, of which {} met a fault:",
         counts.attempts,

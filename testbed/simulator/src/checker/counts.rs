@@ -23,6 +23,8 @@ pub struct Counts {
     pub copy_runs: u64,
     /// Runs in which one client held crowds of leases.
     pub crowd_runs: u64,
+    /// Grants by sets that a directory lists.
+    pub listed_grants: u64,
     /// Attempts to acquire.
     pub attempts: u64,
     /// Simulated events.
@@ -89,6 +91,7 @@ impl AddAssign<&Self> for Counts {
         self.failover_grants += other.failover_grants;
         self.copy_runs += other.copy_runs;
         self.crowd_runs += other.crowd_runs;
+        self.listed_grants += other.listed_grants;
         self.attempts += other.attempts;
         self.events += other.events;
         self.virtual_ms += other.virtual_ms;

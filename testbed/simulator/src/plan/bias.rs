@@ -91,6 +91,9 @@ pub enum Bias {
     CachesFill,
     /// The only server is a cache. It fails over, and back under a lease that its successor has granted.
     CacheFailsBack,
+    /// An operator spreads the names, and may be interrupted. Then the list is replaced or lost, while a host is paused or cut
+    /// off from the directory.
+    NamesSpread,
 }
 
 impl Plan {
@@ -134,6 +137,7 @@ impl Plan {
             Bias::SetUpApart => self.draw_set_up_apart(&mut dice),
             Bias::CachesFill => self.draw_caches_fill(&mut dice),
             Bias::CacheFailsBack => self.draw_cache_fails_back(&mut dice),
+            Bias::NamesSpread => self.draw_spreads(&mut dice),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => waiters::network_away(self, &mut dice),

@@ -43,6 +43,13 @@ impl Plan {
         } else if !plan.keeps_leases && Dice::new(seed, Stream::Members, 1).below(9) == 0 {
             // A ninth of the rest is a twentieth of all.
             plan.apply(Bias::SetUpApart);
+        } else if !plan.keeps_leases {
+            // Of the rest, these are a twentieth and a hundredth of all. A spread refuses caches, and a fail-back has its own.
+            match Dice::new(seed, Stream::Spreads, 0).below(40) {
+                0..5 => return Self::draw_from(Some(Bias::NamesSpread), seed),
+                5 => return Self::draw_from(Some(Bias::CacheFailsBack), seed),
+                _ => {}
+            }
         }
         plan.draw_caches();
         plan
@@ -69,6 +76,7 @@ impl Plan {
             length,
             declared_new: dice.percent(95),
             sets: Vec::new(),
+            listed_servers: 0,
             keeps_leases: false,
             failovers: false,
             work: draw_work(&mut dice, &terms, length),

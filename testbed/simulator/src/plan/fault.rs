@@ -68,6 +68,9 @@ pub enum FaultKind {
     /// An operator moves the set to these endpoints. The command dies after this many steps, and is run again
     /// when the fault ends.
     MoveSet { members: u32, steps: u32 },
+    /// An operator makes the first endpoints the directory of these servers, three to a set, or an ordinary set if there are
+    /// none. The command dies and is repeated like that of a move.
+    Spread { sets: u32, steps: u32 },
     /// Another server starts with a copy of an endpoint's data. It stops when the fault ends, and its data is
     /// deleted.
     CopyData { endpoint: usize, copy: usize },
@@ -131,7 +134,7 @@ pub enum Direction {
 }
 
 /// The names of the kinds, for counts. Disturbed messages come last.
-pub const KINDS: [&str; 31] = [
+pub const KINDS: [&str; 32] = [
     "pause-host",
     "crash-host",
     "hang-server",
@@ -161,6 +164,7 @@ pub const KINDS: [&str; 31] = [
     "full-disk",
     "evict",
     "fail-back",
+    "spread",
     "quarantine",
     "message-lost",
 ];
@@ -204,6 +208,7 @@ impl FaultKind {
             Self::FullDisk { .. } => 26,
             Self::Evict { .. } => 27,
             Self::FailBack { .. } => 28,
+            Self::Spread { .. } => 29,
         }
     }
 
@@ -238,6 +243,7 @@ impl FaultKind {
                 | Self::ReplicaCutOff { .. }
                 | Self::SwapData { .. }
                 | Self::MoveSet { .. }
+                | Self::Spread { .. }
         )
     }
 
@@ -286,9 +292,11 @@ impl FaultKind {
             | Self::StepForward { endpoint, .. }
             | Self::RunOff { endpoint, .. } => endpoint < endpoints_len,
             Self::CopyData { endpoint, copy } => endpoint < endpoints_len && copy < endpoints_len,
-            Self::Partition { .. } | Self::Silence { .. } | Self::MoveSet { .. } | Self::Revoke { .. } => {
-                true
-            }
+            Self::Partition { .. }
+            | Self::Silence { .. }
+            | Self::MoveSet { .. }
+            | Self::Spread { .. }
+            | Self::Revoke { .. } => true,
         }
     }
 }
@@ -339,6 +347,7 @@ impl fmt::Display for FaultKind {
             Self::Flood { host, count } => write!(f, "{name} host={host} count={count}"),
             Self::StepWall { host, ms } => write!(f, "{name} host={host} ms={ms}"),
             Self::MoveSet { members, steps } => write!(f, "{name} members={members:b} steps={steps}"),
+            Self::Spread { sets, steps } => write!(f, "{name} sets={sets:b} steps={steps}"),
             Self::Revoke { name: of, endpoints } => write!(f, "{name} name={of} endpoints={endpoints}"),
             Self::CopyData { endpoint, copy } => write!(f, "{name} endpoint={endpoint} copy={copy}"),
             Self::RunOff { endpoint, rate_ppm } => {

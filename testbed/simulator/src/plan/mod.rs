@@ -14,6 +14,7 @@ mod members;
 mod print;
 mod records;
 mod setups;
+mod spreads;
 mod waiters;
 mod workload;
 
@@ -41,6 +42,9 @@ pub struct Plan {
     pub hosts: Vec<HostPlan>,
     /// The endpoints' servers. At most 31, because sets of them are bits of a word.
     pub servers: Vec<ServerPlan>,
+    /// How many of the last servers form sets of three that only a directory names.
+    #[serde(default)]
+    pub listed_servers: usize,
     /// The number of names to lock.
     pub names: usize,
     /// How long work and faults last. A quiet phase with final checks follows.
@@ -233,6 +237,12 @@ pub const fn first_endpoints(count: usize) -> u32 {
 }
 
 impl Plan {
+    /// How many of the first servers may be in a host's list.
+    #[must_use]
+    pub const fn named_servers(&self) -> usize {
+        self.servers.len() - self.listed_servers
+    }
+
     /// Ends the work and all faults at this moment. Removes faults that would begin later.
     pub fn end_at(&mut self, length: At) {
         self.length = length;

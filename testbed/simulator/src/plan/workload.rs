@@ -73,6 +73,7 @@ impl Workload {
             length: self.length,
             declared_new: true,
             sets: Vec::new(),
+            listed_servers: 0,
             keeps_leases: false,
             failovers: false,
             terms: Terms {

@@ -92,7 +92,7 @@ impl World<'_> {
         {
             let Caller { host, wait_ms, .. } = self.callers.pending[&id];
             let terms = Box::new(single_use(self.plan, id, wait_ms * NS_PER_MS));
-            self.drive(host, |engine, now| engine.handle_command(now, Command::Acquire(id, terms)));
+            self.command(host, id, Command::Acquire(id, terms));
         }
     }
 

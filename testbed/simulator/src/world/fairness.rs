@@ -1,6 +1,7 @@
 //! Checks that waiters get a free lock.
 
 use super::callers::bound_ns;
+use super::engines::ROOT;
 use super::{Event, World};
 use crate::checker::Rule;
 use crate::situation::Situation;
@@ -71,8 +72,8 @@ impl World<'_> {
     fn waiting_and_free(&self, name: usize) -> Option<At> {
         let calm_since = self.now.minus_ms(u64::from(self.plan.terms.request_timeout_ms) * 5 + 1_000);
         // An unhealthy caller may be the first in a queue, and there is no promise how often that happens.
-        let all_well =
-            (0..self.hosts.len()).all(|host| self.was_well(host, calm_since) && !self.is_deaf(host));
+        let all_well = (0..self.hosts.len())
+            .all(|host| self.was_well(host, calm_since) && !self.is_deaf(host) && !self.has_list(host));
         let is_blocked = self.was_taken_late(name, self.now.minus_ms(self.plan.terms.ttl_ms_max.into()));
         if !all_well || is_blocked || !self.answers_in_time() || self.clocks_wrong_since.is_some() {
             return None;
@@ -83,8 +84,8 @@ impl World<'_> {
                 && (0..self.hosts.len()).all(|host| self.is_member(host, *endpoint))
                 && self.nobody_holds(*endpoint, name)
         };
-        let grantors = (0..self.servers.len()).filter(can_grant).count();
-        let majority = self.hosts[0].engine.quorum().majority() as usize;
+        let grantors = (0..self.plan.named_servers()).filter(can_grant).count();
+        let majority = self.majority(0) as usize;
         (grantors >= majority).then(|| self.waits_since(name, calm_since)).flatten()
     }
 
@@ -120,7 +121,7 @@ impl World<'_> {
         self.hosts.iter().all(|host| {
             let client = host.client.to_string();
             let own = locks.iter().filter(|lock| lock.starts_with(&client)).count();
-            own < host.engine.quorum().majority() as usize
+            own < host.engines[ROOT].quorum().majority() as usize
         })
     }
 

@@ -1,6 +1,7 @@
 //! Begins and ends faults.
 
 use super::World;
+use super::operator::Target;
 use crate::plan::{Data, Fault, FaultKind};
 use crate::time::{At, NS_PER_MS};
 
@@ -48,7 +49,8 @@ impl World<'_> {
                 self.lose_connections(endpoint);
             }
             FaultKind::SwapData { endpoint } => self.servers[endpoint].swap_data(),
-            FaultKind::MoveSet { members, steps } => self.move_set(members, steps, 0),
+            FaultKind::MoveSet { members, steps } => self.move_set(Target::set(members), steps, 0),
+            FaultKind::Spread { sets, steps } => self.move_set(Target::directory(sets), steps, 0),
             FaultKind::CopyData { endpoint, copy } => {
                 if let Ok([original, copied]) = self.servers.get_disjoint_mut([endpoint, copy]) {
                     copied.start_copy(original);
@@ -156,7 +158,12 @@ impl World<'_> {
             }
             FaultKind::SwapData { endpoint } => self.servers[endpoint].swap_data(),
             // The operator runs the command to its end, whether it died or not.
-            FaultKind::MoveSet { members, steps } if steps != u32::MAX => self.move_set(members, u32::MAX, 0),
+            FaultKind::MoveSet { members, steps } if steps != u32::MAX => {
+                self.move_set(Target::set(members), u32::MAX, 0);
+            }
+            FaultKind::Spread { sets, steps } if steps != u32::MAX => {
+                self.move_set(Target::directory(sets), u32::MAX, 0);
+            }
             _ => {}
         }
     }
@@ -272,6 +279,7 @@ pub(super) fn touches_path(kind: FaultKind, from: usize, to: usize) -> bool {
             host == from && endpoint == to
         }
         FaultKind::MoveSet { .. }
+        | FaultKind::Spread { .. }
         | FaultKind::CopyData { .. }
         | FaultKind::Split { .. }
         | FaultKind::ReplicaCutOff { .. } => true,

@@ -4,6 +4,7 @@ use leasehold_proto::engine::{Command, LeaseId, LeaseTerms};
 use leasehold_proto::round_times::Ttl;
 use leasehold_proto::{LeaseName, Renewal};
 
+use super::engines::ROOT;
 use super::{Event, World};
 use crate::plan::Plan;
 
@@ -30,7 +31,7 @@ impl World<'_> {
         let ids: Vec<LeaseId> = (0..count).map(|_| LeaseId(self.next_serial())).collect();
         self.hosts[host].flood.extend(&ids);
         let plan = self.plan;
-        self.drive(host, |engine, now| {
+        self.drive(host, ROOT, |engine, now| {
             for id in ids {
                 engine.handle_command(now, Command::Acquire(id, Box::new(single_use(plan, id, wait_ns))));
             }

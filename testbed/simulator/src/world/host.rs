@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use leasehold_proto::engine::{Engine, EngineParams, LeaseId, Notification, Smoothing};
+use leasehold_proto::engine::{Command, Engine, EngineParams, LeaseId, Notification, Smoothing};
 use leasehold_proto::membership::address::SERVICE;
 use leasehold_proto::wire::call::Connection;
-use leasehold_proto::{ClientId, EndpointId, Moment, OwnerId};
+use leasehold_proto::{ClientId, Moment, OwnerId};
 
 use super::edge::Edge;
+use super::engines::{EngineId, Engines};
 use super::lease::Lease;
 use super::notifications::Subscription;
 use super::task::Task;
@@ -33,7 +34,7 @@ pub(super) struct Host {
     /// The client's list of servers, by their index in the plan.
     pub(super) list: Vec<usize>,
     pub(super) client: ClientId,
-    pub(super) engine: Engine,
+    pub(super) engines: Engines,
     pub(super) clock: Clock,
     /// The current error of the wall clock.
     pub(super) wall_offset_us: i64,
@@ -41,7 +42,7 @@ pub(super) struct Host {
     /// The engine's next timeout.
     timer: Option<(Moment, u64)>,
     /// The latest time that the engine was given.
-    told: Moment,
+    pub(super) told: Moment,
     /// The number of active faults that keep the host dead, or paused.
     pub(super) dead: u32,
     pub(super) paused: u32,
@@ -73,9 +74,10 @@ impl Host {
         let task = |task| Task::new(Dice::new(plan.seed, Stream::Work, place * 64 + task));
         let client = ClientId::new(0);
         let now = clock.moment(At(0));
+        let engine = Engine::new(now, BEGIN_US, engine_params(plan, &host, &list, client, 0));
         Self {
             plan: host,
-            engine: Engine::new(now, BEGIN_US, engine_params(plan, &host, &list, client, 0)),
+            engines: Engines::new(engine, list.clone()),
             list,
             client,
             clock,
@@ -112,14 +114,15 @@ impl Host {
     pub(super) fn addresses(&self, plan: &Plan) -> Vec<Arc<str>> {
         self.list.iter().map(|&server| listed(plan, self.plan.names, server).into()).collect()
     }
-
-    /// The client's id for this server, if its list contains the server.
-    pub(super) fn endpoint_id(&self, server: usize) -> Option<EndpointId> {
-        EndpointId::from_index(self.list.iter().position(|listed| *listed == server)?)
-    }
 }
 
-fn engine_params(plan: &Plan, host: &HostPlan, list: &[usize], client: ClientId, seed: u64) -> EngineParams {
+pub(super) fn engine_params(
+    plan: &Plan,
+    host: &HostPlan,
+    list: &[usize],
+    client: ClientId,
+    seed: u64,
+) -> EngineParams {
     EngineParams {
         endpoints: list.iter().map(|&server| Arc::from(listed(plan, host.names, server))).collect(),
         ttl_ms_max: host.ttl_ms_max.unwrap_or(plan.terms.ttl_ms_max),
@@ -168,7 +171,7 @@ impl World<'_> {
         if self.options.mutation == Some(SimMutation::SmallSetTrusted) {
             params.connect_timeout_ms = 0;
         }
-        this.engine = Engine::new(now, BEGIN_US, params);
+        this.engines = Engines::new(Engine::new(now, BEGIN_US, params), this.list.clone());
         this.told = now;
         this.timer = None;
         for endpoint in this.list.clone() {
@@ -194,7 +197,7 @@ impl World<'_> {
         for task in 0..self.hosts[host].tasks.len() {
             self.stop_task(host, task);
         }
-        for endpoint in self.hosts[host].list.clone() {
+        for endpoint in self.hosts[host].engines.all_servers() {
             self.cut(host, endpoint);
         }
         self.hosts[host].edge = Edge::default();
@@ -237,21 +240,28 @@ impl World<'_> {
         self.hosts[host].clock.moment(self.now)
     }
 
+    /// Passes a command to the engine from which a lease was requested.
+    pub(super) fn command(&mut self, host: usize, lease: LeaseId, command: Command) {
+        let set = self.hosts[host].engines.of_lease(lease);
+        self.drive(host, set, |engine, now| engine.handle_command(now, command));
+    }
+
     /// Passes an input to a host's engine, and carries out its outputs.
-    pub(super) fn drive(&mut self, host: usize, input: impl FnOnce(&mut Engine, Moment)) {
+    pub(super) fn drive(&mut self, host: usize, set: EngineId, input: impl FnOnce(&mut Engine, Moment)) {
         let now = self.told_moment(host);
         let is_forked = self.is_mutated(SimMutation::ForkedRandom);
         let this = &mut self.hosts[host];
-        this.engine.handle_wall_clock(now, this.wall_us(self.now));
+        let wall_us = this.wall_us(self.now);
+        this.engines[set].handle_wall_clock(now, wall_us);
         if !is_forked {
-            this.engine.handle_random(this.dice.bits());
+            this.engines[set].handle_random(this.dice.bits());
         }
-        input(&mut this.engine, now);
-        while let Some(call) = self.hosts[host].engine.poll_call(now) {
-            self.make_call(host, call);
+        input(&mut this.engines[set], now);
+        while let Some(call) = self.hosts[host].engines[set].poll_call(now) {
+            self.make_call(host, set, call);
         }
-        while let Some(event) = self.hosts[host].engine.poll_event() {
-            self.take_event(host, event);
+        while let Some(event) = self.hosts[host].engines[set].poll_event() {
+            self.take_event(host, set, event);
         }
         self.set_timer(host);
     }
@@ -282,7 +292,7 @@ impl World<'_> {
 
     /// Sets the timer for the next timeout. Firing too early costs less than resetting it each time.
     fn set_timer(&mut self, host: usize) {
-        let Some(mut wanted) = self.hosts[host].engine.poll_timeout() else {
+        let Some(mut wanted) = self.hosts[host].engines.poll_timeout() else {
             return;
         };
         match self.options.mutation {
@@ -312,24 +322,29 @@ impl World<'_> {
             return;
         }
         let now = self.moment(host);
-        if self.hosts[host].engine.poll_timeout().is_some_and(|at| at <= now) {
-            self.drive(host, Engine::handle_timeout);
-        } else {
+        let engines = &self.hosts[host].engines;
+        let due = Vec::from_iter(
+            engines.ids().filter(|&set| engines[set].poll_timeout().is_some_and(|at| at <= now)),
+        );
+        if due.is_empty() {
             self.set_timer(host);
+        }
+        for set in due {
+            self.drive(host, set, Engine::handle_timeout);
         }
     }
 
     /// Reports a change of a connection to the engine.
     pub(super) fn tell_connection(&mut self, host: usize, endpoint: usize, connection: Connection) {
-        if let Some(id) = self.hosts[host].endpoint_id(endpoint) {
-            self.drive(host, |engine, now| engine.handle_connection(now, id, connection));
+        if let Some((set, id)) = self.hosts[host].engines.connected_to(endpoint) {
+            self.drive(host, set, |engine, now| engine.handle_connection(now, id, connection));
         }
     }
 
     /// Passes a notification to the engine.
     pub(super) fn tell_notification(&mut self, host: usize, endpoint: usize, notification: Notification) {
-        if let Some(id) = self.hosts[host].endpoint_id(endpoint) {
-            self.drive(host, |engine, now| engine.handle_notification(now, id, notification));
+        if let Some((set, id)) = self.hosts[host].engines.connected_to(endpoint) {
+            self.drive(host, set, |engine, now| engine.handle_notification(now, id, notification));
         }
     }
 }

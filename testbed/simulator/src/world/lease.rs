@@ -8,6 +8,7 @@ use leasehold_proto::engine::{Command, Event as Told, LeaseId, LeaseStatus, Refu
 use leasehold_proto::{AttemptFailure, LeaseEvent, LossReason, Moment, OwnerId, Renewal};
 
 use super::World;
+use super::engines::{EngineId, ROOT};
 use crate::checker::{End, GrantId};
 use crate::mutation::SimMutation;
 use crate::time::At;
@@ -96,13 +97,13 @@ impl Lease {
 
 impl World<'_> {
     /// Handles an engine's event.
-    pub(super) fn take_event(&mut self, host: usize, event: Told) {
+    pub(super) fn take_event(&mut self, host: usize, set: EngineId, event: Told) {
         match event {
             Told::Granted { lease, fence, status, handed_over } => {
                 self.end_flood_request(host, lease);
                 self.end_caller(lease, None);
                 self.end_waiting(host, lease);
-                let owner = self.hosts[host].engine.owner(lease);
+                let owner = self.hosts[host].engines[set].owner(lease);
                 if let Some(this) = self.hosts[host].leases.get_mut(&lease) {
                     this.outcome = Some(Ok(fence));
                     this.granted = Some(self.now);
@@ -118,7 +119,9 @@ impl World<'_> {
                 self.end_flood_request(host, lease);
                 self.end_caller(lease, Some(&refusal));
                 self.end_waiting(host, lease);
-                self.judge_refusal(host, lease, &refusal);
+                if refusal != Refusal::OtherSet {
+                    self.judge_refusal(host, lease, &refusal);
+                }
                 if let Some(this) = self.hosts[host].leases.get_mut(&lease) {
                     this.outcome = Some(Err(refusal));
                 }
@@ -145,13 +148,17 @@ impl World<'_> {
             }
             Told::Session { endpoint, state } => {
                 self.note(|world| {
-                    format!("host {host}: endpoint {}: {state:?}", world.hosts[host].list[endpoint.index()])
+                    format!(
+                        "host {host}: endpoint {}: {state:?}",
+                        world.hosts[host].engines.servers(set)[endpoint.index()]
+                    )
                 });
             }
-            Told::Listen => self.listen(host),
+            Told::Listen => self.listen(host, set),
             Told::Silence(endpoint, silence) => {
-                let endpoint = self.hosts[host].list[endpoint.index()];
-                self.dial_beside(host, endpoint, silence != Silence::Over);
+                if let Some(endpoint) = self.hosts[host].engines.server(set, endpoint) {
+                    self.dial_beside(host, endpoint, silence != Silence::Over);
+                }
             }
             told @ (Told::ClockFault(_)
             | Told::OwnClockFault
@@ -160,7 +167,7 @@ impl World<'_> {
                 self.note(|_| format!("host {host}: {told:?}"));
             }
             Told::Cancelled(_) => {}
-            Told::Directory(event) => panic!("no simulated operator makes a directory: {event:?}"),
+            Told::Directory(event) => self.take_directory_event(host, &event),
             Told::MissingState(at) => panic!("the engine lacks state that it relies on at {at}"),
         }
     }
@@ -203,7 +210,7 @@ impl World<'_> {
         } else if !self.is_mutated(SimMutation::TakenLeaseCancelled) {
             return;
         }
-        self.drive(host, |engine, now| engine.handle_command(now, Command::Cancel(id)));
+        self.command(host, id, Command::Cancel(id));
     }
 
     /// Ends the wait of an acquisition.
@@ -262,7 +269,7 @@ impl World<'_> {
         let status = lease.status.filter(|status| !is_told_late && status.notice_at <= now);
         if let Some(status) = status {
             self.take_loss(host, id, status.expiry);
-            self.drive(host, |engine, now| engine.handle_command(now, Command::Expire(id)));
+            self.command(host, id, Command::Expire(id));
         }
         status.is_some()
     }
@@ -287,6 +294,7 @@ impl World<'_> {
         let fence = *fence;
         let until = self.hosts[host].clock.at(status.deadline);
         let until = if loss.is_some() { until.min(self.now) } else { until };
+        self.counts.listed_grants += u64::from(self.hosts[host].engines.of_lease(id) != ROOT);
         self.counts.waited += u64::from(lease.has_waited);
         let grant = self.checker.granted(host, name, fence.get(), called, self.now, until);
         self.note(|_| {

@@ -5,6 +5,7 @@ use leasehold_proto::engine::{LeaseId, Refusal, SessionState};
 use leasehold_proto::wire::operation::{Operation, Reply};
 use leasehold_proto::{LossReason, OwnerId, SetRecord};
 
+use super::engines::ROOT;
 use super::faults::is_about_clocks;
 use super::host::{address, other_address};
 use super::task::AcquireOutcome;
@@ -121,7 +122,8 @@ impl World<'_> {
 
     /// Whether there has been no fault between any host and the endpoint since this moment.
     pub(super) fn endpoint_was_well(&self, endpoint: usize, since: At) -> bool {
-        let listed = (0..self.hosts.len()).filter(|&host| self.hosts[host].list.contains(&endpoint));
+        let listed =
+            (0..self.hosts.len()).filter(|&host| self.hosts[host].engines.connected_to(endpoint).is_some());
         listed.into_iter().all(|host| self.path_was_well(host, endpoint, since))
     }
 
@@ -134,7 +136,7 @@ impl World<'_> {
     /// Whether the host counts the endpoint's votes, or will after a quarantine.
     pub(super) fn is_member(&self, host: usize, endpoint: usize) -> bool {
         let this = &self.hosts[host];
-        let session = this.endpoint_id(endpoint).map(|id| this.engine.session(id));
+        let session = this.engines.connected_to(endpoint).map(|(set, id)| this.engines[set].session(id));
         matches!(session, Some(SessionState::Member { .. }))
     }
 
@@ -161,7 +163,7 @@ impl World<'_> {
     }
 
     pub(super) fn majority(&self, host: usize) -> u32 {
-        self.hosts[host].engine.quorum().majority()
+        self.hosts[host].engines[ROOT].quorum().majority()
     }
 
     /// The servers that must grant an acquisition that begins now, as bits. They must be a healthy majority
@@ -177,7 +179,7 @@ impl World<'_> {
             return 0;
         }
         let since = self.now.minus_ms(u64::from(self.plan.terms.request_timeout_ms) * 5 + 1_000);
-        if !self.was_well(host, since) {
+        if !self.was_well(host, since) || self.has_list(host) {
             return 0;
         }
         let is_free = |&&endpoint: &&usize| {
@@ -290,6 +292,10 @@ impl World<'_> {
         let (true, Some(owner)) = (is_judged && self.was_well(host, since), owner) else {
             return false;
         };
+        let set = self.hosts[host].engines.of_lease(id);
+        if set != ROOT && !self.could_have_permit(host, since) {
+            return false;
+        }
         // Nobody tells a holder that its claim was granted. It finds the lock when it repeats its renewal, which it does
         // within a seventh of the TTL, on a clock that may be slow.
         let retry_ms = lease.status.map_or(0, |status| status.ttl_ms / 7 * 102 / 100);
@@ -304,7 +310,7 @@ impl World<'_> {
                 && self.holds(endpoint, &self.names[name], owner)
                 && refused.get(&endpoint).is_none_or(|&at| at < asked_since)
         };
-        let holding = self.hosts[host].list.iter().filter(holds).count();
+        let holding = self.hosts[host].engines.servers(set).iter().filter(holds).count();
         holding >= self.majority(host) as usize
     }
 

@@ -3,7 +3,9 @@
 
 mod bad_limiters;
 mod callers;
+mod directory;
 mod edge;
+mod engines;
 mod fairness;
 mod faults;
 mod flood;
@@ -266,6 +268,9 @@ impl<'a> World<'a> {
             self.servers.iter_mut().for_each(Server::declare_new);
         }
         self.plan.sets.iter().for_each(|&servers| self.make_set(servers));
+        for first in (self.plan.named_servers()..self.servers.len()).step_by(3) {
+            self.make_set(0b111 << first);
+        }
         for (place, fault) in self.plan.faults.iter().enumerate() {
             self.queue.plan(fault.from, Event::Fault { place, begins: true });
             self.queue.plan(fault.until, Event::Fault { place, begins: false });
@@ -303,7 +308,7 @@ impl<'a> World<'a> {
             Event::Task { host, task, stamp } => self.handle_task(host, task, stamp),
             Event::Cancel { host, task, era } => self.handle_cancel(host, task, era),
             Event::Release { host, lease } => {
-                self.drive(host, |engine, now| engine.handle_command(now, Command::Release(lease)));
+                self.command(host, lease, Command::Release(lease));
             }
             Event::Arrive(message) => self.handle_arrival(*message),
             Event::Answer { host, endpoint, wire, call, answer } => {

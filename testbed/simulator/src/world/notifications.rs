@@ -7,6 +7,7 @@
 
 use leasehold_proto::engine::Notification;
 
+use super::engines::EngineId;
 use super::{Event, World};
 use crate::plan::Direction;
 use crate::time::{At, NS_PER_MS};
@@ -26,10 +27,10 @@ pub(super) struct Subscription {
 }
 
 impl World<'_> {
-    /// Starts to listen on all endpoints of a host.
-    pub(super) fn listen(&mut self, host: usize) {
-        self.hosts[host].subscriptions = vec![Subscription::default(); self.servers.len()];
-        for endpoint in self.hosts[host].list.clone() {
+    /// Starts to listen on all endpoints of an engine.
+    pub(super) fn listen(&mut self, host: usize, set: EngineId) {
+        self.hosts[host].subscriptions.resize(self.servers.len(), Subscription::default());
+        for endpoint in self.hosts[host].engines.servers(set).to_vec() {
             self.subscribe(host, endpoint, 0);
         }
     }
@@ -101,7 +102,7 @@ impl World<'_> {
     pub(super) fn lose_subscriptions(&mut self, host: usize) {
         self.hosts[host].subscriptions.clear();
         let client = self.hosts[host].client;
-        for endpoint in self.hosts[host].list.clone() {
+        for endpoint in self.hosts[host].engines.all_servers() {
             self.servers[endpoint].on_primary_of(host, |server| server.stop_listening(client));
         }
     }

@@ -1,4 +1,4 @@
-//! Operators. They move the set to other endpoints, die at any step, and run the command again. They also
+//! Operators. They move the set or spread its names, die at any step, and run the command again. They also
 //! repair a set that clients cannot, as the client's errors tell them to.
 
 use std::collections::BTreeMap;
@@ -10,6 +10,7 @@ use leasehold_proto::{JoinReply, JoinRequest, SetId};
 
 use super::host::address;
 use super::{Event, World};
+use crate::plan::first_endpoints;
 use crate::random::{Dice, Stream};
 use crate::situation::Situation;
 use crate::time::At;
@@ -20,6 +21,24 @@ const CHECK_MS: u64 = 1_000;
 const OPERATOR_DELAY_MS: u64 = 4_000;
 /// How many times a failed command is repeated.
 const TRIES_MAX: u32 = 5;
+
+/// The set that a command makes. Servers are bits.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Target {
+    members: u32,
+    /// The members of the sets that it lists.
+    sets: u32,
+}
+
+impl Target {
+    pub(super) const fn set(members: u32) -> Self {
+        Self { members, sets: 0 }
+    }
+
+    pub(super) const fn directory(sets: u32) -> Self {
+        Self { members: first_endpoints(3), sets }
+    }
+}
 
 /// An event for an operator.
 #[derive(Debug)]
@@ -33,7 +52,7 @@ pub(super) enum OperatorEvent {
     /// A revocation arrives at a server.
     Mark { revocation: usize, endpoint: usize },
     /// Repeat a command.
-    Repeat { members: u32, tries: u32 },
+    Repeat { target: Target, tries: u32 },
 }
 
 pub(super) struct Operator {
@@ -48,7 +67,7 @@ pub(super) struct Operator {
 
 struct Run {
     command: SetMove,
-    members: u32,
+    target: Target,
     /// The command dies after this many steps.
     steps_left: u32,
     tries: u32,
@@ -69,18 +88,21 @@ impl Operator {
 }
 
 impl World<'_> {
-    /// Runs the command that moves the set to these endpoints.
-    pub(super) fn move_set(&mut self, members: u32, steps: u32, tries: u32) {
+    /// Runs the command that moves the set, or spreads its names.
+    pub(super) fn move_set(&mut self, target: Target, steps: u32, tries: u32) {
+        let Target { members, sets } = target;
         let set = SetId::new(self.operator.dice.bits());
-        let listed = (0..self.servers.len())
+        let listed = (0..self.plan.named_servers())
             .map(|server| (Arc::from(address(self.plan, server)), members & (1 << server) != 0));
         let Ok(command) = SetMove::new(set, self.plan.terms.ttl_ms_max, listed.collect(), Vec::new()) else {
             return;
         };
+        let tags = Vec::from_iter((0..u32::BITS).filter(|server| sets & (1 << server) != 0));
+        let command = command.with_sets(tags.as_chunks().0.to_vec());
         let run = self.next_serial();
         self.note(|_| format!("operator: command {run} moves to endpoints {members:b}"));
         let replies = Vec::new();
-        self.operator.runs.insert(run, Run { command, members, steps_left: steps, tries, step: 0, replies });
+        self.operator.runs.insert(run, Run { command, target, steps_left: steps, tries, step: 0, replies });
         self.make_step(run);
     }
 
@@ -92,7 +114,7 @@ impl World<'_> {
             }
             OperatorEvent::GoOn { run } => self.go_on_with(run),
             OperatorEvent::Mark { revocation, endpoint } => self.mark_revoked(revocation, endpoint),
-            OperatorEvent::Repeat { members, tries } => self.move_set(members, u32::MAX, tries),
+            OperatorEvent::Repeat { target, tries } => self.move_set(target, u32::MAX, tries),
         }
     }
 
@@ -180,10 +202,10 @@ impl World<'_> {
     /// Ends a failed command, and schedules its repetition.
     fn give_up_command(&mut self, number: u64, why: &str) {
         self.note(|_| format!("operator: command {number} fails: {why}"));
-        if let Some(Run { members, tries, .. }) = self.operator.runs.remove(&number)
+        if let Some(Run { target, tries, .. }) = self.operator.runs.remove(&number)
             && tries < TRIES_MAX
         {
-            let event = OperatorEvent::Repeat { members, tries: tries + 1 };
+            let event = OperatorEvent::Repeat { target, tries: tries + 1 };
             self.queue.plan(self.now.plus_ms(CHECK_MS), Event::Operator(event));
         }
     }
@@ -213,12 +235,12 @@ impl World<'_> {
             None => self.forget_sets(),
         }
         if !is_lost || self.operator.dice.percent(50) {
-            self.move_set(self.plan.hosts[0].endpoints, u32::MAX, 0);
+            self.move_set(Target::set(self.plan.hosts[0].endpoints), u32::MAX, 0);
         }
     }
 
     fn forget_sets(&mut self) {
-        for endpoint in 0..self.servers.len() {
+        for endpoint in 0..self.plan.named_servers() {
             if self.servers[endpoint].membership().is_some() {
                 self.meet(Situation::SetForgotten);
                 self.ask_server(endpoint, JoinRequest::Forget);

@@ -8,6 +8,7 @@ use leasehold_proto::wire::{BATCH_LEN_MAX, BatchReply};
 use leasehold_proto::{Renewal, validity};
 
 use super::World;
+use super::engines::ROOT;
 use super::faults::touches_path;
 use super::host::TIMER_LATE_NS_MAX;
 use crate::checker::{GrantId, Rule};
@@ -66,7 +67,10 @@ impl World<'_> {
     pub(super) fn judge_expiry(&mut self, host: usize, id: LeaseId, grant: GrantId) {
         // A client may notice a step of a clock much later, and does not count that vote. On a shared machine, a
         // process does not run whenever it wants to.
-        if self.clocks_wrong_since.is_some() || self.cores.is_some() {
+        if self.clocks_wrong_since.is_some()
+            || self.cores.is_some()
+            || self.hosts[host].engines.of_lease(id) != ROOT
+        {
             return;
         }
         let Some(urgent) = self.urgent_time(host, id) else { return };

@@ -47,6 +47,7 @@ impl World<'_> {
         };
         let members: Vec<Member> = places.iter().map(member).collect();
         let record = SetRecord::first(SetId::of(&members), self.plan.terms.ttl_ms_max, members);
+        let record = SetRecord { failovers: self.plan.failovers, ..record };
         for (&place, member) in places.iter().zip(&record.members) {
             ask(place, JoinRequest::Accept { id: member.id, record: record.clone() });
             ask(place, JoinRequest::Start { set: record.set, quarantine_ms: 0 });
@@ -64,10 +65,12 @@ impl World<'_> {
         self.voting_sets().next()
     }
 
-    /// The set of each server, if a majority of its members votes.
+    /// The set of each server that hosts may name, if a majority of its members votes.
     pub(super) fn voting_sets(&self) -> impl Iterator<Item = &SetRecord> {
         let voters = |set: SetId| self.servers.iter().filter(|server| started(server) == Some(set)).count();
-        let records = self.servers.iter().filter_map(|server| server.membership().map(|(record, _)| record));
+        let records = self.servers[..self.plan.named_servers()]
+            .iter()
+            .filter_map(|server| server.membership().map(|(record, _)| record));
         records.filter(move |record| voters(record.set) > record.members.len() / 2)
     }
 

@@ -143,7 +143,7 @@ impl World<'_> {
     }
 
     fn drop_acquisition(&mut self, host: usize, task: usize, id: LeaseId) {
-        self.drive(host, |engine, now| engine.handle_command(now, Command::Cancel(id)));
+        self.command(host, id, Command::Cancel(id));
         self.forget_lease(host, id);
         self.rest(host, task);
     }
@@ -187,6 +187,7 @@ impl World<'_> {
         let id = LeaseId(self.next_serial());
         let lease = Lease::new(task, name, self.now, due, renewal);
         self.hosts[host].leases.insert(id, lease);
+        self.hosts[host].engines.route(id, &terms.name);
         self.hosts[host].tasks[task].stage = Stage::Ask { lease: id };
         let busy = &mut self.busy[name];
         busy.count += 1;
@@ -199,7 +200,7 @@ impl World<'_> {
                 id.0, terms.ttl
             )
         });
-        self.drive(host, |engine, now| engine.handle_command(now, Command::Acquire(id, Box::new(terms))));
+        self.command(host, id, Command::Acquire(id, Box::new(terms)));
     }
 
     fn draw_terms(&mut self, host: usize, task: usize, name: usize, wait_ns: u64) -> LeaseTerms {
@@ -251,6 +252,10 @@ impl World<'_> {
         let name = lease.name;
         match lease.outcome.clone() {
             None => {}
+            Some(Err(Refusal::OtherSet)) => {
+                self.forget_lease(host, id);
+                self.acquire(host, task, name, self.hosts[host].tasks[task].give_up.ns_since(self.now));
+            }
             Some(Err(refusal)) => {
                 self.forget_lease(host, id);
                 self.end_asking(host, task, AcquireOutcome::Refused(Some(refusal)));
@@ -297,7 +302,7 @@ impl World<'_> {
         if this.dice.percent(work.validate_percent) {
             let validation = ValidationId(self.next_serial());
             self.hosts[host].tasks[task].stage = Stage::Check { validation, lease: id, grant, until };
-            self.drive(host, |engine, now| engine.handle_command(now, Command::Validate(id, validation)));
+            self.command(host, id, Command::Validate(id, validation));
             return;
         }
         self.checker.writes(grant, self.now);
@@ -344,7 +349,7 @@ impl World<'_> {
         if let Some(term) = self.hosts[host].leases.get_mut(&id).and_then(|lease| lease.term.as_mut()) {
             term.beat_at.get_or_insert(self.now);
         }
-        self.drive(host, |engine, now| {
+        self.drive(host, self.hosts[host].engines.of_lease(id), |engine, now| {
             if by_hand {
                 engine.handle_command(now, Command::Renew(id));
             }
@@ -371,7 +376,7 @@ impl World<'_> {
             }
             self.note(|_| format!("host {host}: grant {} is released", grant.0));
             let command = if is_abandoned { Command::Abandon(id) } else { Command::Release(id) };
-            self.drive(host, |engine, now| engine.handle_command(now, command));
+            self.command(host, id, command);
         } else {
             self.forget_lease(host, id);
             self.plan_task(host, task, 0);

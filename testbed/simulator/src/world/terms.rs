@@ -4,6 +4,7 @@ use leasehold_proto::LossReason;
 use leasehold_proto::engine::LeaseId;
 
 use super::World;
+use super::engines::ROOT;
 use crate::checker::{GrantId, Rule};
 use crate::situation::Situation;
 
@@ -16,7 +17,10 @@ impl World<'_> {
         let name = lease.name;
         let terms = self.plan.terms;
         let Some(granted) = lease.granted else { return };
-        if !self.answers_in_time() || self.clocks_wrong_since.is_some() {
+        if !self.answers_in_time()
+            || self.clocks_wrong_since.is_some()
+            || self.hosts[host].engines.of_lease(id) != ROOT
+        {
             return;
         }
         for endpoint in self.hosts[host].list.clone() {

@@ -12,6 +12,7 @@ use leasehold_proto::wire::call::CallError;
 use leasehold_proto::wire::operation::{Action, Operation, Reply};
 
 use super::edge::Changed;
+use super::engines::EngineId;
 use super::late::{Backlog, GivenUp};
 use super::renewals::Answering;
 use super::{Event, Message, World};
@@ -132,11 +133,11 @@ impl Path {
 }
 
 impl World<'_> {
-    /// Sends a call for a host's engine. The engine always gets exactly one reply.
-    pub(super) fn make_call(&mut self, host: usize, call: Call) {
+    /// Sends a call for a host's engine. The engine gets exactly one reply, unless a later list has its connection.
+    pub(super) fn make_call(&mut self, host: usize, set: EngineId, call: Call) {
         let Call { id, endpoint, timeout_ms, mut ask, .. } = call;
         self.use_core_for_call();
-        let endpoint = self.hosts[host].list[endpoint.index()];
+        let Some(endpoint) = self.hosts[host].engines.server(set, endpoint) else { return };
         self.note(|_| format!("host {host}: call {} to {endpoint}: {}", id.0, words(&ask)));
         self.note_operations(host, &ask);
         let changed =
@@ -187,8 +188,8 @@ impl World<'_> {
         if flight.is_join {
             self.paths[host][endpoint].admitted_at = self.now;
         }
-        if let Some(id) = self.hosts[host].endpoint_id(endpoint) {
-            self.drive(host, |engine, now| engine.handle_answer(now, id, flight.call, answer));
+        if let Some((set, id)) = self.hosts[host].engines.connected_to(endpoint) {
+            self.drive(host, set, |engine, now| engine.handle_answer(now, id, flight.call, answer));
         }
     }
 
