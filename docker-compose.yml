@@ -18,7 +18,7 @@
 # Valkey instead of Redis. Remove the data first, as above: neither promises to read the other's files.
 #   echo LEASEHOLD_IMAGE=valkey/valkey:9 >>.env
 #
-# With passwords: create the users ("Passwords" in docs/operations.md; ACL SAVE fails here, which is fine). Then save them, also after each change:
+# With passwords: create the users ("Passwords" in docs/deploy.md, with LEASEHOLD_ENDPOINTS as above; ACL SAVE fails here, which is fine). Then save them, also after each change:
 #   users=$(REDISCLI_AUTH=$(sed -n 's/^ACL SETUSER admin .*>//p' ~/leasehold-users) redis-cli -p 7001 --user admin -e ACL LIST) && echo "$users" >deploy/users.acl && chmod a+r deploy/users.acl
 # Name that file and the user of the health checks, and start again. This restarts all three, which pauses grants for 31 s:
 #   printf '%s\n' LEASEHOLD_USERS=/etc/leasehold/users.acl LEASEHOLD_USER=leasehold-operator >>.env && chmod 600 .env

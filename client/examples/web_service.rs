@@ -103,7 +103,7 @@ async fn close(State(locks): State<Client>, Path(id): Path<u64>) -> (StatusCode,
 }
 
 async fn close_account(lease: LeaseHandle) -> String {
-    // Your work. Show the token to your database: see "Slow work on rows" in docs/guide.md.
+    // Your work. Show the token to your database: see "A worked example" in docs/guide.md.
     sleep(Duration::from_millis(100)).await;
     format!("closed with token {}", lease.fencing_token())
 }

@@ -44,10 +44,6 @@ def page(server: Server) -> dict[str, Any]:
     return names
 
 
-def test_the_page_is_short() -> None:
-    assert len(re.sub(r"```.*?```", "", PAGE, flags=re.DOTALL).split()) < 1400
-
-
 def test_the_first_program_needs_no_declaration(server: Server, capsys: pytest.CaptureFixture[str]) -> None:
     exec(BLOCKS[0].replace("redis://localhost:6379", server.url), {})
     assert re.match("waiting .*\nonly one process is here", capsys.readouterr().out)

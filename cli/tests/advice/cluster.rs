@@ -29,8 +29,8 @@ fn repair(cluster: &RedisCluster, scene: &mut Scene) {
     let running: Vec<usize> = (0..7).filter(|node| !MEMBERS.contains(node)).collect();
     let all = Vec::from_iter(running.iter().copied().map(address)).join(" ");
     for (lost, heir) in MEMBERS.into_iter().zip(HEIRS) {
-        let variables = [("lost", &*address(lost)), ("heir", &address(heir)), ("running", &all)];
-        scene.follow("docs/failovers.md", "### Lost primaries", &[], &variables);
+        let variables = [("lost", &*address(lost)), ("receiver", &address(heir)), ("running", &all)];
+        scene.follow("docs/cluster.md", "## Lost primaries", &[], &variables);
     }
     let is_whole = |&node: &usize| cluster.nodes()[node].says("CLUSTER INFO", "slots_ok:16384");
     wait_until("all slots are served", || running.iter().all(is_whole)).unwrap();

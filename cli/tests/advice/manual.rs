@@ -5,7 +5,7 @@ use leasehold_test_servers::{Data, Server, ServerOptions};
 use crate::printed::{Only, lasting, options, start, three};
 use crate::scene::{NEW, Scene, Verdict};
 
-const PAGE: &str = "docs/operations.md";
+const PAGE: &str = "docs/maintain.md";
 const RESTART: &str = "## Restart one server after the other";
 const STANDBY: &str = "## A standby for your only server";
 

@@ -70,7 +70,7 @@ pub(crate) fn a_spare_whose_declaration_failed_takes_over() -> Verdict {
     assert!(scene.ask("members new", &spare.url()).contains("has changed nothing"));
     drop(replica);
     only.give_way(spare.port(), || {});
-    scene.read("docs/operations.md", "## A standby for your only server");
+    scene.read("docs/maintain.md", "## A standby for your only server");
     scene.end(&only.url())
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn a_promoted_cache_without_a_record_is_declared_new() -> Verdict {
     let told = scene.shell(&format!("leasehold members new --failovers --endpoints {}", replica.url()), &[]);
     assert!(told.contains("was promoted") && !told.contains("at once"), "{told}");
     only.give_way(replica.port(), || {});
-    scene.read("docs/operations.md", "## A standby for your only server");
+    scene.read("docs/maintain.md", "## A standby for your only server");
     scene.end(&only.url())
 }
 

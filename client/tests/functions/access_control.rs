@@ -75,7 +75,7 @@ fn whoever_has_no_password_is_kept_out() {
     for user in ["default", "admin", USERS[0], USERS[1]] {
         assert!(nobody.ask(&["AUTH", user, ""]).starts_with("-WRONGPASS"), "{user} came in");
     }
-    // With a password at the end of each line, as described in docs/operations.md.
+    // With a password at the end of each line, as described in docs/deploy.md.
     let with_password =
         |line: &str| format!("{line}{}\n", if line.contains(" off ") { "" } else { " >word" });
     let (server, _file) = start_with_list(&LIST.lines().map(with_password).collect::<String>());

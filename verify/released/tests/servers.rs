@@ -74,7 +74,7 @@ fn start(kind: Discovery) -> ReplicatedSet {
 /// The first client loads today's library, to which the released one hands its memory over.
 fn keep_library(_: &Server) {}
 
-/// An operator loads it after a restart, as in docs/operations.md. Nothing but the data is left then.
+/// An operator loads it after a restart, as in docs/deploy.md. Nothing but the data is left then.
 fn load_library(server: &Server) {
     server.command(&["FUNCTION", "LOAD", "REPLACE", LIBRARY]).unwrap();
 }

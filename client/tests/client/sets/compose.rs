@@ -101,12 +101,13 @@ fn the_steps_for_passwords_leave_a_file_that_a_server_loads() {
     std::fs::create_dir(home.path().join("deploy")).unwrap();
     std::fs::copy(format!("{ROOT}/deploy/leasehold.acl"), home.path().join("deploy/leasehold.acl")).unwrap();
     let read = |file: &str| std::fs::read_to_string(format!("{ROOT}/{file}")).unwrap();
-    let (page, compose) = (read("docs/operations.md"), read("docker-compose.yml"));
+    let (page, compose) = (read("docs/deploy.md"), read("docker-compose.yml"));
     let create = page.split("```").find_map(|block| block.strip_prefix("sh\numask")).unwrap();
     let save = compose.lines().find(|line| line.contains("ACL LIST")).unwrap().trim_start_matches('#');
     let port = server.port().to_string();
-    let script = format!("umask{create}{save}").replace(" 7002 7003", "").replace("7001", &port);
+    let script = format!("umask{create}{save}").replace("7001", &port);
     let mut shell = isolated("sh");
+    shell.env("LEASEHOLD_ENDPOINTS", server.url());
     let output = shell.args(["-c", &script]).current_dir(&home).env("HOME", home.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 
