@@ -76,6 +76,7 @@ mod settings {
     mod env_files;
     mod invalid;
     mod redis_py_urls;
+    mod reference;
 }
 
 /// Servers and holders that fail.
