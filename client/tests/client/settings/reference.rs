@@ -39,7 +39,7 @@ fn body(source: &str, head: &str) -> String {
 
 /// The documented methods that take a value of this type, and return it.
 fn setters(source: &str, name: &str) -> Vec<String> {
-    let methods = body(source, &format!("impl {name}"));
+    let methods = body(&source.replace("#[doc(hidden)]\nimpl", "hidden impl"), &format!("impl {name}"));
     let shown = methods.split("\n    }").filter(|method| !method.contains("#[doc(hidden)]"));
     shown
         .flat_map(|method| between(method, "\n    pub ", "{"))
