@@ -134,5 +134,6 @@ lint: ## Run the linters, with warnings as errors; needs shellcheck
 other-systems: ## Check that the crate compiles for Windows and macOS; needs micromamba, or rustup's two targets
 	@exec scripts/other-systems
 
-package: ## Pack the four crates for users, and build each from its .crate file
+package: ## Pack the four crates for users, and build each from its .crate file; try the manual's install commands
 	@exec scripts/package
+	@exec scripts/check-install
