@@ -570,7 +570,7 @@ local function read_info()
     end
   end
   if not problem then return info end
-  error({err = 'NOTREADY ' .. problem .. ', so it cannot see whether it may vote: use another server, see "Managed services" in docs/operations.md'})
+  error({err = 'NOTREADY ' .. problem .. ', so it cannot see whether it may vote: use another server, see "Managed services" in docs/hosted.md'})
 end
 
 -- Begins to copy votes if the server may evict keys, or has evicted some.

@@ -45,7 +45,7 @@ pub(crate) enum MembersCommand {
     },
     /// Spread the names over several sets in a Redis Cluster, or go back to one
     ///
-    /// All leases end, none is granted for about 33 s whatever the TTL is, and a scheduled job may be repeated or skipped. With several sets, TTLs longer
+    /// All leases end, none is granted until a quarantine of about 31 s has passed, whatever the TTL is, and a scheduled job may be repeated or skipped. With several sets, TTLs longer
     /// than 20 s fail, and clients older than 0.1.7 are refused. Clients need no restart. If the command is interrupted, run it again.
     Spread {
         /// How many sets; each needs three primaries of its own

@@ -43,10 +43,11 @@ pub(crate) struct RunArgs {
     /// How long others wait after this machine crashes [default: 10s]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     ttl: Option<Duration>,
-    /// For scheduled jobs: start COMMAND once in this time, on the first machine that asks
+    /// For scheduled jobs: the period of the schedule. Each time it fires, only the first machine that asks starts COMMAND
     ///
     /// On the other machines, this command runs nothing and exits with 0, even if COMMAND was short or
-    /// failed. Each machine may call up to half of this time late.
+    /// failed. This is not a minimum interval: a machine may call half a period late, so COMMAND can start again after
+    /// half a period. A call by hand counts as a start too.
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     once_per: Option<Duration>,
     /// With --once-per: what to do if a majority of endpoints has lost the record of earlier starts

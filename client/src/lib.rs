@@ -14,6 +14,7 @@
 //!     .endpoints(["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"])
 //!     .connect()
 //!     .await?; // a majority is enough
+//! locks.wait_until_ready(Duration::from_secs(60)).await?; // new servers vote after 31 s
 //!
 //! let lease = locks.lease("reconciliation:txn:948201").wait(Duration::from_secs(2)).acquire().await?;
 //! ledger.pay(order, lease.fencing_token()).await?; // it pays each order once, and refuses smaller tokens

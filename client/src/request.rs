@@ -154,7 +154,7 @@ impl LeaseRequest {
         self
     }
 
-    /// For scheduled jobs: grants the lease once in each `period`, to the first machine that asks. The others
+    /// For scheduled jobs: grants the lease once for each tick of a schedule, to the first machine that asks. The others
     /// get [`AcquireError::AlreadyStarted`], even if the job was short, failed or crashed.
     ///
     /// Call it on each machine for each tick of a schedule. The period is 1 s to 31 days.

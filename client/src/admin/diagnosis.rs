@@ -186,7 +186,7 @@ impl Servers {
                         server(checkup),
                         twin.endpoint.label()
                     ),
-                    format!("{remedy}; leases continue meanwhile (\"Redis Cluster\" in docs/failovers.md)"),
+                    format!("{remedy}; leases continue meanwhile (\"Move slots\" in docs/cluster.md)"),
                 ));
             } else if let Some(twin) = twin {
                 findings.push(Finding::fault(

@@ -27,7 +27,7 @@ pub(super) fn check_memory(checkup: &Checkup, info: &str, findings: &mut Vec<Fin
         findings.push(Finding::advice(
             checkup,
             format!("{cost}; {holds}, {limit} its maxmemory of {}", megabytes(most)),
-            "if you can, give the locks a server of their own, with maxmemory-policy noeviction; see \"Caches\" in docs/operations.md",
+            "if you can, give the locks a server of their own, with maxmemory-policy noeviction; see \"Caches\" in docs/hosted.md",
         ));
     }
     if let Ok(left_ms @ 1..) = checkup.reply.as_ref().map(|reply| reply.uncopied_start_ms) {

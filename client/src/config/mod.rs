@@ -243,7 +243,7 @@ impl ClientBuilder {
 
     /// The TTL of leases without a fixed one. It must cover the pauses of a throttled or busy process. Default: 10 s.
     ///
-    /// Less than three times the usual round plus 200 ms becomes that, up to [`max_ttl`](Self::max_ttl). Rounds that
+    /// The TTL grows to three times the p99 of the rounds of votes, plus 200 ms, up to [`max_ttl`](Self::max_ttl). Rounds that
     /// wait for an outage to end count too, so hangs of a majority can raise even the default.
     #[must_use]
     pub const fn min_ttl(mut self, ttl: Duration) -> Self {

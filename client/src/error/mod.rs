@@ -230,7 +230,7 @@ pub enum AcquireError {
         max: Duration,
     },
     /// The lease's key holds something other than a lock, on so many endpoints that no majority is left. See
-    /// "Wrong key type" in the runbooks.
+    /// `LeaseholdNotALock` in `docs/runbooks.md`.
     #[error(
         "key {key:?} of lease {name:?} holds something that is not a lock and is not overwritten; {endpoints}"
     )]

@@ -23,7 +23,7 @@ const TERMS: [(&str, &str); 5] = [
 ];
 
 /// Follows advice that only an operator can carry out, such as to move a set.
-const COMMAND: &str = " (the command `leasehold` is not in this package: see docs/operations.md)";
+const COMMAND: &str = " (the command `leasehold` is not in this package: see docs/deploy.md)";
 
 pub(crate) fn for_python(message: impl ToString) -> String {
     let text = COMMANDS.iter().fold(message.to_string(), |text, (start, end, ours)| {

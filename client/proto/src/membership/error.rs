@@ -10,7 +10,7 @@ const MOVE: &str = "list those, or move their set; `leasehold doctor` prints the
 const ASK_DOCTOR: &str = "if this lasts, `leasehold doctor` prints the command that ends it";
 /// What to do about members of a cluster whose primaries have no replica left. Other slots would need a new URL.
 pub const LOST_SLOTS: &str = "once a member's primary is off for good, give its slots to a running primary without another \
-    member (\"Lost primaries\" in docs/failovers.md). That keeps the URL, but a scheduled job may be repeated or skipped";
+    member (\"Lost primaries\" in docs/cluster.md). That keeps the URL, but a scheduled job may be repeated or skipped";
 
 /// Why an endpoint does not vote for this client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -240,7 +240,7 @@ fn if_gone(address: &str) -> &'static str {
         Some(slot) if slot.contains(SET) => ASK_DOCTOR,
         Some(_) => LOST_SLOTS,
         None => {
-            "once it is off for good, start an empty server in its place, or see \"If an old server never answers again\" in docs/operations.md"
+            "once it is off for good, start an empty server in its place, or see \"If an old server never answers again\" in docs/maintain.md"
         }
     }
 }

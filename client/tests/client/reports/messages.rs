@@ -128,7 +128,7 @@ async fn a_failure_of_info_is_blamed_on_the_user_only_if_a_permission_is_missing
     for (call, instead, problem) in cases {
         server.command(&["FUNCTION", "LOAD", "REPLACE", &LIBRARY.replace(call, instead)]).unwrap();
         let told = refused([server.url()]).await;
-        assert!(told.contains(problem) && told.contains("docs/operations.md; so"), "{told}");
+        assert!(told.contains(problem) && told.contains("docs/hosted.md; so"), "{told}");
     }
 }
 

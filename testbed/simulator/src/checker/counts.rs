@@ -13,7 +13,7 @@ pub struct Counts {
     pub judged_for_fencing: u64,
     /// Those among them in runs whose clocks keep their bounds.
     pub judged_for_exclusion: u64,
-    /// Runs in which a client founded a second set, as one of the README's exceptions allows.
+    /// Runs in which a client founded a second set, as an exception in `docs/guarantees.md` allows.
     pub second_set_runs: u64,
     /// Runs with a set for failovers, and their grants.
     pub failover_runs: u64,

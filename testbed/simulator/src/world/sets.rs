@@ -20,7 +20,7 @@ pub(super) struct Sets {
     taken_out: u32,
     /// The first sets that such a server has accepted.
     poaching: Vec<SetId>,
-    /// When a client founded a second set as the README's exception describes it.
+    /// When a client founded a second set as `docs/guarantees.md` describes it.
     pub(super) second: Option<SecondSet>,
 }
 
@@ -182,7 +182,7 @@ impl World<'_> {
         voting.is_none_or(|record| self.listed_in(host, set) > record.members.len() / 2)
     }
 
-    /// Checks a first set that has just got its majority while another set votes. The README's exception covers it only if
+    /// Checks a first set that has just got its majority while another set votes. The documented exception covers it only if
     /// its members are the whole list of a client, and were all empty: none was taken out of a set for it.
     fn judge_start(&mut self, set: SetId) {
         let founded = self.voting_sets().find(|record| record.set == set && record.from.is_empty());
