@@ -13,8 +13,8 @@ pub fn answers<S: Side>(sides: &[S]) -> Vec<String> {
 
 fn answer<S: Side>(family: &[&S]) -> String {
     let has_all = |metric: &Metric| family.iter().all(|side| !side.reading(metric).values.is_empty());
-    // Short runs have only a median.
-    let metric = [Metric::P99, Metric::P50].into_iter().find(has_all).unwrap_or(Metric::P99);
+    // Short runs have no p99. A median alone would favour a lock that polls.
+    let metric = [Metric::P99, Metric::P90, Metric::P50].into_iter().find(has_all).unwrap_or(Metric::P99);
     let mut sides = family.to_vec();
     let time_us = |side: &S| median(&side.reading(&metric).values);
     sides.sort_by(|a, b| time_us(a).unwrap_or(f64::INFINITY).total_cmp(&time_us(b).unwrap_or(f64::INFINITY)));

@@ -79,6 +79,7 @@ impl Metric {
         Self::counted("granted", "acquisitions granted", |run| Some(run.granted_count()));
     pub(crate) const P99: Self = Self::percentile("p99", "acquire p99", 0.99);
     pub(crate) const P50: Self = Self::percentile("p50", "acquire p50", 0.5);
+    pub(crate) const P90: Self = Self::percentile("p90", "acquire p90", 0.9);
     pub(crate) const RATE: Self =
         Self::measured("rate", "grants per second", Unit::PerSecond, |run| Some(run.achieved_per_s));
     pub(crate) const CONTENTION: Self =
@@ -124,7 +125,7 @@ impl Metric {
         Self::counted("renewed", "renewals that succeeded", Run::renewed_count),
         Self::CONTENTION,
         Self::P50,
-        Self::percentile("p90", "acquire p90", 0.9),
+        Self::P90,
         Self::P99,
         Self::percentile("p999", "acquire p99.9", 0.999),
         Self::PERFECT_P99,

@@ -110,10 +110,13 @@ fn among_several_sides_the_sentence_names_those_in_doubt() {
 }
 
 #[test]
-fn without_a_p99_the_line_has_the_medians_and_the_sentence_a_remedy() {
+fn without_a_p99_the_line_has_the_highest_percentile_and_the_sentence_a_remedy() {
     let (mut before, mut after) = (runs(&BEFORE_US), runs(&BEFORE_US));
     after.iter_mut().for_each(|run| run.latency_us.acquire.p99 = None);
+    after.iter_mut().for_each(|run| run.latency_us.acquire.p90 = None);
     before.iter_mut().chain(&mut after).for_each(|run| run.latency_us.acquire.p50 = Some(500.0));
     assert_eq!(answer(&before, &after), "p50: 500 us with before, 500 us with after");
+    before.iter_mut().chain(&mut after).for_each(|run| run.latency_us.acquire.p90 = Some(900.0));
+    assert_eq!(answer(&before, &after), "p90: 900 us with before, 900 us with after");
     assert_eq!(open(&before, &after), "The runs are too short for a p99; give a longer --duration.");
 }

@@ -18,10 +18,12 @@ pub(super) fn path(text: &str) -> &str {
     let request = text.split_once(' ').filter(|(method, _)| is_method(method));
     let target =
         request.map_or(text, |(_, rest)| rest.rsplit_once(" HTTP/").map_or(rest, |(target, _)| target));
+    let has_query =
+        target.split_once('?').is_some_and(|(_, query)| query.contains('=')) && !target.contains(' ');
     let target = target.split(['?', '#']).next().unwrap_or(target);
     match target.split_once("://").filter(|(scheme, _)| !scheme.contains('/')) {
         Some((_, rest)) => rest.find('/').map_or("/", |at| &rest[at..]),
-        None if target.contains('/') => target,
+        None if has_query || target.contains('/') => target,
         None => text,
     }
 }

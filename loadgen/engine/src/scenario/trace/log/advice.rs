@@ -17,6 +17,8 @@ const RECORDS_MAX: usize = 20;
 /// How many columns or fields a message lists, and how many kinds of rows.
 const COLUMNS_MAX: usize = 40;
 const KINDS_MAX: usize = 4;
+/// As in `14 Jun 2026`.
+const DATE_WORDS_MAX: usize = 3;
 /// The metric of which each request has one row, with its length.
 const K6_REQUESTS: &str = "http_req_duration";
 
@@ -44,16 +46,24 @@ pub(super) fn no_columns(sample: &Sample, wanted: Wanted<'_>) -> String {
         }
         missing => format!("found no column called {}", listed(&missing)),
     };
-    // The longest one has the date, or the fraction.
-    let time = (0..cells.len())
-        .rev()
-        .filter(|at| Spelling::is_clock_time(&cells[*at]))
-        .max_by_key(|at| cells[*at].len());
     format!(
         "{problem}. It has {}. Choose by title or number, as in --columns time={},name=COLUMN",
         shown.collect::<Vec<_>>().join(", "),
-        time.map_or_else(|| "COLUMN".to_owned(), |at| (at + 1).to_string()),
+        time_columns(&cells).as_deref().unwrap_or("COLUMN"),
     )
+}
+
+/// The numbers of the columns that make up a row's time, as `--columns` takes them.
+fn time_columns(cells: &[String]) -> Option<String> {
+    // The longest one has the date, or the fraction.
+    let last = (0..cells.len())
+        .rev()
+        .filter(|at| Spelling::is_clock_time(&cells[*at]))
+        .max_by_key(|at| cells[*at].len())?;
+    // A date in words, as in syslog, has columns of its own.
+    let first = (last.saturating_sub(DATE_WORDS_MAX)..=last)
+        .find(|&first| Spelling::is_clock_time(&cells[first..=last].join(" ")))?;
+    Some((first..=last).map(|at| (at + 1).to_string()).collect::<Vec<_>>().join("+"))
 }
 
 fn no_fields(sample: &Sample, wanted: Wanted<'_>) -> String {

@@ -13,7 +13,7 @@ use crate::scenario::trace::columns::TICK_NS;
 const HALF_A_DAY_NS: u64 = 12 * 60 * 60 * 1_000_000_000;
 /// A smaller number counts from the start of its log, and not from 1970.
 const UNIX_NS_MIN: i64 = 100_000_000_000_000_000;
-/// Windows counts from 1601.
+/// The ticks of 100 ns from Windows' epoch, 1601, to 1970.
 const TICKS_UNTIL_1970: f64 = 116_444_736e9;
 const NO_TIME: &str =
     "is no time such as 2026-12-30 14:05:09.250; --columns time=COLUMN names another column";
@@ -88,7 +88,7 @@ impl Spelling {
     pub(super) fn hold(&self, cell: &str, unit_ns: Option<f64>) -> Result<Duration, Complaint> {
         let Some(number) = self.number(cell)? else {
             return duration(cell)
-                .map_err(|_| "is no length such as 20ms; correct it, or give all rows one --hold");
+                .map_err(|_| "is no length such as 20ms; select rows of one kind with --where, or give all rows one --hold");
         };
         let unit_ns = unit_ns.ok_or(NO_UNIT)?;
         let ns = whole_ns(number * unit_ns)?;

@@ -125,3 +125,11 @@ fn a_row_without_a_hold_is_skipped_unless_all_rows_get_one() {
 fn a_small_number_among_dates_is_no_time() {
     assert_eq!(names("time,name\n9:00:00.5,a\n3,users\n9:00:01,b\n", ""), ["a", "b"]);
 }
+
+#[test]
+fn the_suggested_time_has_the_columns_of_its_date() {
+    let syslog = "Jun 14 23:59:59 host sshd opened\nJun 15 00:00:01 host cron closed\n";
+    let error = replayed(syslog, "hold = '5ms'").unwrap_err();
+    assert!(error.contains("--columns time=1+2+3,name=COLUMN"), "{error}");
+    assert!(replayed(syslog, "hold = '5ms'\ncolumns = 'time=1+2+3,name=5'").is_ok());
+}

@@ -56,6 +56,8 @@ fn a_path_has_no_method_host_query_or_fragment() {
         ("POST http://shop:80/a/b#top", "/a/b"),
         ("https://shop?next=/a", "/"),
         ("/go/https://shop/a?b", "/go/https://shop/a"),
+        ("cart?id=7", "cart"),
+        ("ready?", "ready?"),
         ("Get cart", "Get cart"),
         ("- - -", "- - -"),
     ] {
