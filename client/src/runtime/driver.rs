@@ -220,6 +220,9 @@ impl Driver {
                 }
                 let _ = names.send(held.iter().map(|lease| lease.name.to_string()).collect());
                 self.engine.handle_command(now, Command::ReleaseAll(at_work));
+                if let Some(example) = held.first() {
+                    drop(catch_unwind(AssertUnwindSafe(|| log_undrained(held.len(), example))));
+                }
             }
             Input::WhenConnected(connecting) => {
                 self.connecting.retain(|earlier| !earlier.is_closed());
@@ -519,6 +522,14 @@ impl Driver {
         }
         has_fired
     }
+}
+
+fn log_undrained(count: usize, example: &SharedLease) {
+    tracing::warn!(
+        count,
+        example = example.name.as_str(),
+        "the shutdown ends leases that are still held after its drain; their work may be cut off"
+    );
 }
 
 fn log_missing_state(at: &Location<'_>) {

@@ -51,6 +51,26 @@ async fn a_long_wait_for_a_lease_of_the_same_client_is_logged_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_shutdown_logs_one_line_if_work_outlasts_its_drain() {
+    for (drain, lines) in [(Duration::from_secs(1), 1), (HOUR, 0)] {
+        let log = log_of(async {
+            let [client, _] = clients().await;
+            for name in ["job:1", "job:2"] {
+                tokio::spawn(client.lease(name).run(async |_| sleep(Duration::from_secs(8)).await));
+            }
+            sleep(Duration::from_secs(1)).await;
+            client.shutdown(drain).await;
+        });
+        let log = log.await;
+        assert_eq!(
+            log.lines().filter(|line| line.contains("cut off") && line.contains("job:")).count(),
+            lines,
+            "{log}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn tasks_that_take_turns_and_other_clients_leave_the_log_empty() {
     let log = log_of(async {
         let [client, other] = clients().await;
