@@ -281,7 +281,7 @@ pub enum AcquireError {
     /// Endpoints may have forgotten whether the job has started in this period, and the request says to
     /// [skip](crate::OnUnknown::Skip) it then.
     #[error(
-        "job {name:?} is skipped: it may have started already, but a majority of endpoints has restarted, lost data or been replaced since"
+        "job {name:?} is skipped: it may have started already, but a majority of endpoints is down, or has restarted, lost data or been replaced since"
     )]
     StartUnknown {
         /// The name.

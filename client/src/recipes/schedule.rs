@@ -56,7 +56,7 @@ const OPEN_TENTHS: u64 = 9;
 const FIRST_OPEN_TENTHS: u64 = 19;
 
 /// What a scheduled job does if it may already have started in this period. That is unknown after a majority of
-/// endpoints has restarted, lost data or been replaced.
+/// endpoints is down, or has restarted, lost data or been replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnUnknown {
     /// The job starts, perhaps a second time.

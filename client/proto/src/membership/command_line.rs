@@ -4,7 +4,8 @@ use super::directory::SetList;
 use crate::validity::TTL_MS_MAX;
 
 /// Follows each command that skips a quarantine.
-const UNSAFE: &str = ", but never after a restart, a flush or a failover, when that can give two holders";
+const UNSAFE: &str =
+    ", but never on a spare or after a restart, a flush or a failover, when that can give two holders";
 /// Follows each command that replaces a set.
 pub const PRICE: &str = " (this ends all leases, and a scheduled job may be repeated or skipped)";
 
