@@ -233,6 +233,7 @@ impl SimMutation {
             Self::VotesUncopied | Self::EarlierVotesIgnored => Bias::CachesFill,
             Self::HistoryIgnored => Bias::CacheFailsBack,
             Self::PermitOfOtherList | Self::PermitIgnored | Self::PermitFromReply => Bias::NamesSpread,
+            Self::RevocationIgnored => Bias::HoldersRevoked,
             Self::NoReset => Bias::NetworkAway,
             Self::ReturnIgnoresQuarantines => Bias::EmptyAgain,
             Self::SuccessorTrustsRecord | Self::OutdatedStays => Bias::ReplicasBehind,

@@ -94,6 +94,8 @@ pub enum Bias {
     /// An operator spreads the names, and may be interrupted. Then the list is replaced or lost, while a host is paused or cut
     /// off from the directory.
     NamesSpread,
+    /// An operator revokes leases that are held for several TTLs.
+    HoldersRevoked,
 }
 
 impl Plan {
@@ -138,6 +140,7 @@ impl Plan {
             Bias::CachesFill => self.draw_caches_fill(&mut dice),
             Bias::CacheFailsBack => self.draw_cache_fails_back(&mut dice),
             Bias::NamesSpread => self.draw_spreads(&mut dice),
+            Bias::HoldersRevoked => holders_revoked(self, &mut dice),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => waiters::network_away(self, &mut dice),
@@ -254,6 +257,17 @@ fn shuffled(dice: &mut Dice) -> [usize; 3] {
     let first = dice.index(3);
     let turn = dice.index(2) + 1;
     [first, (first + turn) % 3, (first + 3 - turn) % 3]
+}
+
+fn holders_revoked(plan: &mut Plan, dice: &mut Dice) {
+    let ttl_ms = dice.between(300, 2_000);
+    plan.set_ttl(ttl_ms, ttl_ms);
+    plan.set_delay(dice.between(100, 2_000), dice.between(100, 1_000));
+    plan.set_work(ttl_ms * 100, ttl_ms * 3_000);
+    plan.length = At::from_ms(ttl_ms * 30);
+    for _ in 0..dice.between(1, 8) {
+        plan.add_fault(FaultKind::Revoke { name: 0, endpoints: u32::MAX }, dice.below(plan.length_us()), 0);
+    }
 }
 
 fn votes_forgotten(plan: &mut Plan, dice: &mut Dice) {
