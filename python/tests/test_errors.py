@@ -168,7 +168,8 @@ def test_a_job_may_be_skipped_if_its_last_start_is_forgotten(start: Start) -> No
     with locks.lease("job", once_per=3600, on_unknown="skip"):
         pass
     server.restart()
-    skipping = locks.lease("job", once_per=3600, on_unknown="skip", wait=PATIENCE_S)
+    # An empty server has forgotten its longest TTL too, and so stays in quarantine for up to 32 s.
+    skipping = locks.lease("job", once_per=3600, on_unknown="skip", wait=32 + PATIENCE_S)
     with pytest.raises(AlreadyStarted, match="may have started"), skipping:
         pass
     with locks.lease("job", once_per=3600) as lease:
