@@ -131,5 +131,5 @@ fn the_suggested_time_has_the_columns_of_its_date() {
     let syslog = "Jun 14 23:59:59 host sshd opened\nJun 15 00:00:01 host cron closed\n";
     let error = replayed(syslog, "hold = '5ms'").unwrap_err();
     assert!(error.contains("--columns time=1+2+3,name=COLUMN"), "{error}");
-    assert!(replayed(syslog, "hold = '5ms'\ncolumns = 'time=1+2+3,name=5'").is_ok());
+    assert!(replayed(syslog, "hold = '5ms', columns = 'time=1+2+3,name=5'").is_ok());
 }
