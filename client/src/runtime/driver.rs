@@ -148,7 +148,7 @@ impl Driver {
                 if let Ok(reply) = &reply {
                     let (server, warning) =
                         (&*self.endpoints[endpoint.index()], &self.reports.of_set.job_warning);
-                    eviction::check_starts(server, &batch.operations, reply, warning);
+                    may_log(|| eviction::check_starts(server, &batch.operations, reply, warning));
                 }
                 self.handle_answer(endpoint, batch.id, batch.asked, Answer::Run(reply));
                 is_any = true;
@@ -221,7 +221,7 @@ impl Driver {
                 let _ = names.send(held.iter().map(|lease| lease.name.to_string()).collect());
                 self.engine.handle_command(now, Command::ReleaseAll(at_work));
                 if let Some(example) = held.first() {
-                    drop(catch_unwind(AssertUnwindSafe(|| log_undrained(held.len(), example))));
+                    may_log(|| log_undrained(held.len(), example));
                 }
             }
             Input::WhenConnected(connecting) => {
@@ -256,9 +256,8 @@ impl Driver {
             self.batches.iter_mut().for_each(|(_, batches)| batches.flush());
         }
         while let Some(event) = self.engine.poll_event() {
-            // A logger of the `log` crate may panic. This costs one line: holders are notified before
-            // anything is logged.
-            drop(catch_unwind(AssertUnwindSafe(|| self.dispatch_event(now, event))));
+            // A logger's panic costs one line: holders are notified before anything is logged.
+            may_log(|| self.dispatch_event(now, event));
         }
         self.reports.copy_counters(&self.engine);
         if !self.connecting.is_empty()
@@ -522,6 +521,11 @@ impl Driver {
         }
         has_fired
     }
+}
+
+/// Runs a step that may log. A logger of the `log` crate may panic, which must not end the driver and its leases.
+fn may_log(step: impl FnOnce()) {
+    drop(catch_unwind(AssertUnwindSafe(step)));
 }
 
 fn log_undrained(count: usize, example: &SharedLease) {
