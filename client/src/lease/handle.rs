@@ -262,7 +262,8 @@ impl LeaseHandle {
     /// This bypasses the token bucket that limits automatic renewals.
     ///
     /// # Errors
-    /// [`RenewError`]. Without a majority, the lease keeps its old deadline.
+    /// [`RenewError`]. Without a majority, the lease keeps its old deadline, and you may try again. The call can fail at
+    /// once while servers are silent: from a request that timed out until their next reply.
     pub async fn renew(&self) -> Result<(), RenewError> {
         if self.set().common.is_forked() {
             return Err(RenewError::Forked { name: self.name().to_owned() });

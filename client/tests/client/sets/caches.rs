@@ -172,6 +172,14 @@ async fn an_upgrade_with_a_quarter_of_a_million_copies_loses_no_lease_with_the_d
     let reply = library::join(&server, &JoinRequest::Look).unwrap();
     assert_eq!((reply.library_version, reply.quarantine), (LIBRARY_VERSION, None));
     server.ask("FLUSHALL").unwrap();
+    // Flushing so many keys can outlast the request timeout, and `renew` fails at once while the server counts as silent.
+    // The leases must survive that without help.
+    for (lease, flushed) in Vec::from_iter(held.iter().map(|lease| (lease, lease.generation()))) {
+        common::eventually("a renewal", || lease.generation() > flushed || !lease.is_valid()).await;
+    }
     try_join_all(held.iter().map(|lease| lease.renew())).await.unwrap();
-    assert!(new.lease("held:7").wait(Duration::from_secs(1)).acquire().await.unwrap_err().is_held());
+    // No renewal restores the second lock, so only its copy can refuse this.
+    for name in ["held:7", "lock:148.999"] {
+        assert!(new.lease(name).wait(Duration::from_secs(1)).acquire().await.unwrap_err().is_held());
+    }
 }
