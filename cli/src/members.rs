@@ -31,7 +31,8 @@ pub(crate) enum MembersCommand {
         ttl: MaxTtl,
         /// Also if a client has connected first, and waits for the quarantine
         ///
-        /// Servers that all lost their data look the same, and their leases may still be held.
+        /// Servers that all lost their data look the same, and their leases may still be held. A set that a client has
+        /// created keeps its longest TTL, whatever --max-ttl says.
         #[arg(long)]
         force: bool,
         /// Make the set fit for failovers, so that its servers may have replicas

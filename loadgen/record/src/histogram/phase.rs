@@ -55,17 +55,17 @@ impl Phase {
     pub const fn help(self) -> &'static str {
         match self {
             Self::DueToSent => "From the time an acquisition was due to the time it was sent.",
-            Self::SendLag => "The same, without nodes that faults pause.",
+            Self::SendLag => "Like due_to_sent, but only for nodes that no fault pauses.",
             Self::Acquire => {
                 "From the time an acquisition was due to the grant, waiting and retries included."
             }
             Self::Attempt => "One attempt, granted or not.",
             Self::Hold => "From the grant to the call of release.",
             Self::Renew => "One renewal.",
-            Self::RenewalSlack => "Time left until the old deadline when a renewal was done.",
+            Self::RenewalSlack => "How long the lease had left when its renewal finished.",
             Self::Release => "From the call of release to its return.",
             Self::LossNotice => "From the deadline to the notice of the loss.",
-            Self::Pipe => "From the time an acquisition was sent to a program to its call of the lock.",
+            Self::Pipe => "From sending an acquisition to an adapter until the adapter calls its lock.",
         }
     }
 }
