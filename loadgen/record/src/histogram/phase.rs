@@ -55,16 +55,20 @@ impl Phase {
     pub const fn help(self) -> &'static str {
         match self {
             Self::DueToSent => "From the time an acquisition was due to the time it was sent.",
-            Self::SendLag => "Like due_to_sent, but only for nodes that no fault pauses.",
+            Self::SendLag => {
+                "How late loadgen sent an acquisition, leaving out the nodes that a fault pauses."
+            }
             Self::Acquire => {
                 "From the time an acquisition was due to the grant, waiting and retries included."
             }
-            Self::Attempt => "One attempt, granted or not.",
+            Self::Attempt => "One attempt to acquire a lease, granted or not.",
             Self::Hold => "From the grant to the call of release.",
             Self::Renew => "One renewal.",
             Self::RenewalSlack => "How long the lease had left when its renewal finished.",
             Self::Release => "From the call of release to its return.",
-            Self::LossNotice => "From the deadline to the notice of the loss.",
+            Self::LossNotice => {
+                "From a lease's expiry until leasehold told the holder of the loss. A notice before the expiry counts as zero."
+            }
             Self::Pipe => "From sending an acquisition to an adapter until the adapter calls its lock.",
         }
     }
