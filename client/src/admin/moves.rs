@@ -69,7 +69,8 @@ pub async fn set_failovers(builder: &ClientBuilder, failovers: bool) -> Result<O
 /// advises it; [`move_set`] does without members that are gone. A set that a client then creates waits 31 s, and the last
 /// start of a [scheduled job](crate::LeaseRequest::on_unknown) may become unknown.
 ///
-/// Only safe if no other member of the set is alive: it would keep voting in the old set.
+/// If one endpoint has a copy of another member's data, list only that endpoint; the other members may keep running.
+/// Otherwise, list every member that is alive: one that is left out would keep voting in the old set.
 ///
 /// The members of an ordinary set save their data. A restart would otherwise bring back that set, and its longest TTL.
 ///
