@@ -110,11 +110,12 @@ groups:
 
       - alert: LeaseholdRenewalsLate
         # Counts renewals without a reply, and those with less than 30 % of the TTL left. Normally, half of
-        # the TTL is left.
+        # the TTL is left. The limit is low because a pause makes only the last renewals late: if a process
+        # stands still for 14 % of the TTL again and again, about 0.3 % of its renewals are late.
         expr: |
           (sum by (job) (rate(leasehold_renewals_total{outcome="failed"}[5m]))
             + sum by (job) (rate(leasehold_renewal_slack_ratio_bucket{le="0.3"}[5m])))
-            / sum by (job) (rate(leasehold_renewals_total[5m])) > 0.005
+            / sum by (job) (rate(leasehold_renewals_total[5m])) > 0.001
           unless on (job) ALERTS{alertname=~"LeaseholdNoQuorum|LeaseholdLeasesDegraded|LeaseholdLeasesLost"}
         for: 15s
         labels: { severity: ticket }

@@ -141,6 +141,20 @@ tests:
           - { labels: '{alertname="LeaseholdLeasesDegraded", job="bank"}', value: 1 }
           - { labels: '{alertname="LeaseholdRenewalsLate", job="shop"}', value: 1 }
 
+  - name: 2 late renewals in 1,000 are worth a ticket, and 1 in 2,000 is not
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_renewals_total{job="shop", instance="a", outcome="confirmed"}', values: "0+1000x10" }
+      - { series: 'leasehold_renewals_total{job="shop", instance="a", outcome="failed"}', values: "0x10" }
+      - { series: 'leasehold_renewal_slack_ratio_bucket{job="shop", instance="a", le="0.3"}', values: "0+2x10" }
+      - { series: 'leasehold_renewals_total{job="bank", instance="a", outcome="confirmed"}', values: "0+2000x10" }
+      - { series: 'leasehold_renewals_total{job="bank", instance="a", outcome="failed"}', values: "0x10" }
+      - { series: 'leasehold_renewal_slack_ratio_bucket{job="bank", instance="a", le="0.3"}', values: "0+1x10" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{ labels: '{alertname="LeaseholdRenewalsLate", job="shop"}', value: 1 }]
+
   - name: an operator moves the set, and grants pause for the longest TTL
     interval: 1m
     input_series:
