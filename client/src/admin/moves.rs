@@ -69,8 +69,9 @@ pub async fn set_failovers(builder: &ClientBuilder, failovers: bool) -> Result<O
 /// advises it; [`move_set`] does without members that are gone. A set that a client then creates waits 31 s, and the last
 /// start of a [scheduled job](crate::LeaseRequest::on_unknown) may become unknown.
 ///
-/// If one endpoint has a copy of another member's data, list only that endpoint; the other members may keep running.
-/// Otherwise, list every member that is alive: one that is left out would keep voting in the old set.
+/// List exactly the endpoints that the advice names. Without such advice, a running member that is left out keeps voting
+/// in the old set, which can give a lease to two holders. Never use this on a copy of a set's only member: switch that
+/// copy off instead.
 ///
 /// The members of an ordinary set save their data. A restart would otherwise bring back that set, and its longest TTL.
 ///
