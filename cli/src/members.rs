@@ -149,14 +149,15 @@ async fn declare_new(
     }
     let mut outcome = outcome;
     if let Err(Failure { error: AdminError::NotNew { endpoint, members }, .. }) = &mut outcome {
+        let report = reports.iter().find(|report| report.endpoint == *endpoint);
         // That reason offers --force only if the servers may be new.
-        let reason = reports
-            .iter()
-            .find(|report| report.endpoint == *endpoint)
-            .and_then(|report| report.reason.as_ref());
-        *members += &match reason {
+        *members += &match report.and_then(|report| report.reason.as_ref()) {
             _ if sets != 1 => {
                 format!(". Instead, run `leasehold members spread --sets {sets} --max-ttl {}`", ttl.max_ttl)
+            }
+            _ if failovers && report.is_some_and(|report| !report.failovers) => {
+                ". That set is not made for failovers; to change that, run `leasehold members failovers on`"
+                    .to_owned()
             }
             Some(reason) => format!(". It does not vote: {reason}"),
             None => ". It needs no declaration".to_owned(),

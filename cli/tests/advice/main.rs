@@ -26,6 +26,7 @@ const CASES: &[Case] = &cases![
     printed::a_spare_whose_declaration_failed_takes_over,
     printed::a_promoted_cache_without_a_record_is_declared_new,
     printed::a_server_gets_a_replica,
+    printed::an_ordinary_set_is_declared_new_for_failovers,
     printed::one_server_is_listed_with_two_more,
     printed::a_caller_wants_a_longer_ttl,
     printed::a_move_finds_a_silent_member,

@@ -100,6 +100,14 @@ pub(crate) fn a_server_gets_a_replica() -> Verdict {
     scene.end(&urls)
 }
 
+pub(crate) fn an_ordinary_set_is_declared_new_for_failovers() -> Verdict {
+    let (_servers, mut scene) = three(options());
+    let urls = scene.urls.clone();
+    let told = scene.ask("members new --failovers", &urls);
+    assert!(scene.paste(&told, "members failovers on").contains("failovers are on;"));
+    scene.end(&urls)
+}
+
 pub(crate) fn one_server_is_listed_with_two_more() -> Verdict {
     let servers = RedisServers::start().unwrap();
     let (mut scene, urls) = (Scene::begin(&servers.urls()[0], NEW), servers.urls().join(","));

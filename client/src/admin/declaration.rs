@@ -90,13 +90,13 @@ impl Operator {
                 servers.begin_set_for_failovers(list.clone()).await?;
             }
             servers.start_new(builder).await?;
-            if list.is_none() {
+            if !failovers {
                 return Ok(());
             }
             // A client may have been faster, and made an ordinary set.
             let replies = servers.tell_all(&JoinRequest::Look).await?;
             let mut records = replies.iter().filter_map(|reply| reply.record.as_ref());
-            if records.any(|record| record.list.as_deref() != list.as_ref()) {
+            if records.any(|record| !record.failovers || record.list.as_deref() != list.as_ref()) {
                 return servers.check_blank().await;
             }
             Ok(())

@@ -116,18 +116,22 @@ impl Operator {
         failovers: bool,
     ) -> Result<Option<Duration>, Failure> {
         let servers = Servers::connect(builder)?;
-        let replies = servers.tell_all(&JoinRequest::Look).await?;
+        let mut replies = servers.tell_all(&JoinRequest::Look).await?;
+        if failovers && replies.iter().all(|reply| reply.record.is_none()) {
+            let made = servers.make_set_for_failovers(builder).await;
+            replies = made.map_err(|error| Failure { error, effect: Some(HALFWAY) })?;
+            // A client may have been faster, and made an ordinary set. That one is moved like any other.
+            if replies.iter().flat_map(|reply| &reply.record).all(|record| record.failovers) {
+                let left_ms =
+                    replies.iter().filter_map(|reply| Some(reply.quarantine.as_ref()?.left_ms)).max();
+                return Ok(Some(Duration::from_millis(left_ms.unwrap_or_default())));
+            }
+        }
         let first = &servers.endpoints[0];
         let refuse = |reason: &str| {
             AdminError::Endpoint { endpoint: first.label().to_owned(), reason: reason.to_owned() }.into()
         };
-        let Some(record) = replies.iter().find_map(|reply| reply.record.as_ref()) else {
-            if !failovers {
-                return Ok(None);
-            }
-            let pause = servers.make_set_for_failovers(builder).await;
-            return pause.map(Some).map_err(|error| Failure { error, effect: Some(HALFWAY) });
-        };
+        let Some(record) = replies.iter().find_map(|reply| reply.record.as_ref()) else { return Ok(None) };
         if record.members.len() != replies.len() {
             servers.check_list(&replies)?;
             let members = addresses(Some(record)).join(", ");
@@ -171,14 +175,12 @@ impl Operator {
 }
 
 impl Servers {
-    /// Gives servers without a set one for failovers. They may have lost their data, so it begins in quarantine, whose length
-    /// this returns.
-    async fn make_set_for_failovers(&self, builder: &ClientBuilder) -> Result<Duration, AdminError> {
+    /// Gives servers without a set one for failovers. They may have lost their data, so it begins in quarantine. Returns
+    /// their state afterwards.
+    async fn make_set_for_failovers(&self, builder: &ClientBuilder) -> Result<Vec<JoinReply>, AdminError> {
         self.begin_set_for_failovers(None).await?;
         builder.clone().connect().await?;
-        let replies = self.tell_all(&JoinRequest::Look).await?;
-        let left_ms = replies.iter().filter_map(|reply| Some(reply.quarantine.as_ref()?.left_ms)).max();
-        Ok(Duration::from_millis(left_ms.unwrap_or_default()))
+        self.tell_all(&JoinRequest::Look).await
     }
 }
 
@@ -225,7 +227,7 @@ pub(super) struct Change<'a> {
     must_save: bool,
     /// What a failure would leave behind by now.
     effect: Option<&'static str>,
-    /// The notes that were told, because a move saves up to three times.
+    /// The notes that were told, because a move saves several times, and may start over.
     told: BTreeSet<String>,
 }
 
@@ -247,6 +249,8 @@ impl<'a> Change<'a> {
     }
 
     async fn follow(&mut self, command: &mut SetMove) -> Result<(), AdminError> {
+        // A command that starts over makes another set, which needs its own checks and listed sets.
+        let mut begun = None;
         loop {
             match command.poll_step() {
                 Step::Ask(calls) => {
@@ -254,10 +258,13 @@ impl<'a> Change<'a> {
                         JoinRequest::Accept { record, .. } => Some(record),
                         _ => None,
                     });
-                    if let Some(record) = record.filter(|_| self.effect.is_none()) {
+                    if let Some(record) = record.filter(|record| begun != Some(record.set)) {
                         self.begin(command, record, calls.iter().map(|(place, _)| *place)).await?;
+                        begun = Some(record.set);
                     }
-                    self.ask(command, calls).await?;
+                    if let Err(error) = self.ask(command, calls).await {
+                        command.start_over(error, SetId::new(rand::random()))?;
+                    }
                 }
                 // The first save only shows whether the servers can.
                 Step::Save(_) if self.effect.is_none() && !self.must_save => command.handle_saved(),
@@ -282,7 +289,7 @@ impl<'a> Change<'a> {
         if let Some(list) = &record.list {
             self.servers.create_listed(list).await?;
         }
-        warning.iter().for_each(|warning| (self.tell)(warning));
+        warning.iter().for_each(|warning| self.tell_once(warning));
         let is_outvoted = |old: &SetRecord| {
             let stays = |new: &&Member| {
                 old.members.iter().any(|one| one.id == new.id || is_same(&one.address, &new.address))
@@ -290,12 +297,12 @@ impl<'a> Change<'a> {
             record.members.iter().filter(stays).count() <= record.members.len() / 2
         };
         if command.old_sets().iter().any(is_outvoted) {
-            (self.tell)(
+            self.tell_once(
                 "clients get no leases until they have the new list, because the old members are no majority of the new set",
             );
         }
         let price = if command.keeps_starts() { MAY_SKIP } else { MAY_REPEAT };
-        (self.tell)(&format!("{price}; if this command is interrupted, run it again"));
+        self.tell_once(&format!("{price}; if this command is interrupted, run it again"));
         self.effect = Some(HALFWAY);
         Ok(())
     }
@@ -370,11 +377,15 @@ impl<'a> Change<'a> {
                 }
                 Err(error) => format!("the data of {label} was not saved: {error}"),
             };
-            if self.told.insert(note.clone()) {
-                tell(&note);
-            }
+            self.tell_once(&note);
         }
         failure.map_or(Ok(()), Err)
+    }
+
+    fn tell_once(&mut self, note: &str) {
+        if self.told.insert(note.to_owned()) {
+            (self.tell)(note);
+        }
     }
 }
 

@@ -4,6 +4,8 @@
 #[path = "../common/mod.rs"]
 mod common;
 mod grants;
+#[path = "../common/interruption.rs"]
+mod interruption;
 #[path = "../common/library.rs"]
 mod library;
 mod log_lines;
@@ -104,6 +106,7 @@ mod sets {
     mod caches;
     mod compose;
     mod released_libraries;
+    mod running_clients;
     mod set_moves;
     mod single_server;
     mod small_sets;

@@ -3,6 +3,8 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+#[path = "../common/interruption.rs"]
+mod interruption;
 #[path = "../common/library.rs"]
 mod library;
 mod support;

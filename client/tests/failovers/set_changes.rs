@@ -7,6 +7,7 @@ use leasehold::{AcquireError, Client, ClientBuilder, OnUnknown};
 use leasehold_test_servers::{Data, RedisCluster};
 
 use crate::common;
+use crate::interruption::interrupt;
 use crate::several_sets::{DIRECTORY, FIRST, names, two_sets};
 use crate::support::{self, PATIENCE, builder, command, start_cluster};
 
@@ -100,6 +101,26 @@ async fn a_directory_is_forgotten() {
     assert_eq!(change_behind_a_holder(&mut cluster, &builder, forget).await.metrics().sets(), 1);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
+async fn a_forgotten_directory_is_spread_although_a_client_makes_a_set_meanwhile() {
+    let (_cluster, builder) = two_sets(false).await;
+    admin::forget(&builder).await.unwrap();
+    let pause = interrupt(builder.clone(), |operator| operator.spread(&builder, 2)).await.unwrap();
+    assert!(pause >= Some(Duration::from_secs(30)), "{pause:?}");
+    // The command has made the sets of its last list, so no client has to come for their wait to begin.
+    assert_all_wait(&builder).await;
+}
+
+/// Checks that a directory and its two sets are in quarantine.
+async fn assert_all_wait(builder: &ClientBuilder) {
+    let reports = admin::members(builder).await.unwrap();
+    let waits = |report: &&admin::EndpointReport| {
+        report.reason.as_ref().is_some_and(|why| why.starts_with("in quarantine"))
+    };
+    assert_eq!(reports.iter().filter(waits).count(), 9, "{reports:?}");
+}
+
 async fn empty_directory(cluster: &mut RedisCluster) {
     DIRECTORY.iter().for_each(|&node| cluster.nodes_mut()[node].kill().unwrap());
     DIRECTORY.iter().for_each(|&node| cluster.nodes_mut()[node].restart(Data::Discard).unwrap());
@@ -142,11 +163,7 @@ async fn an_empty_directory_is_not_declared_new_but_spread() {
     admin::declare_new(builder.clone().namespace("l")).await.unwrap();
     admin::spread(&builder, 2).await.unwrap().unwrap();
     // No client has to come for the wait to begin.
-    let reports = admin::members(&builder).await.unwrap();
-    let waits = |report: &&admin::EndpointReport| {
-        report.reason.as_ref().is_some_and(|why| why.starts_with("in quarantine"))
-    };
-    assert_eq!(reports.iter().filter(waits).count(), 9, "{reports:?}");
+    assert_all_wait(&builder).await;
 }
 
 /// It may have got an earlier list back, whose sets know nothing of later starts.

@@ -3,6 +3,9 @@
 //! The endpoints stop voting in the old set before the new one starts, and the new set starts in quarantine.
 //! So held leases end, and none is granted for the longest TTL. An interrupted command is run again, with the
 //! same old endpoints, and the same new ones or others.
+//!
+//! Clients keep running meanwhile, and give each empty server a set. If one does so after the command has looked, that
+//! server refuses the new set. The command then [starts over](SetMove::start_over) by itself.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,6 +18,9 @@ use crate::validity::TTL_MS_MAX;
 
 /// Stands for a replaced set of which no endpoint may have told.
 pub(super) const UNKNOWN_SET: SetId = SetId::new(0);
+
+/// How often a command starts over. Clients change an empty server about once: they create a set on it, or restore its place.
+const RESTARTS_MAX: u32 = 3;
 
 /// The next step of the command. Endpoints are given by their index in [`SetMove::new`]. Ask them all at
 /// once.
@@ -122,6 +128,7 @@ pub struct SetMove {
     started: Vec<SetId>,
     record: Option<SetRecord>,
     phase: MovePhase,
+    restarts: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -179,6 +186,7 @@ impl SetMove {
             started: Vec::new(),
             record: None,
             phase: MovePhase::Look,
+            restarts: 0,
         })
     }
 
@@ -232,8 +240,8 @@ impl SetMove {
     /// Handles the replies to [`Step::Ask`], in the order of the endpoints. `None` means no reply.
     ///
     /// # Errors
-    /// [`MoveError`]. Endpoints that accepted the new set do not vote until the command has been run again
-    /// and succeeds.
+    /// [`MoveError`]; pass it to [`start_over`](Self::start_over). Endpoints that accepted the new set do not vote until
+    /// the command has been run again and succeeds.
     pub fn handle_replies(&mut self, mut replies: Vec<Option<JoinReply>>) -> Result<(), MoveError> {
         replies.resize(self.endpoints.len(), None);
         for (endpoint, reply) in self.endpoints.iter_mut().zip(replies) {
@@ -271,6 +279,28 @@ impl SetMove {
             }
             phase @ (MovePhase::TrySave | MovePhase::SaveLeft | MovePhase::Save | MovePhase::Done) => phase,
         };
+        Ok(())
+    }
+
+    /// Begins again with the first step, if a client or a loss of data has changed an endpoint. This is the same as running the
+    /// command again. So `set` must be another random id that no command has used.
+    ///
+    /// # Errors
+    /// `error`, if it has another cause, or if the command has started over three times. Also if another command is moving
+    /// an endpoint, because the two would undo each other's work.
+    pub fn start_over(&mut self, error: MoveError, set: SetId) -> Result<(), MoveError> {
+        // Only a move makes a set that replaces others.
+        let is_of_rival = |record: &SetRecord| {
+            !record.from.is_empty() && record.set != self.set && self.replaced().all(|set| set != record.set)
+        };
+        let has_rival = self.answering().filter_map(|(_, reply)| reply.record.as_ref()).any(is_of_rival);
+        if !matches!(error, MoveError::Changed { .. }) || has_rival || self.restarts == RESTARTS_MAX {
+            return Err(error);
+        }
+        let endpoints = self.endpoints.iter().map(|listed| (Arc::clone(&listed.address), listed.is_member));
+        let fresh = Self::new(set, self.ttl_ms, endpoints.collect(), self.gone.clone())?;
+        let restarts = self.restarts + 1;
+        *self = Self { failovers: self.failovers, sets: self.sets.clone(), restarts, ..fresh };
         Ok(())
     }
 

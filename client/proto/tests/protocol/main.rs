@@ -18,6 +18,7 @@ mod processes;
 mod quorum;
 mod reconnect_delay;
 mod rules;
+mod running_clients;
 mod servers;
 mod set_move;
 mod sets;

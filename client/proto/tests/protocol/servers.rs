@@ -1,5 +1,6 @@
 //! Endpoints in memory that form a set, and new clients that admit them.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use leasehold_proto::membership::join::{SetId, SetRecord};
@@ -20,6 +21,7 @@ fn space() -> Space {
 }
 
 /// The primaries of a set, on one clock.
+#[derive(Clone)]
 pub(crate) struct Set {
     pub(crate) stores: Vec<Store>,
     /// The servers that clients list.
@@ -66,9 +68,17 @@ impl Set {
 
     /// Lets a new client make its calls while no time passes. Returns each reason why an endpoint did not vote meanwhile.
     pub(crate) fn admit(&mut self) -> Vec<MembershipError> {
-        let mut client = self.client();
+        self.take_turns(&mut self.client(), 0..600)
+    }
+
+    /// Gives a client these turns, each at the next endpoint.
+    pub(crate) fn take_turns(
+        &mut self,
+        client: &mut Membership,
+        turns: Range<usize>,
+    ) -> Vec<MembershipError> {
         let mut errors = Vec::new();
-        for call in 0..600 {
+        for call in turns {
             // The client's own clock runs, so that it repeats its requests.
             let (place, now) = (call % self.listed.len(), at_ms(self.now_ms + 5 * call as u64));
             client.handle_wall_clock(now, self.now_us());
@@ -135,18 +145,27 @@ impl Set {
 
     /// Runs an operator's move to the listed servers. Returns how long the new set waits, without the margin.
     pub(crate) fn try_move(&mut self) -> Result<u32, MoveError> {
+        self.try_move_beside(|_| {})
+    }
+
+    /// Like [`try_move`](Self::try_move), but lets somebody else act before each step.
+    pub(crate) fn try_move_beside(&mut self, mut other: impl FnMut(&mut Self)) -> Result<u32, MoveError> {
         self.serial += 1;
         let endpoints = (0..self.stores.len()).map(|place| (address(place), self.listed.contains(&place)));
         let command = SetMove::new(SetId::new(self.serial), self.ttl_ms, endpoints.collect(), Vec::new())?;
         let mut command = command.with_failovers(self.failovers);
         loop {
+            other(self);
             match command.poll_step() {
                 Step::Ask(calls) => {
                     let mut replies = vec![None; self.stores.len()];
                     for (place, request) in calls {
                         replies[place] = Some(self.join(place, &request));
                     }
-                    command.handle_replies(replies)?;
+                    if let Err(error) = command.handle_replies(replies) {
+                        self.serial += 1;
+                        command.start_over(error, SetId::new(self.serial))?;
+                    }
                 }
                 Step::Save(_) => command.handle_saved(),
                 Step::Done(_) => return Ok(command.quarantine_ms()),

@@ -193,7 +193,8 @@ impl World<'_> {
     fn go_on_with(&mut self, number: u64) {
         let Some(run) = self.operator.runs.get_mut(&number) else { return };
         let replies = std::mem::take(&mut run.replies);
-        match run.command.handle_replies(replies) {
+        let outcome = run.command.handle_replies(replies);
+        match outcome.or_else(|error| run.command.start_over(error, SetId::new(self.operator.dice.bits()))) {
             Ok(()) => self.make_step(number),
             Err(error) => self.give_up_command(number, &error.to_string()),
         }
