@@ -194,7 +194,8 @@ impl World<'_> {
         let Some(run) = self.operator.runs.get_mut(&number) else { return };
         let replies = std::mem::take(&mut run.replies);
         let outcome = run.command.handle_replies(replies);
-        match outcome.or_else(|error| run.command.start_over(error, SetId::new(self.operator.dice.bits()))) {
+        // No two steps have the same number, so no command has used this id.
+        match outcome.or_else(|error| run.command.start_over(error, SetId::new(run.step))) {
             Ok(()) => self.make_step(number),
             Err(error) => self.give_up_command(number, &error.to_string()),
         }
