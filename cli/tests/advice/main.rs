@@ -51,11 +51,11 @@ const CASES: &[Case] = &cases![
     manual::servers_restart_empty_at_once => "the job ran twice",
 ];
 
-/// Each case waits for quarantines, so all run side by side. `LEASEHOLD_CASE` selects those whose names contain it.
+/// Each case waits for quarantines, so all run side by side. `LEASEHOLD_TEST_CASE` selects those whose names contain it.
 #[test]
 #[ignore = "slow: make trials"]
 fn whoever_follows_our_advice_gets_one_holder() {
-    let wanted = std::env::var("LEASEHOLD_CASE").unwrap_or_default();
+    let wanted = std::env::var("LEASEHOLD_TEST_CASE").unwrap_or_default();
     let start = |&(name, case, harm): &Case| {
         (name, harm, thread::Builder::new().name(name.to_owned()).spawn(case).unwrap())
     };

@@ -1,6 +1,6 @@
 //! The manual's recipes for restarts, spares and moves. The last three cases each break a condition, and must do harm.
 
-use leasehold_test_servers::{Data, Server, ServerOptions};
+use leasehold_test_servers::{Data, Server, ServerOptions, wait_until};
 
 use crate::printed::{Only, lasting, options, start, three};
 use crate::scene::{NEW, Scene, Verdict};
@@ -55,6 +55,9 @@ pub(crate) fn an_empty_standby_takes_over() -> Verdict {
 }
 
 /// The only server, and a standby from its backup whose quarantine is over.
+///
+/// The holder has just renewed its lease, so it counts on that lease for seconds without asking. A renewal right after the
+/// switch would tell it of a rival in time, and hide that the standby votes too early.
 fn with_standby() -> (Only, Server, Scene) {
     let (only, mut scene) = Only::begin(start(options()), NEW);
     // A backup from when nobody held the name.
@@ -63,6 +66,9 @@ fn with_standby() -> (Only, Server, Scene) {
     standby.ask("DEL lh:lock:account").unwrap();
     let told = scene.shell(&format!("leasehold doctor --wait --endpoints {}", standby.url()), &[]);
     assert!(told.contains("stop the original, and only then restart the copy"), "{told}");
+    let expiry = || only.server.ask("PEXPIRETIME lh:lock:account").unwrap();
+    let earlier = expiry();
+    wait_until("the holder renews its lease", || expiry() != earlier).unwrap();
     (only, standby, scene)
 }
 
