@@ -1,11 +1,12 @@
 //! Tests operators' commands: replace, add and remove endpoints, and forget a set that lost its majority.
 
 use crate::common;
+use crate::interruption::admit_all;
 
 use std::time::Duration;
 
 use leasehold::admin::{self, AdminError};
-use leasehold::{Client, ClientBuilder, EndpointState};
+use leasehold::{Client, ClientBuilder};
 use leasehold_proto::server::library::LIBRARY;
 use leasehold_test_servers::{Data, RedisServers};
 
@@ -154,9 +155,5 @@ async fn a_set_whose_other_members_are_gone_is_forgotten_and_made_anew() {
     old.server(0).kill().unwrap();
     old.server(1).kill().unwrap();
     admin::forget(&builder(&urls[2..3])).await.unwrap();
-    let client = builder(&urls[2..5]).connect().await.unwrap();
-    let is_member = |status: leasehold::EndpointStatus| {
-        matches!(status.state, EndpointState::Ready | EndpointState::Quarantined { .. })
-    };
-    common::eventually("all are members", || client.endpoints().into_iter().all(is_member)).await;
+    admit_all(builder(&urls[2..5])).await;
 }
