@@ -1,6 +1,6 @@
 //! The manual's recipes for restarts, spares and moves. The last three cases each break a condition, and must do harm.
 
-use leasehold_test_servers::{Data, Server, ServerOptions, wait_until};
+use leasehold_test_servers::{Data, Server, ServerOptions};
 
 use crate::printed::{Only, lasting, options, start, three};
 use crate::scene::{NEW, Scene, Verdict};
@@ -55,9 +55,6 @@ pub(crate) fn an_empty_standby_takes_over() -> Verdict {
 }
 
 /// The only server, and a standby from its backup whose quarantine is over.
-///
-/// The holder has just renewed its lease, so it counts on that lease for seconds without asking. A renewal right after the
-/// switch would tell it of a rival in time, and hide that the standby votes too early.
 fn with_standby() -> (Only, Server, Scene) {
     let (only, mut scene) = Only::begin(start(options()), NEW);
     // A backup from when nobody held the name.
@@ -66,25 +63,33 @@ fn with_standby() -> (Only, Server, Scene) {
     standby.ask("DEL lh:lock:account").unwrap();
     let told = scene.shell(&format!("leasehold doctor --wait --endpoints {}", standby.url()), &[]);
     assert!(told.contains("stop the original, and only then restart the copy"), "{told}");
-    let expiry = || only.server.ask("PEXPIRETIME lh:lock:account").unwrap();
-    let earlier = expiry();
-    wait_until("the holder renews its lease", || expiry() != earlier).unwrap();
     (only, standby, scene)
+}
+
+fn restart_with_data(server: &mut Server) {
+    server.ask("SAVE").unwrap();
+    server.restart(Data::Keep).unwrap();
 }
 
 pub(crate) fn a_standby_from_a_backup_takes_over() -> Verdict {
     let (mut only, mut standby, scene) = with_standby();
-    only.give_way(standby.port(), || {
-        standby.ask("SAVE").unwrap();
-        standby.restart(Data::Keep).unwrap();
-    });
+    only.give_way(standby.port(), || restart_with_data(&mut standby));
     scene.end(&only.url())
 }
 
+/// The worst case: nothing tells the holder of the switch, so it counts on its lease until the deadline.
+pub(crate) fn the_holder_cannot_reach_that_standby() -> Verdict {
+    let (mut only, mut standby, scene) = with_standby();
+    only.server.kill().unwrap();
+    restart_with_data(&mut standby);
+    scene.end(&standby.url())
+}
+
+/// The holder is cut off here too. Otherwise a renewal on the standby could warn it in time, and hide the early vote.
 pub(crate) fn that_standby_is_not_restarted() -> Verdict {
     let (mut only, standby, scene) = with_standby();
-    only.give_way(standby.port(), || {});
-    scene.end(&only.url())
+    only.server.kill().unwrap();
+    scene.end(&standby.url())
 }
 
 pub(crate) fn a_set_moves_to_a_late_clock_despite_the_warning() -> Verdict {
