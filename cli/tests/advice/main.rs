@@ -48,6 +48,7 @@ const CASES: &[Case] = &cases![
     manual::a_standby_from_a_backup_takes_over,
     manual::the_holder_cannot_reach_that_standby,
     manual::that_standby_is_not_restarted => "two holders",
+    manual::a_client_lists_only_new_servers_before_the_move => "two holders",
     manual::a_set_moves_to_a_late_clock_despite_the_warning => "tokens out of order",
     manual::servers_restart_empty_at_once => "the job ran twice",
 ];

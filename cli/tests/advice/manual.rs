@@ -1,6 +1,6 @@
-//! The manual's recipes for restarts, spares and moves. The last three cases each break a condition, and must do harm.
+//! The manual's recipes for restarts, spares and moves. The last four cases each break a condition, and must do harm.
 
-use leasehold_test_servers::{Data, Server, ServerOptions};
+use leasehold_test_servers::{Data, RedisServers, Server, ServerOptions};
 
 use crate::printed::{Only, lasting, options, start, three};
 use crate::scene::{NEW, Scene, Verdict};
@@ -90,6 +90,11 @@ pub(crate) fn that_standby_is_not_restarted() -> Verdict {
     let (mut only, standby, scene) = with_standby();
     only.server.kill().unwrap();
     scene.end(&standby.url())
+}
+
+pub(crate) fn a_client_lists_only_new_servers_before_the_move() -> Verdict {
+    let ((_old, scene), new) = (three(options()), RedisServers::start().unwrap());
+    scene.end(&new.urls().join(","))
 }
 
 pub(crate) fn a_set_moves_to_a_late_clock_despite_the_warning() -> Verdict {
