@@ -1,6 +1,10 @@
 //! Calls the function library on a real server without a client. Shared by several test programs.
 #![allow(unreachable_pub, dead_code, clippy::unwrap_used, reason = "two test programs use it")]
 
+use std::fs;
+use std::path::Path;
+use std::sync::LazyLock;
+
 use leasehold_proto::server::library::{LIBRARY, LIBRARY_VERSION, Library};
 use leasehold_proto::wire::{
     Arguments, BatchReply, Field, decode_batch, decode_join, decode_lock_records, decode_number,
@@ -105,26 +109,27 @@ pub fn fields(reply: &servers::Reply) -> Vec<Field<'_>> {
     items.iter().map(field).collect()
 }
 
-/// The library of a released version: 4, or 6 to 12.
+/// The libraries in `verify/released/`, oldest first.
+pub fn all_released() -> &'static [Library] {
+    static ALL: LazyLock<Vec<Library>> = LazyLock::new(|| {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../verify/released");
+        // Version 4 is an argument in an append-only file, whose lines end with CR LF. Its own lines do not.
+        let file = fs::read_to_string(root.join("e3ac7e3/data/server-0.aof")).unwrap();
+        let first = file.split("\r\n").find(|argument| argument.starts_with("#!lua")).unwrap().to_owned();
+        let read = |release: fs::DirEntry| fs::read_to_string(release.path().join("data/library.lua")).ok();
+        let later = fs::read_dir(root).unwrap().map(Result::unwrap).filter_map(read);
+        let library = |text: String| {
+            let version = text.lines().find_map(|line| line.strip_prefix("local LIBRARY_VERSION = "));
+            Library { version: version.unwrap().parse().unwrap(), text: text.leak() }
+        };
+        let mut all: Vec<_> = later.chain([first]).map(library).collect();
+        all.sort_by_key(|library| library.version);
+        all
+    });
+    &ALL
+}
+
+/// The library of a released version: 4, or from 6 on.
 pub fn released(version: u32) -> Library {
-    let read = |path: &str| {
-        std::fs::read_to_string(format!("{}/../verify/released/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()
-    };
-    let text = match version {
-        4 => {
-            // It is an argument in an append-only file, whose lines end with CR LF. Its own lines do not.
-            let file = read("e3ac7e3/data/server-0.aof");
-            file.split("\r\n").find(|argument| argument.starts_with("#!lua")).unwrap().to_owned()
-        }
-        6 => read("56c2a7f/data/library.lua"),
-        7 => read("3232905/data/library.lua"),
-        8 => read("b795f8ed/data/library.lua"),
-        9 => read("f3f88483/data/library.lua"),
-        10 => read("804f72a8/data/library.lua"),
-        11 => read("d557f4f2/data/library.lua"),
-        12 => read("833402f3/data/library.lua"),
-        _ => panic!("version {version} was not released"),
-    };
-    assert!(text.contains(&format!("\nlocal LIBRARY_VERSION = {version}\n")));
-    Library { text: text.leak(), version }
+    *all_released().iter().find(|library| library.version == version).expect("the version was released")
 }

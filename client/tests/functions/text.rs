@@ -23,6 +23,6 @@ fn what_operators_load_is_what_clients_load() {
 /// Servers that have a version never load it again, so a change without a new number would not reach them.
 #[test]
 fn a_released_version_is_never_edited() {
-    let newest = crate::library::released(12);
+    let newest = crate::library::all_released().last().unwrap();
     assert!(LIBRARY_VERSION > newest.version || LIBRARY == newest.text, "raise the library's version");
 }

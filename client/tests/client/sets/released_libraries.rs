@@ -9,7 +9,9 @@ use leasehold_test_servers::{RedisServers, Server};
 
 use crate::{common, library};
 
-const VERSIONS: [u32; 8] = [4, 6, 7, 8, 9, 10, 11, 12];
+fn versions() -> impl Iterator<Item = u32> {
+    library::all_released().iter().map(|library| library.version)
+}
 
 /// A set that runs a released library, a client that leaves it alone, and a lease of that client.
 async fn released_set(version: u32) -> (RedisServers, Client, Lease) {
@@ -43,7 +45,7 @@ async fn hand_over(from: &Client, to: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_replaces_a_released_library_without_a_quarantine_or_a_lost_lease() {
-    for version in VERSIONS {
+    for version in versions() {
         let (servers, old, kept) = released_set(version).await;
         assert_all_vote_with(&servers, version);
         let new = common::client(&servers).await;
@@ -57,7 +59,7 @@ async fn a_client_replaces_a_released_library_without_a_quarantine_or_a_lost_lea
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_that_a_released_library_has_queued_gets_the_lock_from_the_release() {
-    for version in VERSIONS {
+    for version in versions() {
         let (servers, old, kept) = released_set(version).await;
         common::eventually("all three hold it", || kept.votes() == 3).await;
         let waiting = tokio::spawn(old.lease("kept").wait(Duration::from_secs(60)).acquire());
@@ -74,7 +76,7 @@ async fn a_waiter_that_a_released_library_has_queued_gets_the_lock_from_the_rele
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_may_not_load_functions_works_with_a_released_library() {
-    for version in VERSIONS {
+    for version in versions() {
         let (servers, old, kept) = released_set(version).await;
         for server in servers.servers() {
             server.command(&["ACL", "SETUSER", "default", "-function"]).unwrap();
@@ -90,7 +92,7 @@ async fn a_client_that_may_not_load_functions_works_with_a_released_library() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn doctor_names_the_member_that_keeps_an_older_library_in_every_kind_of_set() {
-    let older = VERSIONS.into_iter().filter(|version| *version < LIBRARY_VERSION);
+    let older = versions().filter(|version| *version < LIBRARY_VERSION);
     let newest = older.clone().max().unwrap();
     for (version, failovers) in older.map(|version| (version, false)).chain([(newest, true)]) {
         let servers = RedisServers::start().unwrap();
