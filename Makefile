@@ -125,9 +125,10 @@ doc: ## Build the documentation, with warnings as errors
 fmt: ## Format the code
 	@cargo fmt --all
 
-lint: ## Run the linters, with warnings as errors; needs shellcheck
+lint: ## Run the linters, with warnings as errors; needs shellcheck and luacheck
 	@cargo clippy --locked --workspace --all-targets -- -D warnings
 	@scripts/check-shell
+	@scripts/check-lua
 	@# Users build the crate without the features that other crates in this workspace enable.
 	@cargo check --locked -p leasehold --lib
 

@@ -30,16 +30,16 @@
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 13
+local LIBRARY_VERSION = 14
 
--- Defines everything below, once, on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
+-- Runs on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
 local function make_library()
 local call, pcall_redis = redis.call, redis.pcall
 local sub, byte, find, match, gmatch, format = string.sub, string.byte, string.find, string.match, string.gmatch, string.format
 local concat = table.concat
 local max, min, floor = math.max, math.min, math.floor
 
--- The functions that clients call. Lua allows 200 local names at a time, so some files are blocks of their own.
+-- The functions that clients call.
 local functions = {}
 
 local TTL_MS_MAX = 30000 -- the longest TTL that any set allows
@@ -67,6 +67,8 @@ local function read_text(key)
   return type(value) == 'string' and value or nil
 end
 
+local read_peers, peers_text, introduce
+do -- peers.lua
 -- Tracks which process votes as each of the other members. Two servers may have the data of one member: after a data folder was
 -- copied, or while an upgraded server starts before the old one has stopped. Clients introduce the processes that they reach to
 -- the other members. A client counts a member's vote together with this server's only if this server knows the same process.
@@ -78,7 +80,7 @@ end
 local OBJECTION_US = 5000000 -- how long other processes cannot apply after an objection or an application
 local ADDRESSES_MAX = 8 -- how many addresses to remember for each member
 
-local function read_peers(text)
+function read_peers(text)
   local peers = {}
   for id, process, addresses in gmatch(text, '(%x+):(%x+):([^,]*)') do
     local peer = {process = process, addresses = {}}
@@ -95,7 +97,7 @@ end
 
 -- Returns the peers, sorted by id, or `-` if there are none. A record has ID:PROCESS:ADDRESS|...,... and a
 -- reply has ID:PROCESS:NEXT:MS:ADDRESS|...,... NEXT replaces PROCESS in MS milliseconds, and may be empty.
-local function peers_text(is_answer)
+function peers_text(is_answer)
   local texts = {}
   for id, peer in pairs(space.peers) do
     update_peer(peer)
@@ -120,7 +122,7 @@ local function add_address(peer, address)
 end
 
 -- Handles a client's report that this process acts as the member `id` at this address. The address is `-` if it may not be the member's.
-local function introduce(id, process, address)
+function introduce(id, process, address)
   local peer = space.peers[id] or {process = process, addresses = {}}
   space.peers[id] = peer
   update_peer(peer)
@@ -141,23 +143,26 @@ local function introduce(id, process, address)
     space.view = space.view + 1
   end
 end
+end
 
+local SHARDS, new_notes, note_name, note_on, add_note, drop_note, sweep_notes, weigh_notes
+do -- notes.lua
 -- A table of notes on keys, in this library's memory. A note is {end in us, value}, and expires like its key.
 --
 -- Lua rebuilds a whole table when it runs out of slots, which just below a power of two is at nearly every insertion. So many notes are
 -- spread over small tables.
 
-local SHARDS = 256
+SHARDS = 256
 local UNSPREAD_MAX = 100 -- so few stay in the first shard, which saves the hash
 local SWEEP_US = 25000 -- each shard's part of a sweep, which takes 6.4 s
 local NOTE_BYTES = 280 -- what a note takes besides its name: its table, its slot, and a value such as OWNER:TOKEN
 
-local function new_notes()
+function new_notes()
   return {len = 0, bytes = 0, shards = {}, is_spread = false, swept = 0}
 end
 
 -- Returns the name of a key's note. Spaces in different databases have the same keys.
-local function note_name(key)
+function note_name(key)
   return space.database == '0' and key or space.database .. ' ' .. key
 end
 
@@ -170,7 +175,7 @@ local function shard_of(notes, name)
 end
 
 -- Returns the note on a key, unless it has expired.
-local function note_on(notes, key)
+function note_on(notes, key)
   if notes.len == 0 then return nil end
   local shard, name = shard_of(notes, note_name(key))
   local note = shard[name]
@@ -178,7 +183,7 @@ local function note_on(notes, key)
 end
 
 -- Notes a value for ttl ms. Never shortens a note: an earlier, longer promise still counts.
-local function add_note(notes, key, value, ttl)
+function add_note(notes, key, value, ttl)
   local shard, name = shard_of(notes, note_name(key))
   local note, until_us = shard[name], now_us + ttl * 1000
   if note then
@@ -195,14 +200,14 @@ local function remove_note(notes, shard, name)
   shard[name], notes.len, notes.bytes = nil, notes.len - 1, notes.bytes - NOTE_BYTES - #name
 end
 
-local function drop_note(notes, key)
+function drop_note(notes, key)
   if notes.len == 0 then return end
   local shard, name = shard_of(notes, note_name(key))
   if shard[name] then remove_note(notes, shard, name) end
 end
 
 -- Frees the expired notes of as many shards as are due after this time.
-local function sweep_notes(notes, elapsed_us)
+function sweep_notes(notes, elapsed_us)
   if not next(notes.shards) then return end
   if notes.len == 0 then notes.shards, notes.is_spread = {}, false end
   for _ = 1, min(math.ceil(elapsed_us / SWEEP_US), SHARDS) do
@@ -217,7 +222,7 @@ local function sweep_notes(notes, elapsed_us)
 end
 
 -- Completes notes that another version of this library has made.
-local function weigh_notes(notes)
+function weigh_notes(notes)
   local bytes = notes.len * NOTE_BYTES
   for _, shard in pairs(notes.shards) do
     for name in pairs(shard) do bytes = bytes + #name end
@@ -225,7 +230,10 @@ local function weigh_notes(notes)
   notes.bytes = bytes
   return notes
 end
+end
 
+local QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, FAILOVERS, is_for_failovers, spaces, callers, has_voted, new_space, read_record, random_id, clock_by_record, write_record, update_plain, hold_votes, outlasting_ms, start_quarantine, quarantine_left_ms
+do -- record.lua
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
 -- W is a random text, replaced whenever memory and data disagree. Memory is lost on a restart, and when another server's data replaces
@@ -234,22 +242,22 @@ end
 -- US is the end of a running quarantine, which may outlast that new one. For `view` and `peers`, see peers.lua.
 -- In a set that is made for failovers (roster.lua), the members begin with `failovers;`. Clients that do not know its rules cannot read that.
 
-local QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its last one, if clocks differ by less than 2 s
-local QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
+QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its last one, if clocks differ by less than 2 s
+QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
 
-local PROMOTED = 'it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases'
+PROMOTED = 'it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases'
 
-local FAILOVERS = 'failovers;'
+FAILOVERS = 'failovers;'
 
-local function is_for_failovers(members)
+function is_for_failovers(members)
   return find(members, FAILOVERS, 1, true) == 1
 end
 
-local spaces = {}
-local callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
-local has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
+spaces = {}
+callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
+has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
 
-local function new_space(name)
+function new_space(name)
   local namespace, database = match(name, '^(.+)@(%d+)$')
   if not namespace then error({err = 'ERR the first argument must be a space, for example lh@0'}) end
   return {
@@ -298,7 +306,7 @@ end
 
 -- Reads a record from the data into `space`. A newer version may have added fields at its
 -- end. If the text is not a valid record, the server belongs to no set.
-local function read_record(text)
+function read_record(text)
   local id, set, started, ttl, members, from, until_us =
     match(text, '^v=4 witness=%x+ id=(%x+) set=([%x-]+) started=([01]) ttl=(%d+) members=(%S+) from=(%S+) until=(%-?%d+)')
   if not id or #id ~= 16 then return end
@@ -312,7 +320,7 @@ end
 
 local drawn = 0
 -- Returns 16 hexadecimal digits that no server has drawn before: INFO includes the server's random run id.
-local function random_id()
+function random_id()
   drawn = drawn + 1
   return sub(redis.sha1hex(call('INFO') .. format('%.0f %d', now_us, drawn)), 1, 16)
 end
@@ -324,12 +332,12 @@ end
 
 -- Returns this server's clock in microseconds if the data holds the record that is in memory,
 -- and a time that is far off otherwise. The record's remaining TTL tells both in one call.
-local function clock_by_record()
+function clock_by_record()
   return (space.expires_ms - call('PTTL', space.member)) * 1000
 end
 
 -- Writes the space's record to the data and to memory.
-local function write_record()
+function write_record()
   callers, space.needs_notes = {}, true
   space.failovers = is_for_failovers(space.members)
   space.is_declared = space.is_declared and space.started == '0'
@@ -345,12 +353,12 @@ local function write_record()
   space.record, space.expires_ms = record, expires_ms
 end
 
-local function update_plain(of)
+function update_plain(of)
   of.plain_from_us = max(of.quarantine_until_us, of.grace_until_us, of.any_queued_until_us)
 end
 
 -- Starts or extends a quarantine. Never shortens it.
-local function hold_votes(of, lasts_ms, reason, is_precaution)
+function hold_votes(of, lasts_ms, reason, is_precaution)
   local until_us = now_us + lasts_ms * 1000
   if is_precaution and of.is_promoted then reason, is_precaution = PROMOTED, false end
   if until_us > of.quarantine_until_us then
@@ -361,20 +369,23 @@ local function hold_votes(of, lasts_ms, reason, is_precaution)
 end
 
 -- Returns a wait that outlasts a lease of ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
-local function outlasting_ms(ttl_ms)
+function outlasting_ms(ttl_ms)
   return ttl_ms + floor(ttl_ms / 100) + 1000
 end
 
 -- Starts a quarantine that outlasts all leases granted for ttl_ms.
-local function start_quarantine(of, ttl_ms, reason, is_precaution)
+function start_quarantine(of, ttl_ms, reason, is_precaution)
   hold_votes(of, max(outlasting_ms(ttl_ms), QUARANTINE_MS_MIN), reason, is_precaution)
   of.expected = new_notes() -- the quarantine covers their loss too
 end
 
-local function quarantine_left_ms()
+function quarantine_left_ms()
   return max(math.ceil((space.quarantine_until_us - now_us) / 1000), 0)
 end
+end
 
+local EVICTED, is_copying, copies, job_copies, budget_bytes, set_budget, why_full, copy_of, put_back_locks, begin_copies, handle_loss, forget_spaces
+do -- copies.lua
 -- A server that may evict keys keeps a copy of each vote in this library's memory, which nothing evicts. An operation first puts back
 -- the keys that it reads. So neither an eviction nor a flush makes the server forget a vote, and it need not tell them apart.
 --
@@ -389,25 +400,25 @@ local COPIES_MAX = 150000 -- with this many copies, in all spaces together, the 
 local FULL = 'FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with maxmemory-policy noeviction'
 local SMALL = 'FULL it may evict keys, and its copies of locks would take over a quarter of its maxmemory: hold fewer locks, give them '
   .. 'shorter names, or raise maxmemory'
-local EVICTED = 'keys were evicted, because its memory is full'
+EVICTED = 'keys were evicted, because its memory is full'
 
-local is_copying = false -- stays true whatever the policy becomes: a key that is gone exists only as its copy
-local copies = new_notes()     -- of locks, grace locks and revocations
-local job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
-local budget_bytes = math.huge
+is_copying = false -- stays true whatever the policy becomes: a key that is gone exists only as its copy
+copies = new_notes()     -- of locks, grace locks and revocations
+job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
+budget_bytes = math.huge
 
 -- Sets the budget, so that the library stays within a quarter of the server's memory.
-local function set_budget(max_bytes)
+function set_budget(max_bytes)
   budget_bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
 end
 
 -- Returns why no new lease is granted, or false. Jobs beyond their half, from an earlier library or limit, crowd out no locks.
-local function why_full()
+function why_full()
   return copies.len >= COPIES_MAX and FULL or IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) >= budget_bytes and SMALL
 end
 
 -- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
-local function copy_of(key)
+function copy_of(key)
   local copy = note_on(copies, key)
   if copy then return copy[2], max((copy[1] - now_us) / 1000, 1) end
 end
@@ -418,13 +429,13 @@ local function put_back(key)
   if value and pcall_redis('GET', key) ~= value then call('SET', key, value, 'PX', left_ms) end
 end
 
-local function put_back_locks(name)
+function put_back_locks(name)
   if now_us < space.grace_until_us then put_back(space.grace .. name) end
   put_back(space.lock .. name)
 end
 
 -- Call this for each space that has existed without copies.
-local function begin_copies(of)
+function begin_copies(of)
   of.needs_notes, of.touch_us = true, 0
   if not has_voted[of.name] then return end
   of.uncopied_job_us = now_us
@@ -432,33 +443,36 @@ local function begin_copies(of)
 end
 
 -- Handles a loss of keys, which matters only for those without a copy.
-local function handle_loss(of, reason)
+function handle_loss(of, reason)
   of.lost_job_us = of.uncopied_job_us
   if now_us < of.copied_from_us then hold_votes(of, (of.copied_from_us - now_us) / 1000, reason) end
   if of.expected.len > 0 then of.expected = new_notes() end -- they predate the copies too
 end
 
 -- Gives up all votes, so that the next call of each space starts a quarantine.
-local function forget_spaces()
+function forget_spaces()
   spaces, callers, copies, job_copies = {}, {}, new_notes(), new_notes()
 end
+end
 
+local PROPOSAL_SLACK_US, counter_of, fold_counters
+do -- counters.lua
 -- In a cluster, and on a server that evicts keys, a stripe's counter may vanish. So this library's memory has a copy of each.
 --
 -- A copy for each of 4,096 stripes would take half a megabyte in every space. But a token that is older than any acceptable proposal
 -- matters only after the clock was set back. So all of those share one copy, the largest.
 
-local PROPOSAL_SLACK_US = 1000000 -- how far a proposed token may be from this server's clock
+PROPOSAL_SLACK_US = 1000000 -- how far a proposed token may be from this server's clock
 local FOLD_US = 1000000 -- how often a space looks for such tokens
 
 -- Returns what a stripe's counter holds, given the reply to reading it. A key that holds no token stays an error.
-local function counter_of(fence, found)
+function counter_of(fence, found)
   local copy = space.counters[fence] or space.old_counter
   if not copy or copy == found then return found end
   return (tonumber(found or 0) or math.huge) < tonumber(copy) and copy or found
 end
 
-local function fold_counters(of)
+function fold_counters(of)
   if not next(of.counters) or math.abs(now_us - of.folded_us) < FOLD_US then return end
   local recent, largest = {}, tonumber(of.old_counter or 0) -- a new table, because an old one keeps its slots
   for fence, text in pairs(of.counters) do
@@ -471,26 +485,30 @@ local function fold_counters(of)
   end
   of.counters, of.folded_us = recent, now_us
 end
+end
 
+local inspected_us, replication, trouble, is_promoted, history, is_cluster, CLUSTER, counts_evictions, INSPECTION_US, has_evicted, is_inspection_due, replication_text, count_eavesdroppers, is_forbidden, reason_of, inspect
+do -- inspection.lua
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
 -- change at any time, so INFO is read again once it is 0.1 s old.
 --
 -- While it may evict a vote that has no copy, it also reads its count of evicted keys in every call. Nothing is evicted during a call.
 
-local inspected_us = -1
-local replication = false -- why this server may vote only in a set that is made for failovers, and what to change
-local trouble = false     -- the same, if it applies to the space of the current batch
+inspected_us = -1
+replication = false -- why this server may vote only in a set that is made for failovers, and what to change
+trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
-local is_promoted = false -- whether its data came from a replica, or may have
-local history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
-local is_cluster = false
-local CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
+is_promoted = false -- whether its data came from a replica, or may have
+history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
+is_cluster = false
+CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
 local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
   .. 'or run `leasehold members failovers on`'
 local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
   .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
-local counts_evictions, evicted_keys = false, '0'
-local INSPECTION_US = 100000
+counts_evictions = false
+local evicted_keys = '0'
+INSPECTION_US = 100000
 
 -- Returns the value of a field, or nil if it is missing. Finds it by plain search, because a pattern would take longer than INFO itself.
 local function info_field(info, name)
@@ -498,11 +516,11 @@ local function info_field(info, name)
   return last and match(info, '^[^\r\n]*', last + 1)
 end
 
-local function has_evicted()
+function has_evicted()
   return info_field(call('INFO', 'stats'), 'evicted_keys') ~= evicted_keys
 end
 
-local function is_inspection_due()
+function is_inspection_due()
   return now_us - inspected_us >= INSPECTION_US or now_us < inspected_us or counts_evictions and has_evicted()
 end
 
@@ -517,12 +535,12 @@ local function find_replication(info)
 end
 
 -- Returns `replication` with all remedies that apply to the current space. A client's consent changes no set that exists.
-local function replication_text()
+function replication_text()
   return replication == REPLICA and space.set == '-' and not space.is_promoted and REPLICA .. WITHOUT_SET or replication
 end
 
 -- Counts the clients subscribed to every channel (PSUBSCRIBE *). Nobody else listens to the channel used here.
-local function count_eavesdroppers(of)
+function count_eavesdroppers(of)
   local heard = pcall_redis('PUBLISH', of.wake .. '-', '')
   return type(heard) == 'number' and heard or 0
 end
@@ -539,12 +557,12 @@ local function set_back(of, step_us)
 end
 
 -- Whether a command failed for lack of a permission. Redis 7.0 words this differently from later versions.
-local function is_forbidden(failure)
+function is_forbidden(failure)
   return find(failure.err, 'user executing the script', 1, true) or find(failure.err, 'ACL failure', 1, true)
 end
 
 -- Returns an error's message. Redis 7.0 does not say which command a user may not run, so this adds all that the user lacks.
-local function reason_of(failure, space_name)
+function reason_of(failure, space_name)
   local reason = type(failure) == 'table' and failure.err or tostring(failure)
   if not find(reason, "can't run this command", 1, true) then return reason end
   local key = match(space_name or space.name, '^[^@]*') .. ':member'
@@ -593,7 +611,7 @@ local function inspect_evictions(info)
   sweep_notes(job_copies, now_us - inspected_us)
 end
 
-local function inspect()
+function inspect()
   local info = read_info()
   is_cluster = info_field(info, 'cluster_enabled') == '1'
   if not find(info, 'role:master', 1, true) then
@@ -620,7 +638,10 @@ local function inspect()
   inspect_evictions(info)
   replication, inspected_us = find_replication(info), now_us
 end
+end
 
+local check_key, check_some_keys, check_slot
+do -- migration.lua
 -- In a cluster, a slot may begin to migrate, lose some keys to the other node, and then stay here. The record may be among those that
 -- remain, and no counter in INFO tells one slot from another. So a member of a cluster remembers until when each key that it has
 -- written must exist. If one is missing earlier, the member has forgotten a vote, and goes into quarantine.
@@ -635,7 +656,7 @@ local function has_vanished(key)
 end
 
 -- Starts a quarantine if the key has vanished. Returns whether it has.
-local function check_key(key)
+function check_key(key)
   if not has_vanished(key) then return false end
   start_quarantine(space, space.ttl_ms, 'keys have vanished, as when the migration of its slot is called off')
   quarantine_ms = quarantine_left_ms()
@@ -643,7 +664,7 @@ local function check_key(key)
 end
 
 -- Lets health checks and operators see a loss before the next vote on that name finds it.
-local function check_some_keys()
+function check_some_keys()
   local left = CHECKS_MAX
   for _, shard in pairs(space.expected.shards) do
     for name in pairs(shard) do
@@ -654,14 +675,17 @@ local function check_some_keys()
 end
 
 -- While its slot migrates, a member can write no new key, and so grants nothing. A quarantine tells that to clients and health checks.
-local function check_slot()
+function check_slot()
   if quarantine_left_ms() > 1000 or type(pcall_redis('EXISTS', space.handover)) ~= 'table' then return end
   hold_votes(space, QUARANTINE_MS_MIN, 'its slot is migrating; if that was interrupted, run `redis-cli --cluster fix`')
 end
+end
 
+local settle
+do -- settle.lua
 -- Compares the record in memory with the one in the data. If they differ, votes may be lost, or old ones may be back: the record
 -- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
-local function settle(name)
+function settle(name)
   inspect()
   space = spaces[name] or new_space(name)
   -- Without a hash tag, the keys would be in different slots.
@@ -726,13 +750,16 @@ local function settle(name)
   if is_cluster then check_slot() end
   return reason
 end
+end
 
+local GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING, judge, lock_of, token_of, grace_of, copy_lock, prolong, drop_notes, delete, take_as, take, yes, unless_revoked, extend, restore, advance_token, grace, validate
+do -- locks.lua
 -- Operations on a lock. Each returns a code and a value, and runs completely or not at
 -- all: reads that may be refused come before the first write.
 
 -- Reply codes.
-local GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED = 1, 2, 3, 4, 5, 6, 7, 8, 9
-local WAITING = 10
+GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED = 1, 2, 3, 4, 5, 6, 7, 8, 9
+WAITING = 10
 
 local TOKEN_END = 9007199254740992 -- 2^53: Lua's integers are exact below it
 local COLON = 58
@@ -744,7 +771,7 @@ local function is_owned(held, owner)
 end
 
 -- Checks a lock's value. Returns true and the value if the owner holds the lock, otherwise false and the code and value of the reply.
-local function judge(lock, held, owner)
+function judge(lock, held, owner)
   if type(held) == 'table' then
     if find(held.err, 'WRONGTYPE', 1, true) ~= 1 then error(held) end
     return false, NOT_A_LOCK, 0
@@ -756,19 +783,19 @@ local function judge(lock, held, owner)
 end
 
 -- Reads a lock. Returns nil if there is none, otherwise what judge returns.
-local function lock_of(lock, owner)
+function lock_of(lock, owner)
   local held = pcall_redis('GET', lock)
   if held then return judge(lock, held, owner) end
   check_key(lock)
   return nil
 end
 
-local function token_of(lock, held)
+function token_of(lock, held)
   return tonumber(sub(held, 34)) or error({err = 'key ' .. lock .. ' does not hold a token; delete it'})
 end
 
 -- Reads a grace lock. Returns nil if there is none, true if it is the owner's, otherwise false and its remaining time in ms.
-local function grace_of(name, owner)
+function grace_of(name, owner)
   if now_us >= space.grace_until_us then return nil end
   local key = space.grace .. name
   local found = call('GET', key)
@@ -813,22 +840,22 @@ local function note_lock(key, value, ttl)
 end
 
 -- Call this for a yes that leaves the lock's expiry as it is. The lock may have come with a replica's data, and so without a copy.
-local function copy_lock(lock, held)
+function copy_lock(lock, held)
   if is_copying then add_note(copies, lock, held, call('PTTL', lock)) end
 end
 
 -- Never shortens a lock: an earlier, longer promise still counts.
-local function prolong(lock, held, ttl)
+function prolong(lock, held, ttl)
   call('PEXPIRE', lock, ttl, 'GT')
   if space.needs_notes then note_lock(lock, held, ttl) end
 end
 
-local function drop_notes(key)
+function drop_notes(key)
   if is_copying then drop_note(copies, key) end
   if is_cluster then drop_note(space.expected, key) end
 end
 
-local function delete(key)
+function delete(key)
   call('DEL', key)
   if is_copying or is_cluster then drop_notes(key) end
 end
@@ -867,7 +894,7 @@ end
 -- the fence before. It nearly always is, so both keys are written with it first, and corrected if necessary. Returns the
 -- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn; or
 -- nothing if a quarantine has begun.
-local function take_as(lock, holder, fence, text, token, ttl)
+function take_as(lock, holder, fence, text, token, ttl)
   if is_cluster and check_key(lock) then return end
   local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
   if held then return nil, held end
@@ -879,7 +906,7 @@ end
 
 -- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns,
 -- or only nil in quarantine.
-local function take(lock, owner, proposal, stripe, ttl)
+function take(lock, owner, proposal, stripe, ttl)
   local ahead_us, text, fence = proposal - now_us, proposal, space.fence .. stripe
   -- Any check of a key may have started a quarantine since this call began.
   if quarantine_ms > 0 then return nil end
@@ -891,13 +918,13 @@ local function take(lock, owner, proposal, stripe, ttl)
 end
 
 -- Returns a positive reply. In quarantine, the operation has run, but the reply is not a vote.
-local function yes(token)
+function yes(token)
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
   return GRANTED, token
 end
 
 -- Refuses the operation if an operator has revoked the owner's lease. The lock stays until it expires or is released, so exclusion holds.
-local function unless_revoked(operation)
+function unless_revoked(operation)
   return function(name, owner, ...)
     local reason = read_text(space.revoked .. owner) or is_copying and copy_of(space.revoked .. owner)
     if reason then return REFUSED, 'REVOKED ' .. reason end
@@ -906,7 +933,7 @@ local function unless_revoked(operation)
 end
 
 -- fast_batch.lua has a shortcut for this: change both.
-local function extend(name, owner, token, stripe, ttl)
+function extend(name, owner, token, stripe, ttl)
   if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local lock, fence = space.lock .. name, space.fence .. stripe
   local is_own, held, value = lock_of(lock, owner)
@@ -920,7 +947,7 @@ local function extend(name, owner, token, stripe, ttl)
 end
 
 -- Sets the lock again if it is missing, and extends it otherwise.
-local function restore(name, owner, token, stripe, ttl)
+function restore(name, owner, token, stripe, ttl)
   if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local is_own_grace, left_ms = grace_of(name, owner)
   if is_own_grace == false then return HELD, left_ms end
@@ -936,7 +963,7 @@ local function restore(name, owner, token, stripe, ttl)
 end
 
 -- Writes a larger token into the owner's lock.
-local function advance_token(name, owner, token, stripe)
+function advance_token(name, owner, token, stripe)
   local lock, fence = space.lock .. name, space.fence .. stripe
   local drawn = drawn_from(fence)
   local is_own, held, value = lock_of(lock, owner)
@@ -950,7 +977,7 @@ local function advance_token(name, owner, token, stripe)
 end
 
 -- Sets a grace lock, unless another owner has the lock or a grace lock.
-local function grace(name, owner, ttl)
+function grace(name, owner, ttl)
   local ttl_ms = tonumber(ttl)
   if ttl_ms > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local is_own, code, value = lock_of(space.lock .. name, owner)
@@ -966,7 +993,7 @@ local function grace(name, owner, ttl)
   return yes(0)
 end
 
-local function validate(name, owner)
+function validate(name, owner)
   local lock = space.lock .. name
   local is_own, held, value = lock_of(lock, owner)
   if is_own then return yes(token_of(lock, held)) end
@@ -976,15 +1003,16 @@ local function validate(name, owner)
   if is_own_grace then return yes(0) end
   return HELD, left_ms
 end
+end
 
+local has_queue, restore_or_claim, client_of, place_of, enqueue, hand_over, leave_queue
+do -- queue.lua
 -- The wait queue of a lock. Whoever frees the lock grants it to the first waiter, in the same step. The
 -- queue is a hint, never a vote: if it cannot be read, nobody waits, and all other operations still work.
 --
 -- A holder whose lock is missing here, after an outage for example, would never find it free between two waiters. So a
 -- restore that finds another lock leaves a claim. The next release runs that restore again, before it looks for a waiter.
 -- Nothing else does: the claim's owner may be gone, and a caller that finds the lock free must get it.
-local has_queue, restore_or_claim, client_of, place_of, enqueue, hand_over, leave_queue -- what other files use
-do
 
 local QUEUE_MS = 15000 -- how long a queue lasts after the last request
 local QUEUE_MS_TEXT = tostring(QUEUE_MS) -- Redis would format a number for each command
@@ -1152,10 +1180,12 @@ function leave_queue(name, owner)
 end
 end
 
+local acquire, release
+do -- acquire_release.lua
 -- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
 
 -- With a ticket, the caller joins the wait queue if it does not get the lock.
-local function acquire(name, owner, proposal, stripe, ttl, ticket)
+function acquire(name, owner, proposal, stripe, ttl, ticket)
   if ttl - space.ttl_ms > 0 then return TTL_TOO_LONG, space.ttl_ms end
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
 
@@ -1195,7 +1225,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
 end
 
 -- Deletes the owner's lock and grace lock, and grants the lock to the first waiter.
-local function release(name, owner)
+function release(name, owner)
   local is_own_grace = grace_of(name, owner)
   if is_own_grace then delete(space.grace .. name) end
   local lock = space.lock .. name
@@ -1210,7 +1240,10 @@ local function release(name, owner)
   if is_own == nil then return MISSING, 0 end
   return code, value
 end
+end
 
+local copy_job, last_start, last_start_before_set, record_start
+do -- schedule.lua
 -- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
 --
 -- After each start, a client writes the marks NAME@tick and NAME@open. It may also delete NAME@open after reading it. Clients before
@@ -1219,7 +1252,7 @@ end
 local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
 
 -- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist. Returns whether there was room.
-local function copy_job(key, value, ttl)
+function copy_job(key, value, ttl)
   drop_note(job_copies, key)
   -- They last for weeks, so the budget applies even where the server does not count them.
   if job_copies.len < JOB_COPIES_MAX and job_copies.bytes < budget_bytes / 2 then
@@ -1232,7 +1265,7 @@ local function copy_job(key, value, ttl)
 end
 
 -- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
-local function last_start(name, _, period)
+function last_start(name, _, period)
   local key = space.last_start .. name
   local left_ms, copy = call('PTTL', key), note_on(job_copies, key)
   if copy and copy[2] and left_ms <= 0 and now_us < copy[1] then
@@ -1248,14 +1281,14 @@ local function last_start(name, _, period)
 end
 
 -- The same for a client that writes marks by SET.
-local function last_start_before_set(name, owner, period)
+function last_start_before_set(name, owner, period)
   local code, value = last_start(name, owner, period)
   if find(name, '@open$') then drop_note(job_copies, space.last_start .. name) end
   return code, value
 end
 
 -- Records that the job starts now. Only the holder of the lock may do so. The value is 1 if the start needs a copy, and has none.
-local function record_start(name, owner, period)
+function record_start(name, owner, period)
   local is_own, code, value = lock_of(space.lock .. name, owner)
   if is_own == nil then return MISSING, 0 end
   if not is_own then return code, value end
@@ -1272,7 +1305,10 @@ local function record_start(name, owner, period)
   end
   return yes(lacks_copy and 1 or 0)
 end
+end
 
+local LENGTHS, run_operation, at, begin
+do -- batch.lua
 -- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be.
 --   a NAME OWNER PROPOSAL STRIPE TTL          acquire
 --   w NAME OWNER PROPOSAL STRIPE TTL          acquire or wait; the proposal is the ticket
@@ -1295,17 +1331,18 @@ local operations = {
   s = unless_revoked(grace), v = validate, x = release, l = last_start_before_set, m = last_start, t = record_start,
 }
 -- The number of arguments of each operation, including its letter.
-local LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
+LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
 -- Operations that may use more memory: refused while the server is out of memory.
 local GROWS = {a = true, w = true, q = true, h = true, s = true, t = true}
 
-local function run_operation(letter, name, owner, third, fourth, fifth, sixth)
+function run_operation(letter, name, owner, third, fourth, fifth, sixth)
   if trouble and letter ~= 'x' then return REFUSED, trouble end
   if is_copying then put_back_locks(name) end
   return operations[letter](name, owner, third, fourth, fifth, sixth)
 end
 
-local at, filled -- the index of the next operation's arguments, and the length of the reply
+at = nil     -- the index of the next operation's arguments
+local filled -- the length of the reply
 
 -- Runs operations up to the last one, or until one raises an error.
 local function run_on(arguments, reply, is_out_of_memory)
@@ -1322,7 +1359,7 @@ local function run_on(arguments, reply, is_out_of_memory)
 end
 
 -- Prepares a batch on a space, for a caller that expects this voter. Returns the reason why nothing may run, or nil.
-local function begin(name, voter)
+function begin(name, voter)
   space = spaces[name]
   if space then now_us = clock_by_record() end
   if not space or is_inspection_due() then
@@ -1357,14 +1394,17 @@ end
 
 function functions.lh_run(arguments) return run(arguments, false) end
 function functions.lh_run_oom(arguments) return run(arguments, true) end
+end
 
+local space_of, begin_for, has_queue_or_copy, acquire_fast, acquire_by_keys, extend_by_keys, release_by_keys
+do -- fast_path.lua
 -- Most operations acquire a free lock, extend one, or release one that nobody waits for. Their callers pass complete keys and values, which saves a
 -- third of the time. Whatever does not qualify takes the general path, so the result is always the same.
 --
 -- CALLER is SPACE and VOTER, separated by a space character. LOCK and FENCE are keys. HOLDER is OWNER:PROPOSAL, and OWNER: ends with its colon.
 
 -- Returns the space that a caller names, or nil if this server is not the voter that the caller expects. Later calls find it in `callers`.
-local function space_of(caller)
+function space_of(caller)
   local name, voter = match(caller, '^(%S+) (.*)$')
   local of = spaces[name]
   if not of or of.voter ~= voter then return nil end
@@ -1373,7 +1413,7 @@ local function space_of(caller)
 end
 
 -- The same as `begin`, in fewer steps while no inspection is due and the server votes.
-local function begin_for(caller)
+function begin_for(caller)
   local of = callers[caller] or space_of(caller)
   if not of then return begin(match(caller, '^(%S+) (.*)$')) end
   local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
@@ -1383,7 +1423,7 @@ local function begin_for(caller)
 end
 
 -- Whether a lock has a queue, or a copy of another value than `held`. Ask only while there are queues or copies: a call costs time.
-local function has_queue_or_copy(lock, held)
+function has_queue_or_copy(lock, held)
   if space.queued_len > 0 and space.queued[sub(lock, #space.lock + 1)] then return true end
   local copy = note_on(copies, lock)
   return copy and copy[2] ~= held
@@ -1391,7 +1431,7 @@ end
 
 -- Acquires a free lock, unless there is a quarantine or any grace lock. Returns true if its token is the proposal, otherwise that token,
 -- or nothing if the general path must decide.
-local function acquire_fast(lock, holder, fence, ttl)
+function acquire_fast(lock, holder, fence, ttl)
   local of, proposal = space, sub(holder, 34)
   local ahead_us = proposal - now_us
   if now_us < of.plain_from_us or trouble or ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US
@@ -1406,25 +1446,26 @@ local function acquire_fast(lock, holder, fence, ttl)
 end
 
 -- The general path, for the same arguments. TICKET defaults to the proposal, and 0 means acquire only.
-local function acquire_by_keys(lock, holder, fence, ttl, ticket)
+function acquire_by_keys(lock, holder, fence, ttl, ticket)
   local name, proposal = sub(lock, #space.lock + 1), sub(holder, 34)
   return run_operation(ticket == '0' and 'a' or 'q', name, sub(holder, 1, 32), proposal, sub(fence, #space.fence + 1), ttl, ticket or proposal)
 end
 
-local function extend_by_keys(lock, holder, fence, ttl)
+function extend_by_keys(lock, holder, fence, ttl)
   return run_operation('e', sub(lock, #space.lock + 1), sub(holder, 1, 32), sub(holder, 34), sub(fence, #space.fence + 1), ttl)
 end
 
-local function release_by_keys(lock, owner)
+function release_by_keys(lock, owner)
   return run_operation('x', sub(lock, #space.lock + 1), sub(owner, 1, 32))
 end
+end
 
+do -- single.lua
 -- Calls with one operation, in the terms of fast_path.lua:
 --   lh_acquire CALLER LOCK HOLDER FENCE TTL [TICKET]   acquire or wait; TICKET defaults to the proposal, and 0 means acquire only
 --   lh_release CALLER LOCK OWNER:                      release
 -- lh_acquire returns only the clock if it acquired the lock with the proposal as its token. lh_release returns 0 if it released the lock.
 -- Otherwise they do the same as lh_run, and return its reply.
-do
 
 -- Runs an operation as a batch of one would, and returns that batch's reply.
 local function run_one(operation, ...)
@@ -1462,6 +1503,7 @@ end
 functions.lh_acquire, functions.lh_release = acquire_one, release_one
 end
 
+do -- fast_batch.lua
 -- lh_batch CALLER LETTERS TTL ARGUMENT...: runs operations in order, like lh_run. Every argument costs time, so LETTERS has one letter
 -- for each operation, and most share the TTL. Besides the letters of batch.lua, there are these, in the terms of fast_path.lua:
 --   A LOCK HOLDER FENCE              acquire
@@ -1470,7 +1512,6 @@ end
 --   X LOCK OWNER:                    release
 --   Y LOCK HOLDER FENCE              extend; HOLDER has the lease's token. Version 12 would take a letter before X for an acquisition
 -- Returns only the clock if each operation released its lock, or holds it with the token in HOLDER. Otherwise the same as lh_run.
-do
 
 local ACQUIRE, WAIT, WITH_TERMS, RELEASE, EXTEND = byte('AWQXY', 1, 5) -- RELEASE follows the acquisitions, and EXTEND precedes all of batch.lua
 local WIDTHS = {[ACQUIRE] = 3, [WAIT] = 3, [WITH_TERMS] = 5, [RELEASE] = 2, [EXTEND] = 3} -- the number of arguments, by the letter's code
@@ -1599,6 +1640,7 @@ function functions.lh_batch(arguments)
 end
 end
 
+do -- write.lua
 -- lh_write SPACE KEY VALUE MS: does the same as SET KEY VALUE PX MS. A revocation or a job's mark also gets a copy, if this server keeps any.
 
 function functions.lh_write(arguments)
@@ -1611,7 +1653,10 @@ function functions.lh_write(arguments)
   if find(key, space.last_start, 1, true) == 1 then copy_job(key, value, ttl) end
   return 0
 end
+end
 
+local propose, votes_left_ms, confirm, roster_text
+do -- roster.lua
 -- In a set that is made for failovers, a member's old primary may keep serving some clients after its replica was promoted. So each
 -- process has a roster: an epoch, and an entry PROCESS:SINCE for each member. SINCE is the epoch in which the process entered.
 -- Clients count two votes together only if both processes have both entries.
@@ -1627,7 +1672,7 @@ local function is_new(entry, epoch)
   return match(entry, ':(%d+)$') == epoch
 end
 
-local function propose(epoch, ...)
+function propose(epoch, ...)
   local entries, roster, own = {...}, space.roster, nil
   if not match(epoch or '', '^[1-9]%d*$') then error({err = 'ERR expected EPOCH ENTRY ...'}) end
   for _, entry in ipairs(entries) do
@@ -1646,7 +1691,7 @@ end
 
 -- Returns how long a lease may last that has a vote of this member, or -1 if this process cannot tell. Its own votes end with its
 -- locks. Those of its predecessors end with its quarantine, but only once it is confirmed: until then, they may still vote.
-local function votes_left_ms()
+function votes_left_ms()
   if not (space.roster and space.roster.is_confirmed) then return -1 end
   local locks_ms = min(math.ceil((space.locks_until_us - now_us) / 1000), space.ttl_ms)
   return max(quarantine_left_ms(), locks_ms > 0 and outlasting_ms(locks_ms) or 0)
@@ -1654,7 +1699,7 @@ end
 
 -- `wait` is the longest time that the other members have named. Without it, the process waits for the longest TTL of any set. Its own
 -- record limits neither: a replica may have missed a set with a longer TTL, and a set may wait for the leases of an earlier one.
-local function confirm(process, epoch, wait)
+function confirm(process, epoch, wait)
   local roster = space.roster
   if space.process ~= process or not roster or roster.epoch ~= epoch or roster.is_confirmed then return end
   roster.is_confirmed = true
@@ -1665,13 +1710,15 @@ local function confirm(process, epoch, wait)
 end
 
 -- Returns EPOCH CONFIRMED MS ENTRY,... where MS is the roster's age, or an empty text if there is none.
-local function roster_text()
+function roster_text()
   local roster = space.roster
   if not roster then return '' end
   local age_ms = max(now_us - roster.proposed_us, 0) / 1000
   return format('%s %d %.0f %s', roster.epoch, roster.is_confirmed and 1 or 0, age_ms, concat(roster.entries, ','))
 end
+end
 
+do -- join.lua
 -- lh_join SPACE, then one of:
 --   look                                       only reply
 --   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it. A first set starts a
@@ -1699,7 +1746,6 @@ end
 -- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts}.
 -- The last four are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
-do
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
@@ -1904,10 +1950,10 @@ function functions.lh_ready(arguments) return ready(arguments, false) end
 function functions.lh_new(arguments) return ready(arguments, true) end
 end
 
+do -- show.lua
 -- lh_show SPACE NAME...: returns the state of each name, for operators, and changes nothing. The
 -- reply is {clock in us, ...} with seven fields for each name: lock, its PTTL, grace lock, its
 -- PTTL, number of waiters, why the lease was revoked, and who the client is. Strings may be empty.
-do
 
 local NAMES_MAX = 256
 
@@ -1969,10 +2015,10 @@ end
 functions.lh_show, functions.lh_copies, functions.lh_spaces = show, scan_copies, list_spaces
 end
 
+do -- upgrade.lua
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
 --   MULTI; FCALL lh_depart 0 SPACE NONCE; FUNCTION LOAD REPLACE ...; FCALL lh_arrive 0 SPACE NONCE; EXEC
 -- NONCE is random. Both functions return the number of spaces handed over.
-do
 
 local HANDOVER_MS = 10000
 

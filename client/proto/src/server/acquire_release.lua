@@ -1,8 +1,7 @@
-
 -- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
 
 -- With a ticket, the caller joins the wait queue if it does not get the lock.
-local function acquire(name, owner, proposal, stripe, ttl, ticket)
+function acquire(name, owner, proposal, stripe, ttl, ticket)
   if ttl - space.ttl_ms > 0 then return TTL_TOO_LONG, space.ttl_ms end
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
 
@@ -42,7 +41,7 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
 end
 
 -- Deletes the owner's lock and grace lock, and grants the lock to the first waiter.
-local function release(name, owner)
+function release(name, owner)
   local is_own_grace = grace_of(name, owner)
   if is_own_grace then delete(space.grace .. name) end
   local lock = space.lock .. name

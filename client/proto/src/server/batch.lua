@@ -1,4 +1,3 @@
-
 -- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be.
 --   a NAME OWNER PROPOSAL STRIPE TTL          acquire
 --   w NAME OWNER PROPOSAL STRIPE TTL          acquire or wait; the proposal is the ticket
@@ -21,17 +20,18 @@ local operations = {
   s = unless_revoked(grace), v = validate, x = release, l = last_start_before_set, m = last_start, t = record_start,
 }
 -- The number of arguments of each operation, including its letter.
-local LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
+LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
 -- Operations that may use more memory: refused while the server is out of memory.
 local GROWS = {a = true, w = true, q = true, h = true, s = true, t = true}
 
-local function run_operation(letter, name, owner, third, fourth, fifth, sixth)
+function run_operation(letter, name, owner, third, fourth, fifth, sixth)
   if trouble and letter ~= 'x' then return REFUSED, trouble end
   if is_copying then put_back_locks(name) end
   return operations[letter](name, owner, third, fourth, fifth, sixth)
 end
 
-local at, filled -- the index of the next operation's arguments, and the length of the reply
+at = nil     -- the index of the next operation's arguments
+local filled -- the length of the reply
 
 -- Runs operations up to the last one, or until one raises an error.
 local function run_on(arguments, reply, is_out_of_memory)
@@ -48,7 +48,7 @@ local function run_on(arguments, reply, is_out_of_memory)
 end
 
 -- Prepares a batch on a space, for a caller that expects this voter. Returns the reason why nothing may run, or nil.
-local function begin(name, voter)
+function begin(name, voter)
   space = spaces[name]
   if space then now_us = clock_by_record() end
   if not space or is_inspection_due() then

@@ -1,4 +1,3 @@
-
 -- A server that may evict keys keeps a copy of each vote in this library's memory, which nothing evicts. An operation first puts back
 -- the keys that it reads. So neither an eviction nor a flush makes the server forget a vote, and it need not tell them apart.
 --
@@ -13,25 +12,25 @@ local COPIES_MAX = 150000 -- with this many copies, in all spaces together, the 
 local FULL = 'FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with maxmemory-policy noeviction'
 local SMALL = 'FULL it may evict keys, and its copies of locks would take over a quarter of its maxmemory: hold fewer locks, give them '
   .. 'shorter names, or raise maxmemory'
-local EVICTED = 'keys were evicted, because its memory is full'
+EVICTED = 'keys were evicted, because its memory is full'
 
-local is_copying = false -- stays true whatever the policy becomes: a key that is gone exists only as its copy
-local copies = new_notes()     -- of locks, grace locks and revocations
-local job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
-local budget_bytes = math.huge
+is_copying = false -- stays true whatever the policy becomes: a key that is gone exists only as its copy
+copies = new_notes()     -- of locks, grace locks and revocations
+job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
+budget_bytes = math.huge
 
 -- Sets the budget, so that the library stays within a quarter of the server's memory.
-local function set_budget(max_bytes)
+function set_budget(max_bytes)
   budget_bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
 end
 
 -- Returns why no new lease is granted, or false. Jobs beyond their half, from an earlier library or limit, crowd out no locks.
-local function why_full()
+function why_full()
   return copies.len >= COPIES_MAX and FULL or IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) >= budget_bytes and SMALL
 end
 
 -- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
-local function copy_of(key)
+function copy_of(key)
   local copy = note_on(copies, key)
   if copy then return copy[2], max((copy[1] - now_us) / 1000, 1) end
 end
@@ -42,13 +41,13 @@ local function put_back(key)
   if value and pcall_redis('GET', key) ~= value then call('SET', key, value, 'PX', left_ms) end
 end
 
-local function put_back_locks(name)
+function put_back_locks(name)
   if now_us < space.grace_until_us then put_back(space.grace .. name) end
   put_back(space.lock .. name)
 end
 
 -- Call this for each space that has existed without copies.
-local function begin_copies(of)
+function begin_copies(of)
   of.needs_notes, of.touch_us = true, 0
   if not has_voted[of.name] then return end
   of.uncopied_job_us = now_us
@@ -56,13 +55,13 @@ local function begin_copies(of)
 end
 
 -- Handles a loss of keys, which matters only for those without a copy.
-local function handle_loss(of, reason)
+function handle_loss(of, reason)
   of.lost_job_us = of.uncopied_job_us
   if now_us < of.copied_from_us then hold_votes(of, (of.copied_from_us - now_us) / 1000, reason) end
   if of.expected.len > 0 then of.expected = new_notes() end -- they predate the copies too
 end
 
 -- Gives up all votes, so that the next call of each space starts a quarantine.
-local function forget_spaces()
+function forget_spaces()
   spaces, callers, copies, job_copies = {}, {}, new_notes(), new_notes()
 end

@@ -1,4 +1,3 @@
-
 -- lh_batch CALLER LETTERS TTL ARGUMENT...: runs operations in order, like lh_run. Every argument costs time, so LETTERS has one letter
 -- for each operation, and most share the TTL. Besides the letters of batch.lua, there are these, in the terms of fast_path.lua:
 --   A LOCK HOLDER FENCE              acquire
@@ -7,7 +6,6 @@
 --   X LOCK OWNER:                    release
 --   Y LOCK HOLDER FENCE              extend; HOLDER has the lease's token. Version 12 would take a letter before X for an acquisition
 -- Returns only the clock if each operation released its lock, or holds it with the token in HOLDER. Otherwise the same as lh_run.
-do
 
 local ACQUIRE, WAIT, WITH_TERMS, RELEASE, EXTEND = byte('AWQXY', 1, 5) -- RELEASE follows the acquisitions, and EXTEND precedes all of batch.lua
 local WIDTHS = {[ACQUIRE] = 3, [WAIT] = 3, [WITH_TERMS] = 5, [RELEASE] = 2, [EXTEND] = 3} -- the number of arguments, by the letter's code
@@ -133,5 +131,4 @@ function functions.lh_batch(arguments)
     end
   until is_done
   return reply and fill_gaps(arguments, letters) or now_us
-end
 end

@@ -1,11 +1,10 @@
-
 -- Most operations acquire a free lock, extend one, or release one that nobody waits for. Their callers pass complete keys and values, which saves a
 -- third of the time. Whatever does not qualify takes the general path, so the result is always the same.
 --
 -- CALLER is SPACE and VOTER, separated by a space character. LOCK and FENCE are keys. HOLDER is OWNER:PROPOSAL, and OWNER: ends with its colon.
 
 -- Returns the space that a caller names, or nil if this server is not the voter that the caller expects. Later calls find it in `callers`.
-local function space_of(caller)
+function space_of(caller)
   local name, voter = match(caller, '^(%S+) (.*)$')
   local of = spaces[name]
   if not of or of.voter ~= voter then return nil end
@@ -14,7 +13,7 @@ local function space_of(caller)
 end
 
 -- The same as `begin`, in fewer steps while no inspection is due and the server votes.
-local function begin_for(caller)
+function begin_for(caller)
   local of = callers[caller] or space_of(caller)
   if not of then return begin(match(caller, '^(%S+) (.*)$')) end
   local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
@@ -24,7 +23,7 @@ local function begin_for(caller)
 end
 
 -- Whether a lock has a queue, or a copy of another value than `held`. Ask only while there are queues or copies: a call costs time.
-local function has_queue_or_copy(lock, held)
+function has_queue_or_copy(lock, held)
   if space.queued_len > 0 and space.queued[sub(lock, #space.lock + 1)] then return true end
   local copy = note_on(copies, lock)
   return copy and copy[2] ~= held
@@ -32,7 +31,7 @@ end
 
 -- Acquires a free lock, unless there is a quarantine or any grace lock. Returns true if its token is the proposal, otherwise that token,
 -- or nothing if the general path must decide.
-local function acquire_fast(lock, holder, fence, ttl)
+function acquire_fast(lock, holder, fence, ttl)
   local of, proposal = space, sub(holder, 34)
   local ahead_us = proposal - now_us
   if now_us < of.plain_from_us or trouble or ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US
@@ -47,15 +46,15 @@ local function acquire_fast(lock, holder, fence, ttl)
 end
 
 -- The general path, for the same arguments. TICKET defaults to the proposal, and 0 means acquire only.
-local function acquire_by_keys(lock, holder, fence, ttl, ticket)
+function acquire_by_keys(lock, holder, fence, ttl, ticket)
   local name, proposal = sub(lock, #space.lock + 1), sub(holder, 34)
   return run_operation(ticket == '0' and 'a' or 'q', name, sub(holder, 1, 32), proposal, sub(fence, #space.fence + 1), ttl, ticket or proposal)
 end
 
-local function extend_by_keys(lock, holder, fence, ttl)
+function extend_by_keys(lock, holder, fence, ttl)
   return run_operation('e', sub(lock, #space.lock + 1), sub(holder, 1, 32), sub(holder, 34), sub(fence, #space.fence + 1), ttl)
 end
 
-local function release_by_keys(lock, owner)
+function release_by_keys(lock, owner)
   return run_operation('x', sub(lock, #space.lock + 1), sub(owner, 1, 32))
 end

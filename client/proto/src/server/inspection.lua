@@ -1,23 +1,23 @@
-
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
 -- change at any time, so INFO is read again once it is 0.1 s old.
 --
 -- While it may evict a vote that has no copy, it also reads its count of evicted keys in every call. Nothing is evicted during a call.
 
-local inspected_us = -1
-local replication = false -- why this server may vote only in a set that is made for failovers, and what to change
-local trouble = false     -- the same, if it applies to the space of the current batch
+inspected_us = -1
+replication = false -- why this server may vote only in a set that is made for failovers, and what to change
+trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
-local is_promoted = false -- whether its data came from a replica, or may have
-local history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
-local is_cluster = false
-local CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
+is_promoted = false -- whether its data came from a replica, or may have
+history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
+is_cluster = false
+CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
 local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
   .. 'or run `leasehold members failovers on`'
 local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
   .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
-local counts_evictions, evicted_keys = false, '0'
-local INSPECTION_US = 100000
+counts_evictions = false
+local evicted_keys = '0'
+INSPECTION_US = 100000
 
 -- Returns the value of a field, or nil if it is missing. Finds it by plain search, because a pattern would take longer than INFO itself.
 local function info_field(info, name)
@@ -25,11 +25,11 @@ local function info_field(info, name)
   return last and match(info, '^[^\r\n]*', last + 1)
 end
 
-local function has_evicted()
+function has_evicted()
   return info_field(call('INFO', 'stats'), 'evicted_keys') ~= evicted_keys
 end
 
-local function is_inspection_due()
+function is_inspection_due()
   return now_us - inspected_us >= INSPECTION_US or now_us < inspected_us or counts_evictions and has_evicted()
 end
 
@@ -44,12 +44,12 @@ local function find_replication(info)
 end
 
 -- Returns `replication` with all remedies that apply to the current space. A client's consent changes no set that exists.
-local function replication_text()
+function replication_text()
   return replication == REPLICA and space.set == '-' and not space.is_promoted and REPLICA .. WITHOUT_SET or replication
 end
 
 -- Counts the clients subscribed to every channel (PSUBSCRIBE *). Nobody else listens to the channel used here.
-local function count_eavesdroppers(of)
+function count_eavesdroppers(of)
   local heard = pcall_redis('PUBLISH', of.wake .. '-', '')
   return type(heard) == 'number' and heard or 0
 end
@@ -66,12 +66,12 @@ local function set_back(of, step_us)
 end
 
 -- Whether a command failed for lack of a permission. Redis 7.0 words this differently from later versions.
-local function is_forbidden(failure)
+function is_forbidden(failure)
   return find(failure.err, 'user executing the script', 1, true) or find(failure.err, 'ACL failure', 1, true)
 end
 
 -- Returns an error's message. Redis 7.0 does not say which command a user may not run, so this adds all that the user lacks.
-local function reason_of(failure, space_name)
+function reason_of(failure, space_name)
   local reason = type(failure) == 'table' and failure.err or tostring(failure)
   if not find(reason, "can't run this command", 1, true) then return reason end
   local key = match(space_name or space.name, '^[^@]*') .. ':member'
@@ -120,7 +120,7 @@ local function inspect_evictions(info)
   sweep_notes(job_copies, now_us - inspected_us)
 end
 
-local function inspect()
+function inspect()
   local info = read_info()
   is_cluster = info_field(info, 'cluster_enabled') == '1'
   if not find(info, 'role:master', 1, true) then

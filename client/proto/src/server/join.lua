@@ -1,4 +1,3 @@
-
 -- lh_join SPACE, then one of:
 --   look                                       only reply
 --   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it. A first set starts a
@@ -26,7 +25,6 @@
 -- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts}.
 -- The last four are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
-do
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
@@ -229,4 +227,3 @@ function functions.lh_join(arguments)
 end
 function functions.lh_ready(arguments) return ready(arguments, false) end
 function functions.lh_new(arguments) return ready(arguments, true) end
-end

@@ -2,30 +2,63 @@
 
 use crate::wire::Function;
 
+/// A file as a block, after the names that it shares with later files. The file assigns those without `local`. Its other
+/// names end with the block, because a Lua function may have only 200 at a time.
+macro_rules! block {
+    ($file:literal $(: $first:ident $(, $others:ident)*)?) => {
+        concat!(
+            "\n",
+            $("local ", stringify!($first), $(", ", stringify!($others),)* "\n",)?
+            "do -- ", $file, "\n",
+            include_str!($file),
+            "end\n",
+        )
+    };
+}
+
 /// The whole text. It has no settings, so all clients of a server share it.
 pub const LIBRARY: &str = concat!(
     include_str!("head.lua"),
-    include_str!("peers.lua"),
-    include_str!("notes.lua"),
-    include_str!("record.lua"),
-    include_str!("copies.lua"),
-    include_str!("counters.lua"),
-    include_str!("inspection.lua"),
-    include_str!("migration.lua"),
-    include_str!("settle.lua"),
-    include_str!("locks.lua"),
-    include_str!("queue.lua"),
-    include_str!("acquire_release.lua"),
-    include_str!("schedule.lua"),
-    include_str!("batch.lua"),
-    include_str!("fast_path.lua"),
-    include_str!("single.lua"),
-    include_str!("fast_batch.lua"),
-    include_str!("write.lua"),
-    include_str!("roster.lua"),
-    include_str!("join.lua"),
-    include_str!("show.lua"),
-    include_str!("upgrade.lua"),
+    "\n-- Runs on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.\n",
+    "local function make_library()\n",
+    include_str!("common.lua"),
+    block!("peers.lua": read_peers, peers_text, introduce),
+    block!("notes.lua":
+        SHARDS, new_notes, note_name, note_on, add_note, drop_note, sweep_notes, weigh_notes),
+    block!("record.lua":
+        QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, FAILOVERS, is_for_failovers, spaces, callers,
+        has_voted, new_space, read_record, random_id, clock_by_record, write_record, update_plain,
+        hold_votes, outlasting_ms, start_quarantine, quarantine_left_ms),
+    block!("copies.lua":
+        EVICTED, is_copying, copies, job_copies, budget_bytes, set_budget, why_full, copy_of,
+        put_back_locks, begin_copies, handle_loss, forget_spaces),
+    block!("counters.lua": PROPOSAL_SLACK_US, counter_of, fold_counters),
+    block!("inspection.lua":
+        inspected_us, replication, trouble, is_promoted, history, is_cluster, CLUSTER, counts_evictions,
+        INSPECTION_US, has_evicted, is_inspection_due, replication_text, count_eavesdroppers, is_forbidden,
+        reason_of, inspect),
+    block!("migration.lua": check_key, check_some_keys, check_slot),
+    block!("settle.lua": settle),
+    block!("locks.lua":
+        GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED,
+        WAITING, judge, lock_of, token_of, grace_of, copy_lock, prolong, drop_notes, delete, take_as, take,
+        yes, unless_revoked, extend, restore, advance_token, grace, validate),
+    block!("queue.lua":
+        has_queue, restore_or_claim, client_of, place_of, enqueue, hand_over, leave_queue),
+    block!("acquire_release.lua": acquire, release),
+    block!("schedule.lua": copy_job, last_start, last_start_before_set, record_start),
+    block!("batch.lua": LENGTHS, run_operation, at, begin),
+    block!("fast_path.lua":
+        space_of, begin_for, has_queue_or_copy, acquire_fast, acquire_by_keys, extend_by_keys,
+        release_by_keys),
+    block!("single.lua"),
+    block!("fast_batch.lua"),
+    block!("write.lua"),
+    block!("roster.lua": propose, votes_left_ms, confirm, roster_text),
+    block!("join.lua"),
+    block!("show.lua"),
+    block!("upgrade.lua"),
+    "\nreturn functions\nend\n\n",
     include_str!("register.lua"),
 );
 
@@ -33,7 +66,7 @@ pub const LIBRARY: &str = concat!(
 ///
 /// Clients of one version and the next share a set, so a new version only adds (`head.lua`). Where a client may not replace an older one, it
 /// does without what is new.
-pub const LIBRARY_VERSION: u32 = 13;
+pub const LIBRARY_VERSION: u32 = 14;
 
 /// A function library, as a client loads it. Tests of upgrades have others than the current one.
 #[derive(Clone, Copy, Debug)]

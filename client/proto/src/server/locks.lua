@@ -1,10 +1,9 @@
-
 -- Operations on a lock. Each returns a code and a value, and runs completely or not at
 -- all: reads that may be refused come before the first write.
 
 -- Reply codes.
-local GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED = 1, 2, 3, 4, 5, 6, 7, 8, 9
-local WAITING = 10
+GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED = 1, 2, 3, 4, 5, 6, 7, 8, 9
+WAITING = 10
 
 local TOKEN_END = 9007199254740992 -- 2^53: Lua's integers are exact below it
 local COLON = 58
@@ -16,7 +15,7 @@ local function is_owned(held, owner)
 end
 
 -- Checks a lock's value. Returns true and the value if the owner holds the lock, otherwise false and the code and value of the reply.
-local function judge(lock, held, owner)
+function judge(lock, held, owner)
   if type(held) == 'table' then
     if find(held.err, 'WRONGTYPE', 1, true) ~= 1 then error(held) end
     return false, NOT_A_LOCK, 0
@@ -28,19 +27,19 @@ local function judge(lock, held, owner)
 end
 
 -- Reads a lock. Returns nil if there is none, otherwise what judge returns.
-local function lock_of(lock, owner)
+function lock_of(lock, owner)
   local held = pcall_redis('GET', lock)
   if held then return judge(lock, held, owner) end
   check_key(lock)
   return nil
 end
 
-local function token_of(lock, held)
+function token_of(lock, held)
   return tonumber(sub(held, 34)) or error({err = 'key ' .. lock .. ' does not hold a token; delete it'})
 end
 
 -- Reads a grace lock. Returns nil if there is none, true if it is the owner's, otherwise false and its remaining time in ms.
-local function grace_of(name, owner)
+function grace_of(name, owner)
   if now_us >= space.grace_until_us then return nil end
   local key = space.grace .. name
   local found = call('GET', key)
@@ -85,22 +84,22 @@ local function note_lock(key, value, ttl)
 end
 
 -- Call this for a yes that leaves the lock's expiry as it is. The lock may have come with a replica's data, and so without a copy.
-local function copy_lock(lock, held)
+function copy_lock(lock, held)
   if is_copying then add_note(copies, lock, held, call('PTTL', lock)) end
 end
 
 -- Never shortens a lock: an earlier, longer promise still counts.
-local function prolong(lock, held, ttl)
+function prolong(lock, held, ttl)
   call('PEXPIRE', lock, ttl, 'GT')
   if space.needs_notes then note_lock(lock, held, ttl) end
 end
 
-local function drop_notes(key)
+function drop_notes(key)
   if is_copying then drop_note(copies, key) end
   if is_cluster then drop_note(space.expected, key) end
 end
 
-local function delete(key)
+function delete(key)
   call('DEL', key)
   if is_copying or is_cluster then drop_notes(key) end
 end
@@ -139,7 +138,7 @@ end
 -- the fence before. It nearly always is, so both keys are written with it first, and corrected if necessary. Returns the
 -- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn; or
 -- nothing if a quarantine has begun.
-local function take_as(lock, holder, fence, text, token, ttl)
+function take_as(lock, holder, fence, text, token, ttl)
   if is_cluster and check_key(lock) then return end
   local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
   if held then return nil, held end
@@ -151,7 +150,7 @@ end
 
 -- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns,
 -- or only nil in quarantine.
-local function take(lock, owner, proposal, stripe, ttl)
+function take(lock, owner, proposal, stripe, ttl)
   local ahead_us, text, fence = proposal - now_us, proposal, space.fence .. stripe
   -- Any check of a key may have started a quarantine since this call began.
   if quarantine_ms > 0 then return nil end
@@ -163,13 +162,13 @@ local function take(lock, owner, proposal, stripe, ttl)
 end
 
 -- Returns a positive reply. In quarantine, the operation has run, but the reply is not a vote.
-local function yes(token)
+function yes(token)
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
   return GRANTED, token
 end
 
 -- Refuses the operation if an operator has revoked the owner's lease. The lock stays until it expires or is released, so exclusion holds.
-local function unless_revoked(operation)
+function unless_revoked(operation)
   return function(name, owner, ...)
     local reason = read_text(space.revoked .. owner) or is_copying and copy_of(space.revoked .. owner)
     if reason then return REFUSED, 'REVOKED ' .. reason end
@@ -178,7 +177,7 @@ local function unless_revoked(operation)
 end
 
 -- fast_batch.lua has a shortcut for this: change both.
-local function extend(name, owner, token, stripe, ttl)
+function extend(name, owner, token, stripe, ttl)
   if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local lock, fence = space.lock .. name, space.fence .. stripe
   local is_own, held, value = lock_of(lock, owner)
@@ -192,7 +191,7 @@ local function extend(name, owner, token, stripe, ttl)
 end
 
 -- Sets the lock again if it is missing, and extends it otherwise.
-local function restore(name, owner, token, stripe, ttl)
+function restore(name, owner, token, stripe, ttl)
   if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local is_own_grace, left_ms = grace_of(name, owner)
   if is_own_grace == false then return HELD, left_ms end
@@ -208,7 +207,7 @@ local function restore(name, owner, token, stripe, ttl)
 end
 
 -- Writes a larger token into the owner's lock.
-local function advance_token(name, owner, token, stripe)
+function advance_token(name, owner, token, stripe)
   local lock, fence = space.lock .. name, space.fence .. stripe
   local drawn = drawn_from(fence)
   local is_own, held, value = lock_of(lock, owner)
@@ -222,7 +221,7 @@ local function advance_token(name, owner, token, stripe)
 end
 
 -- Sets a grace lock, unless another owner has the lock or a grace lock.
-local function grace(name, owner, ttl)
+function grace(name, owner, ttl)
   local ttl_ms = tonumber(ttl)
   if ttl_ms > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local is_own, code, value = lock_of(space.lock .. name, owner)
@@ -238,7 +237,7 @@ local function grace(name, owner, ttl)
   return yes(0)
 end
 
-local function validate(name, owner)
+function validate(name, owner)
   local lock = space.lock .. name
   local is_own, held, value = lock_of(lock, owner)
   if is_own then return yes(token_of(lock, held)) end

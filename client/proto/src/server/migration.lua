@@ -1,4 +1,3 @@
-
 -- In a cluster, a slot may begin to migrate, lose some keys to the other node, and then stay here. The record may be among those that
 -- remain, and no counter in INFO tells one slot from another. So a member of a cluster remembers until when each key that it has
 -- written must exist. If one is missing earlier, the member has forgotten a vote, and goes into quarantine.
@@ -13,7 +12,7 @@ local function has_vanished(key)
 end
 
 -- Starts a quarantine if the key has vanished. Returns whether it has.
-local function check_key(key)
+function check_key(key)
   if not has_vanished(key) then return false end
   start_quarantine(space, space.ttl_ms, 'keys have vanished, as when the migration of its slot is called off')
   quarantine_ms = quarantine_left_ms()
@@ -21,7 +20,7 @@ local function check_key(key)
 end
 
 -- Lets health checks and operators see a loss before the next vote on that name finds it.
-local function check_some_keys()
+function check_some_keys()
   local left = CHECKS_MAX
   for _, shard in pairs(space.expected.shards) do
     for name in pairs(shard) do
@@ -32,7 +31,7 @@ local function check_some_keys()
 end
 
 -- While its slot migrates, a member can write no new key, and so grants nothing. A quarantine tells that to clients and health checks.
-local function check_slot()
+function check_slot()
   if quarantine_left_ms() > 1000 or type(pcall_redis('EXISTS', space.handover)) ~= 'table' then return end
   hold_votes(space, QUARANTINE_MS_MIN, 'its slot is migrating; if that was interrupted, run `redis-cli --cluster fix`')
 end

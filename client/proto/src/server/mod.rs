@@ -1,10 +1,10 @@
 //! The rules of an endpoint, written twice: in Lua for real servers, and in Rust for the simulator and for endpoints
 //! in memory. `client/tests/functions/differential/` compares the two, so change both.
 //!
-//! * [`library`]: the Lua files as one text. `head.lua` lists the functions and the keys.
+//! * [`library`]: the Lua files as one text, and the names that each shares. `head.lua` lists the functions and the keys.
 //! * [`store`]: one endpoint in Rust. `keyspace` stands in for Redis itself.
-//! * Every other module is the twin of the Lua file with its name. `head.lua`, `register.lua`, `upgrade.lua`,
-//!   `migration.lua`, `notes.lua` and `fast_*.lua` have none: they load a library, need a cluster, or only save time.
+//! * Every other module is the twin of the Lua file with its name. `head.lua`, `common.lua`, `register.lua`,
+//!   `upgrade.lua`, `migration.lua`, `notes.lua` and `fast_*.lua` have none: they load a library, need a cluster, or only save time.
 //!
 //! # Keys
 //!

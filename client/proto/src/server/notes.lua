@@ -1,20 +1,19 @@
-
 -- A table of notes on keys, in this library's memory. A note is {end in us, value}, and expires like its key.
 --
 -- Lua rebuilds a whole table when it runs out of slots, which just below a power of two is at nearly every insertion. So many notes are
 -- spread over small tables.
 
-local SHARDS = 256
+SHARDS = 256
 local UNSPREAD_MAX = 100 -- so few stay in the first shard, which saves the hash
 local SWEEP_US = 25000 -- each shard's part of a sweep, which takes 6.4 s
 local NOTE_BYTES = 280 -- what a note takes besides its name: its table, its slot, and a value such as OWNER:TOKEN
 
-local function new_notes()
+function new_notes()
   return {len = 0, bytes = 0, shards = {}, is_spread = false, swept = 0}
 end
 
 -- Returns the name of a key's note. Spaces in different databases have the same keys.
-local function note_name(key)
+function note_name(key)
   return space.database == '0' and key or space.database .. ' ' .. key
 end
 
@@ -27,7 +26,7 @@ local function shard_of(notes, name)
 end
 
 -- Returns the note on a key, unless it has expired.
-local function note_on(notes, key)
+function note_on(notes, key)
   if notes.len == 0 then return nil end
   local shard, name = shard_of(notes, note_name(key))
   local note = shard[name]
@@ -35,7 +34,7 @@ local function note_on(notes, key)
 end
 
 -- Notes a value for ttl ms. Never shortens a note: an earlier, longer promise still counts.
-local function add_note(notes, key, value, ttl)
+function add_note(notes, key, value, ttl)
   local shard, name = shard_of(notes, note_name(key))
   local note, until_us = shard[name], now_us + ttl * 1000
   if note then
@@ -52,14 +51,14 @@ local function remove_note(notes, shard, name)
   shard[name], notes.len, notes.bytes = nil, notes.len - 1, notes.bytes - NOTE_BYTES - #name
 end
 
-local function drop_note(notes, key)
+function drop_note(notes, key)
   if notes.len == 0 then return end
   local shard, name = shard_of(notes, note_name(key))
   if shard[name] then remove_note(notes, shard, name) end
 end
 
 -- Frees the expired notes of as many shards as are due after this time.
-local function sweep_notes(notes, elapsed_us)
+function sweep_notes(notes, elapsed_us)
   if not next(notes.shards) then return end
   if notes.len == 0 then notes.shards, notes.is_spread = {}, false end
   for _ = 1, min(math.ceil(elapsed_us / SWEEP_US), SHARDS) do
@@ -74,7 +73,7 @@ local function sweep_notes(notes, elapsed_us)
 end
 
 -- Completes notes that another version of this library has made.
-local function weigh_notes(notes)
+function weigh_notes(notes)
   local bytes = notes.len * NOTE_BYTES
   for _, shard in pairs(notes.shards) do
     for name in pairs(shard) do bytes = bytes + #name end

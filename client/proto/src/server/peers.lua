@@ -1,4 +1,3 @@
-
 -- Tracks which process votes as each of the other members. Two servers may have the data of one member: after a data folder was
 -- copied, or while an upgraded server starts before the old one has stopped. Clients introduce the processes that they reach to
 -- the other members. A client counts a member's vote together with this server's only if this server knows the same process.
@@ -10,7 +9,7 @@
 local OBJECTION_US = 5000000 -- how long other processes cannot apply after an objection or an application
 local ADDRESSES_MAX = 8 -- how many addresses to remember for each member
 
-local function read_peers(text)
+function read_peers(text)
   local peers = {}
   for id, process, addresses in gmatch(text, '(%x+):(%x+):([^,]*)') do
     local peer = {process = process, addresses = {}}
@@ -27,7 +26,7 @@ end
 
 -- Returns the peers, sorted by id, or `-` if there are none. A record has ID:PROCESS:ADDRESS|...,... and a
 -- reply has ID:PROCESS:NEXT:MS:ADDRESS|...,... NEXT replaces PROCESS in MS milliseconds, and may be empty.
-local function peers_text(is_answer)
+function peers_text(is_answer)
   local texts = {}
   for id, peer in pairs(space.peers) do
     update_peer(peer)
@@ -52,7 +51,7 @@ local function add_address(peer, address)
 end
 
 -- Handles a client's report that this process acts as the member `id` at this address. The address is `-` if it may not be the member's.
-local function introduce(id, process, address)
+function introduce(id, process, address)
   local peer = space.peers[id] or {process = process, addresses = {}}
   space.peers[id] = peer
   update_peer(peer)

@@ -1,12 +1,9 @@
-
 -- The wait queue of a lock. Whoever frees the lock grants it to the first waiter, in the same step. The
 -- queue is a hint, never a vote: if it cannot be read, nobody waits, and all other operations still work.
 --
 -- A holder whose lock is missing here, after an outage for example, would never find it free between two waiters. So a
 -- restore that finds another lock leaves a claim. The next release runs that restore again, before it looks for a waiter.
 -- Nothing else does: the claim's owner may be gone, and a caller that finds the lock free must get it.
-local has_queue, restore_or_claim, client_of, place_of, enqueue, hand_over, leave_queue -- what other files use
-do
 
 local QUEUE_MS = 15000 -- how long a queue lasts after the last request
 local QUEUE_MS_TEXT = tostring(QUEUE_MS) -- Redis would format a number for each command
@@ -171,5 +168,4 @@ function leave_queue(name, owner)
     call('DEL', key)
     pcall_redis('ZREM', space.queue .. name, client)
   end
-end
 end

@@ -1,4 +1,3 @@
-
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
 -- W is a random text, replaced whenever memory and data disagree. Memory is lost on a restart, and when another server's data replaces
@@ -7,22 +6,22 @@
 -- US is the end of a running quarantine, which may outlast that new one. For `view` and `peers`, see peers.lua.
 -- In a set that is made for failovers (roster.lua), the members begin with `failovers;`. Clients that do not know its rules cannot read that.
 
-local QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its last one, if clocks differ by less than 2 s
-local QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
+QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its last one, if clocks differ by less than 2 s
+QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
 
-local PROMOTED = 'it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases'
+PROMOTED = 'it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases'
 
-local FAILOVERS = 'failovers;'
+FAILOVERS = 'failovers;'
 
-local function is_for_failovers(members)
+function is_for_failovers(members)
   return find(members, FAILOVERS, 1, true) == 1
 end
 
-local spaces = {}
-local callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
-local has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
+spaces = {}
+callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
+has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
 
-local function new_space(name)
+function new_space(name)
   local namespace, database = match(name, '^(.+)@(%d+)$')
   if not namespace then error({err = 'ERR the first argument must be a space, for example lh@0'}) end
   return {
@@ -71,7 +70,7 @@ end
 
 -- Reads a record from the data into `space`. A newer version may have added fields at its
 -- end. If the text is not a valid record, the server belongs to no set.
-local function read_record(text)
+function read_record(text)
   local id, set, started, ttl, members, from, until_us =
     match(text, '^v=4 witness=%x+ id=(%x+) set=([%x-]+) started=([01]) ttl=(%d+) members=(%S+) from=(%S+) until=(%-?%d+)')
   if not id or #id ~= 16 then return end
@@ -85,7 +84,7 @@ end
 
 local drawn = 0
 -- Returns 16 hexadecimal digits that no server has drawn before: INFO includes the server's random run id.
-local function random_id()
+function random_id()
   drawn = drawn + 1
   return sub(redis.sha1hex(call('INFO') .. format('%.0f %d', now_us, drawn)), 1, 16)
 end
@@ -97,12 +96,12 @@ end
 
 -- Returns this server's clock in microseconds if the data holds the record that is in memory,
 -- and a time that is far off otherwise. The record's remaining TTL tells both in one call.
-local function clock_by_record()
+function clock_by_record()
   return (space.expires_ms - call('PTTL', space.member)) * 1000
 end
 
 -- Writes the space's record to the data and to memory.
-local function write_record()
+function write_record()
   callers, space.needs_notes = {}, true
   space.failovers = is_for_failovers(space.members)
   space.is_declared = space.is_declared and space.started == '0'
@@ -118,12 +117,12 @@ local function write_record()
   space.record, space.expires_ms = record, expires_ms
 end
 
-local function update_plain(of)
+function update_plain(of)
   of.plain_from_us = max(of.quarantine_until_us, of.grace_until_us, of.any_queued_until_us)
 end
 
 -- Starts or extends a quarantine. Never shortens it.
-local function hold_votes(of, lasts_ms, reason, is_precaution)
+function hold_votes(of, lasts_ms, reason, is_precaution)
   local until_us = now_us + lasts_ms * 1000
   if is_precaution and of.is_promoted then reason, is_precaution = PROMOTED, false end
   if until_us > of.quarantine_until_us then
@@ -134,16 +133,16 @@ local function hold_votes(of, lasts_ms, reason, is_precaution)
 end
 
 -- Returns a wait that outlasts a lease of ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
-local function outlasting_ms(ttl_ms)
+function outlasting_ms(ttl_ms)
   return ttl_ms + floor(ttl_ms / 100) + 1000
 end
 
 -- Starts a quarantine that outlasts all leases granted for ttl_ms.
-local function start_quarantine(of, ttl_ms, reason, is_precaution)
+function start_quarantine(of, ttl_ms, reason, is_precaution)
   hold_votes(of, max(outlasting_ms(ttl_ms), QUARANTINE_MS_MIN), reason, is_precaution)
   of.expected = new_notes() -- the quarantine covers their loss too
 end
 
-local function quarantine_left_ms()
+function quarantine_left_ms()
   return max(math.ceil((space.quarantine_until_us - now_us) / 1000), 0)
 end

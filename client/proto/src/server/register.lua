@@ -1,7 +1,3 @@
-
-return functions
-end
-
 local library
 local function find_function(name)
   library = library or make_library()

@@ -1,4 +1,3 @@
-
 -- In a set that is made for failovers, a member's old primary may keep serving some clients after its replica was promoted. So each
 -- process has a roster: an epoch, and an entry PROCESS:SINCE for each member. SINCE is the epoch in which the process entered.
 -- Clients count two votes together only if both processes have both entries.
@@ -14,7 +13,7 @@ local function is_new(entry, epoch)
   return match(entry, ':(%d+)$') == epoch
 end
 
-local function propose(epoch, ...)
+function propose(epoch, ...)
   local entries, roster, own = {...}, space.roster, nil
   if not match(epoch or '', '^[1-9]%d*$') then error({err = 'ERR expected EPOCH ENTRY ...'}) end
   for _, entry in ipairs(entries) do
@@ -33,7 +32,7 @@ end
 
 -- Returns how long a lease may last that has a vote of this member, or -1 if this process cannot tell. Its own votes end with its
 -- locks. Those of its predecessors end with its quarantine, but only once it is confirmed: until then, they may still vote.
-local function votes_left_ms()
+function votes_left_ms()
   if not (space.roster and space.roster.is_confirmed) then return -1 end
   local locks_ms = min(math.ceil((space.locks_until_us - now_us) / 1000), space.ttl_ms)
   return max(quarantine_left_ms(), locks_ms > 0 and outlasting_ms(locks_ms) or 0)
@@ -41,7 +40,7 @@ end
 
 -- `wait` is the longest time that the other members have named. Without it, the process waits for the longest TTL of any set. Its own
 -- record limits neither: a replica may have missed a set with a longer TTL, and a set may wait for the leases of an earlier one.
-local function confirm(process, epoch, wait)
+function confirm(process, epoch, wait)
   local roster = space.roster
   if space.process ~= process or not roster or roster.epoch ~= epoch or roster.is_confirmed then return end
   roster.is_confirmed = true
@@ -52,7 +51,7 @@ local function confirm(process, epoch, wait)
 end
 
 -- Returns EPOCH CONFIRMED MS ENTRY,... where MS is the roster's age, or an empty text if there is none.
-local function roster_text()
+function roster_text()
   local roster = space.roster
   if not roster then return '' end
   local age_ms = max(now_us - roster.proposed_us, 0) / 1000

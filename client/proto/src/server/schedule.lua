@@ -1,4 +1,3 @@
-
 -- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
 --
 -- After each start, a client writes the marks NAME@tick and NAME@open. It may also delete NAME@open after reading it. Clients before
@@ -7,7 +6,7 @@
 local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
 
 -- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist. Returns whether there was room.
-local function copy_job(key, value, ttl)
+function copy_job(key, value, ttl)
   drop_note(job_copies, key)
   -- They last for weeks, so the budget applies even where the server does not count them.
   if job_copies.len < JOB_COPIES_MAX and job_copies.bytes < budget_bytes / 2 then
@@ -20,7 +19,7 @@ local function copy_job(key, value, ttl)
 end
 
 -- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
-local function last_start(name, _, period)
+function last_start(name, _, period)
   local key = space.last_start .. name
   local left_ms, copy = call('PTTL', key), note_on(job_copies, key)
   if copy and copy[2] and left_ms <= 0 and now_us < copy[1] then
@@ -36,14 +35,14 @@ local function last_start(name, _, period)
 end
 
 -- The same for a client that writes marks by SET.
-local function last_start_before_set(name, owner, period)
+function last_start_before_set(name, owner, period)
   local code, value = last_start(name, owner, period)
   if find(name, '@open$') then drop_note(job_copies, space.last_start .. name) end
   return code, value
 end
 
 -- Records that the job starts now. Only the holder of the lock may do so. The value is 1 if the start needs a copy, and has none.
-local function record_start(name, owner, period)
+function record_start(name, owner, period)
   local is_own, code, value = lock_of(space.lock .. name, owner)
   if is_own == nil then return MISSING, 0 end
   if not is_own then return code, value end

@@ -1,7 +1,6 @@
-
 -- Compares the record in memory with the one in the data. If they differ, votes may be lost, or old ones may be back: the record
 -- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
-local function settle(name)
+function settle(name)
   inspect()
   space = spaces[name] or new_space(name)
   -- Without a hash tag, the keys would be in different slots.

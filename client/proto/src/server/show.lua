@@ -1,8 +1,6 @@
-
 -- lh_show SPACE NAME...: returns the state of each name, for operators, and changes nothing. The
 -- reply is {clock in us, ...} with seven fields for each name: lock, its PTTL, grace lock, its
 -- PTTL, number of waiters, why the lease was revoked, and who the client is. Strings may be empty.
-do
 
 local NAMES_MAX = 256
 
@@ -62,4 +60,3 @@ local function list_spaces(arguments)
 end
 
 functions.lh_show, functions.lh_copies, functions.lh_spaces = show, scan_copies, list_spaces
-end

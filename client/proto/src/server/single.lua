@@ -1,10 +1,8 @@
-
 -- Calls with one operation, in the terms of fast_path.lua:
 --   lh_acquire CALLER LOCK HOLDER FENCE TTL [TICKET]   acquire or wait; TICKET defaults to the proposal, and 0 means acquire only
 --   lh_release CALLER LOCK OWNER:                      release
 -- lh_acquire returns only the clock if it acquired the lock with the proposal as its token. lh_release returns 0 if it released the lock.
 -- Otherwise they do the same as lh_run, and return its reply.
-do
 
 -- Runs an operation as a batch of one would, and returns that batch's reply.
 local function run_one(operation, ...)
@@ -40,4 +38,3 @@ local function release_one(arguments)
 end
 
 functions.lh_acquire, functions.lh_release = acquire_one, release_one
-end

@@ -1,8 +1,6 @@
-
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
 --   MULTI; FCALL lh_depart 0 SPACE NONCE; FUNCTION LOAD REPLACE ...; FCALL lh_arrive 0 SPACE NONCE; EXEC
 -- NONCE is random. Both functions return the number of spaces handed over.
-do
 
 local HANDOVER_MS = 10000
 
@@ -91,4 +89,3 @@ local function arrive(arguments)
 end
 
 functions.lh_depart, functions.lh_arrive = depart, arrive
-end

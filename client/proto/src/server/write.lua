@@ -1,4 +1,3 @@
-
 -- lh_write SPACE KEY VALUE MS: does the same as SET KEY VALUE PX MS. A revocation or a job's mark also gets a copy, if this server keeps any.
 
 function functions.lh_write(arguments)

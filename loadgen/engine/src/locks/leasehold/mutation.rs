@@ -146,7 +146,7 @@ impl Mutated {
 
 /// Replaces the function library with one that has no quarantine.
 async fn replace_library(servers: &[Client]) {
-    let right = "local function quarantine_left_ms()";
+    let right = "function quarantine_left_ms()";
     let wrong =
         leasehold_proto::server::library::LIBRARY.replacen(right, &format!("{right} do return 0 end"), 1);
     for server in servers {
