@@ -54,6 +54,8 @@ pub enum Stream {
     Caches = 22,
     /// Whether a plan spreads its names over several sets, or a cache fails back.
     Spreads = 23,
+    /// The load and the cause of an overload.
+    Overloads = 24,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

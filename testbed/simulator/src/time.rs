@@ -22,6 +22,12 @@ impl At {
         Self(ms * NS_PER_MS)
     }
 
+    /// The whole seconds since the start.
+    #[must_use]
+    pub const fn whole_s(self) -> u64 {
+        self.0 / (1_000 * NS_PER_MS)
+    }
+
     /// The moment `ns` nanoseconds later.
     #[must_use]
     pub const fn plus_ns(self, ns: u64) -> Self {

@@ -39,7 +39,7 @@ fn play_on(names: usize, seed: u64, clients: usize, neighbours: usize, rates: Ve
     // Clients and servers have the clock of their machine.
     plan.hosts.iter_mut().for_each(|host| host.wall_offset_us = 0);
     plan.servers.iter_mut().for_each(|server| server.offset_us = 0);
-    plan.machine = Some(Machine { cores: CORES, neighbours, rates });
+    plan.machine = Some(Machine { cores: CORES, neighbours, rates, overload: None });
     let outcome = simulate(&plan, Options::default());
     assert_eq!(outcome.violations, []);
     assert_eq!(outcome.counts.lost, 0, "{:#?}", outcome.seconds);

@@ -54,6 +54,8 @@ pub enum Rule {
     FalseHandOver,
     /// A client founded a set beside one that votes, although not all servers of its list were empty.
     SecondSet,
+    /// Servers that were at most 60 % busy did not carry their load again within 30 s after an overload.
+    NoRecovery,
 }
 
 /// A violation of a rule.

@@ -96,6 +96,8 @@ pub enum Bias {
     NamesSpread,
     /// An operator revokes leases that are held for several TTLs.
     HoldersRevoked,
+    /// Servers with a quota of processor time are overloaded for some seconds.
+    Overloaded,
 }
 
 impl Plan {
@@ -141,6 +143,7 @@ impl Plan {
             Bias::CacheFailsBack => self.draw_cache_fails_back(&mut dice),
             Bias::NamesSpread => self.draw_spreads(&mut dice),
             Bias::HoldersRevoked => holders_revoked(self, &mut dice),
+            Bias::Overloaded => *self = Self::draw_overload(self.seed),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => waiters::network_away(self, &mut dice),

@@ -11,6 +11,7 @@ mod fault;
 mod links;
 mod machine;
 mod members;
+mod overloads;
 mod print;
 mod records;
 mod setups;
@@ -24,6 +25,8 @@ pub use fault::{Data, Direction, Extra, Fault, FaultKind, KINDS};
 pub(crate) use fault::{MESSAGE, QUARANTINE};
 pub use links::Link;
 pub use machine::Machine;
+pub use overloads::{Cause, Overload};
+pub(crate) use overloads::{JUDGED_S, MEASURED_S, OVERLOAD_FROM_S, RECOVERY_S};
 use serde::{Deserialize, Serialize};
 pub use workload::{WORKLOAD_HOSTS_MAX, WORKLOAD_TASKS_MAX, Workload};
 

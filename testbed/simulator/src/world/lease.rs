@@ -244,6 +244,7 @@ impl World<'_> {
         let is_left = lease.task.is_none() || lease.is_given_up;
         if let Some(grant) = grant.filter(|_| !was_over) {
             self.counts.lost += 1;
+            self.note_lost();
             self.judge_notice(host, grant, reason);
             self.judge_loss(host, id, grant, reason);
             self.judge_term(host, grant, reason);

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use leasehold_proto::engine::Ask;
 
+use super::quota::Quota;
 use super::{Event, World};
 use crate::plan::{Machine, Plan};
 use crate::time::{At, NS_PER_MS};
@@ -22,6 +23,8 @@ const WAKE_NS: u64 = 14_000;
 const CALL_NS: u64 = 20_000;
 const OPERATION_NS: u64 = 15_000;
 const TASK_NS: u64 = 57_000;
+/// What a server needs to find a waiter's connection and write to it.
+const NOTIFICATION_NS: u64 = 25_000;
 
 /// The cores, and the processes that use them: the hosts, then the servers, then other programs.
 pub(super) struct Cores {
@@ -31,6 +34,8 @@ pub(super) struct Cores {
     ready: VecDeque<usize>,
     /// The processor time that the current input has used.
     used_ns: u64,
+    /// Those of the servers, if the plan has an overload.
+    quotas: Vec<Quota>,
 }
 
 #[derive(Default)]
@@ -50,7 +55,15 @@ impl Cores {
             processes: (0..processes).map(|_| Process::default()).collect(),
             ready: VecDeque::new(),
             used_ns: 0,
+            quotas: machine.overload.map_or_else(Vec::new, |overload| vec![Quota::new(overload); plan.servers.len()]),
         }
+    }
+
+    /// Charges the quota, if the process is a server that has one. Returns when the process may go on.
+    fn charge(&mut self, now: At, server: Option<usize>, ns: u64) -> At {
+        let busiest_ns = self.quotas.iter().map(Quota::measured_ns).max().unwrap_or_default();
+        let quota = server.and_then(|server| self.quotas.get_mut(server));
+        quota.map_or(now, |quota| quota.charge(now, ns, busiest_ns))
     }
 }
 
@@ -103,7 +116,8 @@ impl World<'_> {
         {
             cores.free -= 1;
             cores.processes[process].ran_ns = WAKE_NS;
-            self.queue.plan(self.now.plus_ns(WAKE_NS), Event::Run { process });
+            let from = cores.charge(self.now, process.checked_sub(self.hosts.len()), WAKE_NS);
+            self.queue.plan(from.plus_ns(WAKE_NS), Event::Run { process });
         }
     }
 
@@ -125,7 +139,8 @@ impl World<'_> {
         self.handle(event);
         if let Some(cores) = &mut self.cores {
             cores.processes[process].ran_ns += cores.used_ns;
-            self.queue.plan(self.now.plus_ns(cores.used_ns), Event::Run { process });
+            let from = cores.charge(self.now, process.checked_sub(self.hosts.len()), cores.used_ns);
+            self.queue.plan(from.plus_ns(cores.used_ns), Event::Run { process });
         }
     }
 
@@ -133,6 +148,13 @@ impl World<'_> {
     pub(super) const fn use_core_for_call(&mut self) {
         if let Some(cores) = &mut self.cores {
             cores.used_ns += CALL_NS;
+        }
+    }
+
+    /// The same for a notification.
+    pub(super) const fn use_core_for_notification(&mut self) {
+        if let Some(cores) = &mut self.cores {
+            cores.used_ns += NOTIFICATION_NS;
         }
     }
 }

@@ -18,6 +18,7 @@ mod machine;
 mod network;
 mod notifications;
 mod operator;
+mod quota;
 mod renewals;
 mod requests;
 mod revocation;
@@ -349,6 +350,7 @@ impl<'a> World<'a> {
             let what = format!("the run had not come to its end after {EVENTS_MAX} events");
             self.checker.violation(crate::checker::Rule::NoProgress, self.now, what);
         }
+        self.judge_recovery();
         let quarantines: Vec<_> = self.quarantines.iter().map(|&(_, from, until)| (from, until)).collect();
         let (mut counts, mut violations) = self.checker.finish(self.now, &self.plan.faults, &quarantines);
         self.counts.virtual_ms = self.now.0 / NS_PER_MS;

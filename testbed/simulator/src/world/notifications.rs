@@ -112,6 +112,7 @@ impl World<'_> {
         while let Some(word) = self.servers[endpoint].poll_hand_over() {
             let client = word.owner.client();
             self.counts.hand_overs += 1;
+            self.use_core_for_notification();
             for host in 0..self.hosts.len() {
                 if self.hosts[host].client == client && self.hosts[host].dead == 0 {
                     self.notify(host, endpoint, Notification::HandOver(word.clone()));

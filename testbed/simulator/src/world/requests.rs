@@ -1,12 +1,18 @@
-//! Callers that request leases at the rates of a machine's plan, however busy the machine is.
+//! Callers that request leases at the rates of a machine's plan, however busy the machine is, and the rule that the
+//! servers recover from an overload.
+
+use std::ops::Range;
 
 use super::task::Task;
 use super::{Event, World};
-use crate::plan::Plan;
+use crate::checker::Rule;
+use crate::plan::{JUDGED_S, MEASURED_S, OVERLOAD_FROM_S, Plan, RECOVERY_S};
 use crate::random::{Dice, Stream};
 use crate::time::{At, NS_PER_MS};
 
 const SECOND_NS: u64 = 1_000 * NS_PER_MS;
+/// By how much the mean wait may grow by chance, as when a server has used up its quota for one period.
+const WAIT_SLACK_MS: u64 = 50;
 
 /// The requests made in one second, and their outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,6 +23,10 @@ pub struct Second {
     pub granted: u64,
     /// The longest wait for a grant.
     pub wait_ms_max: u64,
+    /// The sum of those waits.
+    pub wait_ms_sum: u64,
+    /// Leases that were lost in this second.
+    pub lost: u64,
 }
 
 /// The requests of a run.
@@ -30,6 +40,18 @@ impl Requests {
     pub(super) fn new(plan: &Plan) -> Self {
         let seconds = plan.machine.as_ref().map_or(0, |machine| machine.rates.len());
         Self { dice: Dice::new(plan.seed, Stream::Request, 0), seconds: vec![Second::default(); seconds] }
+    }
+
+    /// The sums of these seconds of the run.
+    fn sum(&self, seconds: Range<u64>) -> Second {
+        let seconds = seconds.filter_map(|s| self.seconds.get(second_of(At(s * SECOND_NS))));
+        seconds.fold(Second::default(), |sum, one| Second {
+            asked: sum.asked + one.asked,
+            granted: sum.granted + one.granted,
+            wait_ms_max: sum.wait_ms_max.max(one.wait_ms_max),
+            wait_ms_sum: sum.wait_ms_sum + one.wait_ms_sum,
+            lost: sum.lost + one.lost,
+        })
     }
 }
 
@@ -71,6 +93,30 @@ impl World<'_> {
         let second = &mut self.requests.seconds[second_of(requested)];
         second.granted += 1;
         second.wait_ms_max = second.wait_ms_max.max(wait_ms);
+        second.wait_ms_sum += wait_ms;
+    }
+
+    pub(super) fn note_lost(&mut self) {
+        if let Some(second) = self.requests.seconds.get_mut(second_of(self.now)) {
+            second.lost += 1;
+        }
+    }
+
+    /// Checks that the load is carried again after an overload: no lease is lost, and as before it, nearly all requests
+    /// are granted, and soon.
+    pub(super) fn judge_recovery(&mut self) {
+        let Some(overload) = self.plan.overload() else { return };
+        let from_s = overload.until_s() + RECOVERY_S;
+        let before = self.requests.sum(MEASURED_S.start..OVERLOAD_FROM_S - 1);
+        let after = self.requests.sum(from_s..from_s + JUDGED_S);
+        let mean_ms = |sum: Second| sum.wait_ms_sum / sum.granted.max(1);
+        let is_carried = after.granted * 100 >= after.asked * 99
+            && after.lost == 0
+            && mean_ms(after) <= 3 * mean_ms(before) + self.plan.work.hold_us / 1_000 + WAIT_SLACK_MS;
+        if !is_carried {
+            let what = format!("{RECOVERY_S} s after the overload, the load was not carried: {after:?}, and before it {before:?}");
+            self.checker.violation(Rule::NoRecovery, At::from_ms(from_s * 1_000), what);
+        }
     }
 }
 
