@@ -19,11 +19,9 @@
 --   lh:lock:NAME      OWNER:TOKEN. Expires with the lease
 --   lh:fence:STRIPE   the largest token drawn for any name in the stripe. Never expires
 --   lh:grace:NAME     the owner. Keeps a lease alive while its renewals fail. Expires
---   lh:queue:NAME     the wait queue: clients, sorted by ticket. Expires
---   lh:waiter:CLIENT:NAME   a waiter's request: owner, proposal, stripe, TTL. Expires
 --   lh:started:NAME   the owner that last started the scheduled job. Expires when the job may start again
 --   lh:member         this server's admission record, see record.lua. Expires after 100,000 years
---   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock
+--   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock, or reaches the front of a queue
 --   lh:revoked:OWNER  why an operator revoked this owner's lease, which can no longer be renewed. Expires
 --   lh:client:CLIENT  a client's host, process id and application, for operators. Expires
 -- In a cluster, each member is a space of its own, whose namespace ends with a hash tag: lh:{42}@0.
@@ -263,8 +261,7 @@ function new_space(name)
   return {
     name = name, database = database,
     lock = namespace .. ':lock:', fence = namespace .. ':fence:', grace = namespace .. ':grace:',
-    queue = namespace .. ':queue:', waiter = namespace .. ':waiter:', revoked = namespace .. ':revoked:',
-    client = namespace .. ':client:', wake = namespace .. ':wake:',
+    revoked = namespace .. ':revoked:', client = namespace .. ':client:', wake = namespace .. ':wake:',
     member = namespace .. ':member', handover = namespace .. ':handover',
     last_start = namespace .. ':started:',
     record = nil,             -- the record that the data must hold; nil until this process has written it
@@ -276,11 +273,9 @@ function new_space(name)
     is_precaution = false,    -- whether that is also its reason, which `members new --force` asks
     is_declared = false,      -- whether an operator has declared it new, and it has not started in a set since
     is_promoted = false,      -- whether its data came from a replica. It may then lack the record of a set, so it is never new
-    plain_from_us = 0,        -- from this time on, there is no quarantine, no grace lock, and no queue except those in `queued`
+    plain_from_us = 0,        -- from this time on, there is no quarantine and no grace lock
     grace_until_us = 0,       -- no grace lock exists after this time
-    queue_until_us = 0,       -- no wait queue exists after this time
-    queued = {}, queued_len = 0, -- the names that have a wait queue: true, or the claim on the lock
-    any_queued_until_us = 0,  -- until this time, other names may have one too
+    queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua
     process = nil,            -- a random id of this process; a server with a copy of the data has another
     voted_us = now_us,        -- when the last batch ran, or when this process started
     view = 0, peers = {},     -- which processes vote as the other members: see peers.lua
@@ -300,7 +295,7 @@ function new_space(name)
     uncopied_until_us = 0,    -- when the last of those that found no room ends
     lost_job_us = 0,          -- the same, as of the last loss of keys
     history = nil,            -- with copies, the server's replication id when the record was last compared
-    eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not known yet
+    eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not counted since the last inspection
   }
 end
 
@@ -354,7 +349,7 @@ function write_record()
 end
 
 function update_plain(of)
-  of.plain_from_us = max(of.quarantine_until_us, of.grace_until_us, of.any_queued_until_us)
+  of.plain_from_us = max(of.quarantine_until_us, of.grace_until_us)
 end
 
 -- Starts or extends a quarantine. Never shortens it.
@@ -384,7 +379,7 @@ function quarantine_left_ms()
 end
 end
 
-local EVICTED, is_copying, copies, job_copies, budget_bytes, set_budget, why_full, copy_of, put_back_locks, begin_copies, handle_loss, forget_spaces
+local EVICTED, is_copying, copies, job_copies, budget_bytes, queue_bytes, set_budget, why_full, has_room_for_queues, copy_of, put_back_locks, begin_copies, handle_loss, forget_spaces
 do -- copies.lua
 -- A server that may evict keys keeps a copy of each vote in this library's memory, which nothing evicts. An operation first puts back
 -- the keys that it reads. So neither an eviction nor a flush makes the server forget a vote, and it need not tell them apart.
@@ -392,11 +387,13 @@ do -- copies.lua
 -- Votes from before the first copy have none. Until they have ended, any loss of keys starts a quarantine.
 --
 -- From 7.4 on, Redis counts this memory towards maxmemory, so copies take it away from the cache's owner. They have a budget, for all spaces
--- together, and jobs may use half of it. Only new leases are refused for it: a vote always gets its copy. Valkey calls itself Redis 7.2.
+-- together. Jobs may use half of it, and wait queues a quarter.
+-- Only new leases are refused for it: a vote always gets its copy. Valkey calls itself Redis 7.2.
 
 local IS_COUNTED = redis.REDIS_VERSION_NUM >= 0x070400
 local LIBRARY_BYTES = 300000 -- this library without any copy
 local COPIES_MAX = 150000 -- with this many copies, in all spaces together, the server grants no new lease
+local QUEUE_BYTES_MAX = 32000000 -- on any server; that is some 45,000 waiters
 local FULL = 'FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with maxmemory-policy noeviction'
 local SMALL = 'FULL it may evict keys, and its copies of locks would take over a quarter of its maxmemory: hold fewer locks, give them '
   .. 'shorter names, or raise maxmemory'
@@ -406,15 +403,25 @@ is_copying = false -- stays true whatever the policy becomes: a key that is gone
 copies = new_notes()     -- of locks, grace locks and revocations
 job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
 budget_bytes = math.huge
+queue_bytes = 0 -- what the wait queues of all spaces take: see waiters.lua
 
 -- Sets the budget, so that the library stays within a quarter of the server's memory.
 function set_budget(max_bytes)
   budget_bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
 end
 
--- Returns why no new lease is granted, or false. Jobs beyond their half, from an earlier library or limit, crowd out no locks.
+-- Jobs beyond their half, from an earlier library or limit, crowd out no locks.
+local function is_budget_spent()
+  return IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) + queue_bytes >= budget_bytes
+end
+
+-- Returns why no new lease is granted, or false.
 function why_full()
-  return copies.len >= COPIES_MAX and FULL or IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) >= budget_bytes and SMALL
+  return copies.len >= COPIES_MAX and FULL or is_budget_spent() and SMALL
+end
+
+function has_room_for_queues()
+  return queue_bytes < min(QUEUE_BYTES_MAX, budget_bytes / 4) and not is_budget_spent()
 end
 
 -- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
@@ -451,7 +458,118 @@ end
 
 -- Gives up all votes, so that the next call of each space starts a quarantine.
 function forget_spaces()
-  spaces, callers, copies, job_copies = {}, {}, new_notes(), new_notes()
+  spaces, callers, copies, job_copies, queue_bytes = {}, {}, new_notes(), new_notes(), 0
+end
+end
+
+local client_of, close_queue, queue_of, open_queue, count_waiters, rank_of, add_waiter, remove_waiter, sweep_queues
+do -- waiters.lua
+-- luacheck: globals client_of queue_of open_queue count_waiters rank_of add_waiter remove_waiter close_queue sweep_queues
+-- luacheck: globals space queue_bytes, read globals sub min floor spaces now_us has_room_for_queues
+--
+-- Stores the wait queues, in this library's memory. They are hints, so they need neither a disk nor replicas. queue.lua has the rules.
+--
+-- A queue is a list of waiters, sorted by `place` and then by `owner`. It also has these fields:
+--   of              its waiters by client
+--   claim           the claim on its lock, if any
+--   ends_us         nothing in it expires before this time
+--   reminded_us     when a waiter was last reminded
+--   kept_until_us   until when the free lock is kept for that waiter
+-- A waiter and a claim expire at their `until_us`. Only this file sees one that has expired.
+
+local QUEUE_BYTES = 700 -- what an empty queue with a claim takes, besides its name
+local WAITER_BYTES = 700
+local SWEEP_US = 1000000
+
+-- Returns the first half of an owner id, which names the client. All owners of a client share one place in a queue.
+function client_of(owner)
+  return sub(owner, 1, 16)
+end
+
+local function bytes_of(name, queue)
+  return QUEUE_BYTES + #name + #queue * WAITER_BYTES
+end
+
+-- Drops what has expired. Waiters ask again long before that, so this seldom runs.
+local function drop_expired(queue)
+  local len, kept = #queue, 0
+  if queue.claim and now_us >= queue.claim.until_us then queue.claim = nil end
+  queue.ends_us = queue.claim and queue.claim.until_us or math.huge
+  for rank = 1, len do
+    local waiter = queue[rank]
+    queue[rank] = nil
+    if now_us < waiter.until_us then
+      kept = kept + 1
+      queue[kept], queue.ends_us = waiter, min(queue.ends_us, waiter.until_us)
+    else
+      queue.of[client_of(waiter.owner)] = nil
+    end
+  end
+  queue_bytes = queue_bytes - (len - kept) * WAITER_BYTES
+end
+
+-- Frees a queue if nothing is left in it, so that its lock takes the fast path again.
+function close_queue(name, queue)
+  if queue[1] or queue.claim then return end
+  space.queued[name], space.queued_len, queue_bytes = nil, space.queued_len - 1, queue_bytes - bytes_of(name, queue)
+end
+
+-- Returns a name's queue, or nil. It may be empty.
+function queue_of(name)
+  local queue = space.queued[name]
+  if queue and now_us >= queue.ends_us then drop_expired(queue) end
+  return queue
+end
+
+-- Returns a name's queue, which it creates if there is room. Otherwise returns nil.
+function open_queue(name)
+  local queue = queue_of(name)
+  if queue or not has_room_for_queues() then return queue end
+  queue = {of = {}, ends_us = math.huge, reminded_us = 0, kept_until_us = 0}
+  space.queued[name], space.queued_len, queue_bytes = queue, space.queued_len + 1, queue_bytes + bytes_of(name, queue)
+  return queue
+end
+
+function count_waiters(name)
+  return #(queue_of(name) or {})
+end
+
+-- Returns the rank that a waiter has, or would get. The first is 1.
+function rank_of(queue, place, owner)
+  local low, high = 1, #queue + 1
+  while low < high do
+    local middle = floor((low + high) / 2)
+    local other = queue[middle]
+    if other.place < place or other.place == place and other.owner < owner then low = middle + 1 else high = middle end
+  end
+  return low
+end
+
+function add_waiter(queue, rank, waiter)
+  table.insert(queue, rank, waiter)
+  queue.of[client_of(waiter.owner)], queue_bytes = waiter, queue_bytes + WAITER_BYTES
+end
+
+function remove_waiter(queue, rank)
+  local waiter = table.remove(queue, rank)
+  queue.of[client_of(waiter.owner)], queue_bytes = nil, queue_bytes - WAITER_BYTES
+end
+
+local swept_us = 0
+
+-- Frees the queues that nobody asks about any more. It also counts anew, because a space may have been dropped with its queues.
+function sweep_queues()
+  if queue_bytes == 0 or math.abs(now_us - swept_us) < SWEEP_US then return end
+  local bytes = 0
+  for _, of in pairs(spaces) do
+    local kept, len = {}, 0 -- a new table, because an old one keeps its slots
+    for name, queue in pairs(of.queued) do
+      if now_us >= queue.ends_us then drop_expired(queue) end
+      if queue[1] or queue.claim then kept[name], len, bytes = queue, len + 1, bytes + bytes_of(name, queue) end
+    end
+    of.queued, of.queued_len = kept, len
+  end
+  queue_bytes, swept_us = bytes, now_us
 end
 end
 
@@ -567,8 +685,7 @@ function reason_of(failure, space_name)
   if not find(reason, "can't run this command", 1, true) then return reason end
   local key = match(space_name or space.name, '^[^@]*') .. ':member'
   for _, command in ipairs({{'time'}, {'select', '0'}, {'get', key}, {'set', key, ''}, {'del', key}, {'exists', key}, {'pttl', key},
-    {'pexpire', key, '1'}, {'zadd', key, '0', ''}, {'zcard', key}, {'zrange', key, '0', '0'}, {'zrank', key, ''}, {'zrem', key, ''},
-    {'zremrangebyrank', key, '0', '0'}}) do
+    {'pexpire', key, '1'}}) do
     if not redis.acl_check_cmd(unpack(command)) then reason = reason .. ' +' .. command[1] end
   end
   return (string.gsub(reason, 'this command or subcommand %+', '+'))
@@ -626,15 +743,12 @@ function inspect()
   promotion = previous_id
   for _, of in pairs(spaces) do
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
-    if now_us < of.queue_until_us then
-      of.eavesdroppers = count_eavesdroppers(of)
-    elseif of.queue_until_us > inspected_us or of.queued_len > 0 then
-      of.queued, of.queued_len = {}, 0 -- an empty table keeps its slots
-    end
+    of.eavesdroppers = nil
     update_plain(of)
     fold_counters(of)
     sweep_notes(of.expected, now_us - inspected_us)
   end
+  sweep_queues()
   inspect_evictions(info)
   replication, inspected_us = find_replication(info), now_us
 end
@@ -1005,76 +1119,51 @@ function validate(name, owner)
 end
 end
 
-local has_queue, restore_or_claim, client_of, place_of, enqueue, hand_over, leave_queue
+local restore_or_claim, place_of, tend_queue, enqueue, keep_place, hand_over, leave_queue
 do -- queue.lua
--- The wait queue of a lock. Whoever frees the lock grants it to the first waiter, in the same step. The
--- queue is a hint, never a vote: if it cannot be read, nobody waits, and all other operations still work.
+-- luacheck: globals restore_or_claim place_of enqueue keep_place hand_over leave_queue tend_queue space
+-- luacheck: read globals call pcall_redis min max floor text_of now_us quarantine_ms trouble is_cluster count_eavesdroppers
+-- luacheck: read globals GRANTED HELD MISSING WAITING take restore has_room_for_queues
+-- luacheck: read globals client_of queue_of open_queue rank_of add_waiter remove_waiter close_queue
+--
+-- The wait queue of a lock. Whoever frees the lock grants it to the first waiter, in the same step. The queue is a hint, never a vote.
+--
+-- Only a fresh request is granted: one younger than a quarter of its TTL. So a waiter near the front asks again within that time. A
+-- backlog of such waiters would keep this server overloaded. So a waiter behind the front of a slow queue is told that it is far. It then
+-- only keeps its place, which is cheap and needed once in a TTL. When it reaches the front, it is reminded to ask again.
 --
 -- A holder whose lock is missing here, after an outage for example, would never find it free between two waiters. So a
 -- restore that finds another lock leaves a claim. The next release runs that restore again, before it looks for a waiter.
 -- Nothing else does: the claim's owner may be gone, and a caller that finds the lock free must get it.
 
-local QUEUE_MS = 15000 -- how long a queue lasts after the last request
-local QUEUE_MS_TEXT = tostring(QUEUE_MS) -- Redis would format a number for each command
 local QUEUE_LEN_MAX = 1024
+local FRONT_LEN = 2 -- a reminded waiter has the time of two hand-overs to ask again
+local FAR = 1048576 -- added to the number of waiters ahead. Clients up to 0.1.8 then ask as seldom as they ever do
 local TICKET_SLACK_US = 500000 -- how far a ticket may be from this server's clock, not counting the time waited
 local TICKET_AGE_US_MAX = 3600000000
-
-local QUEUES_MAX = 4096
-
--- Remembers which names have a queue, so that other names need no extra call. If there are too many, any name may have one for a while.
-local function remember_queue(name)
-  space.queue_until_us = now_us + (QUEUE_MS + 1000) * 1000
-  if space.queued[name] then return end
-  if space.queued_len == QUEUES_MAX then
-    space.queued, space.queued_len, space.any_queued_until_us = {}, 0, space.queue_until_us
-    update_plain(space)
-  end
-  space.queued[name], space.queued_len = true, space.queued_len + 1
-end
-
-local function forget_queue(name)
-  if space.queued[name] then space.queued[name], space.queued_len = nil, space.queued_len - 1 end
-end
-
-function has_queue(name)
-  return now_us < space.queue_until_us and (space.queued[name] or now_us < space.any_queued_until_us)
-end
-
--- Returns the claim on a lock, or nil. Claims exist only in memory, as the value in `space.queued`.
-local function claim_on(name)
-  local claim = space.queued[name]
-  return claim ~= true and claim and now_us < claim.until_us and claim or nil
-end
 
 -- Restores a lock, or leaves a claim if another owner has it. Of two claims, the later lease's stays. An extend leaves
 -- none: it may have been on its way since before an outage, and its claim would block the lock for nobody.
 function restore_or_claim(name, owner, token, stripe, ttl)
   local code, value = restore(name, owner, token, stripe, ttl)
-  if code ~= HELD then return code, value end
-  remember_queue(name)
-  local other = claim_on(name)
-  if not other or tonumber(other.token) <= tonumber(token) then
-    space.queued[name] = {owner = owner, token = token, stripe = stripe, until_us = now_us + ttl * 1000}
+  local queue = code == HELD and open_queue(name)
+  if queue and not (queue.claim and tonumber(queue.claim.token) > tonumber(token)) then
+    queue.claim = {owner = owner, token = token, stripe = stripe, until_us = now_us + ttl * 1000}
+    queue.ends_us = min(queue.ends_us, queue.claim.until_us)
   end
   return code, value
 end
 
 -- Grants the free lock to the holder that has claimed it, until the end that its renewal asked for. The holder finds it at
 -- its next renewal. Returns whether it got the lock.
-local function grant_claim(name)
-  local claim = claim_on(name)
+local function grant_claim(name, queue)
+  local claim = queue.claim
   if not claim then return false end
-  space.queued[name] = true
+  queue.claim = nil
   local left_ms = min(floor((claim.until_us - now_us) / 1000), space.ttl_ms)
   -- An error in this restore must not fail the request that freed the lock.
   local is_done, code = pcall(restore, name, claim.owner, claim.token, claim.stripe, left_ms)
   return is_done and code == GRANTED
-end
-
--- Returns the first half of an owner id, which names the client. All owners of a client share one place in a queue.
-function client_of(owner)
-  return sub(owner, 1, 16)
 end
 
 -- Returns a waiter's place in the queue. The ticket tells how long it has waited. A wrong clock must not keep it first forever.
@@ -1085,98 +1174,122 @@ function place_of(proposal, ticket)
   return min(max(place, now_us - TICKET_AGE_US_MAX), now_us + TICKET_SLACK_US)
 end
 
--- Removes the clients from this rank on whose requests have expired, up to the first one that still waits. `step` is 1 to
--- go towards the end of the queue, and -1 towards its front.
-local function remove_gone(name, queue, rank, step)
-  for _ = 1, QUEUE_LEN_MAX do
-    local client = rank >= 0 and call('ZRANGE', queue, rank, rank)[1]
-    if not client or read_text(space.waiter .. client .. ':' .. name) then return end
-    call('ZREM', queue, client)
-    rank = rank + min(step, 0)
-  end
-end
-
--- Adds a waiter to the queue, or moves it, and stores its request. Returns how many waiters are ahead of it, or nil if it could not join.
-function enqueue(name, owner, proposal, stripe, ttl, ticket)
-  local queue, client = space.queue .. name, client_of(owner)
-  local added = pcall_redis('ZADD', queue, text_of(place_of(proposal, ticket), ticket), client)
-  if type(added) ~= 'number' then return nil end
-  remember_queue(name)
-  call('PEXPIRE', queue, QUEUE_MS_TEXT)
-  local is_full = added == 1 and call('ZCARD', queue) > QUEUE_LEN_MAX
-  -- Waiters that ask again keep the queue alive, so they remove the dead ones beside them. Most waiters never do.
-  if added == 0 or is_full then
-    local rank = call('ZRANK', queue, client)
-    remove_gone(name, queue, rank + 1, 1)
-    remove_gone(name, queue, rank - 1, -1)
-  end
-  if is_full and call('ZCARD', queue) > QUEUE_LEN_MAX then call('ZREMRANGEBYRANK', queue, -1, -1) end
-  local ahead = call('ZRANK', queue, client)
-  if not ahead then return nil end
-  -- The waiter may have stalled, so its grant lasts half of its TTL until it renews. It asks again before this request expires.
-  local given_ms = max(floor(tonumber(ttl) / 2), 1)
-  local request = owner .. ' ' .. proposal .. ' ' .. stripe .. format(' %d', given_ms)
-  call('SET', space.waiter .. client .. ':' .. name, request, 'PX', format('%d', max(floor(given_ms / 2), 1)))
-  return ahead
-end
-
 -- Returns the command that reaches a client which listens on this server, or false. The message is empty, so it is no vote.
 -- PUBLISH also counts clients subscribed to every channel, and a cluster sends it to every node.
 local function find_listener(channel)
   if is_cluster and redis.acl_check_cmd('SPUBLISH', channel, '') and pcall_redis('SPUBLISH', channel, '') == 1 then return 'SPUBLISH' end
   local heard = pcall_redis('PUBLISH', channel, '')
   if type(heard) ~= 'number' or heard == 0 then return false end
-  return (space.eavesdroppers == 0 or heard > count_eavesdroppers(space)) and 'PUBLISH'
+  space.eavesdroppers = space.eavesdroppers or count_eavesdroppers(space)
+  return heard > space.eavesdroppers and 'PUBLISH'
 end
 
--- Grants the free lock to a waiter if its client is listening. Returns the lock's TTL in ms, or nil if the lock is still free.
+-- Returns an eighth of a waiter's TTL. A waiter that is not far asks again within that time.
+local function pace_us(waiter)
+  return waiter.given_ms * 250
+end
+
+-- Call this at the end of each operation that may have changed a queue. Reminds the far waiters that have reached the front, and
+-- removes those whose client is gone.
+function tend_queue(name, queue)
+  local rank = 1
+  while rank <= FRONT_LEN and queue[rank] do
+    local waiter = queue[rank]
+    local channel = waiter.is_far and space.wake .. client_of(waiter.owner)
+    local publish = channel and find_listener(channel)
+    if publish then
+      call(publish, channel, name)
+      -- One that does not ask may be paused, and must make room at the front.
+      waiter.is_far, waiter.until_us = false, max(waiter.fresh_until_us, now_us + pace_us(waiter))
+      queue.ends_us, queue.reminded_us = min(queue.ends_us, waiter.until_us), now_us
+    end
+    if channel and not publish then remove_waiter(queue, rank) else rank = rank + 1 end
+  end
+  close_queue(name, queue)
+end
+
+local function waiting(ahead, left_ms)
+  return WAITING, ahead * 4294967296 + min(left_ms, 4294967295)
+end
+
+-- Adds a waiter to the queue for a lock that lasts left_ms, or moves it. If there is no room, the waiter gets the same reply, and
+-- finds the lock by asking. Any other reply would make it ask every few milliseconds.
+function enqueue(name, owner, proposal, stripe, ttl, ticket, left_ms)
+  local queue = open_queue(name)
+  if not queue then return waiting(0, left_ms) end
+  local earlier, place = queue.of[client_of(owner)], place_of(proposal, ticket)
+  if earlier then remove_waiter(queue, rank_of(queue, earlier.place, earlier.owner)) end
+  local rank = rank_of(queue, place, owner)
+  -- The waiter may have stalled, so its grant lasts half of its TTL until it renews.
+  local waiter = {owner = owner, proposal = proposal, stripe = stripe, given_ms = max(floor(ttl / 2), 1), place = place}
+  waiter.fresh_until_us = now_us + 2 * pace_us(waiter)
+  -- In a fast queue, the waiter gets the lock before it would ask again, and a reminder would only cost time. While the lock is
+  -- kept free, all who are ahead may be paused.
+  waiter.is_far = rank > FRONT_LEN and now_us >= queue.kept_until_us and now_us - queue[1].place >= pace_us(waiter)
+  waiter.until_us = waiter.is_far and now_us + 8 * pace_us(waiter) or waiter.fresh_until_us
+  add_waiter(queue, rank, waiter)
+  queue.ends_us = min(queue.ends_us, waiter.until_us)
+  if not earlier and (#queue > QUEUE_LEN_MAX or not has_room_for_queues()) then remove_waiter(queue, #queue) end
+  local ahead = rank - 1 + (waiter.is_far and FAR or 0)
+  tend_queue(name, queue)
+  return waiting(ahead, left_ms)
+end
+
+-- Keeps a far waiter's place for another TTL, without making its request fresh. Any other reply than WAITING tells it to ask again.
+function keep_place(name, owner)
+  local queue = queue_of(name)
+  if not queue then return MISSING, 0 end
+  tend_queue(name, queue)
+  local waiter = queue.of[client_of(owner)]
+  local left_ms = waiter and waiter.is_far and waiter.owner == owner and call('PTTL', space.lock .. name)
+  if not left_ms or left_ms < 0 then return MISSING, 0 end
+  waiter.until_us = now_us + 8 * pace_us(waiter)
+  return waiting(FAR, left_ms)
+end
+
+-- Grants the free lock to a waiter if its client is listening. Returns whether it did.
 -- The notification is a vote, and is never taken back: replicas and other nodes of a cluster deliver it too, and are not counted.
-local function grant_to(name, request)
-  local owner, proposal, stripe, given_ms = match(request, '^(%x+) (%d+) (%d+) (%d+)$')
-  local channel = owner and space.wake .. client_of(owner)
-  local publish = channel and find_listener(channel)
-  local token = publish and take(space.lock .. name, owner, proposal, stripe, given_ms)
-  if not token then return nil end
+local function grant_to(name, waiter)
+  local owner, proposal = waiter.owner, waiter.proposal
+  local channel = space.wake .. client_of(owner)
+  local publish = find_listener(channel)
+  local token = publish and take(space.lock .. name, owner, proposal, waiter.stripe, waiter.given_ms)
+  if not token then return false end
   call(publish, channel, name .. ' ' .. owner .. ' ' .. proposal .. ' ' .. text_of(token, proposal) .. ' ' .. space.voter)
-  return tonumber(given_ms)
+  return true
 end
 
--- Grants the free lock to the first waiter that is listening, but never to the asker, nor to a waiter that has not waited
--- longer than the asker. Returns the TTL of the waiter's lock in ms, or nil. A release has no asker, and serves a claim first.
-function hand_over(name, asker, place)
+-- Grants the free lock to the first fresh waiter that is listening, but never to the asker, nor to a waiter that has not waited
+-- longer than the asker. Returns for how many ms the lock is another's, or nil. A release has no asker, and serves a claim first.
+--
+-- A waiter that was just reminded must not lose its turn to a quicker one, so the lock is kept free for it. Only a release begins that,
+-- because any number of paused waiters could otherwise take turns at keeping it.
+function hand_over(name, queue, asker, place)
   if quarantine_ms > 0 or trouble then return nil end -- a grant would be a vote
   if now_us < space.grace_until_us and call('EXISTS', space.grace .. name) == 1 then return nil end
-  if not asker and grant_claim(name) then return nil end
-  local queue = space.queue .. name
-  for _ = 1, QUEUE_LEN_MAX do
-    local first = place and pcall_redis('ZRANGE', queue, '0', '0', 'WITHSCORES') or pcall_redis('ZRANGE', queue, '0', '0')
-    local client = first[1]
-    if not client then
-      if not claim_on(name) then forget_queue(name) end
-      return nil
+  if not asker and grant_claim(name, queue) then return nil end
+  local own, rank = asker and queue.of[asker], 1
+  while queue[rank] do
+    local waiter = queue[rank]
+    if waiter == own then remove_waiter(queue, rank) end
+    if waiter == own or place and place <= waiter.place then return nil end
+    if now_us < waiter.fresh_until_us then
+      remove_waiter(queue, rank)
+      if grant_to(name, waiter) then return waiter.given_ms end
+    else
+      if not asker then queue.kept_until_us = (waiter.is_far and now_us or queue.reminded_us) + floor(waiter.given_ms / 8) * 1000 end
+      if now_us < queue.kept_until_us then return (queue.kept_until_us - now_us) / 1000 end
+      rank = rank + 1
     end
-    if client ~= asker and place and place <= tonumber(first[2]) then return nil end
-    call('ZREM', queue, client)
-    local key = space.waiter .. client .. ':' .. name
-    local request = read_text(key)
-    call('DEL', key)
-    if client == asker then return nil end
-    local given_ms = request and grant_to(name, request)
-    if given_ms then return given_ms end
   end
   return nil
 end
 
 -- Removes an owner's request from the queue, and its claim.
-function leave_queue(name, owner)
-  local claim = claim_on(name)
-  if claim and claim.owner == owner then space.queued[name] = true end
-  local client = client_of(owner)
-  local key = space.waiter .. client .. ':' .. name
-  if sub(read_text(key) or '', 1, 33) == owner .. ' ' then
-    call('DEL', key)
-    pcall_redis('ZREM', space.queue .. name, client)
-  end
+function leave_queue(queue, owner)
+  if queue.claim and queue.claim.owner == owner then queue.claim = nil end
+  local waiter = queue.of[client_of(owner)]
+  if waiter and waiter.owner == owner then remove_waiter(queue, rank_of(queue, waiter.place, owner)) end
 end
 end
 
@@ -1192,11 +1305,13 @@ function acquire(name, owner, proposal, stripe, ttl, ticket)
   local lock = space.lock .. name
   local is_own_grace, left_ms = grace_of(name, owner)
   local found -- the lock's value
-  if is_own_grace ~= false and has_queue(name) then
+  local queue = is_own_grace ~= false and queue_of(name)
+  if queue then
     -- A lock with a queue is nearly always held, so this read usually decides.
     found = pcall_redis('GET', lock)
-    if not found and call('EXISTS', space.queue .. name) == 1 then
-      left_ms = hand_over(name, client_of(owner), place_of(proposal, ticket))
+    if not found then
+      left_ms = hand_over(name, queue, client_of(owner), place_of(proposal, ticket))
+      tend_queue(name, queue)
     end
   end
 
@@ -1219,9 +1334,8 @@ function acquire(name, owner, proposal, stripe, ttl, ticket)
     left_ms = value
   end
 
-  local ahead = ticket and enqueue(name, owner, proposal, stripe, ttl, ticket)
-  if not ahead then return HELD, left_ms end
-  return WAITING, ahead * 4294967296 + min(left_ms, 4294967295)
+  if not ticket then return HELD, left_ms end
+  return enqueue(name, owner, proposal, stripe, ttl, ticket, left_ms)
 end
 
 -- Deletes the owner's lock and grace lock, and grants the lock to the first waiter.
@@ -1231,10 +1345,12 @@ function release(name, owner)
   local lock = space.lock .. name
   local is_own, code, value = lock_of(lock, owner)
   if is_own then delete(lock) end
-  if has_queue(name) then
-    leave_queue(name, owner)
+  local queue = queue_of(name)
+  if queue then
+    leave_queue(queue, owner)
     -- A release that freed nothing must not grant the lock to a waiter.
-    if is_own or is_own_grace and is_own == nil then hand_over(name) end
+    if is_own or is_own_grace and is_own == nil then hand_over(name, queue) end
+    tend_queue(name, queue)
   end
   if is_own or is_own_grace then return RELEASED, 0 end
   if is_own == nil then return MISSING, 0 end
@@ -1313,6 +1429,7 @@ do -- batch.lua
 --   a NAME OWNER PROPOSAL STRIPE TTL          acquire
 --   w NAME OWNER PROPOSAL STRIPE TTL          acquire or wait; the proposal is the ticket
 --   q NAME OWNER PROPOSAL STRIPE TTL TICKET   acquire or wait
+--   k NAME OWNER                              keep a far waiter's place
 --   e NAME OWNER TOKEN STRIPE TTL             extend
 --   h NAME OWNER TOKEN STRIPE TTL             restore, or claim
 --   r NAME OWNER TOKEN STRIPE                 advance token
@@ -1327,11 +1444,11 @@ do -- batch.lua
 local operations = {
   a = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl) end,
   w = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl, proposal) end,
-  q = acquire, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
+  q = acquire, k = keep_place, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
   s = unless_revoked(grace), v = validate, x = release, l = last_start_before_set, m = last_start, t = record_start,
 }
 -- The number of arguments of each operation, including its letter.
-LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
+LENGTHS = {a = 6, w = 6, q = 7, k = 3, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
 -- Operations that may use more memory: refused while the server is out of memory.
 local GROWS = {a = true, w = true, q = true, h = true, s = true, t = true}
 
@@ -1976,8 +2093,7 @@ local function show(arguments)
     local lock, lock_ms = read_lock(space.lock .. name)
     local grace, grace_ms = read_lock(space.grace .. name)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
-    local waiters = pcall_redis('ZCARD', space.queue .. name)
-    local parts = {lock, lock_ms, grace, grace_ms, type(waiters) == 'number' and waiters or 0,
+    local parts = {lock, lock_ms, grace, grace_ms, count_waiters(name),
       read_text(space.revoked .. owner) or copy_of(space.revoked .. owner) or '', read_text(space.client .. client_of(owner)) or ''}
     for _, part in ipairs(parts) do reply[#reply + 1] = part end
   end
@@ -2022,9 +2138,10 @@ do -- upgrade.lua
 
 local HANDOVER_MS = 10000
 
--- The fields of a space that are handed over. Key names are not, because another version may use different ones.
+-- The fields of a space that are handed over. Key names are not, because another version may use different ones. Nor are
+-- wait queues: waiters ask again, and their tickets give them their places back.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
-  'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
+  'quarantine_reason', 'is_unknown', 'grace_until_us', 'process', 'voted_us', 'view', 'peers',
   'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
   'lost_job_us', 'history', 'is_promoted', 'old_counter', 'uncopied_until_us'}
 
@@ -2093,7 +2210,6 @@ local function arrive(arguments)
     if not spaces[name] then
       space = new_space(name)
       for field, value in pairs(state) do space[field] = value end
-      space.any_queued_until_us = space.queue_until_us
       space.failovers = is_for_failovers(space.members)
       complete_space(state, arriving)
       if is_copying and not arriving.copies then begin_copies(space) end

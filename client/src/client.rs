@@ -247,7 +247,8 @@ impl Client {
         if endpoints.0.is_empty() { Ok(()) } else { Err(ReauthenticateError::Failed { endpoints }) }
     }
 
-    /// Shuts down all clones of this client, and waits until endpoints have answered every release.
+    /// Shuts down all clones of this client, and waits until its leases are released. An endpoint that does not answer
+    /// delays that by a few request timeouts at most.
     ///
     /// No lease is granted after this call: pending acquisitions fail with [`AcquireError::Shutdown`].
     /// Holders [learn of it](crate::LeaseHandle::is_shutting_down), and may use and release their leases for the time `drain`. Then the client releases the rest, and
@@ -273,16 +274,16 @@ impl Client {
             return Vec::new();
         }
         let sets = self.router.close(Set::close);
-        let idle = || join_all(sets.iter().map(|set| set.ask(Input::WhenIdle)));
         // Each request has a timeout. This one matters if the driver is blocked or work does not stop.
         let answers = Duration::from_millis(self.router.common.config.limits.request_timeout_ms.into()) * 2;
         let mut held = Vec::new();
-        if time::timeout(drain, idle()).await.is_err() {
+        if time::timeout(drain, join_all(sets.iter().map(|set| set.ask(Input::WhenDrained)))).await.is_err() {
             let released =
                 time::timeout(answers, join_all(sets.iter().map(|set| set.ask(Input::ReleaseAll)))).await;
             held = released.unwrap_or_default().into_iter().flatten().flatten().collect();
-            drop(time::timeout(answers, idle()).await);
         }
+        // No holder is left, so a server that hangs must not use up the drain.
+        drop(time::timeout(answers, join_all(sets.iter().map(|set| set.ask(Input::WhenIdle)))).await);
         // The process may exit now. Write the last log lines first.
         drop(time::timeout(answers, log_thread::flush()).await);
         held

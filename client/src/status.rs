@@ -6,6 +6,7 @@ use std::time::Duration;
 use leasehold_proto::Moment;
 use leasehold_proto::engine::SessionState;
 use leasehold_proto::membership::address::SLOT;
+use leasehold_proto::trouble::Trouble;
 
 use crate::error::{EVICTED, IN_QUARANTINE, READY, WAITING};
 
@@ -20,7 +21,7 @@ pub(crate) fn cost_of_cache(policy: &str, can_copy: bool, label: &str) -> String
     } else if label.starts_with(SLOT) {
         "leases are safe there, but it serves a quarantine whenever it evicts its record, and a scheduled job may be repeated"
     } else {
-        "leases are safe there, but its memory limits their number, waiters can lose their turn, and a scheduled job may be repeated"
+        "leases are safe there, but its memory limits their number, and a scheduled job may be repeated"
     };
     format!("it may evict keys (maxmemory-policy {policy}): {cost}")
 }
@@ -57,7 +58,7 @@ pub enum EndpointState {
         /// What the endpoint is waiting for.
         reason: String,
     },
-    /// The endpoint does not answer.
+    /// The endpoint does not answer in time. If it has answered in the last few seconds, it is displayed as slow.
     Unreachable {
         /// The last error.
         reason: String,
@@ -78,6 +79,7 @@ impl fmt::Display for EndpointState {
                 write!(f, "{IN_QUARANTINE} for {:.1} s: {reason}", left.as_secs_f64())
             }
             Self::Waiting { reason } => write!(f, "{WAITING}{reason}"),
+            Self::Unreachable { reason } if self.is_slow() => write!(f, "slow: {reason}"),
             Self::Unreachable { reason } => write!(f, "unreachable: {reason}"),
             Self::Refused { reason } => write!(f, "refused: {reason}"),
         }
@@ -99,6 +101,11 @@ impl EndpointState {
             Self::Unreachable { .. } => "unreachable",
             Self::Refused { .. } => "refused",
         }
+    }
+
+    /// Whether the endpoint is unreachable, but has answered lately. Programs expect no other variant or field for that.
+    pub(crate) fn is_slow(&self) -> bool {
+        matches!(self, Self::Unreachable { reason } if *reason == Trouble::slow().to_string())
     }
 
     /// Converts the state of a session.

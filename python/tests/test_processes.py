@@ -26,7 +26,8 @@ def test_ctrl_c_ends_a_wait_and_leaves_no_lock(locks: Client, servers: list[Serv
         # A test runner in the background ignores the signal, and hands that on.
         start = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)\n"
         waiter = launch(start + ENTER[kind].format("pass"))
-        eventually(lambda: any("waiter" in server.ask("KEYS lh:waiter:*") for server in servers))
+        # The reply's other numbers are times.
+        eventually(lambda: any("\n:1\r" in server.ask("FCALL lh_show 0 lh@0 job") for server in servers))
         waiter.send_signal(signal.SIGINT)
         assert "KeyboardInterrupt" in waiter.communicate(timeout=10)[1]
     assert_free(locks, "job")

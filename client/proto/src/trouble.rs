@@ -19,6 +19,8 @@ pub struct Trouble {
 pub enum Kind {
     /// Nothing answered in time.
     Unanswered,
+    /// The same, but the server has answered lately.
+    Slow,
     /// The server answered, with an error or a reply that the client does not know.
     Unexpected,
     /// The server is a replica.
@@ -106,6 +108,13 @@ impl Trouble {
     #[must_use]
     pub fn unanswered() -> Self {
         Self::new("no answer in time", UNANSWERED).of_kind(Kind::Unanswered)
+    }
+
+    /// A timeout of a server that has answered lately. A restart would only add a quarantine to its overload.
+    #[must_use]
+    pub fn slow() -> Self {
+        let advice = "see what takes its processor time (SLOWLOG GET, INFO commandstats), and whether a quota limits it";
+        Self::new("no answer in time, although it has answered lately", advice).of_kind(Kind::Slow)
     }
 
     /// A server that is a replica. During a failover, that passes by itself.

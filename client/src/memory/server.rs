@@ -196,14 +196,10 @@ impl ServerProcess {
         }
     }
 
-    /// Notifies clients of hand-overs, and removes those that no longer listen.
+    /// Notifies waiting clients, and removes those that no longer listen.
     fn ring(&mut self) {
-        while let Some(hand_over) = self.store.poll_hand_over() {
-            let client = hand_over.owner.client();
-            let said = self
-                .listeners
-                .get(&client)
-                .map(|listener| listener.try_send(Notification::HandOver(hand_over)));
+        while let Some((client, notification)) = self.store.poll_notification() {
+            let said = self.listeners.get(&client).map(|listener| listener.try_send(notification));
             if matches!(said, None | Some(Err(TrySendError::Closed(_)))) {
                 self.listeners.remove(&client);
                 self.store.stop_listening(client);

@@ -61,7 +61,7 @@ impl Activity {
     }
 
     /// Why a call has timed out. A dial that was refused meanwhile says more, and has the remedy.
-    pub(super) fn silence(&self) -> Trouble {
+    pub(super) fn silence(&self, has_answered_lately: bool) -> Trouble {
         let timeout = Trouble::unanswered();
         match &lock(&self.state).failed_dial {
             Some(dial) if dial.kind != Kind::Unanswered => Trouble {
@@ -69,6 +69,7 @@ impl Activity {
                 remedy: dial.remedy.clone(),
                 ..timeout
             },
+            _ if has_answered_lately => Trouble::slow(),
             _ => timeout,
         }
     }

@@ -6,15 +6,15 @@ use std::task::Poll;
 
 use bytes::BytesMut;
 use fred::prelude::Value;
+use leasehold_proto::Moment;
 use leasehold_proto::engine::CallId;
 use leasehold_proto::membership::join::JoinReply;
-use leasehold_proto::wire::operation::Operation;
+use leasehold_proto::wire::operation::{Notification, Operation};
 use leasehold_proto::wire::{self, BatchReply};
-use leasehold_proto::{HandOver, Moment};
 
 use super::batches::InFlight;
 use super::failure::Failure;
-use super::notifications::hand_over;
+use super::notifications::notification;
 use super::pipeline::{Command, Reader, Reply};
 use super::reply::{call_error, decode};
 use super::{Connector, RedisEndpoint};
@@ -153,6 +153,6 @@ pub fn server_error(word: &str) -> CallError {
 
 /// Decodes a message to a waiter.
 #[must_use]
-pub fn wake(message: Element) -> Option<HandOver> {
-    hand_over(&message.into())
+pub fn wake(message: Element) -> Option<Notification> {
+    notification(&message.into())
 }

@@ -258,7 +258,9 @@ impl RedisEndpoint {
             drop(open.outage.set(outage));
         }
         let error = match error {
-            Failure::TimedOut => CallError::Unknown(open.activity.silence()),
+            Failure::TimedOut => {
+                CallError::Unknown(open.activity.silence(open.pipeline.has_answered_lately()))
+            }
             other => call_error(&other),
         };
         if !matches!(error, CallError::Unknown(_)) || !open.pipeline.has_ended() {

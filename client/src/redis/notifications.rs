@@ -15,8 +15,8 @@ use fred::types::Message;
 use futures::FutureExt as _;
 use leasehold_proto::engine::Notification;
 use leasehold_proto::trouble::Trouble;
-use leasehold_proto::wire::decode_hand_over;
-use leasehold_proto::{ClientId, HandOver, Space};
+use leasehold_proto::wire::decode_notification;
+use leasehold_proto::{ClientId, Space};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -130,8 +130,8 @@ impl Subscriber {
         loop {
             match messages.recv().await {
                 Ok(message) => {
-                    if let Some(hand_over) = hand_over(&message.value) {
-                        self.tell(Notification::HandOver(hand_over)).await;
+                    if let Some(notification) = notification(&message.value) {
+                        self.tell(notification).await;
                     }
                 }
                 // Some messages were lost because they arrived too fast. As after a new connection, each
@@ -189,6 +189,6 @@ pub(super) async fn find_trouble(open: &CommandConnection, space: &Space) -> Opt
     ))
 }
 
-pub(super) fn hand_over(message: &Value) -> Option<HandOver> {
-    decode_hand_over(&message.as_str()?).ok()
+pub(super) fn notification(message: &Value) -> Option<Notification> {
+    decode_notification(&message.as_str()?).ok()
 }

@@ -61,6 +61,8 @@ pub(crate) struct Driver {
     validations: HashMap<ValidationId, oneshot::Sender<Validated>>,
     /// Callers waiting for a majority of endpoints to connect.
     connecting: Vec<oneshot::Sender<bool>>,
+    /// Callers waiting for the last lease to end.
+    drained: Vec<oneshot::Sender<()>>,
     /// Callers waiting for the engine to become idle.
     idle: Vec<oneshot::Sender<()>>,
     /// Values to drop when no release is pending.
@@ -110,6 +112,7 @@ impl Driver {
             watchdog,
             validations: HashMap::new(),
             connecting: Vec::new(),
+            drained: Vec::new(),
             idle: Vec::new(),
             releasing: Vec::new(),
             sessions,
@@ -228,6 +231,7 @@ impl Driver {
                 self.connecting.retain(|earlier| !earlier.is_closed());
                 self.connecting.push(connecting);
             }
+            Input::WhenDrained(drained) => self.drained.push(drained),
             Input::WhenIdle(idle) => self.idle.push(idle),
             Input::WhenReleased(waiting) => self.releasing.push(waiting),
             Input::Connection(endpoint, connection) => {
@@ -265,6 +269,11 @@ impl Driver {
         {
             for connecting in self.connecting.drain(..) {
                 let _ = connecting.send(is_connected);
+            }
+        }
+        if !self.drained.is_empty() && self.engine.held_count() == 0 {
+            for drained in self.drained.drain(..) {
+                let _ = drained.send(());
             }
         }
         if !self.idle.is_empty() && self.engine.is_idle() {
@@ -481,10 +490,11 @@ impl Driver {
         let label = self.endpoints[endpoint.index()].label();
         let state = EndpointState::new(&session, self.clock.now());
         self.sessions[endpoint.index()].send_replace(session);
-        let before = std::mem::replace(&mut self.logged[endpoint.index()], state.name());
+        let name = if state.is_slow() { "slow" } else { state.name() };
+        let before = std::mem::replace(&mut self.logged[endpoint.index()], name);
         match state {
             // Do not log a later end of the same quarantine, or a new cause of the same outage.
-            state if state.name() == before => {}
+            _ if name == before => {}
             EndpointState::Ready => tracing::info!(endpoint = label, "endpoint is ready"),
             // Endpoints in memory wait for each other at every start.
             EndpointState::Waiting { .. } if matches!(self.clock, Clock::Runtime(_)) => {}

@@ -25,7 +25,9 @@ pub(crate) enum Input {
     ReleaseAll(oneshot::Sender<Vec<String>>),
     /// Reply `true` when a majority of endpoints answers, or `false` if none can.
     WhenConnected(oneshot::Sender<bool>),
-    /// Reply when no lease is held, requested or being released.
+    /// Reply when no lease is held, or waits for a majority to confirm its release.
+    WhenDrained(oneshot::Sender<()>),
+    /// Reply when no lease is held or requested, and no request is pending.
     WhenIdle(oneshot::Sender<()>),
     /// Drop this value when no release is waiting to be sent or answered.
     WhenReleased(Box<dyn Send>),

@@ -15,6 +15,7 @@ mod layers;
 /// One lease, from its request to its end.
 mod leases {
     mod exclusion;
+    mod far_waiters;
     mod fences;
     mod handles;
     mod life_cycle;

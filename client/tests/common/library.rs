@@ -9,7 +9,9 @@ use leasehold_proto::server::library::{LIBRARY, LIBRARY_VERSION, Library};
 use leasehold_proto::wire::{
     Arguments, BatchReply, Field, decode_batch, decode_join, decode_lock_records, decode_number,
 };
-use leasehold_proto::{JoinReply, JoinRequest, LeaseName, LockRecord, Operation, Space};
+use leasehold_proto::{
+    Action, ClientId, JoinReply, JoinRequest, LeaseName, LockRecord, Operation, OwnerId, Reply, Space,
+};
 use leasehold_test_servers::{self as servers, CommandError, Server};
 
 /// The space used by the tests.
@@ -45,6 +47,23 @@ pub fn join(server: &Server, request: &JoinRequest) -> Result<JoinReply, String>
 pub fn show(server: &Server, names: &[LeaseName]) -> Vec<LockRecord> {
     let reply = call(server, "lh_show", &with(&[SPACE], &Arguments::encode_names(names))).unwrap();
     decode_lock_records(fields(&reply).into_iter(), names.len()).unwrap()
+}
+
+/// How many wait for a lock on this server.
+pub fn waiters(server: &Server, name: &str) -> u32 {
+    show(server, &[LeaseName::from_text(name).unwrap()])[0].waiters
+}
+
+/// Queues a request that has waited for a minute, as a process would that then stops.
+pub fn wait_once(server: &Server, name: &str, client: ClientId, ttl_ms: u32) {
+    let JoinReply { voter, server_time_us: proposal, .. } = join(server, &JoinRequest::Look).unwrap();
+    let action = Action::AcquireOrWait { ttl_ms, proposal, ticket: proposal - 60_000_000 };
+    let operation = Operation { name: LeaseName::new(name).unwrap(), owner: OwnerId::of(client, 1), action };
+    let reply = run(server, &voter.unwrap(), &[operation]).unwrap();
+    assert!(
+        matches!(&reply, BatchReply::Done { replies, .. } if matches!(replies[..], [Reply::Waiting { .. }])),
+        "{reply:?}"
+    );
 }
 
 /// A possible next version of the library, with an additional field in its record and in a reply.

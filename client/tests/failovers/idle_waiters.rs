@@ -37,9 +37,9 @@ async fn hand_over_after_a_failover(library: Library) {
 
     let held = holder.lease("job").acquire().await.unwrap();
     let first = tokio::spawn(idle.lease("job").wait(PATIENCE).acquire());
-    common::eventually("the idle client waits", || command(&new, "ZCARD lh:queue:job") == "1").await;
+    common::eventually("the idle client waits", || library::waiters(&new, "job") == 1).await;
     let second = tokio::spawn(other.lease("job").wait(PATIENCE).acquire());
-    common::eventually("both wait", || command(&new, "ZCARD lh:queue:job") == "2").await;
+    common::eventually("both wait", || library::waiters(&new, "job") == 2).await;
     held.release().await.unwrap();
 
     let (Either::Left((lease, next)) | Either::Right((lease, next))) = select(first, second).await;

@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use leasehold::ClientBuilder;
 use leasehold::admin::{self, Finding};
-use leasehold_test_servers::{Sentinel, Server};
+use leasehold_proto::wire::decode_lock_records;
+use leasehold_test_servers::{Reply, Sentinel, Server};
 
 use crate::common;
 use crate::support::{self, Contest, LIST, PATIENCE, builder, command, create_users, start_cluster};
@@ -181,7 +182,14 @@ async fn a_hand_over_stays_on_its_node_if_both_users_may_use_shard_channels() {
         };
         let (holder, waiter) = (connect("holder").await, connect("waiter").await);
         let contest = Contest::begin(&holder, &waiter).await;
-        let is_queued = || command(node, "KEYS lh:*:waiter:*").matches("waiter").count() == 3;
+        let Reply::Array(spaces) = node.command(&["FCALL", "lh_spaces", "0", "lh"]).unwrap() else {
+            panic!("no spaces")
+        };
+        let waits_in = |space: &&Reply| {
+            let shown = node.command(&["FCALL", "lh_show", "0", space.text().unwrap(), "job"]).unwrap();
+            decode_lock_records(crate::library::fields(&shown).into_iter(), 1).unwrap()[0].waiters == 1
+        };
+        let is_queued = || spaces.iter().filter(waits_in).count() == 3;
         let listens = || command(node, "PUBSUB CHANNELS").matches("wake").count() == 3;
         common::eventually("the waiter is queued, and listens", || is_queued() && listens()).await;
         // Until the holder has every member, the waiter may win the last one, and hand it over to itself.

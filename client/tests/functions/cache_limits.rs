@@ -29,7 +29,7 @@ fn fill(subject: &VotingServer, thousands: usize, operations: impl Fn(&str) -> V
     }
 }
 
-fn lua_bytes(subject: &VotingServer) -> u64 {
+pub(crate) fn lua_bytes(subject: &VotingServer) -> u64 {
     // Each collection halves the table of strings.
     let count = "#!lua name=count\nredis.register_function('count', function() for _ = 1, 9 do collectgarbage() end return collectgarbage('count') end)";
     subject.command(&["FUNCTION", "LOAD", "REPLACE", count]);

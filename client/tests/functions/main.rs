@@ -13,12 +13,14 @@ mod cached_jobs;
 mod differential;
 #[cfg(target_os = "linux")]
 mod eviction;
+mod far_waiters;
 #[cfg(target_os = "linux")]
 mod fast_batches;
 mod listeners;
 mod member;
 mod memory_limit;
 mod new_servers;
+mod queue_limits;
 mod ready;
 mod replicas;
 mod single;

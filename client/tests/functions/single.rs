@@ -79,5 +79,6 @@ fn a_release_with_a_queue_costs_a_number_too() {
     let waiter = Operation { owner: OwnerId::new(0xb0b << 64), action, ..proposing("job", proposal) };
     assert!(matches!(subject.ask(waiter), Reply::Waiting { ahead: 0, .. }));
     assert_eq!(word(&subject, &release("job")), "0");
-    assert_eq!(subject.command(&["EXISTS", "lh:lock:job", "lh:queue:job"]), "0", "nobody listens");
+    assert_eq!(subject.command(&["EXISTS", "lh:lock:job"]), "0", "nobody listens");
+    assert_eq!(library::waiters(&subject.server, "job"), 0);
 }

@@ -6,15 +6,17 @@ use std::net::TcpStream;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use leasehold_proto::attempt::waiting::QUEUE_LEN_MAX;
-use leasehold_proto::wire::{BatchReply, decode_hand_over};
+use leasehold_proto::wire::operation::Notification;
+use leasehold_proto::wire::{BatchReply, decode_notification};
 use leasehold_proto::{Action, ClientId, FencingToken, HandOver, LeaseName, Operation, OwnerId, Reply};
+use leasehold_test_servers::Server;
 
 use crate::member::VotingServer;
 
-const HOLDER: OwnerId = OwnerId::of(ClientId::new(1), 7);
-const FIRST: OwnerId = OwnerId::of(ClientId::new(2), 7);
-const SECOND: OwnerId = OwnerId::of(ClientId::new(3), 7);
-const THIRD: OwnerId = OwnerId::of(ClientId::new(4), 7);
+pub(crate) const HOLDER: OwnerId = OwnerId::of(ClientId::new(1), 7);
+pub(crate) const FIRST: OwnerId = OwnerId::of(ClientId::new(2), 7);
+pub(crate) const SECOND: OwnerId = OwnerId::of(ClientId::new(3), 7);
+pub(crate) const THIRD: OwnerId = OwnerId::of(ClientId::new(4), 7);
 
 const SECOND_US: u64 = 1_000_000;
 /// Waiters ask for this TTL, and are granted half of it. A waiter that does not ask again within a quarter of it is
@@ -27,7 +29,7 @@ fn wait(name: &str, owner: OwnerId, waited_us: u64) -> Operation {
     wait_by(now_us(), name, owner, waited_us)
 }
 
-fn wait_by(clock_us: u64, name: &str, owner: OwnerId, waited_us: u64) -> Operation {
+pub(crate) fn wait_by(clock_us: u64, name: &str, owner: OwnerId, waited_us: u64) -> Operation {
     let ticket = clock_us - waited_us;
     operation(name, owner, Action::AcquireOrWait { ttl_ms: TTL_MS, proposal: clock_us, ticket })
 }
@@ -47,7 +49,7 @@ fn now_us() -> u64 {
     u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros()).unwrap()
 }
 
-fn operation(name: &str, owner: OwnerId, action: Action) -> Operation {
+pub(crate) fn operation(name: &str, owner: OwnerId, action: Action) -> Operation {
     Operation { name: LeaseName::new(name).unwrap(), owner, action }
 }
 
@@ -56,7 +58,7 @@ fn acquire(name: &str, owner: OwnerId, ttl_ms: u32) -> Operation {
     operation(name, owner, Action::Acquire { ttl_ms, proposal: now_us() })
 }
 
-fn release(name: &str, owner: OwnerId) -> Operation {
+pub(crate) fn release(name: &str, owner: OwnerId) -> Operation {
     operation(name, owner, Action::Release)
 }
 
@@ -65,9 +67,18 @@ fn is_held(reply: &Reply) -> bool {
 }
 
 /// The notifications for one client.
-struct Listener(BufReader<TcpStream>);
+pub(crate) struct Listener(BufReader<TcpStream>);
 
 impl Listener {
+    pub(crate) fn start(server: &Server, client: ClientId) -> Self {
+        let stream = TcpStream::connect(("127.0.0.1", server.port())).unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+        let mut listener = Self(BufReader::new(stream));
+        listener.0.get_mut().write_all(format!("SUBSCRIBE lh:wake:{client}\r\n").as_bytes()).unwrap();
+        listener.next();
+        listener
+    }
+
     /// The last part of the next array that the server sends.
     fn next(&mut self) -> String {
         let mut line = || {
@@ -79,21 +90,32 @@ impl Listener {
         (0..parts).map(|_| if line().starts_with('$') { line() } else { String::new() }).last().unwrap()
     }
 
-    fn hand_over(&mut self) -> HandOver {
+    pub(crate) fn notification(&mut self) -> Notification {
         assert_eq!(self.next(), "", "the server first checks that the client listens");
-        decode_hand_over(&self.next()).unwrap()
+        decode_notification(&self.next()).unwrap()
     }
 
-    /// The server answers a ping after what it has said already.
-    fn hears_nothing(&mut self) -> bool {
+    pub(crate) fn hand_over(&mut self) -> HandOver {
+        match self.notification() {
+            Notification::HandOver(hand_over) => hand_over,
+            other => panic!("no hand-over: {other:?}"),
+        }
+    }
+
+    /// The messages so far: the server answers a ping after what it has said already.
+    pub(crate) fn messages(&mut self) -> Vec<String> {
         self.0.get_mut().write_all(b"PING that-is-all\r\n").unwrap();
-        self.next() == "that-is-all"
+        std::iter::repeat_with(|| self.next()).take_while(|text| text != "that-is-all").collect()
+    }
+
+    pub(crate) fn hears_nothing(&mut self) -> bool {
+        self.messages().is_empty()
     }
 }
 
 impl VotingServer {
     /// Takes a lock that must be free. Returns its token.
-    fn take_as(&self, name: &str, owner: OwnerId, ttl_ms: u32) -> FencingToken {
+    pub(crate) fn take_as(&self, name: &str, owner: OwnerId, ttl_ms: u32) -> FencingToken {
         match self.ask(acquire(name, owner, ttl_ms)) {
             Reply::Granted { fence } => fence,
             other => panic!("{name} was not free: {other:?}"),
@@ -115,18 +137,12 @@ impl VotingServer {
     }
 
     /// Deletes a lock by hand.
-    fn delete(&self, name: &str) {
+    pub(crate) fn delete(&self, name: &str) {
         assert_eq!(self.command(&["DEL", &format!("lh:lock:{name}")]), "1");
     }
 
-    fn listener(&self, owner: OwnerId) -> Listener {
-        let stream = TcpStream::connect(("127.0.0.1", self.server.port())).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-        let mut listener = Listener(BufReader::new(stream));
-        let command = format!("SUBSCRIBE lh:wake:{}\r\n", owner.client());
-        listener.0.get_mut().write_all(command.as_bytes()).unwrap();
-        listener.next();
-        listener
+    pub(crate) fn listener(&self, owner: OwnerId) -> Listener {
+        Listener::start(&self.server, owner.client())
     }
 
     /// A held lock with two clients that wait for it in this order, and listen.
@@ -139,7 +155,7 @@ impl VotingServer {
     }
 
     /// The owner of a lock, and its token.
-    fn holder(&self, name: &str) -> Option<(OwnerId, FencingToken)> {
+    pub(crate) fn holder(&self, name: &str) -> Option<(OwnerId, FencingToken)> {
         let value = self.value(name)?;
         let (owner, token) = value.split_once(':').unwrap();
         Some((OwnerId::from_hex(owner).unwrap(), FencingToken::new(token.parse().unwrap())))
@@ -215,9 +231,13 @@ fn a_queue_is_bounded() {
         let BatchReply::Done { replies, .. } = subject.run(batch).unwrap() else { panic!("nothing ran") };
         assert!(replies.iter().all(|reply| matches!(reply, Reply::Waiting { .. })), "{replies:?}");
     }
-    assert!(is_held(&subject.ask(waiter(5_000))), "no place for the last");
-    assert_eq!(ahead(&subject.ask(wait("job", FIRST, 30 * SECOND_US))), 0, "but for who has waited longer");
-    assert!(is_held(&subject.ask(waiter(u64::from(QUEUE_LEN_MAX)))), "and it is still full");
+    assert_eq!(ahead(&subject.ask(waiter(5_000))), QUEUE_LEN_MAX, "the last is told that it waits");
+    assert_eq!(
+        ahead(&subject.ask(wait("job", FIRST, 30 * SECOND_US))),
+        0,
+        "who has waited longer gets a place"
+    );
+    assert_eq!(crate::library::waiters(&subject.server, "job"), QUEUE_LEN_MAX);
 }
 
 /// A restore by the holder, whose lock is missing on this server.

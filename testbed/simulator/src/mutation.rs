@@ -139,11 +139,13 @@ pub enum SimMutation {
     PermitIgnored,
     /// A permit counts from its reply instead of from before its request.
     PermitFromReply,
+    /// No waiter is far, as with clients and libraries up to 0.1.8, so a backlog keeps the servers overloaded.
+    NobodyFar,
 }
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 63] = [
+    pub const ALL: [Self; 64] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -207,6 +209,7 @@ impl SimMutation {
         Self::PermitOfOtherList,
         Self::PermitIgnored,
         Self::PermitFromReply,
+        Self::NobodyFar,
     ];
 
     /// The bias for this mutation's seeds, if it needs one.
@@ -233,6 +236,7 @@ impl SimMutation {
             Self::VotesUncopied | Self::EarlierVotesIgnored => Bias::CachesFill,
             Self::HistoryIgnored => Bias::CacheFailsBack,
             Self::PermitOfOtherList | Self::PermitIgnored | Self::PermitFromReply => Bias::NamesSpread,
+            Self::NobodyFar => Bias::Overloaded,
             Self::RevocationIgnored => Bias::HoldersRevoked,
             Self::NoReset => Bias::NetworkAway,
             Self::ReturnIgnoresQuarantines => Bias::EmptyAgain,

@@ -101,9 +101,12 @@ fn without_a_mutation_no_bias_finds_a_violation() {
     biases.extend([Bias::NamedOtherwise, Bias::AllAway, Bias::SharedServerEmptied]);
     // Mutations with the same bias are adjacent.
     biases.dedup();
-    // Ordinary seeds draw these too.
+    // Ordinary seeds draw these too, and overloads have their own test.
     biases.retain(|bias| {
-        !matches!(bias, Bias::NetworkSplits | Bias::DataCopied | Bias::Crowds | Bias::LinksDiffer)
+        !matches!(
+            bias,
+            Bias::NetworkSplits | Bias::DataCopied | Bias::Crowds | Bias::LinksDiffer | Bias::Overloaded
+        )
     });
     for bias in biases {
         let seeds = if matches!(bias, Bias::WinnersAsleep | Bias::LocksRunOut) { 2 } else { 10 };

@@ -1,8 +1,10 @@
 //! Machines that are busy with requests, or with other programs. With twice as many requests as a machine can
-//! serve, it still serves almost its full capacity, and recovers soon afterwards.
+//! serve, it still serves almost its full capacity, and recovers soon afterwards. So do servers with a quota of processor time.
 #![allow(missing_docs, reason = "a test")]
 
-use leasehold_sim::plan::{Machine, Workload};
+use leasehold_sim::checker::Rule;
+use leasehold_sim::mutation::SimMutation;
+use leasehold_sim::plan::{Bias, Cause, Machine, Overload, Plan, Workload};
 use leasehold_sim::time::At;
 use leasehold_sim::world::{Options, Second, simulate};
 
@@ -92,4 +94,59 @@ fn beside_busy_programs_all_requests_are_granted() {
         let seconds = play(1, clients, neighbours, vec![rate; 8]);
         assert_eq!(granted(&seconds), asked(&seconds), "{seconds:#?}");
     }
+}
+
+/// The quota is cut for 7 s, under 150 leases a second on 20 names, which are held for 50 ms.
+fn after_a_cut(hosts: usize, ttl_ms: u32, wait_ms: u64) -> Plan {
+    let workload = Workload {
+        hosts,
+        tasks: 1,
+        endpoints: 3,
+        names: 20,
+        ttl_ms,
+        request_timeout_ms: 500,
+        think_us: 0,
+        hold_us: 50_000,
+        wait_ms,
+        hot_percent: 0,
+        length: At(0),
+    };
+    Overload { busy_percent: 60, lasts_s: 7, cause: Cause::QuotaCut }.plan(1, workload, 150)
+}
+
+#[test]
+fn a_backlog_drains_only_because_far_waiters_ask_seldom() {
+    let broken = |plan: &Plan, mutation| {
+        let violations = simulate(plan, Options { trace: false, mutation }).violations;
+        violations.into_iter().map(|violation| violation.rule).collect::<Vec<_>>()
+    };
+    let long_waits = after_a_cut(64, 3_000, 20_000);
+    assert_eq!(broken(&long_waits, Some(SimMutation::NobodyFar)), [Rule::NoRecovery]);
+    for plan in [long_waits, after_a_cut(40, 10_000, 10_000), after_a_cut(40, 1_000, 3_000)] {
+        assert_eq!(broken(&plan, None), [], "{plan}");
+    }
+}
+
+#[test]
+fn servers_recover_from_every_cause_of_an_overload() {
+    for cause in Cause::ALL {
+        let plans = (0..).map(|seed| Plan::draw_from(Some(Bias::Overloaded), seed));
+        for plan in
+            plans.filter(|plan| plan.overload().is_some_and(|overload| overload.cause == cause)).take(4)
+        {
+            assert_eq!(simulate(&plan, Options::default()).violations, [], "{plan}");
+        }
+    }
+}
+
+/// Few hosts hardly ever make a waiter far. Here many do, while hosts crash and pause, and servers restart.
+#[test]
+fn far_waiters_are_served_through_faults() {
+    let mut reminders = 0;
+    for seed in 0..30 {
+        let outcome = simulate(&Plan::draw_from(Some(Bias::LongQueues), seed), Options::default());
+        assert_eq!(outcome.violations, [], "seed {seed}");
+        reminders += outcome.counts.reminders;
+    }
+    assert!(reminders > 1_000, "{reminders}");
 }

@@ -5,6 +5,9 @@
 //!
 //! Tickets may have any order, and a different one on each endpoint, so any waiter may be the first. Pausing
 //! a waiter needs no separate step: its notification arrives late.
+//!
+//! The model's queue holds only fresh requests. A far waiter whose request is older keeps its place on a server, but is granted
+//! nothing, so here it is absent. Keeping a place and being reminded change no lock, and only decide when it asks again.
 
 use crate::rules::{ModelMutation, Rules};
 use crate::state::{

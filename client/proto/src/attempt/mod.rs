@@ -82,8 +82,10 @@ pub struct Attempt {
 const VOTE: Round = Round(0);
 const RAISE: Round = Round(1);
 const UNDO: Round = Round(2);
+/// The round of the requests that keep a far waiter's place. Their replies are no votes.
+pub const KEEP: Round = Round(3);
 /// Refreshes use this round and the following ones.
-const REFRESH: Round = Round(3);
+const REFRESH: Round = Round(4);
 
 /// The number of refreshes to remember. Refreshes are usually at least 50 ms apart. Forgetting
 /// one too early only costs time.
@@ -236,7 +238,7 @@ impl Attempt {
     pub fn wants(&self, endpoint: EndpointId, round: Round, action: Action) -> bool {
         match action {
             Action::Release => self.reached.contains(endpoint),
-            Action::AdvanceToken { .. } => self.outcome().is_none(),
+            Action::AdvanceToken { .. } | Action::KeepPlace => self.outcome().is_none(),
             _ => self.outcome().is_none() && round == self.newest().round,
         }
     }
@@ -261,7 +263,7 @@ impl Attempt {
     pub fn handle_reply(&mut self, now: Moment, endpoint: EndpointId, round: Round, reply: Reply) {
         match round {
             RAISE => self.count_raise(now, endpoint, reply),
-            UNDO => {}
+            UNDO | KEEP => {}
             _ => {
                 let leaves_nothing =
                     !matches!(reply, Reply::Granted { .. } | Reply::Unknown(_) | Reply::Waiting { .. });
@@ -305,17 +307,26 @@ impl Attempt {
         self.params.late_ns = late_ns;
     }
 
-    /// Asks all endpoints again, as the same owner. An endpoint whose notification was lost then reports that
-    /// it has granted the lock, and an endpoint that forgot this attempt, or was not asked first, queues it.
+    /// Asks again as the same owner, `first` these endpoints, which are a majority at least. An endpoint whose notification
+    /// was lost then reports that it has granted the lock, and one that forgot this attempt, or was not asked, queues it.
     /// Read `now` before the first byte is sent.
-    pub fn handle_refresh(&mut self, now: Moment, proposal: u64) {
+    pub fn handle_refresh(&mut self, now: Moment, proposal: u64, first: EndpointSet) {
         if !self.is_voting() || self.ticket.is_none() {
             return;
         }
         let round = if self.newest().round == VOTE { REFRESH } else { self.newest().round.next() };
-        self.waiting_since = now;
-        self.asked = self.params.quorum.all();
+        (self.waiting_since, self.asked, self.params.first) = (now, first, first);
         self.ask(VoteRequest { round, proposal, t: now });
+    }
+
+    /// Keeps the attempt's place on the endpoints that have called it far.
+    pub fn handle_keep(&mut self) {
+        let is_far =
+            |id: &EndpointId| matches!(self.replies[id.index()], Some(Reply::Waiting { is_far: true, .. }));
+        let endpoints = self.params.quorum.ids().filter(is_far).collect();
+        if self.is_queued() {
+            self.request = Some(Request { endpoints, round: KEEP, action: Action::KeepPlace });
+        }
     }
 
     /// Updates the endpoints whose notifications reach the client. With fewer than a majority, the attempt

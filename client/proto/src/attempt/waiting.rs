@@ -12,11 +12,26 @@
 //!   deliver it too. A client subscribes only at the server that gets its commands.
 //! * A waiter may be paused, so a lock that is handed over lasts for half of the TTL. The first renewal comes
 //!   early, and extends the lease to the full TTL.
-//! * The waiter cannot know when the endpoint granted the lock, so it counts its deadline from its last request. It
-//!   repeats that request within an eighth of the TTL, which also recovers a lost notification.
+//! * The waiter cannot know when the endpoint granted the lock, so it counts its deadline from its last request. An
+//!   endpoint grants only a request younger than a quarter of the TTL. So the waiter repeats its request within an eighth, which
+//!   also recovers a lost notification.
 //! * A crashed holder blocks its lock until the TTL ends. The first waiter asks at that moment.
-//! * A name has up to 1,024 waiters on an endpoint, and 16,384 in a process. Further callers poll every 2 to 64 ms.
-//!   If the ACL forbids notifications, all callers poll.
+//! * A name has up to 1,024 waiters on an endpoint, and all queues there take at most 32 MB. Further waiters get the same
+//!   replies, but no place, so they find the lock by asking. A name has up to 16,384 waiters in a process. Further callers
+//!   poll every 2 to 64 ms, and so do all if the ACL forbids notifications.
+//!
+//! # Far waiters
+//!
+//! If every waiter of a backlog asked that often, they would keep the endpoints overloaded. That delays each hand-over,
+//! which keeps the backlog. So an endpoint calls a waiter *far* if two are ahead of it, and the first has waited for an eighth
+//! of the TTL.
+//!
+//! * A far waiter only keeps its place, once in half a TTL. One call does that for all far waiters of a client.
+//! * The endpoint reminds it when only one is ahead. It then asks again, and is fresh when its turn comes. If it is not,
+//!   the lock stays free for it until a sixteenth of the TTL after the reminder. Then it keeps only its place, and the next
+//!   fresh waiter gets the lock.
+//! * It also asks again if an endpoint does not keep its place: the lock is free, the queue has vanished, a reminder was
+//!   lost, or no reply came. So whatever fails, it gets the name at most half a TTL later than if it had kept asking.
 //!
 //! # A missing lock
 //!
@@ -48,8 +63,8 @@ use crate::time::{Moment, NS_PER_MS};
 use crate::validity::provisional_ttl_ms;
 use crate::wire::operation::Reply;
 
-/// How long an endpoint keeps a queue after the last request.
-pub const QUEUE_MS: u32 = 15_000;
+/// So many waiters at the front of a queue are never far.
+pub const FRONT_LEN: usize = 2;
 /// The most waiters in one queue on an endpoint.
 pub const QUEUE_LEN_MAX: u32 = 1_024;
 /// How far a ticket may differ from the endpoint's clock, after subtracting the time waited.
@@ -61,7 +76,7 @@ pub const TICKET_AGE_US_MAX: u64 = 3_600_000_000;
 /// later.
 const POLL_NS: u64 = 500 * NS_PER_MS;
 const POLL_NS_STEP: u64 = 25 * NS_PER_MS;
-/// The longest interval. An endpoint keeps the queue for more than three of them.
+/// The longest interval.
 const POLL_NS_MAX: u64 = 4_000 * NS_PER_MS;
 /// Once the lock must have expired, the first waiter asks after this time, and each one behind it this much
 /// later.
@@ -101,7 +116,13 @@ pub struct Waiting {
     late_ns: u64,
     /// How many times the waiter has given back a minority of the locks.
     ties: u32,
+    /// Whether an endpoint has reminded the waiter since the last attempt began.
+    is_reminded: bool,
+    /// Whether the waiter has ever been far, and so is part of a backlog.
+    was_far: bool,
     try_at: Moment,
+    /// When a far waiter would ask if it were not far.
+    near_at: Option<Moment>,
 }
 
 impl Waiting {
@@ -109,9 +130,20 @@ impl Waiting {
     /// clients.
     #[must_use]
     pub const fn new(quorum: Quorum, jitter_seed: u64, phase_ns: u64) -> Self {
-        let woken = EndpointSet::EMPTY;
-        let try_at = Moment::from_nanos(0);
-        Self { quorum, jitter_seed, phase_ns, asked: 0, failures: 0, woken, late_ns: 0, ties: 0, try_at }
+        Self {
+            quorum,
+            jitter_seed,
+            phase_ns,
+            asked: 0,
+            failures: 0,
+            woken: EndpointSet::EMPTY,
+            late_ns: 0,
+            ties: 0,
+            is_reminded: false,
+            was_far: false,
+            try_at: Moment::from_nanos(0),
+            near_at: None,
+        }
     }
 
     /// When the next attempt should begin.
@@ -122,14 +154,44 @@ impl Waiting {
 
     /// Begins an attempt. Earlier notifications no longer count.
     pub fn handle_start(&mut self) {
-        self.woken = EndpointSet::EMPTY;
+        (self.woken, self.is_reminded, self.near_at) = (EndpointSet::EMPTY, false, None);
         self.asked = self.asked.saturating_add(1);
     }
 
-    /// The waiter is queued for a lock with this TTL. `replies` has each endpoint's reply, in order.
-    pub fn handle_queued(&mut self, now: Moment, replies: &[Option<Reply>], ttl_ms: u32) {
-        self.try_at = self.at_position(now, self.position(replies), ttl_ms);
+    /// The waiter is queued for a lock with this TTL. `replies` has each endpoint's reply, in order. It is [far](self#far-waiters)
+    /// only if it `may_be_far`.
+    pub fn handle_queued(&mut self, now: Moment, replies: &[Option<Reply>], ttl_ms: u32, may_be_far: bool) {
+        let near_at = self.at_position(now, self.position(replies), ttl_ms);
+        let far = replies.iter().filter(|reply| matches!(reply, Some(Reply::Waiting { is_far: true, .. })));
+        let is_far = may_be_far && !self.is_reminded && far.count() >= self.quorum.majority() as usize;
+        self.was_far |= is_far;
+        self.near_at = is_far.then_some(near_at);
+        self.try_at = if is_far { self.with_far_ones(near_at, ttl_ms) } else { near_at };
         self.hurry(now);
+    }
+
+    /// Whether the next request goes to a majority first, rather than to all endpoints. In a backlog, that saves a third of
+    /// the work. But an endpoint that has woken the waiter may not be in that majority.
+    #[must_use]
+    pub const fn asks_majority(&self) -> bool {
+        self.was_far && self.woken.is_empty()
+    }
+
+    /// Whether the waiter only keeps its place when its time has come, rather than asking again.
+    #[must_use]
+    pub const fn is_far(&self) -> bool {
+        self.near_at.is_some()
+    }
+
+    /// A far waiter with this TTL keeps its place.
+    pub fn handle_keep(&mut self, now: Moment, ttl_ms: u32) {
+        self.try_at = self.with_far_ones(now.plus_ns(1), ttl_ms);
+    }
+
+    /// An endpoint says that the waiter has reached the front. The reminder may overtake the reply that calls it far.
+    pub fn handle_reminder(&mut self) {
+        self.is_reminded = true;
+        self.try_at = self.near_at.take().unwrap_or(self.try_at);
     }
 
     /// An attempt failed without a place in the queue. The waiter polls with growing delays.
@@ -166,7 +228,7 @@ impl Waiting {
 
     /// The waiter asks again at once: an outage has ended, or another caller of this client has used its place in the queues.
     pub fn ask_now(&mut self, now: Moment) {
-        self.try_at = self.try_at.min(now);
+        (self.try_at, self.near_at) = (self.try_at.min(now), None);
     }
 
     /// Brings the next attempt forward after a notification. Never delays it.
@@ -180,13 +242,13 @@ impl Waiting {
                 now.plus_ns(self.draw(wait_ns / 2, wait_ns))
             }
         };
-        self.try_at = self.try_at.min(at);
+        (self.try_at, self.near_at) = (self.try_at.min(at), None);
     }
 
     /// The place in the queue, and how long a majority of endpoints keeps the lock from this waiter.
     fn position(&self, replies: &[Option<Reply>]) -> Position {
         let places = replies.iter().flatten().filter_map(|reply| match reply {
-            Reply::Waiting { left_ms, ahead } => Some((*left_ms, *ahead)),
+            Reply::Waiting { left_ms, ahead, .. } => Some((*left_ms, *ahead)),
             // This endpoint has granted the lock to the waiter.
             Reply::Granted { .. } => Some((u64::MAX, 0)),
             _ => None,
@@ -202,7 +264,7 @@ impl Waiting {
 
     fn at_position(&self, now: Moment, position: Position, ttl_ms: u32) -> Moment {
         let ahead = u64::from(position.ahead);
-        // An endpoint forgets a request after half of the granted time. Ask twice within it.
+        // An endpoint grants a request only for half of the granted time. Ask twice within it.
         let refresh_ns = u64::from(provisional_ttl_ms(ttl_ms)) * NS_PER_MS / 4;
         let poll_ns =
             ahead.saturating_mul(POLL_NS_STEP).saturating_add(POLL_NS).min(POLL_NS_MAX).min(refresh_ns);
@@ -217,6 +279,12 @@ impl Waiting {
     fn in_step(&self, at: Moment, step_ns_max: u64) -> Moment {
         let step_ns = 1 << step_ns_max.max(1).ilog2();
         at.minus_ns(at.as_nanos().wrapping_add(self.phase_ns) % step_ns)
+    }
+
+    /// The first moment from `at` on at which this client's far waiters ask together. That is once in half a TTL.
+    fn with_far_ones(&self, at: Moment, ttl_ms: u32) -> Moment {
+        let period_ns = u64::from(provisional_ttl_ms(ttl_ms)) * NS_PER_MS;
+        at.plus_ns((self.phase_ns % period_ns + period_ns - at.as_nanos() % period_ns) % period_ns)
     }
 
     fn draw(&self, low: u64, high: u64) -> u64 {

@@ -18,7 +18,7 @@ use crate::time::Moment;
 use crate::trouble::{Kind, Trouble};
 use crate::wire::BatchReply;
 use crate::wire::call::CallError;
-use crate::wire::operation::{HandOver, Operation, Reply};
+use crate::wire::operation::{Operation, Reply};
 
 /// Why a listed set is not asked.
 pub const NO_PERMIT: &str = "no majority of the directory confirms its list of sets";
@@ -215,17 +215,6 @@ impl Answer {
     }
 }
 
-/// A notification from an endpoint to a client with waiting callers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Notification {
-    /// Notifications reach the client from now on. Earlier ones may be lost.
-    Connected,
-    /// Notifications no longer reach the client.
-    Disconnected,
-    /// The endpoint granted a lock to one of the client's waiters.
-    HandOver(HandOver),
-}
-
 /// What a holder can see of its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseStatus {
@@ -413,6 +402,7 @@ impl fmt::Display for SessionState {
         match self {
             Self::Connecting => f.write_str("no answer yet"),
             Self::Member { .. } => f.write_str("it votes"),
+            Self::Unreachable(reason) if reason.kind == Kind::Slow => write!(f, "slow: {reason}"),
             Self::Unreachable(reason) if !self.is_denied() => write!(f, "unreachable: {reason}"),
             Self::Unreachable(reason) | Self::Refused(reason) => write!(f, "refused: {reason}"),
             Self::Blocked(error) => error.fmt(f),

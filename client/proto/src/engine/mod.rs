@@ -32,6 +32,7 @@
 //! | cancellation | The client undoes a dropped acquisition, and releases a granted lease that its caller never picks up. | `leases/` |
 //! | connecting | Callers wait for the first dial, and for the first after a working connection has closed, for the connect timeout at most. A caller whose connection closes makes one more attempt. All dials together delay it by two connect timeouts at most. | `links/dials.rs` |
 //! | silence | The client dials beside a silent connection once a call has timed out, or a renewal has waited for a third of its lease's remaining time. Whichever connection answers first stays. | `links/link.rs` |
+//! | unanswered releases | The client repeats a release that got no reply once, when its endpoint answers again. | `links/link.rs` |
 //! | refusals | While one of its preferred endpoints refuses requests, the client asks all of them. It repeats a refused release every 0.1 s, for up to the set's longest TTL. | `links/distances.rs`, `links/link.rs` |
 //!
 //! # Parts
@@ -70,8 +71,7 @@ use self::links::{Joined, ReplyTo, Requesters};
 use self::messages::QuestionId;
 pub use self::messages::{
     Answer, Ask, AttemptSummary, Call, CallId, Command, DirectoryEvent, EngineParams, Event, LeaseId,
-    LeaseStatus, LeaseTerms, NO_PERMIT, Notification, Permit, Refusal, SessionState, Silence, Smoothing,
-    ValidationId,
+    LeaseStatus, LeaseTerms, NO_PERMIT, Permit, Refusal, SessionState, Silence, Smoothing, ValidationId,
 };
 use self::timers::{Timer, earlier};
 use self::validations::Validations;
@@ -84,6 +84,7 @@ use super::quorum::{EndpointId, Quorum};
 use super::time::Moment;
 use super::validation::Question;
 use super::wire::call::Connection;
+pub use super::wire::operation::Notification;
 use super::wire::operation::{Action, Round};
 
 /// The state machine of one client. See the [module](self) for how to drive it.

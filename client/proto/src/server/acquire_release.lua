@@ -8,11 +8,13 @@ function acquire(name, owner, proposal, stripe, ttl, ticket)
   local lock = space.lock .. name
   local is_own_grace, left_ms = grace_of(name, owner)
   local found -- the lock's value
-  if is_own_grace ~= false and has_queue(name) then
+  local queue = is_own_grace ~= false and queue_of(name)
+  if queue then
     -- A lock with a queue is nearly always held, so this read usually decides.
     found = pcall_redis('GET', lock)
-    if not found and call('EXISTS', space.queue .. name) == 1 then
-      left_ms = hand_over(name, client_of(owner), place_of(proposal, ticket))
+    if not found then
+      left_ms = hand_over(name, queue, client_of(owner), place_of(proposal, ticket))
+      tend_queue(name, queue)
     end
   end
 
@@ -35,9 +37,8 @@ function acquire(name, owner, proposal, stripe, ttl, ticket)
     left_ms = value
   end
 
-  local ahead = ticket and enqueue(name, owner, proposal, stripe, ttl, ticket)
-  if not ahead then return HELD, left_ms end
-  return WAITING, ahead * 4294967296 + min(left_ms, 4294967295)
+  if not ticket then return HELD, left_ms end
+  return enqueue(name, owner, proposal, stripe, ttl, ticket, left_ms)
 end
 
 -- Deletes the owner's lock and grace lock, and grants the lock to the first waiter.
@@ -47,10 +48,12 @@ function release(name, owner)
   local lock = space.lock .. name
   local is_own, code, value = lock_of(lock, owner)
   if is_own then delete(lock) end
-  if has_queue(name) then
-    leave_queue(name, owner)
+  local queue = queue_of(name)
+  if queue then
+    leave_queue(queue, owner)
     -- A release that freed nothing must not grant the lock to a waiter.
-    if is_own or is_own_grace and is_own == nil then hand_over(name) end
+    if is_own or is_own_grace and is_own == nil then hand_over(name, queue) end
+    tend_queue(name, queue)
   end
   if is_own or is_own_grace then return RELEASED, 0 end
   if is_own == nil then return MISSING, 0 end

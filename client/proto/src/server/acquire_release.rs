@@ -1,11 +1,8 @@
 //! Takes a lock, and gives it back: `acquire_release.lua` in Rust.
 
 use super::batch::{Batch, OperationError, Target};
-use super::copies::Copies;
 use super::keyspace::Value;
 use super::locks::LockState;
-use super::queue::WaiterRequest;
-use crate::validity;
 use crate::wire::operation::Reply;
 
 impl Batch<'_> {
@@ -21,36 +18,39 @@ impl Batch<'_> {
             return Ok(Reply::Quarantined { left_ms: self.quarantine_ms });
         }
         let place = self.place_of(proposal, ticket.unwrap_or(proposal));
-        let stripe = target.name.stripe();
-        let request = ticket.map(|_| WaiterRequest {
-            owner: target.owner,
-            proposal,
-            stripe,
-            provisional_ttl_ms: validity::provisional_ttl_ms(ttl_ms),
-        });
+        let held = |this: &mut Self, reply| match (reply, ticket) {
+            (Reply::Held { left_ms }, Some(_)) => this.enqueue(target, ttl_ms, proposal, place, left_ms),
+            (reply, _) => reply,
+        };
         if let LockState::Foreign(reply) = self.grace_of(target)? {
-            return Ok(self.held(target, reply, place, request));
+            return Ok(held(self, reply));
         }
-        if self.admission.has_queue(&target.name, self.server_time_us)
-            && let Some(left_ms) = self.grant_waiter(target, place)
+        if !self.keys.exists(&target.lock, self.now_ms)
+            && let Some(mut queue) = self.take_queue(target)
         {
-            return Ok(self.held(target, Reply::Held { left_ms }, place, request));
+            let given_ms = self.hand_over(target, &mut queue, Some((target.owner.client(), place)));
+            self.tend_queue(target, queue);
+            if let Some(left_ms) = given_ms {
+                return Ok(held(self, Reply::Held { left_ms }));
+            }
         }
         Ok(match self.lock_of(target) {
-            LockState::Own(held) => {
+            LockState::Own(lock) => {
                 // A waiter that repeats its request counts its deadline from this one, so the lock must last
                 // a full TTL.
-                if request.is_some() {
+                if ticket.is_some() {
                     self.keys.prolong(&target.lock, ttl_ms.into(), self.now_ms);
                     self.note_lock(&target.lock, ttl_ms.into());
                 } else {
                     self.copy_lock(target);
                 }
-                Reply::Granted { fence: held.token(target)? }
+                Reply::Granted { fence: lock.token(target)? }
             }
-            LockState::Foreign(reply) => self.held(target, reply, place, request),
+            LockState::Foreign(reply) => held(self, reply),
             LockState::Nothing => {
-                if let Some(reason) = self.copies.as_deref().and_then(Copies::why_full) {
+                if let Some(reason) =
+                    self.copies.as_deref().and_then(|copies| copies.why_full(self.queue_bytes()))
+                {
                     return Ok(Reply::Refused(reason.into()));
                 }
                 let fence = self.next_token(&target.fence, proposal)?;
@@ -73,12 +73,13 @@ impl Batch<'_> {
         if own {
             self.delete(&target.lock);
         }
-        if self.admission.has_queue(&target.name, self.server_time_us) {
-            self.leave(target);
+        if let Some(mut queue) = self.take_queue(target) {
+            queue.leave(target.owner);
             // An undo that freed nothing must not grant the lock to a waiter.
             if own || own_grace && matches!(lock, LockState::Nothing) {
-                self.hand_over(target, None);
+                self.hand_over(target, &mut queue, None);
             }
+            self.tend_queue(target, queue);
         }
         Ok(match lock {
             _ if own || own_grace => Reply::Released,

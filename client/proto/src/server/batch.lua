@@ -2,6 +2,7 @@
 --   a NAME OWNER PROPOSAL STRIPE TTL          acquire
 --   w NAME OWNER PROPOSAL STRIPE TTL          acquire or wait; the proposal is the ticket
 --   q NAME OWNER PROPOSAL STRIPE TTL TICKET   acquire or wait
+--   k NAME OWNER                              keep a far waiter's place
 --   e NAME OWNER TOKEN STRIPE TTL             extend
 --   h NAME OWNER TOKEN STRIPE TTL             restore, or claim
 --   r NAME OWNER TOKEN STRIPE                 advance token
@@ -16,11 +17,11 @@
 local operations = {
   a = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl) end,
   w = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl, proposal) end,
-  q = acquire, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
+  q = acquire, k = keep_place, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
   s = unless_revoked(grace), v = validate, x = release, l = last_start_before_set, m = last_start, t = record_start,
 }
 -- The number of arguments of each operation, including its letter.
-LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
+LENGTHS = {a = 6, w = 6, q = 7, k = 3, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
 -- Operations that may use more memory: refused while the server is out of memory.
 local GROWS = {a = true, w = true, q = true, h = true, s = true, t = true}
 

@@ -8,7 +8,7 @@ use super::copies::Copies;
 use super::inspection::{LibraryMemory, Server};
 use super::keyspace::{Keyspace, WrongType};
 use super::record::AdmissionRecord;
-use crate::wire::operation::{Action, HandOver, Operation, Reply};
+use crate::wire::operation::{Action, Notification, Operation, Reply};
 use crate::{ClientId, LeaseName, OwnerId, Space};
 
 /// The parts of a server that a batch reads and writes.
@@ -18,6 +18,8 @@ pub(super) struct Batch<'a> {
     pub(super) space: &'a Space,
     pub(super) admission: &'a mut AdmissionRecord,
     pub(super) copies: Option<&'a mut Copies>,
+    /// What the wait queues of other spaces take.
+    pub(super) other_queue_bytes: usize,
     /// The spaces in which this process has written a lock.
     pub(super) voted: &'a mut BTreeSet<Space>,
     /// Whether keys were evicted since the last inspection.
@@ -37,7 +39,6 @@ pub(super) struct Target {
     pub(super) lock: String,
     pub(super) grace: String,
     pub(super) fence: String,
-    pub(super) queue: String,
     pub(super) owner: OwnerId,
 }
 
@@ -45,7 +46,7 @@ pub(super) struct Target {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Notifications {
     pub(super) listeners: BTreeSet<ClientId>,
-    pub(super) hand_overs: VecDeque<HandOver>,
+    pub(super) unsent: VecDeque<(ClientId, Notification)>,
 }
 
 /// The reason why an operation was refused. It has written nothing.
@@ -70,7 +71,7 @@ impl<'a> Batch<'a> {
         server: Server,
         server_time_us: u64,
     ) -> Self {
-        let trouble = library.trouble(space);
+        let (trouble, queue_bytes) = (library.trouble(space), library.queue_bytes());
         let admission = library.spaces.get_mut(space).expect("a settled space has an admission");
         let quarantine_ms = admission.quarantine_left_ms(server_time_us);
         let ttl_ms_max = admission.ttl_ms();
@@ -79,6 +80,7 @@ impl<'a> Batch<'a> {
             keys,
             notifications,
             space,
+            other_queue_bytes: queue_bytes - admission.queues.bytes(),
             admission,
             copies: library.copies.as_mut(),
             voted: &mut library.voted,
@@ -95,7 +97,6 @@ impl<'a> Batch<'a> {
         let Operation { name, owner, action } = operation;
         let target = Target {
             name: name.clone(),
-            queue: self.space.queue_key(name),
             lock: self.space.lock_key(name),
             grace: self.space.grace_key(name),
             fence: self.space.fence_key(name.stripe()),
@@ -127,6 +128,7 @@ impl<'a> Batch<'a> {
             Action::AcquireOrWait { ttl_ms, proposal, ticket } => {
                 self.acquire(&target, ttl_ms, proposal, Some(ticket))
             }
+            Action::KeepPlace => Ok(self.keep_place(&target)),
             Action::Extend { ttl_ms, fence } => self.extend(&target, ttl_ms, fence),
             Action::Restore { ttl_ms, fence } => {
                 let reply = self.restore(&target, ttl_ms, fence)?;

@@ -4,11 +4,13 @@
 -- Votes from before the first copy have none. Until they have ended, any loss of keys starts a quarantine.
 --
 -- From 7.4 on, Redis counts this memory towards maxmemory, so copies take it away from the cache's owner. They have a budget, for all spaces
--- together, and jobs may use half of it. Only new leases are refused for it: a vote always gets its copy. Valkey calls itself Redis 7.2.
+-- together. Jobs may use half of it, and wait queues a quarter.
+-- Only new leases are refused for it: a vote always gets its copy. Valkey calls itself Redis 7.2.
 
 local IS_COUNTED = redis.REDIS_VERSION_NUM >= 0x070400
 local LIBRARY_BYTES = 300000 -- this library without any copy
 local COPIES_MAX = 150000 -- with this many copies, in all spaces together, the server grants no new lease
+local QUEUE_BYTES_MAX = 32000000 -- on any server; that is some 45,000 waiters
 local FULL = 'FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with maxmemory-policy noeviction'
 local SMALL = 'FULL it may evict keys, and its copies of locks would take over a quarter of its maxmemory: hold fewer locks, give them '
   .. 'shorter names, or raise maxmemory'
@@ -18,15 +20,25 @@ is_copying = false -- stays true whatever the policy becomes: a key that is gone
 copies = new_notes()     -- of locks, grace locks and revocations
 job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
 budget_bytes = math.huge
+queue_bytes = 0 -- what the wait queues of all spaces take: see waiters.lua
 
 -- Sets the budget, so that the library stays within a quarter of the server's memory.
 function set_budget(max_bytes)
   budget_bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
 end
 
--- Returns why no new lease is granted, or false. Jobs beyond their half, from an earlier library or limit, crowd out no locks.
+-- Jobs beyond their half, from an earlier library or limit, crowd out no locks.
+local function is_budget_spent()
+  return IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) + queue_bytes >= budget_bytes
+end
+
+-- Returns why no new lease is granted, or false.
 function why_full()
-  return copies.len >= COPIES_MAX and FULL or IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) >= budget_bytes and SMALL
+  return copies.len >= COPIES_MAX and FULL or is_budget_spent() and SMALL
+end
+
+function has_room_for_queues()
+  return queue_bytes < min(QUEUE_BYTES_MAX, budget_bytes / 4) and not is_budget_spent()
 end
 
 -- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
@@ -63,5 +75,5 @@ end
 
 -- Gives up all votes, so that the next call of each space starts a quarantine.
 function forget_spaces()
-  spaces, callers, copies, job_copies = {}, {}, new_notes(), new_notes()
+  spaces, callers, copies, job_copies, queue_bytes = {}, {}, new_notes(), new_notes(), 0
 end

@@ -11,6 +11,8 @@ use super::record::{AdmissionRecord, QUARANTINE_MS_MIN, outlasting_ms};
 const COPIES_MAX: usize = 150_000;
 /// With this many copies of starts and marks, further ones get none.
 const JOB_COPIES_MAX: usize = 100_000;
+/// What the wait queues of all spaces may take, on any server.
+pub(super) const QUEUE_BYTES_MAX: usize = 32_000_000;
 /// What a copy takes besides its key, and the library without any.
 const COPY_BYTES: usize = 280;
 const LIBRARY_BYTES: usize = 300_000;
@@ -41,7 +43,7 @@ pub struct MemoryLimit {
 }
 
 impl MemoryLimit {
-    /// What all copies may take. Jobs may use half of it.
+    /// What all copies and wait queues may take. Jobs may use half of it, and queues a quarter.
     const fn budget_bytes(self) -> usize {
         (self.bytes / 4).saturating_sub(LIBRARY_BYTES)
     }
@@ -52,13 +54,26 @@ fn bytes_of<T>(copies: &BTreeMap<String, T>) -> usize {
 }
 
 impl Copies {
-    /// Why no new lease is granted, if so.
-    pub(super) fn why_full(&self) -> Option<&'static str> {
+    /// Why no new lease is granted, if so, while wait queues take `queue_bytes`.
+    pub(super) fn why_full(&self, queue_bytes: usize) -> Option<&'static str> {
         if self.votes.len() >= COPIES_MAX {
             return Some(FULL);
         }
-        let budget_bytes = self.limit.filter(|limit| limit.counts_library)?.budget_bytes();
-        (bytes_of(&self.votes) + bytes_of(&self.jobs).min(budget_bytes / 2) >= budget_bytes).then_some(SMALL)
+        self.is_budget_spent(queue_bytes).then_some(SMALL)
+    }
+
+    pub(super) fn has_room_for_queues(&self, queue_bytes: usize) -> bool {
+        self.limit.is_none_or(|limit| 4 * queue_bytes < limit.budget_bytes())
+            && !self.is_budget_spent(queue_bytes)
+    }
+
+    fn is_budget_spent(&self, queue_bytes: usize) -> bool {
+        self.limit.filter(|limit| limit.counts_library).map(MemoryLimit::budget_bytes).is_some_and(
+            |budget_bytes| {
+                bytes_of(&self.votes) + bytes_of(&self.jobs).min(budget_bytes / 2) + queue_bytes
+                    >= budget_bytes
+            },
+        )
     }
 
     /// The text of a key's copy, and how many milliseconds it lasts.

@@ -19,11 +19,9 @@
 --   lh:lock:NAME      OWNER:TOKEN. Expires with the lease
 --   lh:fence:STRIPE   the largest token drawn for any name in the stripe. Never expires
 --   lh:grace:NAME     the owner. Keeps a lease alive while its renewals fail. Expires
---   lh:queue:NAME     the wait queue: clients, sorted by ticket. Expires
---   lh:waiter:CLIENT:NAME   a waiter's request: owner, proposal, stripe, TTL. Expires
 --   lh:started:NAME   the owner that last started the scheduled job. Expires when the job may start again
 --   lh:member         this server's admission record, see record.lua. Expires after 100,000 years
---   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock
+--   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock, or reaches the front of a queue
 --   lh:revoked:OWNER  why an operator revoked this owner's lease, which can no longer be renewed. Expires
 --   lh:client:CLIENT  a client's host, process id and application, for operators. Expires
 -- In a cluster, each member is a space of its own, whose namespace ends with a hash tag: lh:{42}@0.

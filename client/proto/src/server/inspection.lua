@@ -76,8 +76,7 @@ function reason_of(failure, space_name)
   if not find(reason, "can't run this command", 1, true) then return reason end
   local key = match(space_name or space.name, '^[^@]*') .. ':member'
   for _, command in ipairs({{'time'}, {'select', '0'}, {'get', key}, {'set', key, ''}, {'del', key}, {'exists', key}, {'pttl', key},
-    {'pexpire', key, '1'}, {'zadd', key, '0', ''}, {'zcard', key}, {'zrange', key, '0', '0'}, {'zrank', key, ''}, {'zrem', key, ''},
-    {'zremrangebyrank', key, '0', '0'}}) do
+    {'pexpire', key, '1'}}) do
     if not redis.acl_check_cmd(unpack(command)) then reason = reason .. ' +' .. command[1] end
   end
   return (string.gsub(reason, 'this command or subcommand %+', '+'))
@@ -135,15 +134,12 @@ function inspect()
   promotion = previous_id
   for _, of in pairs(spaces) do
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
-    if now_us < of.queue_until_us then
-      of.eavesdroppers = count_eavesdroppers(of)
-    elseif of.queue_until_us > inspected_us or of.queued_len > 0 then
-      of.queued, of.queued_len = {}, 0 -- an empty table keeps its slots
-    end
+    of.eavesdroppers = nil
     update_plain(of)
     fold_counters(of)
     sweep_notes(of.expected, now_us - inspected_us)
   end
+  sweep_queues()
   inspect_evictions(info)
   replication, inspected_us = find_replication(info), now_us
 end

@@ -9,6 +9,8 @@ use crate::membership::join::MemberId;
 
 /// How long the last inspection of the server's state remains valid.
 pub(super) const INSPECTION_US: u64 = 100_000;
+/// How often it frees the wait queues that nobody asks about.
+const SWEEP_US: u64 = 1_000_000;
 
 /// The trouble of a server with a replica, and the remedy.
 const REPLICA: &str = "it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on \
@@ -59,6 +61,8 @@ pub(super) struct LibraryMemory {
     pub(super) counts_evictions: bool,
     /// The spaces in which this process has written a lock.
     pub(super) voted: BTreeSet<Space>,
+    /// When the wait queues were last swept.
+    swept_us: u64,
     incarnation: u64,
     /// The number of ids that were drawn.
     drawn: u64,
@@ -74,6 +78,7 @@ impl LibraryMemory {
             copies: None,
             counts_evictions: false,
             voted: BTreeSet::new(),
+            swept_us: 0,
             incarnation,
             drawn: 0,
         }
@@ -108,17 +113,27 @@ impl LibraryMemory {
         {
             self.spaces.values_mut().for_each(|admission| admission.set_back(at_us - now_us));
         }
+        self.sweep_queues(now_us);
         self.inspect_evictions(server, now_us);
         self.seen = server;
         self.trouble = (server.role == Role::MasterWithReplicas).then_some(REPLICA);
         for admission in self.spaces.values_mut() {
-            if now_us >= admission.queue_until_us {
-                admission.queued.clear();
-            }
             admission.update_plain();
             admission.counters.fold(now_us);
         }
         self.inspected_us = Some(now_us);
+    }
+
+    /// What the wait queues of all spaces take.
+    pub(super) fn queue_bytes(&self) -> usize {
+        self.spaces.values().map(|admission| admission.queues.bytes()).sum()
+    }
+
+    fn sweep_queues(&mut self, now_us: u64) {
+        if self.queue_bytes() > 0 && now_us.abs_diff(self.swept_us) >= SWEEP_US {
+            self.spaces.values_mut().for_each(|admission| admission.queues.sweep(now_us));
+            self.swept_us = now_us;
+        }
     }
 
     /// Begins to copy votes if the server may evict keys, or has evicted some.

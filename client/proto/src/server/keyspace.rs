@@ -1,17 +1,13 @@
 //! The subset of Redis data types and commands that the function library uses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
-
-use crate::ClientId;
 
 /// The value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     /// A string.
     Text(String),
-    /// The clients waiting for a lock, sorted by ticket.
-    Queue(BTreeSet<(u64, ClientId)>),
     /// Any other type, such as a list or a hash.
     OtherType,
 }
@@ -63,7 +59,6 @@ impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Text(text) => f.write_str(text),
-            Self::Queue(queue) => write!(f, "(a queue of {})", queue.len()),
             Self::OtherType => f.write_str("(another type)"),
         }
     }
@@ -80,7 +75,7 @@ impl Keyspace {
         match self.entry(key, now_ms).map(|entry| &entry.value) {
             None => Ok(None),
             Some(Value::Text(text)) => Ok(Some(text)),
-            Some(Value::Queue(_) | Value::OtherType) => Err(WrongType),
+            Some(Value::OtherType) => Err(WrongType),
         }
     }
 
@@ -127,98 +122,6 @@ impl Keyspace {
     /// `DEL`. Returns the deleted value.
     pub(super) fn remove(&mut self, key: &str, now_ms: u64) -> Option<Value> {
         self.entries.remove(key).filter(|entry| entry.exists(now_ms)).map(|entry| entry.value)
-    }
-
-    /// `GET`, then `DEL`.
-    pub(super) fn take_text(&mut self, key: &str, now_ms: u64) -> Option<String> {
-        match self.remove(key, now_ms) {
-            Some(Value::Text(text)) => Some(text),
-            _ => None,
-        }
-    }
-
-    /// `PEXPIRE`.
-    pub(super) fn expire(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
-        if let Some(entry) = self.entries.get_mut(key) {
-            entry.expires_ms = Some(now_ms.saturating_add(ttl_ms));
-        }
-    }
-
-    /// `ZADD`. Returns whether the client is new in the queue.
-    pub(super) fn queue_add(
-        &mut self,
-        key: &str,
-        ticket: u64,
-        client: ClientId,
-        now_ms: u64,
-    ) -> Result<bool, WrongType> {
-        if !self.exists(key, now_ms) {
-            self.set(key, Value::Queue(BTreeSet::new()), None, now_ms);
-        }
-        let Some(queue) = self.queue(key, now_ms) else {
-            return Err(WrongType);
-        };
-        let len = queue.len();
-        queue.retain(|(_, other)| *other != client);
-        let added = queue.len() == len;
-        queue.insert((ticket, client));
-        Ok(added)
-    }
-
-    /// `ZREM`. Returns whether the client was in the queue.
-    pub(super) fn queue_remove(&mut self, key: &str, client: ClientId, now_ms: u64) -> bool {
-        let Some(queue) = self.queue(key, now_ms) else {
-            return false;
-        };
-        let len = queue.len();
-        queue.retain(|(_, other)| *other != client);
-        let removed = queue.len() < len;
-        self.remove_if_empty(key);
-        removed
-    }
-
-    /// `ZRANGE 0 0 WITHSCORES`.
-    pub(super) fn queue_first(&mut self, key: &str, now_ms: u64) -> Option<(u64, ClientId)> {
-        self.queue(key, now_ms)?.first().copied()
-    }
-
-    /// `ZRANGE RANK RANK`.
-    pub(super) fn queue_at(&mut self, key: &str, rank: usize, now_ms: u64) -> Option<ClientId> {
-        self.queue(key, now_ms)?.iter().nth(rank).map(|&(_, client)| client)
-    }
-
-    /// `ZREMRANGEBYRANK -1 -1`.
-    pub(super) fn queue_pop_last(&mut self, key: &str, now_ms: u64) -> Option<(u64, ClientId)> {
-        let last = self.queue(key, now_ms)?.pop_last();
-        self.remove_if_empty(key);
-        last
-    }
-
-    /// `ZCARD`.
-    pub(super) fn queue_len(&mut self, key: &str, now_ms: u64) -> usize {
-        self.queue(key, now_ms).map_or(0, |queue| queue.len())
-    }
-
-    /// `ZRANK`.
-    pub(super) fn queue_rank(&mut self, key: &str, client: ClientId, now_ms: u64) -> Option<usize> {
-        self.queue(key, now_ms)?.iter().position(|(_, other)| *other == client)
-    }
-
-    fn queue(&mut self, key: &str, now_ms: u64) -> Option<&mut BTreeSet<(u64, ClientId)>> {
-        match self.entries.get_mut(key).filter(|entry| entry.exists(now_ms)).map(|entry| &mut entry.value) {
-            Some(Value::Queue(queue)) => Some(queue),
-            _ => None,
-        }
-    }
-
-    fn remove_if_empty(&mut self, key: &str) {
-        if self
-            .entries
-            .get(key)
-            .is_some_and(|entry| matches!(&entry.value, Value::Queue(queue) if queue.is_empty()))
-        {
-            self.entries.remove(key);
-        }
     }
 
     /// All existing entries, sorted by key.

@@ -30,8 +30,11 @@ pub const LIBRARY: &str = concat!(
         has_voted, new_space, read_record, random_id, clock_by_record, write_record, update_plain,
         hold_votes, outlasting_ms, start_quarantine, quarantine_left_ms),
     block!("copies.lua":
-        EVICTED, is_copying, copies, job_copies, budget_bytes, set_budget, why_full, copy_of,
-        put_back_locks, begin_copies, handle_loss, forget_spaces),
+        EVICTED, is_copying, copies, job_copies, budget_bytes, queue_bytes, set_budget, why_full,
+        has_room_for_queues, copy_of, put_back_locks, begin_copies, handle_loss, forget_spaces),
+    block!("waiters.lua":
+        client_of, close_queue, queue_of, open_queue, count_waiters, rank_of, add_waiter, remove_waiter,
+        sweep_queues),
     block!("counters.lua": PROPOSAL_SLACK_US, counter_of, fold_counters),
     block!("inspection.lua":
         inspected_us, replication, trouble, is_promoted, history, is_cluster, CLUSTER, counts_evictions,
@@ -44,7 +47,7 @@ pub const LIBRARY: &str = concat!(
         WAITING, judge, lock_of, token_of, grace_of, copy_lock, prolong, drop_notes, delete, take_as, take,
         yes, unless_revoked, extend, restore, advance_token, grace, validate),
     block!("queue.lua":
-        has_queue, restore_or_claim, client_of, place_of, enqueue, hand_over, leave_queue),
+        restore_or_claim, place_of, tend_queue, enqueue, keep_place, hand_over, leave_queue),
     block!("acquire_release.lua": acquire, release),
     block!("schedule.lua": copy_job, last_start, last_start_before_set, record_start),
     block!("batch.lua": LENGTHS, run_operation, at, begin),

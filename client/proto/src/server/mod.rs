@@ -13,8 +13,6 @@
 //! | `lh:lock:NAME` | the lock: `OWNER:TOKEN` | with the lease |
 //! | `lh:grace:NAME` | the owner of a grace lock, which keeps a lease alive while renewals fail | after ten TTLs, at most the set's longest TTL |
 //! | `lh:fence:STRIPE` | the largest token drawn for any name in the stripe | never |
-//! | `lh:queue:NAME` | the clients that wait for the lock, oldest first | 15 s after the last request |
-//! | `lh:waiter:CLIENT:NAME` | the request of one waiter | after a quarter of its TTL |
 //! | `lh:member` | the admission record: this endpoint's identity, its set, and a random value that changes with every loss of data | after some 100,000 years |
 //! | `lh:revoked:OWNER` | why an operator revoked a lease | after the lease |
 //! | `lh:started:NAME`, `…@tick`, `…@open` | when a scheduled job last started, and for which scheduled time (`recipes/schedule.rs`) | within two of the job's periods |
@@ -52,7 +50,7 @@
 //!
 //! | decision | instead of | reason |
 //! |---|---|---|
-//! | wait queues in keys | in the library's memory | Keys expire by themselves, and outlast an upgrade. Queues in memory would cost a server fewer instructions, but hardly shorten a hand-over. |
+//! | wait queues in the library's memory | in keys | A waiter's request then runs two reads instead of ten commands, and reaches neither the disk nor the replicas. In return, the library frees queues itself, and an upgrade drops them. |
 //! | a member of a cluster remembers its keys | a quarantine after each `MIGRATE` | `INFO` counts for the whole server, so any rebalancing would end all leases. |
 
 mod acquire_release;
@@ -73,4 +71,5 @@ mod settle;
 mod show;
 mod single;
 pub mod store;
+mod waiters;
 mod write;

@@ -2,36 +2,17 @@
 //! which waiter is granted it.
 
 use super::batch::{Batch, Target};
-use super::keyspace::Value;
-use super::record::Claim;
-use crate::attempt::waiting::{QUEUE_LEN_MAX, QUEUE_MS, TICKET_AGE_US_MAX, TICKET_SLACK_US};
-use crate::wire::operation::{HandOver, Reply};
-use crate::{ClientId, FencingToken, LeaseName, OwnerId};
+use super::copies::QUEUE_BYTES_MAX;
+use super::keyspace::{Left, Value};
+use super::waiters::{Claim, Queue, Waiter};
+use crate::attempt::waiting::{FRONT_LEN, QUEUE_LEN_MAX, TICKET_AGE_US_MAX, TICKET_SLACK_US};
+use crate::validity::provisional_ttl_ms;
+use crate::wire::operation::{HandOver, Notification, Reply};
+use crate::{ClientId, FencingToken, OwnerId};
 
-/// What an endpoint stores of a waiter.
-#[derive(Clone, Copy)]
-pub(super) struct WaiterRequest {
-    pub(super) owner: OwnerId,
-    pub(super) proposal: u64,
-    pub(super) stripe: u32,
-    /// The TTL of the lock when it is granted.
-    pub(super) provisional_ttl_ms: u32,
-}
-
-impl WaiterRequest {
-    pub(super) fn text(self) -> String {
-        let Self { owner, proposal, stripe, provisional_ttl_ms } = self;
-        format!("{owner} {proposal} {stripe} {provisional_ttl_ms}")
-    }
-
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let mut parts = text.split(' ');
-        let owner = OwnerId::from_hex(parts.next()?)?;
-        let proposal = parts.next()?.parse().ok()?;
-        let stripe = parts.next()?.parse().ok()?;
-        let provisional_ttl_ms = parts.next()?.parse().ok()?;
-        parts.next().is_none().then_some(Self { owner, proposal, stripe, provisional_ttl_ms })
-    }
+/// An eighth of the TTL of a waiter that would be granted `given_ms`.
+fn pace_us(given_ms: u32) -> u64 {
+    u64::from(given_ms) * 250
 }
 
 impl Batch<'_> {
@@ -47,161 +28,182 @@ impl Batch<'_> {
         u64::try_from(place.clamp(earliest, time_us + slack)).unwrap_or_default()
     }
 
-    /// The reply for a lock that is held. A caller with a request joins the queue.
-    pub(super) fn held(
+    /// What the queues of all spaces take, except one that is taken out.
+    pub(super) const fn queue_bytes(&self) -> usize {
+        self.other_queue_bytes + self.admission.queues.bytes()
+    }
+
+    /// Whether queues may grow, beside one that is taken out and takes `own_bytes`.
+    fn has_room_for_queues(&self, own_bytes: usize) -> bool {
+        let bytes = self.queue_bytes() + own_bytes;
+        bytes < QUEUE_BYTES_MAX
+            && self.copies.as_deref().is_none_or(|copies| copies.has_room_for_queues(bytes))
+    }
+
+    pub(super) fn take_queue(&mut self, target: &Target) -> Option<Queue> {
+        self.admission.queues.take(&target.name, self.server_time_us)
+    }
+
+    /// Takes out a name's queue, which it creates if there is room.
+    fn open_queue(&mut self, target: &Target) -> Option<Queue> {
+        self.take_queue(target).or_else(|| self.has_room_for_queues(0).then(Queue::default))
+    }
+
+    /// Reminds the far waiters that have reached the front, removes those whose client is gone, and puts the queue back.
+    pub(super) fn tend_queue(&mut self, target: &Target, mut queue: Queue) {
+        let mut index = 0;
+        while let Some(waiter) = queue.waiters.get_mut(index).filter(|_| index < FRONT_LEN) {
+            let client = waiter.owner.client();
+            if waiter.is_far && !self.notifications.listeners.contains(&client) {
+                queue.waiters.remove(index);
+                continue;
+            }
+            if std::mem::take(&mut waiter.is_far) {
+                self.notifications.unsent.push_back((client, Notification::Reminder(target.name.clone())));
+                waiter.until_us = waiter.fresh_until_us.max(self.server_time_us + pace_us(waiter.given_ms));
+                queue.reminded_us = self.server_time_us;
+            }
+            index += 1;
+        }
+        self.admission.queues.put_back(&target.name, queue);
+    }
+
+    /// Adds a waiter to the queue for a lock that lasts `left_ms`, or moves it. If there is no room, the reply is the same.
+    pub(super) fn enqueue(
         &mut self,
         target: &Target,
-        reply: Reply,
+        ttl_ms: u32,
+        proposal: u64,
         place: u64,
-        request: Option<WaiterRequest>,
+        left_ms: u64,
     ) -> Reply {
-        match (&reply, request) {
-            (Reply::Held { left_ms }, Some(request)) => {
-                let left_ms = (*left_ms).min(u32::MAX.into());
-                self.enqueue(target, place, request).map_or(reply, |ahead| Reply::Waiting { left_ms, ahead })
+        let (owner, now_us, left_ms) = (target.owner, self.server_time_us, left_ms.min(u32::MAX.into()));
+        let Some(mut queue) = self.open_queue(target) else {
+            return Reply::Waiting { left_ms, ahead: 0, is_far: false };
+        };
+        let earlier = queue.index_of(owner.client()).map(|index| queue.waiters.remove(index));
+        let ahead = queue
+            .waiters
+            .partition_point(|other| (other.place, other.owner.client()) < (place, owner.client()));
+        let given_ms = provisional_ttl_ms(ttl_ms);
+        let fresh_until_us = now_us + 2 * pace_us(given_ms);
+        let is_far = ahead >= FRONT_LEN
+            && now_us >= queue.kept_until_us
+            && now_us >= queue.waiters[0].place + pace_us(given_ms);
+        let until_us = if is_far { now_us + 8 * pace_us(given_ms) } else { fresh_until_us };
+        queue
+            .waiters
+            .insert(ahead, Waiter { owner, proposal, given_ms, place, fresh_until_us, is_far, until_us });
+        let is_full = queue.waiters.len() > QUEUE_LEN_MAX as usize
+            || !self.has_room_for_queues(queue.bytes(&target.name));
+        if earlier.is_none() && is_full {
+            queue.waiters.pop();
+        }
+        self.tend_queue(target, queue);
+        Reply::Waiting { left_ms, ahead: u32::try_from(ahead).unwrap_or(u32::MAX), is_far }
+    }
+
+    /// Keeps a far waiter's place for another TTL, while the lock is held.
+    pub(super) fn keep_place(&mut self, target: &Target) -> Reply {
+        if let Some(queue) = self.take_queue(target) {
+            self.tend_queue(target, queue);
+        }
+        let Some(mut queue) = self.take_queue(target) else { return Reply::Missing };
+        let waiter = queue.waiters.iter_mut().find(|waiter| waiter.owner == target.owner && waiter.is_far);
+        let reply = match (waiter, self.keys.left(&target.lock, self.now_ms)) {
+            (Some(waiter), Left::Ms(left_ms)) => {
+                waiter.until_us = self.server_time_us + 8 * pace_us(waiter.given_ms);
+                Reply::Waiting { left_ms: left_ms.min(u32::MAX.into()), ahead: 0, is_far: true }
             }
-            _ => reply,
-        }
-    }
-
-    /// Adds or moves a waiter in the queue, and stores its request. Returns the number of waiters ahead of
-    /// it, or `None` if the queue is full or the key has another type.
-    fn enqueue(&mut self, target: &Target, place: u64, request: WaiterRequest) -> Option<u32> {
-        let client = target.owner.client();
-        let now_ms = self.now_ms;
-        let added = self.keys.queue_add(&target.queue, place, client, now_ms).ok()?;
-        self.remember_queue(&target.name);
-        self.keys.expire(&target.queue, QUEUE_MS.into(), now_ms);
-        let is_full =
-            |this: &mut Self| added && this.keys.queue_len(&target.queue, now_ms) > QUEUE_LEN_MAX as usize;
-        if !added || is_full(self) {
-            self.remove_gone(target, |rank| rank.checked_add(1));
-            self.remove_gone(target, |rank| rank.checked_sub(1));
-        }
-        if is_full(self) {
-            self.keys.queue_pop_last(&target.queue, now_ms);
-        }
-        let ahead = self.keys.queue_rank(&target.queue, client, now_ms)?;
-        let key = self.space.waiter_key(client, &target.name);
-        let lasts_ms = u64::from(request.provisional_ttl_ms / 2).max(1);
-        self.keys.set(&key, Value::Text(request.text()), Some(lasts_ms), now_ms);
-        u32::try_from(ahead).ok()
-    }
-
-    /// Removes the caller's neighbours on one side whose requests have expired, up to the first one that still waits.
-    fn remove_gone(&mut self, target: &Target, beside: impl Fn(usize) -> Option<usize>) {
-        let (queue, now_ms) = (&target.queue, self.now_ms);
-        while let Some(rank) = self.keys.queue_rank(queue, target.owner.client(), now_ms).and_then(&beside)
-            && let Some(client) = self.keys.queue_at(queue, rank, now_ms)
-            && !matches!(self.keys.text(&self.space.waiter_key(client, &target.name), now_ms), Ok(Some(_)))
-        {
-            self.keys.queue_remove(queue, client, now_ms);
-        }
-    }
-
-    fn remember_queue(&mut self, name: &LeaseName) {
-        let until_us = self.server_time_us + (u64::from(QUEUE_MS) + 1_000) * 1_000;
-        self.admission.remember_queue(name, until_us);
+            _ => Reply::Missing,
+        };
+        self.admission.queues.put_back(&target.name, queue);
+        reply
     }
 
     /// Leaves the claim of a holder that has found another owner's lock. Of two claims, the later lease's stays.
     pub(super) fn claim(&mut self, target: &Target, ttl_ms: u32, fence: FencingToken) {
-        self.remember_queue(&target.name);
-        let other = self.admission.claim_on(&target.name, self.server_time_us);
-        if other.is_none_or(|other| other.fence <= fence) {
+        let Some(mut queue) = self.open_queue(target) else { return };
+        if queue.claim.is_none_or(|other| other.fence <= fence) {
             let until_us = self.server_time_us + u64::from(ttl_ms) * 1_000;
-            self.admission
-                .queued
-                .insert(target.name.clone(), Some(Claim { owner: target.owner, fence, until_us }));
+            queue.claim = Some(Claim { owner: target.owner, fence, until_us });
         }
+        self.admission.queues.put_back(&target.name, queue);
     }
 
     /// Grants the free lock to the holder that has claimed it. Returns whether it got the lock.
-    fn grant_claim(&mut self, target: &Target) -> bool {
-        let claim = self.admission.claim_on(&target.name, self.server_time_us);
-        let Some(Claim { owner, fence, until_us }) = claim else { return false };
-        self.admission.queued.insert(target.name.clone(), None);
+    fn grant_claim(&mut self, target: &Target, queue: &mut Queue) -> bool {
+        let Some(Claim { owner, fence, until_us }) = queue.claim.take() else { return false };
         let left_ms = u32::try_from((until_us - self.server_time_us) / 1_000).unwrap_or(u32::MAX);
         let left_ms = left_ms.min(self.admission.ttl_ms());
         let restored = self.restore(&Target { owner, ..target.clone() }, left_ms, fence);
         matches!(restored, Ok(Reply::Granted { .. }))
     }
 
-    /// Grants the free lock to the first waiter that listens, and notifies it. Returns the TTL of that waiter's lock.
-    /// The lock stays free if the first waiter is the asker itself, or has waited for less time than the asker. A
-    /// release has no asker, and serves a claim first.
-    pub(super) fn hand_over(&mut self, target: &Target, asker: Option<(ClientId, u64)>) -> Option<u64> {
+    /// Grants the free lock to the first fresh waiter that listens, and notifies it. Returns for how long the lock is another's.
+    /// The lock stays free if that waiter is the asker itself, or has waited for less time than the asker. A
+    /// release has no asker, and serves a claim first. It keeps the lock free for a waiter that was just reminded.
+    pub(super) fn hand_over(
+        &mut self,
+        target: &Target,
+        queue: &mut Queue,
+        asker: Option<(ClientId, u64)>,
+    ) -> Option<u64> {
         let any_grace = self.server_time_us < self.admission.grace_until_us;
         let has_grace = any_grace && self.keys.exists(&target.grace, self.now_ms);
         if self.quarantine_ms > 0 || self.trouble.is_some() || has_grace {
             return None;
         }
-        if asker.is_none() && self.grant_claim(target) {
+        if asker.is_none() && self.grant_claim(target, queue) {
             return None;
         }
-        for _ in 0..QUEUE_LEN_MAX {
-            let Some((place, client)) = self.keys.queue_first(&target.queue, self.now_ms) else {
-                if self.admission.claim_on(&target.name, self.server_time_us).is_none() {
-                    self.admission.forget_queue(&target.name);
+        let mut index = 0;
+        while let Some(&waiter) = queue.waiters.get(index) {
+            if asker.is_some_and(|(client, _)| client == waiter.owner.client()) {
+                queue.waiters.remove(index);
+                return None;
+            }
+            if asker.is_some_and(|(_, place)| place <= waiter.place) {
+                return None;
+            }
+            if self.server_time_us >= waiter.fresh_until_us {
+                if asker.is_none() {
+                    let reminded_us = if waiter.is_far { self.server_time_us } else { queue.reminded_us };
+                    queue.kept_until_us = reminded_us + u64::from(waiter.given_ms / 8) * 1_000;
                 }
-                return None;
-            };
-            let own = asker.is_some_and(|(asker, _)| asker == client);
-            if !own && asker.is_some_and(|(_, asked)| asked <= place) {
-                return None;
-            }
-            self.keys.queue_remove(&target.queue, client, self.now_ms);
-            let request = self.keys.take_text(&self.space.waiter_key(client, &target.name), self.now_ms);
-            if own {
-                return None;
-            }
-            let given = request
-                .and_then(|text| WaiterRequest::parse(&text))
-                .and_then(|request| self.give(target, request));
-            if given.is_some() {
-                return given;
+                if self.server_time_us < queue.kept_until_us {
+                    return Some((queue.kept_until_us - self.server_time_us) / 1_000);
+                }
+                index += 1;
+            } else if let Some(given_ms) = self.grant_to(target, queue.waiters.remove(index)) {
+                return Some(given_ms);
             }
         }
         None
     }
 
-    fn give(&mut self, target: &Target, request: WaiterRequest) -> Option<u64> {
-        let WaiterRequest { owner, proposal, stripe, provisional_ttl_ms } = request;
+    fn grant_to(&mut self, target: &Target, waiter: Waiter) -> Option<u64> {
+        let Waiter { owner, proposal, given_ms, .. } = waiter;
         if !self.notifications.listeners.contains(&owner.client()) {
             return None;
         }
-        let fence_key = self.space.fence_key(stripe);
-        let fence = self.next_token(&fence_key, proposal).ok()?;
-        self.write_stripe(&fence_key, fence);
+        let fence = self.next_token(&target.fence, proposal).ok()?;
+        self.write_stripe(&target.fence, fence);
         let lock = Value::Text(format!("{owner}:{fence}"));
-        self.keys.set(&target.lock, lock, Some(provisional_ttl_ms.into()), self.now_ms);
-        self.note_lock(&target.lock, provisional_ttl_ms.into());
+        self.keys.set(&target.lock, lock, Some(given_ms.into()), self.now_ms);
+        self.note_lock(&target.lock, given_ms.into());
         let name = target.name.clone();
         let member = self.admission.voter().unwrap_or_default().into();
-        self.notifications.hand_overs.push_back(HandOver { name, owner, proposal, fence, member });
-        Some(provisional_ttl_ms.into())
+        let hand_over = HandOver { name, owner, proposal, fence, member };
+        self.notifications.unsent.push_back((owner.client(), Notification::HandOver(hand_over)));
+        Some(given_ms.into())
     }
+}
 
-    /// If another client has waited longer than the caller, grants it the free lock and returns its TTL.
-    pub(super) fn grant_waiter(&mut self, target: &Target, place: u64) -> Option<u64> {
-        // If the lock is held, the caller finds out by itself.
-        if !self.keys.exists(&target.queue, self.now_ms) || self.keys.exists(&target.lock, self.now_ms) {
-            return None;
-        }
-        self.hand_over(target, Some((target.owner.client(), place)))
-    }
-
-    /// Removes an owner's request from the queue, and its claim.
-    pub(super) fn leave(&mut self, target: &Target) {
-        if let Some(claim) = self.admission.queued.get_mut(&target.name) {
-            claim.take_if(|claim| claim.owner == target.owner);
-        }
-        let client = target.owner.client();
-        let key = self.space.waiter_key(client, &target.name);
-        let request = self.keys.text(&key, self.now_ms).ok().flatten();
-        if request.is_some_and(|text| text.starts_with(&format!("{} ", target.owner))) {
-            self.keys.remove(&key, self.now_ms);
-            self.keys.queue_remove(&target.queue, client, self.now_ms);
-        }
+impl Queue {
+    /// Removes an owner's request, and its claim.
+    pub(super) fn leave(&mut self, owner: OwnerId) {
+        self.claim.take_if(|claim| claim.owner == owner);
+        self.waiters.retain(|waiter| waiter.owner != owner);
     }
 }

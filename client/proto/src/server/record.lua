@@ -27,8 +27,7 @@ function new_space(name)
   return {
     name = name, database = database,
     lock = namespace .. ':lock:', fence = namespace .. ':fence:', grace = namespace .. ':grace:',
-    queue = namespace .. ':queue:', waiter = namespace .. ':waiter:', revoked = namespace .. ':revoked:',
-    client = namespace .. ':client:', wake = namespace .. ':wake:',
+    revoked = namespace .. ':revoked:', client = namespace .. ':client:', wake = namespace .. ':wake:',
     member = namespace .. ':member', handover = namespace .. ':handover',
     last_start = namespace .. ':started:',
     record = nil,             -- the record that the data must hold; nil until this process has written it
@@ -40,11 +39,9 @@ function new_space(name)
     is_precaution = false,    -- whether that is also its reason, which `members new --force` asks
     is_declared = false,      -- whether an operator has declared it new, and it has not started in a set since
     is_promoted = false,      -- whether its data came from a replica. It may then lack the record of a set, so it is never new
-    plain_from_us = 0,        -- from this time on, there is no quarantine, no grace lock, and no queue except those in `queued`
+    plain_from_us = 0,        -- from this time on, there is no quarantine and no grace lock
     grace_until_us = 0,       -- no grace lock exists after this time
-    queue_until_us = 0,       -- no wait queue exists after this time
-    queued = {}, queued_len = 0, -- the names that have a wait queue: true, or the claim on the lock
-    any_queued_until_us = 0,  -- until this time, other names may have one too
+    queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua
     process = nil,            -- a random id of this process; a server with a copy of the data has another
     voted_us = now_us,        -- when the last batch ran, or when this process started
     view = 0, peers = {},     -- which processes vote as the other members: see peers.lua
@@ -64,7 +61,7 @@ function new_space(name)
     uncopied_until_us = 0,    -- when the last of those that found no room ends
     lost_job_us = 0,          -- the same, as of the last loss of keys
     history = nil,            -- with copies, the server's replication id when the record was last compared
-    eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not known yet
+    eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not counted since the last inspection
   }
 end
 
@@ -118,7 +115,7 @@ function write_record()
 end
 
 function update_plain(of)
-  of.plain_from_us = max(of.quarantine_until_us, of.grace_until_us, of.any_queued_until_us)
+  of.plain_from_us = max(of.quarantine_until_us, of.grace_until_us)
 end
 
 -- Starts or extends a quarantine. Never shortens it.

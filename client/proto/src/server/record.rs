@@ -1,15 +1,14 @@
 //! The admission record of one space, and the state that belongs to it: `record.lua` in Rust.
 
-use std::collections::BTreeMap;
-
 use super::copies::Uncopied;
 use super::counters::Counters;
 use super::keyspace::{Keyspace, Value};
 use super::peers::Peers;
+use super::waiters::Queues;
+use crate::Space;
 use crate::membership::join::{MemberId, ProcessId, SetId, SetRecord};
 use crate::membership::roster::AcceptedRoster;
 use crate::validity::TTL_MS_MAX;
-use crate::{FencingToken, LeaseName, OwnerId, Space};
 
 /// If a server forgot its last token, tokens still grow after this time, as long as clocks differ by less
 /// than 2 s.
@@ -24,18 +23,6 @@ pub(super) const fn outlasting_ms(ttl_ms: u64) -> u64 {
 /// The reason for the precaution of a server that cannot be declared new.
 const PROMOTED: &str =
     "it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases";
-
-/// The number of names for which the library remembers that they have a wait queue.
-const QUEUES_MAX: usize = 4_096;
-
-/// The lock that a holder gets at its next release, because its renewal found another owner's.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Claim {
-    pub(super) owner: OwnerId,
-    pub(super) fence: FencingToken,
-    /// When the claim ends, and with it the lock that it gives.
-    pub(super) until_us: u64,
-}
 
 /// The admission record of one space, and the state that exists only in memory.
 #[derive(Clone, Debug)]
@@ -60,13 +47,8 @@ pub(super) struct AdmissionRecord {
     pub(super) is_promoted: bool,
     /// No grace lock exists after this time.
     pub(super) grace_until_us: u64,
-    /// No wait queue exists after this time.
-    pub(super) queue_until_us: u64,
-    /// The names that have a wait queue, each with the claim on its lock.
-    pub(super) queued: BTreeMap<LeaseName, Option<Claim>>,
-    /// Until this time, names that are not in `queued` may have a wait queue too.
-    any_queued_until_us: u64,
-    /// After this time there is no quarantine, no grace lock, and no wait queue except those in `queued`.
+    pub(super) queues: Queues,
+    /// After this time there is no quarantine and no grace lock.
     pub(super) plain_from_us: u64,
     /// The id of this server process. A copy of its data runs in a process with another id.
     pub(super) process: ProcessId,
@@ -116,9 +98,7 @@ impl AdmissionRecord {
             is_declared: false,
             is_promoted: false,
             grace_until_us: 0,
-            queue_until_us: 0,
-            queued: BTreeMap::new(),
-            any_queued_until_us: 0,
+            queues: Queues::default(),
             plain_from_us: 0,
             process: ProcessId::new(0),
             voted_us: 0,
@@ -226,32 +206,7 @@ impl AdmissionRecord {
     }
 
     pub(super) fn update_plain(&mut self) {
-        self.plain_from_us = self.quarantine_until_us.max(self.grace_until_us).max(self.any_queued_until_us);
-    }
-
-    /// Remembers that a name has a wait queue. When there are too many names, any name may have one for a
-    /// while.
-    pub(super) fn remember_queue(&mut self, name: &LeaseName, until_us: u64) {
-        self.queue_until_us = until_us;
-        if self.queued.len() == QUEUES_MAX && !self.queued.contains_key(name) {
-            self.queued.clear();
-            self.any_queued_until_us = until_us;
-            self.update_plain();
-        }
-        self.queued.entry(name.clone()).or_default();
-    }
-
-    /// The claim on a lock, unless it has expired.
-    pub(super) fn claim_on(&self, name: &LeaseName, now_us: u64) -> Option<Claim> {
-        self.queued.get(name)?.filter(|claim| now_us < claim.until_us)
-    }
-
-    pub(super) fn forget_queue(&mut self, name: &LeaseName) {
-        self.queued.remove(name);
-    }
-
-    pub(super) fn has_queue(&self, name: &LeaseName, now_us: u64) -> bool {
-        now_us < self.queue_until_us && (now_us < self.any_queued_until_us || self.queued.contains_key(name))
+        self.plain_from_us = self.quarantine_until_us.max(self.grace_until_us);
     }
 
     pub(super) fn start(&mut self, keys: &mut Keyspace, space: &Space, now_us: u64) {

@@ -23,8 +23,7 @@ local function show(arguments)
     local lock, lock_ms = read_lock(space.lock .. name)
     local grace, grace_ms = read_lock(space.grace .. name)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
-    local waiters = pcall_redis('ZCARD', space.queue .. name)
-    local parts = {lock, lock_ms, grace, grace_ms, type(waiters) == 'number' and waiters or 0,
+    local parts = {lock, lock_ms, grace, grace_ms, count_waiters(name),
       read_text(space.revoked .. owner) or copy_of(space.revoked .. owner) or '', read_text(space.client .. client_of(owner)) or ''}
     for _, part in ipairs(parts) do reply[#reply + 1] = part end
   end

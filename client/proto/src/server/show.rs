@@ -1,6 +1,6 @@
 //! The state of locks, for operators: `show.lua` in Rust.
 
-use super::keyspace::{Left, Value};
+use super::keyspace::Left;
 use super::store::Store;
 use crate::wire::lock_record::{Lock, LockRecord};
 use crate::{LeaseName, OwnerId, Space};
@@ -28,10 +28,7 @@ impl Store {
         let record = |name: &LeaseName| {
             let lock = space.lock_key(name);
             let grace = space.grace_key(name);
-            let waiters = match self.keys.get(&space.queue_key(name), now_ms) {
-                Some((Value::Queue(queue), _)) => u32::try_from(queue.len()).unwrap_or(u32::MAX),
-                _ => 0,
-            };
+            let waiters = u32::try_from(self.waiters(space, name, server_time_us).len()).unwrap_or(u32::MAX);
             let mut record = LockRecord {
                 lock: Lock::parse(text(&lock).unwrap_or_default(), pttl_ms(&lock)),
                 grace: text(&grace).and_then(OwnerId::from_hex).zip(u64::try_from(pttl_ms(&grace)).ok()),

@@ -39,7 +39,7 @@ impl LibraryMemory {
         let is_plain = |admission: &AdmissionRecord| {
             admission.voter() == Some(voter)
                 && self.inspected_us.is_some_and(|at_us| at_us >= admission.plain_from_us)
-                && !admission.queued.contains_key(name)
+                && !admission.queues.contains(name)
         };
         self.spaces.get(space).is_some_and(is_plain)
     }

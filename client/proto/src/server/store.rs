@@ -14,9 +14,10 @@ use super::inspection::{LibraryMemory, Server};
 use super::keyspace::Keyspace;
 pub use super::keyspace::{Left, Value};
 use super::record::AdmissionRecord;
+pub use super::waiters::Waiter;
 use crate::membership::join::{JoinReply, JoinRequest, SetRecord};
 use crate::wire::BatchReply;
-use crate::wire::operation::{Action, HandOver, Operation, Reply};
+use crate::wire::operation::{Action, Notification, Operation, Reply};
 use crate::{ClientId, FencingToken, LeaseName, OwnerId, Space};
 
 /// The data of a server, detached from it.
@@ -159,8 +160,15 @@ impl Store {
         name: &LeaseName,
         server_time_us: u64,
     ) -> Option<(OwnerId, FencingToken, u64)> {
-        let claim = self.library.peek(space)?.claim_on(name, server_time_us)?;
+        let claim = self.library.peek(space)?.queues.show(name, server_time_us).claim?;
         Some((claim.owner, claim.fence, (claim.until_us - server_time_us) / 1_000))
+    }
+
+    /// Those who wait for a lock, from the first to the last.
+    #[must_use]
+    pub fn waiters(&self, space: &Space, name: &LeaseName, server_time_us: u64) -> Vec<Waiter> {
+        let admission = self.library.peek(space);
+        admission.map_or_else(Vec::new, |admission| admission.queues.show(name, server_time_us).waiters)
     }
 
     /// Moves the end of the quarantine. Real servers do not allow this; simulations use it to break the rule
@@ -188,9 +196,9 @@ impl Store {
         self.notifications.listeners.remove(&client);
     }
 
-    /// The next notification that a waiter was granted a lock. Call this after each batch.
-    pub fn poll_hand_over(&mut self) -> Option<HandOver> {
-        self.notifications.hand_overs.pop_front()
+    /// The next notification, and the client that it is for. Call this after each batch.
+    pub fn poll_notification(&mut self) -> Option<(ClientId, Notification)> {
+        self.notifications.unsent.pop_front()
     }
 
     /// Restarts the server with all its data.

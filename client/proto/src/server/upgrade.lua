@@ -4,9 +4,10 @@
 
 local HANDOVER_MS = 10000
 
--- The fields of a space that are handed over. Key names are not, because another version may use different ones.
+-- The fields of a space that are handed over. Key names are not, because another version may use different ones. Nor are
+-- wait queues: waiters ask again, and their tickets give them their places back.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
-  'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
+  'quarantine_reason', 'is_unknown', 'grace_until_us', 'process', 'voted_us', 'view', 'peers',
   'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
   'lost_job_us', 'history', 'is_promoted', 'old_counter', 'uncopied_until_us'}
 
@@ -75,7 +76,6 @@ local function arrive(arguments)
     if not spaces[name] then
       space = new_space(name)
       for field, value in pairs(state) do space[field] = value end
-      space.any_queued_until_us = space.queue_until_us
       space.failovers = is_for_failovers(space.members)
       complete_space(state, arriving)
       if is_copying and not arriving.copies then begin_copies(space) end

@@ -35,6 +35,8 @@ pub const COPIES_SINCE: u32 = 12;
 const FAST_BATCH_SINCE: u32 = 12;
 /// The first in which that has a fast path for renewals.
 pub const FAST_RENEWAL_SINCE: u32 = 13;
+/// The first that keeps the places of far waiters, and reminds them.
+pub const REMINDERS_SINCE: u32 = 14;
 
 /// The arguments of a batch, in one buffer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -264,7 +266,7 @@ impl Arguments {
             Action::LastStart { period_ms } | Action::RecordStart { period_ms } => {
                 self.push_numbers([period_ms.into()]);
             }
-            Action::Validate | Action::Release => {}
+            Action::KeepPlace | Action::Validate | Action::Release => {}
         }
     }
 
@@ -358,7 +360,9 @@ const fn letter(version: u32, action: Action) -> u8 {
         Action::Restore { .. } => b'h',
         Action::AdvanceToken { .. } => b'r',
         Action::Grace { .. } => b's',
-        Action::Validate => b'v',
+        Action::KeepPlace if version >= REMINDERS_SINCE => b'k',
+        // An older library may have been put back. Its reply to a validation makes the waiter ask again.
+        Action::KeepPlace | Action::Validate => b'v',
         Action::LastStart { .. } if version >= COPIES_SINCE => b'm',
         Action::LastStart { .. } => b'l',
         Action::RecordStart { .. } => b't',

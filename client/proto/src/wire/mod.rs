@@ -14,9 +14,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use self::arguments::expected_token;
-pub use self::arguments::{Arguments, COPIES_SINCE, FAST_RENEWAL_SINCE, Function, SINGLE_SINCE};
+pub use self::arguments::{
+    Arguments, COPIES_SINCE, FAST_RENEWAL_SINCE, Function, REMINDERS_SINCE, SINGLE_SINCE,
+};
 use self::lock_record::{Lock, LockRecord};
-use self::operation::{Action, HandOver, Operation, Reply};
+use self::operation::{Action, HandOver, Notification, Operation, Reply};
 use super::fence::{FencingToken, OwnerId};
 use super::membership::join::{JoinReply, MemberId, Peer, ProcessId, Quarantine, SetRecord};
 use super::membership::roster::AcceptedRoster;
@@ -67,6 +69,8 @@ impl std::error::Error for WireError {}
 const NO_SET: &str = "-";
 /// The first element of the reply to a batch that did not run.
 const NOT_ADMITTED: i64 = -1;
+/// Added to the number of waiters ahead of one that is far.
+pub const FAR: u32 = 1 << 20;
 
 /// Decodes the reply to a batch of `operations` operations.
 ///
@@ -207,12 +211,20 @@ pub fn decode_lock_records<'a>(
     (0..names).map(|_| record()).collect()
 }
 
-/// Decodes a notification to a waiting client.
+/// Decodes a message to a waiting client. A reminder is only a name, which clients up to 0.1.8 ignore.
 ///
 /// # Errors
-/// [`WireError`] if the text is not a hand-over.
-pub fn decode_hand_over(word: &str) -> Result<HandOver, WireError> {
-    let mut parts = word.splitn(5, ' ');
+/// [`WireError`] if the text is neither a hand-over nor a reminder.
+pub fn decode_notification(text: &str) -> Result<Notification, WireError> {
+    if text.contains(' ') {
+        decode_hand_over(text).map(Notification::HandOver)
+    } else {
+        LeaseName::from_key(text).map(Notification::Reminder).ok_or(WireError)
+    }
+}
+
+fn decode_hand_over(text: &str) -> Result<HandOver, WireError> {
+    let mut parts = text.splitn(5, ' ');
     let mut next = || parts.next().ok_or(WireError);
     let name = next()?;
     let owner = next()?;
@@ -256,7 +268,11 @@ fn decode_reply(code: i64, value: Option<Field<'_>>) -> Result<Reply, WireError>
 /// 32 bits.
 fn waiting(packed: u64) -> Result<Reply, WireError> {
     let ahead = u32::try_from(packed >> 32).map_err(|_| WireError)?;
-    Ok(Reply::Waiting { left_ms: packed & u64::from(u32::MAX), ahead })
+    Ok(Reply::Waiting {
+        left_ms: packed & u64::from(u32::MAX),
+        ahead: ahead & !FAR,
+        is_far: ahead & FAR != 0,
+    })
 }
 
 fn integer(field: Option<Field<'_>>) -> Result<i64, WireError> {

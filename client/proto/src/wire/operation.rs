@@ -42,6 +42,9 @@ pub enum Action {
         /// by as much as the proposal.
         ticket: u64,
     },
+    /// Keep the place of a far waiter for another TTL. The reply is [`Reply::Waiting`], without the number ahead, only if the
+    /// waiter is still far and the lock is held.
+    KeepPlace,
     /// Make the owner's lock last at least `ttl_ms`. Never shortens it.
     Extend {
         /// The lock's TTL.
@@ -139,6 +142,8 @@ pub enum Reply {
         left_ms: u64,
         /// How many waiters are ahead in the queue.
         ahead: u32,
+        /// Whether the waiter need only [keep its place](Action::KeepPlace), until it is [reminded](Notification::Reminder).
+        is_far: bool,
     },
     /// There is no lock.
     Missing,
@@ -169,6 +174,19 @@ pub enum Reply {
     Unknown(Arc<str>),
     /// The reply does not count, or was not asked for: two endpoints count different processes as one member.
     Contradicted,
+}
+
+/// A notification from an endpoint to a client with waiting callers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notification {
+    /// Notifications reach the client from now on. Earlier ones may be lost.
+    Connected,
+    /// Notifications no longer reach the client.
+    Disconnected,
+    /// The endpoint granted a lock to one of the client's waiters.
+    HandOver(HandOver),
+    /// The client's waiter for this name was far, and has reached the front of the queue.
+    Reminder(LeaseName),
 }
 
 /// A notification that an endpoint has granted a lock to a queued request. It is a reply without a new

@@ -82,18 +82,6 @@ impl Space {
         self.key("run", name.key())
     }
 
-    /// The key of a lock's wait queue: client ids, sorted by ticket.
-    #[must_use]
-    pub fn queue_key(&self, name: &LeaseName) -> String {
-        self.key("queue", name.key())
-    }
-
-    /// The key of a waiter's request.
-    #[must_use]
-    pub fn waiter_key(&self, client: ClientId, name: &LeaseName) -> String {
-        self.key("waiter", &format!("{client}:{}", name.key()))
-    }
-
     /// The key that forbids an owner to renew its lease.
     #[must_use]
     pub fn revoked_key(&self, owner: OwnerId) -> String {

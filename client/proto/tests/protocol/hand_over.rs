@@ -29,7 +29,7 @@ fn params() -> AttemptParams {
 }
 
 fn waiting() -> Reply {
-    Reply::Waiting { left_ms: 3_000, ahead: 0 }
+    Reply::Waiting { left_ms: 3_000, ahead: 0, is_far: false }
 }
 
 impl Played {
@@ -67,7 +67,7 @@ impl Played {
     }
 
     fn refresh(&mut self, ms: u64, proposal: u64) {
-        self.machine.handle_refresh(at(ms), proposal);
+        self.machine.handle_refresh(at(ms), proposal, three().all());
         self.listen();
     }
 
@@ -349,7 +349,7 @@ fn the_end_of_the_wait_and_a_dropped_future_leave_every_line() {
 #[test]
 fn who_may_not_wait_is_never_queued() {
     let mut machine = Attempt::new(params());
-    machine.handle_refresh(at(1), 101);
+    machine.handle_refresh(at(1), 101, three().all());
     (0..2).for_each(|index| machine.handle_reply(at(1), id(index), Round(0), held(9)));
     assert_eq!(machine.outcome(), Some(Err(AttemptFailure::Held { left_ms: 9 })));
 }

@@ -8,6 +8,7 @@ use leasehold_proto::Reply::{
 };
 use leasehold_proto::server::store::{Store, Value};
 use leasehold_proto::wire::BatchReply;
+use leasehold_proto::wire::operation::Notification;
 use leasehold_proto::{
     Action, ClientId, FencingToken, JoinRequest, LeaseName, Member, Operation, OwnerId, Reply, SetId,
     SetRecord, Space,
@@ -294,7 +295,7 @@ rules! {
         Ask(A, acquire(9_000, T), granted(T)),
         Ask(B, wait(0), queued(9_000, 0)),
         Pass(5_001),
-        Ask(C, wait_at(T + 5 * SECOND_US, 0), queued(3_999, 1)),
+        Ask(C, wait_at(T + 5 * SECOND_US, 0), queued(3_999, 0)),
         Ask(A, Action::Release, Released),
         Notified(C, T + 5 * SECOND_US),
     ]
@@ -426,7 +427,7 @@ const fn yes() -> Reply {
 }
 
 const fn queued(left_ms: u64, ahead: u32) -> Reply {
-    Waiting { left_ms, ahead }
+    Waiting { left_ms, ahead, is_far: false }
 }
 
 fn too_long() -> Reply {
@@ -468,10 +469,13 @@ fn play(steps: impl IntoIterator<Item = Step>) {
             }
             Pass(ms) => now_us += ms * 1_000,
             Notified(owner, token) => {
-                let told = store.poll_hand_over().map(|told| (told.owner, told.fence.get()));
+                let told = match store.poll_notification() {
+                    Some((_, Notification::HandOver(told))) => Some((told.owner, told.fence.get())),
+                    _ => None,
+                };
                 assert_eq!(told, Some((owner, token)), "step {number}");
             }
-            Silence => assert_eq!(store.poll_hand_over(), None, "step {number}"),
+            Silence => assert_eq!(store.poll_notification(), None, "step {number}"),
             Deaf(owner) => store.stop_listening(owner.client()),
             Write(text, ttl_ms) => {
                 store.set(&space.lock_key(&name), Value::Text(text.into()), ttl_ms, now_us);

@@ -15,7 +15,7 @@ const SEED: u64 = 7;
 const PHASE_NS: u64 = 0x1234_5678_9abc_def0;
 
 fn waiting(left_ms: u64, ahead: u32) -> Reply {
-    Reply::Waiting { left_ms, ahead }
+    Reply::Waiting { left_ms, ahead, is_far: false }
 }
 
 /// The longest TTL. It shortens only the delays in long queues.
@@ -25,7 +25,7 @@ const TTL_MS: u32 = 30_000;
 fn queued(replies: [Reply; 3]) -> Waiting {
     let mut waiter = Waiting::new(three(), SEED, PHASE_NS);
     waiter.handle_start();
-    waiter.handle_queued(T0, &replies.map(Some), TTL_MS);
+    waiter.handle_queued(T0, &replies.map(Some), TTL_MS, true);
     waiter
 }
 
@@ -49,6 +49,7 @@ fn queued_at_a_majority_it_waits_to_be_woken_and_polls_seldom() {
                 T0,
                 &[waiting(9_000, ahead), waiting(9_000, ahead), held(9_000)].map(Some),
                 TTL_MS,
+                true,
             );
             let pause_ms = pause_ms(&waiter);
             assert!((least_ms..=most_ms).contains(&pause_ms), "{pause_ms} ms with {ahead} before it");
@@ -75,7 +76,12 @@ fn waiters_of_one_client_ask_together_and_those_of_two_clients_do_not() {
             let mut waiter = Waiting::new(three(), seed, phase_ns);
             // The waiters arrive at different times.
             let now = T0.plus_ns(seed * 777_777);
-            waiter.handle_queued(now, &[waiting(9_000, 0), waiting(9_000, 0), unknown()].map(Some), TTL_MS);
+            waiter.handle_queued(
+                now,
+                &[waiting(9_000, 0), waiting(9_000, 0), unknown()].map(Some),
+                TTL_MS,
+                true,
+            );
             waiter.poll_timeout()
         });
         moments.collect::<BTreeSet<_>>()
@@ -105,6 +111,7 @@ fn one_wake_up_alone_sets_it_going_after_a_while() {
             T0,
             &[waiting(9_000, 0), waiting(9_000, 0), waiting(9_000, 0)].map(Some),
             TTL_MS,
+            true,
         );
         waiter.handle_wake(T0, id(1), LATE_NS);
         assert!((50..=100).contains(&pause_ms(&waiter)), "{}", pause_ms(&waiter));
@@ -118,12 +125,12 @@ fn wake_ups_during_an_attempt_count_for_the_next_and_those_before_it_do_not() {
     waiter.handle_wake(T0, id(0), LATE_NS);
     waiter.handle_start();
     waiter.handle_wake(T0, id(1), LATE_NS);
-    waiter.handle_queued(T0, &replies, TTL_MS);
+    waiter.handle_queued(T0, &replies, TTL_MS, true);
     assert!(pause_ms(&waiter) >= 50, "one of the two is old");
     waiter.handle_start();
     waiter.handle_wake(T0, id(1), LATE_NS);
     waiter.handle_wake(T0, id(2), LATE_NS);
-    waiter.handle_queued(T0, &replies, TTL_MS);
+    waiter.handle_queued(T0, &replies, TTL_MS, true);
     assert!(waiter.poll_timeout() <= T0);
 }
 
@@ -143,7 +150,7 @@ fn what_is_queued_is_asked_for_again_before_a_quarter_of_its_ttl_is_over() {
         for seed in 0..200 {
             let mut waiter = Waiting::new(three(), seed, PHASE_NS);
             let reply = Some(waiting(9_000, 40));
-            waiter.handle_queued(T0, &[reply.clone(), reply.clone(), reply], ttl_ms);
+            waiter.handle_queued(T0, &[reply.clone(), reply.clone(), reply], ttl_ms, true);
             assert!((most_ms * 3 / 4 - 1..=most_ms).contains(&pause_ms(&waiter)), "{}", pause_ms(&waiter));
         }
     }
@@ -165,7 +172,7 @@ fn a_waiter_that_gains_and_loses_its_place_again_and_again_asks_less_and_less_of
     let mut waiter = Waiting::new(three(), SEED, PHASE_NS);
     for _ in 0..6 {
         waiter.handle_start();
-        waiter.handle_queued(T0, &[waiting(9_000, 0), waiting(9_000, 0), unknown()].map(Some), TTL_MS);
+        waiter.handle_queued(T0, &[waiting(9_000, 0), waiting(9_000, 0), unknown()].map(Some), TTL_MS, true);
         waiter.handle_start();
         waiter.handle_failure(T0);
     }
@@ -175,7 +182,7 @@ fn a_waiter_that_gains_and_loses_its_place_again_and_again_asks_less_and_less_of
 #[test]
 fn a_single_endpoint_is_its_own_majority() {
     let mut waiter = Waiting::new(Quorum::new(1).unwrap(), SEED, PHASE_NS);
-    waiter.handle_queued(T0, &[Some(waiting(9_000, 0))], TTL_MS);
+    waiter.handle_queued(T0, &[Some(waiting(9_000, 0))], TTL_MS, true);
     assert!(pause_ms(&waiter) >= 375);
     waiter.handle_wake(T0, id(0), LATE_NS);
     assert!(waiter.poll_timeout() <= T0);
@@ -254,7 +261,7 @@ proptest! {
                     prop_assert!(waiter.poll_timeout() == before);
                 }
                 Input::Queued(replies, ttl_ms) => {
-                    waiter.handle_queued(now, &replies, ttl_ms);
+                    waiter.handle_queued(now, &replies, ttl_ms, true);
                     prop_assert!(waiter.poll_timeout().ns_since(now) <= 4_000 * NS_PER_MS);
                 }
                 Input::Failure => {
@@ -268,5 +275,65 @@ proptest! {
                 }
             }
         }
+    }
+}
+
+fn far(left_ms: u64) -> Reply {
+    Reply::Waiting { left_ms, ahead: 9, is_far: true }
+}
+
+#[test]
+fn a_waiter_is_far_only_if_a_majority_says_so_and_every_library_reminds() {
+    assert!(queued([far(9_000), far(9_000), waiting(9_000, 0)]).is_far());
+    assert!(!queued([far(9_000), waiting(9_000, 1), unknown()]).is_far());
+    let mut waiter = Waiting::new(three(), SEED, PHASE_NS);
+    waiter.handle_queued(T0, &[far(9_000), far(9_000)].map(Some), TTL_MS, false);
+    assert!(!waiter.is_far());
+}
+
+#[test]
+fn a_reminder_restores_the_usual_pace_even_if_it_overtakes_the_reply() {
+    let replies = [far(9_000), far(9_000), unknown()];
+    let usual = queued([waiting(9_000, 9), waiting(9_000, 9), unknown()]).poll_timeout();
+    let mut later = queued(replies.clone());
+    later.handle_keep(later.poll_timeout(), TTL_MS);
+    later.handle_reminder();
+    let mut earlier = Waiting::new(three(), SEED, PHASE_NS);
+    earlier.handle_start();
+    earlier.handle_reminder();
+    earlier.handle_queued(T0, &replies.map(Some), TTL_MS, true);
+    assert_eq!([later, earlier].map(|waiter| (waiter.is_far(), waiter.poll_timeout())), [(false, usual); 2]);
+}
+
+#[test]
+fn a_far_waiter_asks_a_majority_unless_it_is_woken() {
+    let mut waiter = queued([far(9_000), far(9_000), unknown()]);
+    assert!(waiter.asks_majority());
+    waiter.handle_wake(T0, id(2), 0);
+    assert!(!waiter.asks_majority() && !waiter.is_far() && pause_ms(&waiter) <= 8);
+}
+
+proptest! {
+    #[test]
+    fn far_waiters_of_a_client_keep_their_places_together_and_at_most_half_a_ttl_later(
+        seeds in any::<[u64; 2]>(),
+        phase_ns in any::<u64>(),
+        ttl_ms in 50..=30_000_u32,
+        left_ms in 0..30_000_u64,
+    ) {
+        let half_ns = u64::from(ttl_ms / 2) * NS_PER_MS;
+        let [one, other] = seeds.map(|seed| {
+            let [far, near] = [true, false].map(|may_be_far| {
+                let mut waiter = Waiting::new(three(), seed, phase_ns);
+                waiter.handle_queued(T0, &[far(left_ms), far(left_ms)].map(Some), ttl_ms, may_be_far);
+                waiter
+            });
+            assert!((near.poll_timeout()..near.poll_timeout().plus_ns(half_ns)).contains(&far.poll_timeout()));
+            far
+        });
+        prop_assert!(one.poll_timeout().as_nanos().abs_diff(other.poll_timeout().as_nanos()) % half_ns == 0);
+        let (mut kept, at) = (one.clone(), one.poll_timeout());
+        kept.handle_keep(at, ttl_ms);
+        prop_assert!(kept.is_far() && kept.poll_timeout() == at.plus_ns(half_ns));
     }
 }

@@ -43,7 +43,9 @@ fn library_fields(reply: &Reply) -> [Owned; 2] {
         Reply::Granted { fence } => [Owned::Int(1), number(fence.get())],
         Reply::Released => [Owned::Int(2), Owned::Int(0)],
         Reply::Held { left_ms } => [Owned::Int(3), number(*left_ms)],
-        Reply::Waiting { left_ms, ahead } => [Owned::Int(10), number(u64::from(*ahead) << 32 | left_ms)],
+        Reply::Waiting { left_ms, ahead, is_far } => {
+            [Owned::Int(10), number(u64::from(*is_far) << 52 | u64::from(*ahead) << 32 | left_ms)]
+        }
         Reply::Missing => [Owned::Int(4), Owned::Int(0)],
         Reply::NotALock => [Owned::Int(5), Owned::Int(0)],
         Reply::Superseded => [Owned::Int(6), Owned::Int(0)],
@@ -66,8 +68,11 @@ fn replies() -> impl Strategy<Value = Reply> {
         positive().prop_map(|token| Reply::Granted { fence: FencingToken::new(token) }),
         Just(Reply::Released),
         positive().prop_map(|left_ms| Reply::Held { left_ms }),
-        (any::<u32>(), 0..=u32::MAX >> 1)
-            .prop_map(|(left_ms, ahead)| Reply::Waiting { left_ms: left_ms.into(), ahead }),
+        (any::<u32>(), 0..leasehold_proto::wire::FAR).prop_map(|(left_ms, ahead)| Reply::Waiting {
+            left_ms: left_ms.into(),
+            ahead,
+            is_far: left_ms % 2 == 1
+        }),
         Just(Reply::Missing),
         Just(Reply::NotALock),
         Just(Reply::Superseded),

@@ -27,6 +27,8 @@ pub(super) struct Calls {
     first_end: Option<Instant>,
     /// How many of the calls that have begun may take a lock.
     locking: usize,
+    /// The deadline of the last call that was answered, in time or not. Noting the time of each reply would cost more.
+    answered_end: Option<Instant>,
 }
 
 struct Call {
@@ -94,6 +96,7 @@ impl Calls {
         call.unanswered -= 1;
         if call.unanswered == 0 {
             call.answer(reply);
+            self.answered_end = Some(call.end);
             self.locking -= usize::from(call.may_take_lock);
             self.begun.pop_front();
         }
@@ -135,6 +138,11 @@ impl Calls {
             call.end > now
         });
         self.output.truncate(kept_len);
+    }
+
+    /// Whether a call has been answered that was due after this moment.
+    pub(super) fn has_answered(&self, due_after: Instant) -> bool {
+        self.answered_end.is_some_and(|end| end > due_after)
     }
 
     /// Whether no further call fits until the server replies.

@@ -19,6 +19,7 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::AsyncReadExt as _;
@@ -34,6 +35,8 @@ use crate::system::sync::lock;
 
 /// The least room for one read, in bytes.
 const READ_LEN_MIN: usize = 1_024;
+/// For how long after the deadline of an answered call a silent server counts as slow.
+const LATELY: Duration = Duration::from_secs(5);
 
 /// A connection that carries calls. Dropping it closes it. It has no `Debug`, because its buffer may hold a password.
 pub(super) struct Pipeline(Arc<Shared>);
@@ -125,6 +128,12 @@ impl Pipeline {
     /// Closes the socket before it returns, and fails all calls.
     pub(super) fn close(&self) {
         self.end(Failure::Closed);
+    }
+
+    /// Whether the server has answered lately, in time or not.
+    pub(super) fn has_answered_lately(&self) -> bool {
+        let since = Instant::now().checked_sub(LATELY);
+        lock(&self.0.open).as_ref().is_ok_and(|open| since.is_none_or(|since| open.calls.has_answered(since)))
     }
 
     pub(super) fn has_ended(&self) -> bool {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures::future::{join, join_all};
 use leasehold::internal::fuzzing::{BareEndpoint, Element};
 use leasehold::{Client, admin};
-use leasehold_proto::trouble::Trouble;
+use leasehold_proto::trouble::Kind;
 use leasehold_proto::wire::call::{CallError, Connection};
 use leasehold_proto::wire::operation::{Action, Operation};
 use leasehold_proto::{LeaseName, OwnerId};
@@ -90,8 +90,8 @@ fn text(text: &str) -> Element {
     Element::Text(text.to_owned())
 }
 
-fn timed_out<T>() -> Result<T, CallError> {
-    Err(CallError::Unknown(Trouble::unanswered()))
+fn is_timed_out<T>(reply: &Result<T, CallError>) -> bool {
+    matches!(reply, Err(CallError::Unknown(trouble)) if matches!(trouble.kind, Kind::Slow | Kind::Unanswered))
 }
 
 fn acquire() -> [Operation; 1] {
@@ -163,7 +163,7 @@ async fn while_a_peer_does_not_read_late_calls_are_finished_or_never_written() {
             replies.extend(subject.flood(round, if round == 0 { 2_000 } else { 100 }).await);
         }
         let refused = replies.iter().filter(|reply| matches!(reply, Err(CallError::Refused(_)))).count();
-        let late = replies.iter().filter(|reply| **reply == timed_out()).count();
+        let late = replies.iter().filter(|reply| is_timed_out(reply)).count();
         assert!(
             late >= 8 * 7 && refused > 0 && late + refused == replies.len(),
             "{late} late, {refused} refused"
@@ -172,11 +172,11 @@ async fn while_a_peer_does_not_read_late_calls_are_finished_or_never_written() {
         // This call waits between late ones, and behind one that is written in part.
         let late = async || subject.endpoint.call(&[&["INCR", "ran:late"]], 50).await;
         let resume = async {
-            assert_eq!(late().await, timed_out());
+            assert!(is_timed_out(&late().await));
             subject.server.resume().unwrap();
         };
         let (first, patient, ()) = tokio::join!(biased; late(), subject.call(&["ECHO", "mine"]), resume);
-        assert_eq!((first, patient), (timed_out(), Ok(text("mine"))));
+        assert_eq!((is_timed_out(&first), patient), (true, Ok(text("mine"))));
 
         assert_eq!(subject.call(&["CLIENT", "ID"]).await, id);
         assert_eq!(subject.call(&["GET", "ran:0:0"]).await, Ok(text("1")));
@@ -198,7 +198,7 @@ async fn unwritten_calls_end_with_their_connection() {
         let Subject { server, endpoint, .. } = &mut subject;
         let restart = async { server.restart(Data::Discard).unwrap() };
         let (reply, ()) = join(endpoint.call(&[&["INCR", "ran"]], LONG_MS), restart).await;
-        assert!(matches!(reply, Err(CallError::Unknown(_))) && reply != timed_out(), "{reply:?}");
+        assert!(matches!(reply, Err(CallError::Unknown(_))) && !is_timed_out(&reply), "{reply:?}");
         subject.epoch_after(1).await;
         assert_eq!(subject.call(&["DBSIZE"]).await, Ok(Element::Int(0)));
     }
@@ -288,9 +288,9 @@ async fn a_late_request_for_a_lock_arms_the_reset_and_its_reply_disarms_it() {
         let port =
             subject.server.tls_port().filter(|_| is_encrypted).unwrap_or_else(|| subject.server.port());
         subject.server.pause().unwrap();
-        assert_eq!(subject.endpoint.run(1, &[], 100).await, timed_out());
+        assert!(is_timed_out(&subject.endpoint.run(1, &[], 100).await));
         assert!(!resets(port));
-        assert_eq!(subject.endpoint.run(1, &acquire(), 1_000).await, timed_out());
+        assert!(is_timed_out(&subject.endpoint.run(1, &acquire(), 1_000).await));
         assert!(resets(port));
         subject.server.resume().unwrap();
         assert_eq!(subject.call(&["PING"]).await, Ok(text("PONG")));

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
 use leasehold::{Client, Lease};
-use leasehold_proto::attempt::waiting::QUEUE_MS;
 
 use crate::common::{self, Dice};
 
@@ -135,8 +134,7 @@ async fn ten_thousand(seed: u64, lossy: bool) {
     })
     .await;
     endpoints.servers().iter().for_each(MemoryServer::resume);
-    let place = Duration::from_millis(QUEUE_MS.into());
-    tokio::time::sleep(if lossy { TTL.max(place) } else { TTL / 2 }).await;
+    tokio::time::sleep(if lossy { TTL } else { TTL / 2 }).await;
     assert_eq!(left_behind(&endpoints), Vec::<String>::new(), "seed {seed}");
     assert_eq!(tasks(), before + listeners, "a task is left, seed {seed}");
     assert_eq!(client.shutdown(Duration::ZERO).await, Vec::<String>::new());

@@ -124,11 +124,8 @@ async fn a_caller_that_still_waits_leaves_the_queue() {
     let (servers, client) = common::connected().await;
     let _lease = client.lease("job").acquire().await.unwrap();
     all_have_the_lock(&servers).await;
-    let queues = || {
-        let sizes =
-            servers.servers().iter().map(|server| server.command(&["ZCARD", "lh:queue:job"]).unwrap());
-        sizes.filter(|size| size.to_string() != "0").count()
-    };
+    let queues =
+        || servers.servers().iter().filter(|server| crate::library::waiters(server, "job") > 0).count();
     exit_time("waiting", &servers.urls(), async || common::eventually("it waits", || queues() >= 2).await)
         .await;
     let begun = Instant::now();

@@ -73,9 +73,7 @@ async fn after_sigterm_the_step_ends_and_the_next_leader_begins_well_before_the_
     let (servers, client) = common::connected().await;
     let leader = async || client.holder("relay").await.unwrap().unwrap().fencing_token;
     let waiting = || {
-        let sizes =
-            servers.servers().iter().map(|server| server.command(&["ZCARD", "lh:queue:relay"]).unwrap());
-        sizes.filter(|size| size.to_string() != "0").count() >= 2
+        servers.servers().iter().filter(|server| crate::library::waiters(server, "relay") > 0).count() >= 2
     };
     let mut old = Instance::start(&servers.urls());
     assert_eq!(old.says(), "step begins");

@@ -150,3 +150,15 @@ async fn an_endless_drain_that_is_given_up_leaves_leases_to_their_holders() {
     lease.release().await.unwrap();
     common::eventually("it is free", || common::no_locks(servers.servers())).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_hangs_does_not_use_up_the_drain_once_nothing_is_held() {
+    let servers = common::servers().await;
+    let client = common::connect(common::builder(&servers).request_timeout(Duration::from_millis(500))).await;
+    let lease = client.lease("job").wait(LONG).acquire().await.unwrap();
+    common::eventually("all three hold it", || lease.votes() == 3).await;
+    servers.servers()[0].pause().unwrap();
+    lease.release().await.unwrap();
+    assert_eq!(common::soon("the shutdown", client.shutdown(Duration::MAX)).await, Vec::<String>::new());
+    assert!(common::no_locks(&servers.servers()[1..]));
+}

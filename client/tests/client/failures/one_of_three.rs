@@ -47,7 +47,13 @@ async fn killed() {
 async fn hung() {
     let mut fixture = Fixture::struck_by(&Fault::Hung).await;
     fixture.goes_on().await;
-    becomes(&fixture, "it is silent", |state| state.to_string().contains("no answer in time")).await;
+    becomes(&fixture, "it is slow", |state| state.to_string().starts_with("slow: no answer in time")).await;
+    assert!(matches!(fixture.state(), EndpointState::Unreachable { .. }));
+    assert!(!fixture.state().to_string().contains("restart"), "{}", fixture.state());
+    becomes(&fixture, "it stays silent", |state| {
+        state.to_string().starts_with("unreachable: no answer in time; restart")
+    })
+    .await;
     fixture.server().resume().unwrap();
     votes_again(&mut fixture).await;
     fixture.strike(&Fault::Hung);

@@ -126,9 +126,7 @@ async fn a_waiter_is_told_when_such_a_name_is_handed_to_it() {
     for _ in 0..5 {
         let lease = client.lease(name).acquire().await.unwrap();
         let next = tokio::spawn(other.lease(name).ttl(ttl).wait(ttl).acquire());
-        let is_queued = |server: &Server| {
-            server.command(&["ZCARD", "lh:queue:Ana%20M%C3%BCller%2F7"]).unwrap().to_string() == "1"
-        };
+        let is_queued = |server: &Server| library::waiters(server, name) == 1;
         let queues = || servers.servers().iter().filter(|server| is_queued(server)).count();
         common::eventually("it waits", || queues() >= 2).await;
         lease.release().await.unwrap();

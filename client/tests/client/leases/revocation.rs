@@ -18,8 +18,8 @@ async fn the_holder_is_told_and_the_first_waiter_is_next() {
     common::eventually("all three hold it", || held.votes() == 3).await;
     let next =
         tokio::spawn(async move { waiter.lease("job").ttl(TTL).wait(TTL * 5).acquire().await.unwrap() });
-    let queues = || servers.servers().iter().map(|server| server.command(&["ZCARD", "lh:queue:job"]));
-    common::eventually("somebody waits", || queues().all(|len| len.unwrap().integer() == Some(1))).await;
+    let is_queued = |server| crate::library::waiters(server, "job") == 1;
+    common::eventually("somebody waits", || servers.servers().iter().all(is_queued)).await;
 
     let report = admin::revoke(&common::builder(&servers), "job", "it is stuck").await.unwrap();
     assert_eq!((report.fencing_token, report.votes), (Some(held.fencing_token().get()), 3));

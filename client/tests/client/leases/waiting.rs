@@ -6,14 +6,16 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use leasehold::{AcquireError, AttemptOutcome, Client, Lease};
+use leasehold_proto::ClientId;
 use leasehold_test_servers::{LinkDirection, LinkFault, Proxy, RedisServers, Server};
 use tokio::task::JoinSet;
 
 use crate::common::{self, Recorder};
+use crate::library;
 
 /// A client that has already waited for a lock, so that it receives notifications. The recorder has its reports
 /// from then on.
-async fn listener(servers: &RedisServers) -> (Client, Arc<Recorder>) {
+pub(super) async fn listener(servers: &RedisServers) -> (Client, Arc<Recorder>) {
     let recorder = Recorder::new();
     let client = common::connect(common::builder(servers).observer(Arc::clone(&recorder) as _)).await;
     let holder = common::client(servers).await;
@@ -40,19 +42,22 @@ async fn listener(servers: &RedisServers) -> (Client, Arc<Recorder>) {
 }
 
 /// A lease of 30 s, once all three endpoints hold its lock. A waiter would win a free one, and not stay in the queues.
-async fn everywhere(holder: &Client, name: &str) -> Lease {
+pub(super) async fn everywhere(holder: &Client, name: &str) -> Lease {
     let lease = holder.lease(name).ttl(Duration::from_secs(30)).acquire().await.unwrap();
     common::eventually("all three hold it", || lease.votes() == 3).await;
     lease
 }
 
-/// The number of waiters for a name on one server.
-fn queue_len(server: &Server, name: &str) -> i64 {
-    server.command(&["ZCARD", &format!("lh:queue:{name}")]).unwrap().integer().unwrap()
+pub(super) fn queues_are(servers: &RedisServers, name: &str, len: u32) -> bool {
+    servers.servers().iter().all(|server| library::waiters(server, name) == len)
 }
 
-fn queues_are(servers: &RedisServers, name: &str, len: i64) -> bool {
-    servers.servers().iter().all(|server| queue_len(server, name) == len)
+/// Subscribes for a client that gets its notifications but does nothing, like a paused process.
+pub(super) fn listen_idly(server: &Server, client: ClientId) -> TcpStream {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, server.port())).unwrap();
+    stream.write_all(format!("SUBSCRIBE lh:wake:{client}\r\n").as_bytes()).unwrap();
+    assert_ne!(stream.read(&mut [0; 64]).unwrap(), 0);
+    stream
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,7 +100,11 @@ async fn waiters_of_many_clients_are_served_in_the_order_in_which_they_came() {
             served.lock().unwrap().push(number);
             lease.release().await.unwrap();
         }));
-        common::eventually("it is queued everywhere", || queues_are(&servers, "job", number + 1)).await;
+        let is_queued = |server: &&Server| library::waiters(server, "job") == number + 1;
+        common::eventually("a majority has queued it", || {
+            servers.servers().iter().filter(is_queued).count() >= 2
+        })
+        .await;
     }
     lease.release().await.unwrap();
     for waiter in waiters {
@@ -142,13 +151,6 @@ async fn a_waiter_that_gives_up_leaves_nothing_behind_and_the_next_one_is_given_
     common::eventually("so is the second", || queues_are(&servers, "job", 2)).await;
     gives_up.abort();
     common::eventually("the first has left", || queues_are(&servers, "job", 1)).await;
-    let queued = |server: &Server| {
-        server.command(&["KEYS", "lh:waiter:*"]).unwrap().to_string().matches("lh:waiter:").count()
-    };
-    common::eventually("and has nothing queued", || {
-        servers.servers().iter().all(|server| queued(server) <= 1)
-    })
-    .await;
     lease.release().await.unwrap();
     let lease = common::soon("the hand-over", stays).await.unwrap().unwrap();
     lease.release().await.unwrap();
@@ -162,15 +164,11 @@ async fn waiters_that_died_are_passed_over_at_once() {
     let lease = everywhere(&holder, "job").await;
     for server in servers.servers() {
         // Ten clients whose processes have ended, so nobody listens on their channels.
-        for client in 0..10 {
-            let (place, client) = (client.to_string(), format!("{client:016x}"));
-            server.command(&["ZADD", "lh:queue:job", &place, &client]).unwrap();
-            let (key, request) = (format!("lh:waiter:{client}:job"), format!("{client}{client} 1 1 5000"));
-            server.command(&["SET", &key, &request, "PX", "60000"]).unwrap();
-        }
+        (0..10).for_each(|client| library::wait_once(server, "job", ClientId::new(client), 30_000));
     }
     let waiting = tokio::spawn(waiter.lease("job").wait(Duration::from_secs(60)).acquire());
-    common::eventually("it is behind them", || queues_are(&servers, "job", 11)).await;
+    let is_behind = |server: &&Server| library::waiters(server, "job") == 11;
+    common::eventually("it is behind them", || servers.servers().iter().filter(is_behind).count() >= 2).await;
     lease.release().await.unwrap();
     let _lease = common::soon("the hand-over", waiting).await.unwrap().unwrap();
     // A majority grants the lease. The third endpoint may follow later.
@@ -185,10 +183,7 @@ async fn waiters_that_died_leave_the_queue_while_the_lock_stays_held() {
     let _waiting = tokio::spawn(waiter.lease("job").wait(Duration::from_secs(60)).acquire());
     common::eventually("it waits", || queues_are(&servers, "job", 1)).await;
     for server in servers.servers() {
-        // Their requests have expired. Three are ahead of the waiter, and three behind it.
-        for (client, place) in ["1", "2", "3", "9e15", "9e15", "9e15"].into_iter().enumerate() {
-            server.command(&["ZADD", "lh:queue:job", place, &format!("{client:016x}")]).unwrap();
-        }
+        (0..6).for_each(|client| library::wait_once(server, "job", ClientId::new(client), 1_000));
     }
     common::eventually("only the waiter is left", || queues_are(&servers, "job", 1)).await;
 }
@@ -198,26 +193,16 @@ async fn a_waiter_that_is_given_the_lock_and_does_not_know_it_costs_its_ttl() {
     let (servers, holder) = common::connected().await;
     let (waiter, _) = listener(&servers).await;
     let lease = everywhere(&holder, "job").await;
-    // A client that receives notifications but does nothing, like a paused process.
-    let (client, queued) = ("0000000000000009", "00000000000000090000000000000001 1 1 700");
-    let stopped: Vec<TcpStream> = servers
-        .servers()
-        .iter()
-        .map(|server| {
-            let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, server.port())).unwrap();
-            stream.write_all(format!("SUBSCRIBE lh:wake:{client}\r\n").as_bytes()).unwrap();
-            assert_ne!(stream.read(&mut [0; 64]).unwrap(), 0);
-            server.command(&["ZADD", "lh:queue:job", "1", client]).unwrap();
-            server.command(&["SET", &format!("lh:waiter:{client}:job"), queued, "PX", "20000"]).unwrap();
-            stream
-        })
-        .collect();
     let waiting = tokio::spawn(waiter.lease("job").wait(Duration::from_secs(60)).acquire());
-    common::eventually("it is behind the other", || queues_are(&servers, "job", 2)).await;
+    common::eventually("it waits", || queues_are(&servers, "job", 1)).await;
+    let paused = ClientId::new(9);
+    let stopped: Vec<TcpStream> =
+        servers.servers().iter().map(|server| listen_idly(server, paused)).collect();
+    servers.servers().iter().for_each(|server| library::wait_once(server, "job", paused, 8_000));
     let begun = Instant::now();
     lease.release().await.unwrap();
     let _lease = common::soon("the hand-over", waiting).await.unwrap().unwrap();
-    assert!(begun.elapsed() >= Duration::from_millis(690), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() >= Duration::from_millis(3_990), "{:?}", begun.elapsed());
     drop(stopped);
 }
 
@@ -231,15 +216,27 @@ async fn word_that_is_lost_on_one_endpoint_while_another_is_down_is_made_up_for_
     );
     common::eventually("it is queued everywhere", || queues_are(&servers, "job", 1)).await;
     servers.server(2).kill().unwrap();
-    // Does the same as the first server's hand-over, but without the notification.
+    // Does the same as the first server's hand-over, but without the notification. Only the waiter's requests show its owner.
     // The lock outlasts the test, so only asking can end the wait.
-    let given = "local key = redis.call('KEYS', 'lh:waiter:*:job')[1]
-        local owner, stripe = string.match(redis.call('GET', key), '^(%x+) %d+ (%d+)')
-        redis.call('DEL', key, 'lh:queue:job')
-        redis.call('SET', 'lh:lock:job', owner .. ':4102444800000000', 'PX', 60000)
-        redis.call('SET', 'lh:fence:' .. stripe, '4102444800000000')
-        return owner";
-    servers.servers()[0].command(&["EVAL", given, "0"]).unwrap();
+    let first = &servers.servers()[0];
+    first.command(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]).unwrap();
+    let mut owner = None;
+    common::eventually("it asks again", || {
+        let log = first.command(&["SLOWLOG", "GET"]).unwrap().to_string();
+        owner = log.split_once("lh_acquire").and_then(|(_, rest)| {
+            Some(
+                rest.split_once("lh:lock:job")?.1.trim_start_matches(|c: char| !c.is_ascii_hexdigit())[..32]
+                    .to_owned(),
+            )
+        });
+        owner.is_some()
+    })
+    .await;
+    let fence = library::space().fence_key(leasehold::LeaseName::new("job").unwrap().stripe());
+    first.command(&["SET", &fence, "4102444800000000"]).unwrap();
+    first
+        .command(&["SET", "lh:lock:job", &format!("{}:4102444800000000", owner.unwrap()), "PX", "60000"])
+        .unwrap();
     drop(lease.release().await);
     let lease = common::soon("the hand-over", waiting).await.unwrap().unwrap();
     // A waiter that asks before the release has one vote only. It gives that back, and draws the next token.
@@ -256,7 +253,7 @@ async fn one_endpoint_that_is_down_holds_no_waiter_up() {
     servers.server(2).kill().unwrap();
     let lease = holder.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     let waiting = tokio::spawn(waiter.lease("job").wait(Duration::from_secs(60)).acquire());
-    let queued = || servers.servers()[..2].iter().all(|server| queue_len(server, "job") == 1);
+    let queued = || servers.servers()[..2].iter().all(|server| library::waiters(server, "job") == 1);
     common::eventually("it is queued at the two others", queued).await;
     lease.release().await.unwrap();
     let _lease = common::soon("the hand-over", waiting).await.unwrap().unwrap();

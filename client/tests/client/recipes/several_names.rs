@@ -75,8 +75,7 @@ async fn a_caller_that_waits_for_one_name_holds_none() {
     let refused = take(&client, ["a", "b"], Duration::ZERO).await.unwrap_err();
     assert!(matches!(&refused, AcquireError::Held { name, .. } if name == "b"), "{refused}");
     let waiting = tokio::spawn(client.lease("a").and("b").wait(LONG).acquire());
-    let queue = |server| leasehold_test_servers::Server::command(server, &["ZCARD", "lh:queue:b"]).unwrap();
-    let is_queued = || servers.servers().iter().all(|server| queue(server).integer() == Some(1));
+    let is_queued = || servers.servers().iter().all(|server| crate::library::waiters(server, "b") == 1);
     common::eventually("it waits for the name that is held", is_queued).await;
     // A program that takes the same names one after the other, in whatever order.
     let nested = common::soon("the free name", other.lease("a").wait(LONG).acquire()).await.unwrap();

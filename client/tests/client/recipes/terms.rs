@@ -47,10 +47,9 @@ async fn a_leader_gets_its_third_lock_back_from_its_followers_and_survives_the_n
     let (order, mut granted) = mpsc::unbounded_channel();
     for number in 0..4 {
         follow(&common::client(&servers).await, number, &order);
-        let has_queued = |server: &leasehold_test_servers::Server| {
-            server.command(&["ZCARD", "lh:queue:relay"]).unwrap().to_string() == (number + 1).to_string()
-        };
-        common::eventually("it waits", || servers.servers().iter().all(has_queued)).await;
+        let has_queued =
+            |server: &&_| crate::library::waiters(server, "relay") == u32::try_from(number + 1).unwrap();
+        common::eventually("it waits", || servers.servers().iter().filter(has_queued).count() >= 2).await;
     }
 
     // As after a hang for longer than the TTL. A renewal may come before any follower does.

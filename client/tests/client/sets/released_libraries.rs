@@ -9,7 +9,7 @@ use leasehold_test_servers::{RedisServers, Server};
 
 use crate::{common, library};
 
-fn versions() -> impl Iterator<Item = u32> {
+fn versions() -> impl Iterator<Item = u32> + Clone {
     library::all_released().iter().map(|library| library.version)
 }
 
@@ -58,7 +58,7 @@ async fn a_client_replaces_a_released_library_without_a_quarantine_or_a_lost_lea
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiter_that_a_released_library_has_queued_gets_the_lock_from_the_release() {
+async fn a_waiter_that_a_released_library_has_queued_joins_the_queue_of_the_new_one() {
     for version in versions() {
         let (servers, old, kept) = released_set(version).await;
         common::eventually("all three hold it", || kept.votes() == 3).await;
@@ -68,6 +68,8 @@ async fn a_waiter_that_a_released_library_has_queued_gets_the_lock_from_the_rele
         common::eventually("it is queued everywhere", || servers.servers().iter().all(is_queued)).await;
         let new = common::client(&servers).await;
         assert_all_vote_with(&servers, LIBRARY_VERSION);
+        let has_joined = |server| library::waiters(server, "kept") == 1;
+        common::eventually("it has joined again", || servers.servers().iter().all(has_joined)).await;
         kept.release().await.unwrap();
         assert!(new.lease("kept").try_acquire().await.is_err(), "the lock was never free");
         let _lease = common::soon("the hand-over", waiting).await.unwrap().unwrap();

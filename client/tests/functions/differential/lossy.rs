@@ -17,9 +17,8 @@ fn a_server_that_keeps_losing_keys_answers_like_one_that_loses_none() {
     pair.server.ask("CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru").unwrap();
     pair.play(Start::Ordinary, &[Step::Pass { ms: 40_000 }]);
     assert!(!pair.store.is_copying());
-    // Queues are hints, and have no copies. The largest tokens would end all grants for good.
+    // The largest tokens would end all grants for good.
     let is_compared = |action| match action {
-        Action::AcquireOrWait { .. } => false,
         Action::Extend { fence, .. } | Action::Restore { fence, .. } | Action::AdvanceToken { fence } => {
             fence.get() < 1 << 52
         }

@@ -6,10 +6,10 @@
 //! time in each step, and the duration of a step does not matter.
 
 mod lossy;
+mod queues;
 mod steps;
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
@@ -79,7 +79,6 @@ table.sort(keys)
 for _, key in ipairs(keys) do
   local kind, held = redis.call('TYPE', key).ok, ''
   if kind == 'string' then held = redis.call('GET', key) end
-  if kind == 'zset' then held = table.concat(redis.call('ZRANGE', key, 0, -1, 'WITHSCORES'), ' ') end
   for _, part in ipairs({key, kind, held, redis.call('PTTL', key)}) do dump[#dump + 1] = part end
 end
 return dump";
@@ -118,7 +117,6 @@ impl Pair {
             let held = part[2].text().unwrap();
             let value = match part[1].text().unwrap() {
                 "string" => Value::Text(held.to_owned()),
-                "zset" => Value::Queue(queue(held)),
                 _ => Value::OtherType,
             };
             let left = match part[3].integer().unwrap() {
@@ -310,13 +308,6 @@ impl Pair {
             "the server and the store show different things"
         );
     }
-}
-
-/// Parses the clients and tickets of a wait queue.
-fn queue(text: &str) -> BTreeSet<(u64, ClientId)> {
-    let words: Vec<&str> = text.split(' ').collect();
-    let client = |hex: &str| OwnerId::from_hex(&format!("{hex}{hex}")).unwrap().client();
-    words.chunks_exact(2).map(|pair| (pair[1].parse().unwrap(), client(pair[0]))).collect()
 }
 
 /// The client that listens for hand-overs. Others do not listen, and are skipped.

@@ -195,6 +195,7 @@ fn action() -> impl Strategy<Value = Action> {
         4 => (ttl_ms(), fence()).prop_map(|(ttl_ms, fence)| Action::Restore { ttl_ms, fence }),
         3 => fence().prop_map(|fence| Action::AdvanceToken { fence }),
         3 => ttl_ms().prop_map(|ttl_ms| Action::Grace { ttl_ms }),
+        1 => Just(Action::KeepPlace),
         2 => Just(Action::Validate),
         2 => ttl_ms().prop_map(|period_ms| Action::LastStart { period_ms }),
         2 => ttl_ms().prop_map(|period_ms| Action::RecordStart { period_ms }),
@@ -215,12 +216,7 @@ fn key() -> impl Strategy<Value = String> {
     let fence = |name: &str| format!("lh:fence:{}", LeaseName::new(name).unwrap().stripe());
     let mut keys = vec!["lh:member".to_owned()];
     for name in names() {
-        keys.extend([
-            format!("lh:lock:{name}"),
-            format!("lh:grace:{name}"),
-            format!("lh:queue:{name}"),
-            fence(name),
-        ]);
+        keys.extend([format!("lh:lock:{name}"), format!("lh:grace:{name}"), fence(name)]);
     }
     keys.extend(owners().into_iter().map(|owner| space().revoked_key(owner)));
     keys.extend(owners().into_iter().map(|owner| space().client_key(owner.client())));

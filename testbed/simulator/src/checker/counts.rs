@@ -61,6 +61,8 @@ pub struct Counts {
     pub hand_overs: u64,
     /// See `hand_overs`.
     pub hand_overs_lost: u64,
+    /// Reminders to far waiters that have reached the front of a queue.
+    pub reminders: u64,
     /// Connections for notifications that stayed at an old primary.
     pub stranded: u64,
     /// Connections that a client reset when it gave them up.
@@ -110,6 +112,7 @@ impl AddAssign<&Self> for Counts {
         self.waited += other.waited;
         self.hand_overs += other.hand_overs;
         self.hand_overs_lost += other.hand_overs_lost;
+        self.reminders += other.reminders;
         self.stranded += other.stranded;
         self.resets += other.resets;
         self.late_calls += other.late_calls;

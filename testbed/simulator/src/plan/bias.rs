@@ -98,6 +98,8 @@ pub enum Bias {
     HoldersRevoked,
     /// Servers with a quota of processor time are overloaded for some seconds.
     Overloaded,
+    /// The usual faults, while so many hosts wait for one name that most of them are far.
+    LongQueues,
 }
 
 impl Plan {
@@ -113,7 +115,7 @@ impl Plan {
     /// Turns the plan into one of this kind.
     pub(super) fn apply(&mut self, bias: Bias) {
         let mut dice = Dice::new(self.seed, Stream::Bias, 0);
-        if bias != Bias::FailoversAnywhere {
+        if !matches!(bias, Bias::FailoversAnywhere | Bias::LongQueues) {
             self.be_plain();
         }
         match bias {
@@ -144,6 +146,7 @@ impl Plan {
             Bias::NamesSpread => self.draw_spreads(&mut dice),
             Bias::HoldersRevoked => holders_revoked(self, &mut dice),
             Bias::Overloaded => *self = Self::draw_overload(self.seed),
+            Bias::LongQueues => waiters::long_queues(self, &mut dice),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => waiters::network_away(self, &mut dice),

@@ -101,9 +101,9 @@ impl Plan {
             lasts_s: dice.between(2, 8),
             cause: dice.pick(&Cause::ALL),
         };
-        let (rate, names, ttl_ms) = (dice.between(50, 150), dice.spread(1, 40), dice.spread(1_000, 10_000));
+        let (rate, names, ttl_ms) = (dice.between(100, 150), dice.spread(1, 40), dice.spread(1_000, 10_000));
         let (names, ttl_ms, hold_us) = if overload.cause != Cause::LongHolds && dice.percent(25) {
-            (20_000, 1_000, 1_500_000)
+            (200_000, 1_000, 1_500_000)
         } else {
             // Names are busy for up to half of the time.
             (names, ttl_ms, names * dice.between(100_000, 500_000) / rate)
@@ -117,7 +117,8 @@ impl Plan {
             request_timeout_ms: 500,
             think_us: 0,
             hold_us,
-            wait_ms: dice.between(1_000, 10_000),
+            // The work of a backlog grows with its wait, in TTLs. With ten, it can outgrow the spare time of servers so small.
+            wait_ms: dice.between(1_000, (3 * ttl_ms).min(10_000)),
             hot_percent: 0,
             length: At(0),
         };

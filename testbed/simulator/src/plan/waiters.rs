@@ -102,3 +102,12 @@ pub(super) fn queues_differ(plan: &mut Plan, dice: &mut Dice) {
         plan.add_fault(FaultKind::CrashServer { endpoint: 2, data: Data::Kept }, at_us, 18_000_000);
     }
 }
+
+pub(super) fn long_queues(plan: &mut Plan, dice: &mut Dice) {
+    let ttl_ms = u64::from(plan.terms.ttl_ms_high);
+    let hosts: Vec<_> = plan.hosts.iter().cycle().take(6 + dice.index(7)).copied().collect();
+    (plan.hosts, plan.work.hot_percent) = (hosts, 100);
+    plan.work.hold_us = ttl_ms * dice.between(20, 200);
+    plan.work.think_us = plan.work.hold_us;
+    plan.work.wait_ms = ttl_ms * dice.between(2, 10);
+}

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use leasehold_proto::server::store::Value;
-use leasehold_proto::wire::operation::HandOver;
-use leasehold_proto::{ClientId, FencingToken, OwnerId};
+use leasehold_proto::server::store::Waiter;
+use leasehold_proto::wire::operation::{HandOver, Notification};
+use leasehold_proto::{ClientId, FencingToken};
 
 use super::Server;
 use crate::mutation::SimMutation;
@@ -12,7 +12,7 @@ use crate::mutation::SimMutation;
 /// Pending notifications, and a false one if there was any.
 #[derive(Debug, Default)]
 pub(super) struct HandOvers {
-    untold: VecDeque<HandOver>,
+    untold: VecDeque<(ClientId, Notification)>,
     finding: Option<String>,
 }
 
@@ -45,7 +45,11 @@ impl Server {
 
     /// Reads the store's hand-overs since the last operation.
     pub(super) fn take_hand_overs(&mut self, time_us: u64) {
-        while let Some(word) = self.store.poll_hand_over() {
+        while let Some((client, notification)) = self.store.poll_notification() {
+            let Notification::HandOver(word) = notification else {
+                self.hand_overs.untold.push_back((client, notification));
+                continue;
+            };
             if self.mutation == Some(SimMutation::GivenInFull) {
                 self.shorten_given(&word, time_us);
             }
@@ -57,13 +61,13 @@ impl Server {
                 {
                     self.store.del(&self.space.lock_key(&word.name), time_us);
                 }
-                self.hand_overs.untold.push_back(word);
+                self.hand_overs.untold.push_back((word.owner.client(), Notification::HandOver(word)));
             }
         }
     }
 
     /// The next pending notification.
-    pub(crate) fn poll_hand_over(&mut self) -> Option<HandOver> {
+    pub(crate) fn poll_notification(&mut self) -> Option<(ClientId, Notification)> {
         self.hand_overs.untold.pop_front()
     }
 
@@ -86,15 +90,7 @@ impl Server {
         if self.mutation != Some(SimMutation::TwoGiven) {
             return None;
         }
-        let (Value::Queue(queue), _) = self.store.get(&self.space.queue_key(&word.name), time_us)? else {
-            return None;
-        };
-        let &(_, client) = queue.first()?;
-        let (request, _) = self.store.get(&self.space.waiter_key(client, &word.name), time_us)?;
-        let request = request.to_string();
-        let (owner, rest) = request.split_once(' ')?;
-        let proposal = rest.split(' ').next()?.parse().ok()?;
-        let owner = OwnerId::from_hex(owner)?;
+        let &Waiter { owner, proposal, .. } = self.store.waiters(&self.space, &word.name, time_us).first()?;
         let fence = FencingToken::new(word.fence.get() + 1);
         Some(HandOver { owner, proposal, fence, ..word.clone() })
     }

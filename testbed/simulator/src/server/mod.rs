@@ -163,7 +163,7 @@ impl Server {
 
     /// Whether a name has a wait queue.
     pub(crate) fn has_queue(&self, name: &LeaseName, now: At) -> bool {
-        self.store.get(&self.space.queue_key(name), self.time_us(now)).is_some()
+        !self.store.waiters(&self.space, name, self.time_us(now)).is_empty()
     }
 
     /// Keys that must not remain. Membership, tokens and revocations may.

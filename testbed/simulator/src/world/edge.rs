@@ -254,7 +254,12 @@ impl World<'_> {
             }
             _ => {}
         }
-        reply
+        match reply {
+            Reply::Waiting { left_ms, ahead, .. } if mutation == SimMutation::NobodyFar => {
+                Reply::Waiting { left_ms, ahead, is_far: false }
+            }
+            reply => reply,
+        }
     }
 
     /// Changes a hand-over on its way to a client.
@@ -298,5 +303,6 @@ const fn is_about_calls(mutation: SimMutation) -> bool {
             | SimMutation::HandOverForNewest
             | SimMutation::TiedWaiterStaysAway
             | SimMutation::RefusedReleaseForgotten
+            | SimMutation::NobodyFar
     )
 }

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use leasehold_proto::engine::Ask;
+use leasehold_proto::{Action, Operation};
 
 use super::quota::Quota;
 use super::{Event, World};
@@ -22,9 +23,10 @@ const NEIGHBOUR_REST_NS: u64 = 150_000_000;
 const WAKE_NS: u64 = 14_000;
 const CALL_NS: u64 = 20_000;
 const OPERATION_NS: u64 = 15_000;
+const KEEP_PLACE_NS: u64 = 5_000;
 const TASK_NS: u64 = 57_000;
 /// What a server needs to find a waiter's connection and write to it.
-const NOTIFICATION_NS: u64 = 25_000;
+const NOTIFICATION_NS: u64 = 15_000;
 
 /// The cores, and the processes that use them: the hosts, then the servers, then other programs.
 pub(super) struct Cores {
@@ -55,7 +57,9 @@ impl Cores {
             processes: (0..processes).map(|_| Process::default()).collect(),
             ready: VecDeque::new(),
             used_ns: 0,
-            quotas: machine.overload.map_or_else(Vec::new, |overload| vec![Quota::new(overload); plan.servers.len()]),
+            quotas: machine
+                .overload
+                .map_or_else(Vec::new, |overload| vec![Quota::new(overload); plan.servers.len()]),
         }
     }
 
@@ -159,13 +163,17 @@ impl World<'_> {
     }
 }
 
+const fn operation_ns(operation: &Operation) -> u64 {
+    if matches!(operation.action, Action::KeepPlace) { KEEP_PLACE_NS } else { OPERATION_NS }
+}
+
 /// The processor time that a process needs for an input, without the calls that it sends.
 fn processor_time_ns(event: &Event) -> u64 {
     match event {
         Event::Compute { .. } => NEIGHBOUR_SLICE_NS,
         Event::Task { .. } => TASK_NS,
         Event::Arrive(message) => match &*message.ask {
-            Ask::Run { operations, .. } => CALL_NS + operations.len() as u64 * OPERATION_NS,
+            Ask::Run { operations, .. } => CALL_NS + operations.iter().map(operation_ns).sum::<u64>(),
             Ask::Join(_) => CALL_NS + OPERATION_NS,
         },
         _ => CALL_NS,

@@ -109,13 +109,13 @@ impl World<'_> {
 
     /// Sends an endpoint's pending notifications.
     pub(super) fn tell_hand_overs(&mut self, endpoint: usize) {
-        while let Some(word) = self.servers[endpoint].poll_hand_over() {
-            let client = word.owner.client();
-            self.counts.hand_overs += 1;
+        while let Some((client, notification)) = self.servers[endpoint].poll_notification() {
+            let is_hand_over = matches!(notification, Notification::HandOver(_));
+            *(if is_hand_over { &mut self.counts.hand_overs } else { &mut self.counts.reminders }) += 1;
             self.use_core_for_notification();
             for host in 0..self.hosts.len() {
                 if self.hosts[host].client == client && self.hosts[host].dead == 0 {
-                    self.notify(host, endpoint, Notification::HandOver(word.clone()));
+                    self.notify(host, endpoint, notification.clone());
                 }
             }
         }
@@ -133,7 +133,8 @@ impl World<'_> {
         let noise = self.noise;
         let lose_ppm = self.plan.network.lose_reply_ppm;
         let is_word = matches!(notification, Notification::HandOver(_));
-        let is_lost = noise && self.hosts[host].dice.chance(lose_ppm) && is_word;
+        let is_lost =
+            noise && self.hosts[host].dice.chance(lose_ppm) && notification != Notification::Connected;
         let Subscription { number, up, newest_at, .. } = self.subscription(host, endpoint);
         if is_lost || !up || held == Some(None) {
             self.counts.hand_overs_lost += u64::from(is_word);
@@ -160,6 +161,9 @@ impl World<'_> {
                     self.change_hand_over(mutation, host, word);
                 }
                 self.note(|_| format!("host {host} hears from {endpoint}: {notification:?}"));
+            }
+            Notification::Reminder(_) => {
+                self.note(|_| format!("host {host} hears from {endpoint}: {notification:?}"))
             }
             _ if self.subscription(host, endpoint).number != number => return,
             Notification::Disconnected => {

@@ -102,19 +102,22 @@ impl World<'_> {
         }
     }
 
-    /// Checks that the load is carried again after an overload: no lease is lost, and as before it, nearly all requests
-    /// are granted, and soon.
+    /// Checks that the load is carried again after an overload: no lease is lost, and nearly all requests are granted.
+    /// They wait as long as before it, or the backlog, which is served in order, is down to a quarter of their wait.
     pub(super) fn judge_recovery(&mut self) {
         let Some(overload) = self.plan.overload() else { return };
         let from_s = overload.until_s() + RECOVERY_S;
         let before = self.requests.sum(MEASURED_S.start..OVERLOAD_FROM_S - 1);
         let after = self.requests.sum(from_s..from_s + JUDGED_S);
         let mean_ms = |sum: Second| sum.wait_ms_sum / sum.granted.max(1);
+        let usual_ms = 3 * mean_ms(before) + self.plan.work.hold_us / 1_000 + WAIT_SLACK_MS;
         let is_carried = after.granted * 100 >= after.asked * 99
             && after.lost == 0
-            && mean_ms(after) <= 3 * mean_ms(before) + self.plan.work.hold_us / 1_000 + WAIT_SLACK_MS;
+            && mean_ms(after) <= usual_ms.max(self.plan.work.wait_ms / 4);
         if !is_carried {
-            let what = format!("{RECOVERY_S} s after the overload, the load was not carried: {after:?}, and before it {before:?}");
+            let what = format!(
+                "{RECOVERY_S} s after the overload, the load was not carried: {after:?}, and before it {before:?}"
+            );
             self.checker.violation(Rule::NoRecovery, At::from_ms(from_s * 1_000), what);
         }
     }

@@ -297,7 +297,8 @@ impl World<'_> {
         } else if this.dice.percent(work.long_percent) {
             this.dice.between(1, ttl_ms * 5 / 2) * NS_PER_MS
         } else {
-            let is_long = self.plan.overload().is_some_and(|one| one.is_caused_by(Cause::LongHolds, self.now));
+            let is_long =
+                self.plan.overload().is_some_and(|one| one.is_caused_by(Cause::LongHolds, self.now));
             this.dice.tail(work.hold_us * if is_long { 10_000 } else { 1_000 })
         };
         let until = self.now.plus_ns(hold_ns);

@@ -2,6 +2,7 @@
 //! element, or `-` for null. The first line is the number of operations.
 
 use leasehold::internal::fuzzing::{Element, batch_reply, join_reply, server_error, wake};
+use leasehold_proto::engine::Notification;
 use leasehold_proto::wire::call::CallError;
 use leasehold_proto::wire::{BATCH_LEN_MAX, BatchReply};
 use leasehold_proto::{HandOver, Reply};
@@ -11,7 +12,9 @@ pub(super) fn run(text: &str) {
     let operations = lines.next().and_then(|count| count.parse::<usize>().ok()).unwrap_or_default();
     let operations = operations.min(BATCH_LEN_MAX);
     let elements: Vec<Element> = lines.map(element).collect();
-    if let Some(HandOver { name, owner, member, .. }) = elements.first().cloned().and_then(wake) {
+    if let Some(Notification::HandOver(HandOver { name, owner, member, .. })) =
+        elements.first().cloned().and_then(wake)
+    {
         let word = match elements.first() {
             Some(Element::Text(text)) => text.clone(),
             Some(Element::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
@@ -95,7 +98,9 @@ fn print(reply: &Reply) -> [Element; 2] {
         Reply::Quarantined { left_ms } => (7, int(*left_ms)),
         Reply::TtlTooLong { max_ms } => (8, int(*max_ms)),
         Reply::Refused(reason) => (9, Element::Text(reason.to_string())),
-        Reply::Waiting { left_ms, ahead } => (10, int(u64::from(*ahead) << 32 | left_ms)),
+        Reply::Waiting { left_ms, ahead, is_far } => {
+            (10, int(u64::from(*is_far) << 52 | u64::from(*ahead) << 32 | left_ms))
+        }
         Reply::Revoked(reason) => (9, Element::Text(format!("REVOKED {reason}"))),
         // Any code that this client does not know.
         Reply::Unknown(_) => return [Element::Null, Element::Null],

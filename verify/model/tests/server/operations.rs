@@ -9,6 +9,7 @@ use leasehold_model::state::{Answer, Endpoint, Lock, Op, Owner, Request, State, 
 use leasehold_proto::server::store::{Left, Store, Value};
 use leasehold_proto::validity::provisional_ttl_ms;
 use leasehold_proto::wire::BatchReply;
+use leasehold_proto::wire::operation::Notification;
 use leasehold_proto::{
     Action, ClientId, FencingToken, JoinReply, JoinRequest, Member, Operation, OwnerId, Reply, SetId,
     SetRecord,
@@ -243,8 +244,12 @@ impl Pair {
         };
         let reply = replies.remove(0);
         // In the model, any waiter may be the first. On the server, tickets determine that.
-        let given = std::iter::from_fn(|| self.server.poll_hand_over());
-        let given: Vec<_> = given.map(|hand_over| owner(hand_over.owner)).collect();
+        let given: Vec<_> = std::iter::from_fn(|| self.server.poll_notification())
+            .map(|(_, notification)| match notification {
+                Notification::HandOver(hand_over) => owner(hand_over.owner),
+                other => panic!("two waiters are never far: {other:?}"),
+            })
+            .collect();
         let first = given.first().map(|owner| usize::from(owner.client));
         let waiter = first.and_then(|client| self.endpoint().queue[client]);
         if given.len() > 1 || given.first() != waiter.map(|waiter| waiter.request.owner).as_ref() {
@@ -314,20 +319,14 @@ impl Pair {
             token: part.token(token.get()),
             left: part.ticks(left_ms),
         });
-        let queue = match self.server.get(&space.queue_key(&name), self.time_us) {
-            Some((Value::Queue(queue), _)) => queue.iter().map(|&(_, client)| client).collect(),
-            _ => Vec::new(),
-        };
+        let queue = self.server.waiters(&space, &name, self.time_us);
         let waiter = |client| {
-            let id = client_id(client);
-            let (text, left) = text(&space.waiter_key(id, &name)).filter(|_| queue.contains(&id))?;
-            let fields: Vec<&str> = text.split(' ').collect();
-            let [holder, proposal, _, lasts_ms] = fields[..] else { panic!("{text:?} is not a request") };
+            let waiter = queue.iter().find(|waiter| waiter.owner.client() == client_id(client))?;
             let ttl = part.rules.ttls[0];
-            let proposal = proposal.parse().expect("a proposal");
-            assert_eq!(lasts_ms, provisional_ttl_ms(part.ms(ttl)).to_string());
-            let request = Request { op: Op::Wait, owner: parse(holder), token: part.token(proposal), ttl };
-            Some(Waiter { request, left })
+            assert_eq!(waiter.given_ms, provisional_ttl_ms(part.ms(ttl)));
+            let request =
+                Request { op: Op::Wait, owner: owner(waiter.owner), token: part.token(waiter.proposal), ttl };
+            Some(Waiter { request, left: part.ticks((waiter.fresh_until_us - self.time_us) / 1_000) })
         };
         let drawn = text(&space.fence_key(name.stripe())).filter(|_| part.has_tokens());
         let quarantine_us = self.server.quarantined_until_us(&space).saturating_sub(self.time_us);

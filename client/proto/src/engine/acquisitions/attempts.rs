@@ -158,8 +158,7 @@ impl Attempts {
         let mut queued = self.active.values().filter(|attempt| attempt.machine.is_queued());
         let signal = if is_slow && attempt.machine.is_queued() && queued.nth(FEW_NAMES).is_some() {
             Signal::Crowded
-        } else if is_slow
-            && (is_timed_out || is_answered && cx.timing.is_near_timeout(distances.majority_ns()))
+        } else if is_timed_out || is_slow && is_answered && cx.timing.is_near_timeout(distances.majority_ns())
         {
             Signal::TimedOut
         } else if is_answered {
@@ -175,13 +174,18 @@ impl Attempts {
     }
 
     /// Lets a queued attempt ask again.
-    pub(super) fn refresh(&mut self, cx: &mut Context, id: AttemptId, proposal: u64, ticket: u64) {
-        // For metrics, each request of an attempt in the queue counts as an attempt.
-        self.record(cx, id, Some(AttemptFailure::Held { left_ms: 0 }));
+    pub(super) fn refresh(
+        &mut self,
+        cx: &mut Context,
+        id: AttemptId,
+        proposal: u64,
+        ticket: u64,
+        first: EndpointSet,
+    ) {
         let Some(attempt) = self.active.get_mut(&id).expected(&mut cx.events) else { return };
         (attempt.asked, attempt.first_reply, attempt.last_reply) = (cx.now, None, cx.now);
         attempt.machine.update(ticket, timing::late_ns(cx.links.distances().slowest_ns()));
-        self.drive(cx, id, |machine, now| machine.handle_refresh(now, proposal));
+        self.drive(cx, id, |machine, now| machine.handle_refresh(now, proposal, first));
     }
 
     /// Handles the timeout of an attempt that awaits replies. `is_last`: the caller has stopped waiting.

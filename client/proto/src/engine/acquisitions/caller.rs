@@ -98,6 +98,11 @@ impl Caller {
         if let State::Attempting(id) = self.state { Some(id) } else { None }
     }
 
+    /// Whether it only keeps its place in the endpoints' queues.
+    pub(super) fn is_far(&self) -> bool {
+        self.backoff.as_ref().is_some_and(Waiting::is_far)
+    }
+
     /// Whether an attempt has failed, and the next has not begun.
     pub(super) const fn is_between_attempts(&self) -> bool {
         self.attempt().is_none() && self.failed.is_some()
@@ -228,6 +233,11 @@ impl Caller {
         self.backoff.iter_mut().for_each(|backoff| backoff.handle_wake(cx.now, endpoint, late_ns));
     }
 
+    /// Handles an endpoint's word that the caller has reached the front of its queue.
+    pub(super) fn remind(&mut self) {
+        self.backoff.iter_mut().for_each(Waiting::handle_reminder);
+    }
+
     fn throttle(&mut self, cx: &Context, common: &mut Common) {
         self.enter(common, State::Throttled);
         self.answers_until = cx.timing.throttle_deadline(self.began.max(common.queues.dialled_at()));
@@ -263,10 +273,23 @@ impl Caller {
     }
 
     fn refresh(&mut self, cx: &mut Context, common: &mut Common, id: AttemptId) {
+        // For metrics and logs, each request of an attempt in the queue counts as an attempt.
+        common.attempts.record(cx, id, Some(AttemptFailure::Held { left_ms: 0 }));
+        if let Some(backoff) = self.backoff.as_mut().filter(|backoff| backoff.is_far())
+            && let Some(attempt) = common.attempts.get(id)
+        {
+            backoff.handle_keep(cx.now, attempt.subject.ttl_ms);
+            return common.attempts.drive(cx, id, |machine, _| machine.handle_keep());
+        }
         let wall_us = cx.stamps.next_wall_us(cx.now);
         let (proposal, ticket) = proposal_and_ticket(wall_us, self.ticket, cx.links.clocks_us(cx.now));
+        let first = if self.backoff.as_ref().is_some_and(Waiting::asks_majority) {
+            self.first_endpoints(cx, cx.links.distances().latency().majority_ns).0
+        } else {
+            cx.links.quorum().all()
+        };
         self.backoff.iter_mut().for_each(Waiting::handle_start);
-        common.attempts.refresh(cx, id, proposal, ticket);
+        common.attempts.refresh(cx, id, proposal, ticket, first);
     }
 
     fn begin_attempt(&mut self, cx: &mut Context, common: &mut Common, wall_us: u64) {
@@ -342,7 +365,12 @@ impl Caller {
             }
             None if machine.is_queued() => {
                 let backoff = self.enqueue(cx, &mut common.queues);
-                backoff.handle_queued(cx.now, machine.replies(), attempt.subject.ttl_ms);
+                backoff.handle_queued(
+                    cx.now,
+                    machine.replies(),
+                    attempt.subject.ttl_ms,
+                    cx.links.all_remind(),
+                );
                 common.attempts.listen(cx);
                 return None;
             }

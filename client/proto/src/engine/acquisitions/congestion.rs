@@ -4,7 +4,7 @@
 //! | the client sees | it |
 //! |---|---|
 //! | a full batch waiting for most links, without renewals | begins no attempt until there is room |
-//! | a slow attempt that times out, or whose replies nearly do | cuts the number of concurrent attempts to a quarter, but not below 8 |
+//! | an attempt that times out, or a slow one whose replies nearly do | cuts the number of concurrent attempts to a quarter, but not below 8, unless the limit was just cut |
 //! | a slow attempt that joins a queue, while it waits for several names | does the same, down to 1, because slow replies keep locks held for longer, and each waiter adds requests |
 //! | any other attempt with replies from a majority | allows one more, or an eighth of one if the replies are slow and the limit was just cut |
 //!
@@ -24,8 +24,8 @@ const LIMIT_MAX: u32 = 4_096;
 const LIMIT_IDLE: u32 = 128;
 /// The lowest limit after a timeout, which may be a single lost packet.
 const TIMEOUT_LIMIT_MIN: u32 = 8;
-/// The lowest limit among many waiters. Even with one attempt per client, many clients keep the endpoints busy.
-const WAITING_LIMIT_MIN: u32 = 1;
+/// The lowest limit among many waiters, or after repeated timeouts. Even with one attempt per client, many clients keep the endpoints busy.
+const LIMIT_MIN: u32 = 1;
 /// For this long after a cut, slow replies raise the limit only a little.
 const CAUTION_MS: u64 = 2_000;
 /// The limit is counted in these parts of an attempt. A slow reply adds one.
@@ -36,7 +36,7 @@ const PARTS: u32 = 8;
 pub(super) enum Signal {
     /// It was slow, and has joined a queue while the client waits for several names.
     Crowded,
-    /// It was slow, and has timed out or nearly so.
+    /// It has timed out, or was slow and nearly so.
     TimedOut,
     Answered {
         is_slow: bool,
@@ -93,7 +93,8 @@ impl Congestion {
     /// Handles an attempt that was `asked` then and is no longer under way, and adapts the limit.
     pub(super) fn handle_end(&mut self, now: Moment, asked: Moment, signal: Signal) {
         match signal {
-            Signal::Crowded => self.lower(now, asked, WAITING_LIMIT_MIN),
+            Signal::Crowded => self.lower(now, asked, LIMIT_MIN),
+            Signal::TimedOut if now < self.cautious_until => self.lower(now, asked, LIMIT_MIN),
             Signal::TimedOut => self.lower(now, asked, TIMEOUT_LIMIT_MIN),
             Signal::Answered { is_slow } => self.raise(now, is_slow),
             Signal::Nothing => {}
@@ -118,5 +119,17 @@ mod tests {
         (0..8).for_each(|_| congestion.handle_end(now, T0, Signal::Answered { is_slow: true }));
         congestion.handle_end(now, T0, Signal::Answered { is_slow: false });
         assert_eq!(congestion.limit(), 34);
+    }
+
+    #[test]
+    fn only_a_timeout_soon_after_another_leaves_one_attempt() {
+        for (later_ms, expected) in [(CAUTION_MS - 1, 1), (CAUTION_MS, TIMEOUT_LIMIT_MIN)] {
+            let mut congestion = Congestion::new();
+            for now in [T0, T0.plus_ms(later_ms)] {
+                congestion.handle_begin();
+                congestion.handle_end(now, now, Signal::TimedOut);
+            }
+            assert_eq!(congestion.limit(), expected);
+        }
     }
 }

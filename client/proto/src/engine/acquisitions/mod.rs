@@ -19,12 +19,12 @@ use super::context::Context;
 use super::events::Expected as _;
 use super::leases::{Leases, NewLease};
 use super::links::{AttemptId, Delivery, Lane, ReplyTo, Subject};
-use super::messages::{Event, LeaseId, LeaseTerms, Notification, Refusal};
-use crate::attempt::{Attempt, AttemptFailure};
+use super::messages::{Event, LeaseId, LeaseTerms, Refusal};
+use crate::attempt::{Attempt, AttemptFailure, KEEP};
 use crate::quorum::{EndpointId, EndpointSet};
 use crate::round_times::Ttl;
 use crate::time::Moment;
-use crate::wire::operation::{Action, HandOver, Request, Round};
+use crate::wire::operation::{Action, HandOver, Notification, Reply, Request, Round};
 
 /// The callers of one client. They read its leases only to explain a refusal.
 #[derive(Debug)]
@@ -169,12 +169,28 @@ impl Acquisitions {
         delivery: Delivery,
     ) {
         let Delivery { endpoint, round, reply, is_last, .. } = delivery;
-        if reply.is_answer() {
-            self.common.attempts.note_answer(cx.now, id, true);
+        if round == KEEP {
+            self.handle_kept(cx, id, endpoint, &reply);
+        } else {
+            if reply.is_answer() {
+                self.common.attempts.note_answer(cx.now, id, true);
+            }
+            self.drive_attempt(cx, leases, id, |machine, now| {
+                machine.handle_reply(now, endpoint, round, reply)
+            });
         }
-        self.drive_attempt(cx, leases, id, |machine, now| machine.handle_reply(now, endpoint, round, reply));
         if is_last {
             self.common.attempts.end_request(id);
+        }
+    }
+
+    /// Wakes a far waiter, unless the endpoint has kept its place.
+    fn handle_kept(&mut self, cx: &mut Context, id: AttemptId, endpoint: EndpointId, reply: &Reply) {
+        let Some(&ActiveAttempt { caller, .. }) = self.common.attempts.get(id) else { return };
+        let is_far =
+            self.callers.get(&caller).is_some_and(|caller| caller.attempt() == Some(id) && caller.is_far());
+        if is_far && !matches!(reply, Reply::Waiting { .. }) {
+            self.drive(cx, caller, |caller, cx, _| caller.wake(cx, endpoint));
         }
     }
 
@@ -187,6 +203,10 @@ impl Acquisitions {
     ) {
         let is_subscribed = match notification {
             Notification::HandOver(hand_over) => return self.hand_over(cx, leases, endpoint, hand_over),
+            Notification::Reminder(name) => {
+                let first = self.common.queues.first(name);
+                return first.into_iter().for_each(|id| self.drive(cx, id, |caller, _, _| caller.remind()));
+            }
             Notification::Connected => true,
             Notification::Disconnected => false,
         };

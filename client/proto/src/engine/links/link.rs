@@ -282,6 +282,10 @@ impl Link {
         }
         let voter = Arc::clone(self.session.voter()?);
         let len_max = if self.calls.is_silent() { PROBE_LEN_MAX } else { BATCH_LEN_MAX };
+        if self.calls.is_silent() {
+            // A kept release is repeated only once, so it waits until the endpoint answers.
+            self.queue.hold_kept_until(now.plus_ns(1));
+        }
         let mut requests = Vec::with_capacity(self.queue.len().min(len_max));
         while requests.len() < len_max
             && let Some(request) = self.queue.pop(now)
@@ -499,7 +503,14 @@ impl Link {
                         QueuedRequest { failed_sends: request.failed_sends + 1, ..request },
                     );
                 }
-                _ => self.give_up(now, common, requesters, request, reply.clone()),
+                // An overloaded endpoint has run it twice, only late. Repeats without end would keep it overloaded.
+                _ if request.is_repeated => {
+                    common.deliveries.push_back(request.answer(self.id, reply.clone()))
+                }
+                _ => {
+                    let request = QueuedRequest { is_repeated: is_release, ..request };
+                    self.give_up(now, common, requesters, request, reply.clone());
+                }
             }
         }
         extended

@@ -42,7 +42,7 @@ use crate::quorum::{EndpointId, EndpointSet, Quorum};
 use crate::time::Moment;
 use crate::wire::call::{CallError, Connection};
 use crate::wire::operation::{Action, Operation, Reply, Request};
-use crate::wire::{BATCH_LEN_MAX, BatchReply};
+use crate::wire::{BATCH_LEN_MAX, BatchReply, REMINDERS_SINCE};
 
 /// The links of one client.
 #[derive(Debug)]
@@ -88,6 +88,7 @@ impl Links {
                 timeout_ms: subject.timeout_ms,
                 expires: sent_by.plus_ms(lasts_ms.into()),
                 failed_sends: 0,
+                is_repeated: false,
                 number: 0,
             };
             self.links[endpoint.index()].enqueue(&mut self.common, queued);
@@ -125,6 +126,12 @@ impl Links {
 
     pub(super) fn is_for_failovers(&self) -> bool {
         self.common.membership.is_for_failovers()
+    }
+
+    /// Whether every endpoint that has told its version reminds far waiters. Any of them may be needed for a majority.
+    pub(super) fn all_remind(&self) -> bool {
+        let mut replies = self.links.iter().filter_map(|link| self.common.membership.reply(link.id()));
+        replies.all(|reply| reply.library_version >= REMINDERS_SINCE)
     }
 
     /// Whether these votes may grant a lease. The set may have turned out to be small, or to have more members than this

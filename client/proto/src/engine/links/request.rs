@@ -65,6 +65,8 @@ pub(super) struct QueuedRequest {
     pub(super) expires: Moment,
     /// How many times it was sent in vain.
     pub(super) failed_sends: u8,
+    /// Whether it is a release that was kept because it got no reply.
+    pub(super) is_repeated: bool,
     /// How many requests were queued before it.
     pub(super) number: u64,
 }

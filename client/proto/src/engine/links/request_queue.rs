@@ -203,6 +203,7 @@ mod tests {
             timeout_ms: 500,
             expires: NOW.plus_ms(1_000),
             failed_sends: 0,
+            is_repeated: false,
             number: 0,
         }
     }

@@ -122,7 +122,9 @@ impl Session {
     pub(super) fn state(&self, membership: &Membership) -> SessionState {
         // A server that closed the connection is probably fine. One that was silent is not, even while the client
         // makes a new connection.
-        let counts = |trouble: &&Trouble| self.is_up() || !self.is_down() && trouble.kind == Kind::Unanswered;
+        let counts = |trouble: &&Trouble| {
+            self.is_up() || !self.is_down() && matches!(trouble.kind, Kind::Unanswered | Kind::Slow)
+        };
         if let Some(trouble) = self.unanswered.as_ref().filter(|_| self.failure.is_none()).filter(counts) {
             return SessionState::Unreachable(trouble.clone());
         }

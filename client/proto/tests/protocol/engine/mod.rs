@@ -12,8 +12,9 @@ use leasehold_proto::engine::{
 };
 use leasehold_proto::membership::join::{JoinReply, Member, MemberId, Quarantine, SetId, SetRecord};
 use leasehold_proto::round_times::Ttl;
+use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::BatchReply;
-use leasehold_proto::wire::call::Connection;
+use leasehold_proto::wire::call::{CallError, Connection};
 use leasehold_proto::{
     Action, AttemptFailure, ClientId, EndpointId, FencingToken, LeaseEvent, LeaseName, Moment, Operation,
     Renewal, Reply,
@@ -198,7 +199,7 @@ fn reply(endpoint: EndpointId, operation: &Operation, is_littered: bool) -> Repl
         Action::Release => Reply::Released,
         _ if is_littered || operation.name.as_str() == "held" => Reply::Held { left_ms: 1_000 },
         Action::AcquireOrWait { .. } if operation.name.as_str() == "queued" => {
-            Reply::Waiting { left_ms: 1_000, ahead: 0 }
+            Reply::Waiting { left_ms: 1_000, ahead: 0, is_far: false }
         }
         _ if operation.name.as_str() == "uneven" => {
             Reply::Granted { fence: FencingToken::new(9 + endpoint.index() as u64) }
@@ -443,6 +444,32 @@ fn a_release_waits_for_an_endpoint_that_is_down_for_longer_than_the_ttl() {
     assert!(!world.has_released(away));
     world.connect(away, Connection::Up { epoch: 2 });
     assert!(world.has_released(away), "{:?}", world.run);
+}
+
+/// An overloaded endpoint runs each of them, only late.
+#[test]
+fn an_unanswered_release_is_repeated_once_and_only_when_its_endpoint_answers_again() {
+    let mut world = World::connected();
+    world.command(acquire());
+    let slow = world.voters()[0];
+    world.engine.handle_command(world.now, Command::Release(LEASE));
+    let mut sent_in = Vec::new();
+    for turn in 0..12 {
+        while let Some(call) = world.engine.poll_call(world.now) {
+            let is_release = matches!(&call.ask, Ask::Run { operations, .. } if !operations.is_empty());
+            if call.endpoint != slow || turn >= 5 && !is_release {
+                world.answer(call);
+                continue;
+            }
+            sent_in.extend(is_release.then_some(turn));
+            let silence = Answer::Run(Err(CallError::Unknown(Trouble::unanswered())));
+            world.engine.handle_answer(world.now.plus_ms(1), slow, call.id, silence);
+            world.now = world.now.plus_ms(1);
+        }
+        world.now = world.now.plus_ms(REQUEST_TIMEOUT_MS.into());
+        world.engine.handle_timeout(world.now);
+    }
+    assert_eq!(sent_in, [0, 5]);
 }
 
 /// A majority of the client's list may be less than one of the set, which is not known when the attempt begins.
