@@ -1,20 +1,27 @@
 //! The arguments that select the endpoints. Every command includes them.
 
-use std::sync::OnceLock;
+use std::error::Error;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{env, fs};
 
 use clap::Args;
+use leasehold::internal::advice::{Reader, Remedy};
 use leasehold::internal::terminal::log;
-use leasehold::internal::{builder_from_env, settings};
+use leasehold::internal::{builder_from_env, settings, worded};
 use leasehold::{ClientBuilder, ConfigError};
 
-/// The settings of the command that is running.
-static IN_USE: OnceLock<ClientBuilder> = OnceLock::new();
+/// Who has run this command, with which endpoints.
+static READER: OnceLock<Arc<Reader>> = OnceLock::new();
 
-/// Adds this command's endpoints to the commands that `text` advises.
-pub(crate) fn complete(text: &str) -> String {
-    IN_USE.get().map_or_else(|| text.to_owned(), |builder| settings::complete(builder, text))
+/// A remedy in words. Its commands name this command's endpoints.
+pub(crate) fn word(remedy: &Remedy) -> String {
+    READER.get().cloned().unwrap_or_default().word(remedy)
+}
+
+/// The same for an error's message.
+pub(crate) fn word_error(error: &(dyn Error + 'static)) -> String {
+    worded(error, &READER.get().cloned().unwrap_or_default())
 }
 
 /// The endpoints that a command uses.
@@ -69,7 +76,7 @@ impl Endpoints {
         for warning in settings::repeats(&builder) {
             log!("warning: {warning}");
         }
-        IN_USE.get_or_init(|| builder.clone());
+        READER.get_or_init(|| settings::reader(&builder));
         Ok(builder.connect_timeout(Duration::from_secs(5)))
     }
 

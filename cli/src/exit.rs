@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use leasehold::internal::terminal::log;
 use nix::libc::SIGINT;
 
-use crate::endpoints::complete;
+use crate::endpoints::word_error;
 
 /// Another process holds the lease.
 pub(crate) const HELD: u8 = 122;
@@ -54,7 +54,7 @@ Examples:
 /// Converts the status. Logs an error, and returns its status.
 pub(crate) fn status(outcome: Result<u8, Box<dyn Error>>) -> ExitCode {
     let status = outcome.unwrap_or_else(|error| {
-        log!("{}", complete(&error.to_string()));
+        log!("{}", word_error(&*error));
         FAILED
     });
     if i32::from(status) == 128 + SIGINT {

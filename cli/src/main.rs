@@ -86,7 +86,7 @@ fn main() -> ExitCode {
         Command::Members(command) => block_on(members::run(command)),
     };
     status.unwrap_or_else(|error| {
-        log!("{}", endpoints::complete(&error.to_string()));
+        log!("{}", endpoints::word_error(&*error));
         ExitCode::FAILURE
     })
 }

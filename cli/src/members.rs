@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use leasehold::admin::{self, AdminError, EndpointReport};
+use leasehold::internal::advice::{Action, Check};
 use leasehold::internal::terminal::{log, say};
-use leasehold::internal::{Failure, LISTED_TTL_MS_MAX, Operator};
+use leasehold::internal::{Failure, LISTED_TTL_MS_MAX, Operator, remedy};
 
-use crate::endpoints::{Endpoints, complete};
+use crate::endpoints::{Endpoints, word};
 
 const AT_ONCE: &str = "the set is new, so clients can acquire leases at once";
 const LISTED_TTL_MAX: Duration = Duration::from_millis(LISTED_TTL_MS_MAX as u64);
@@ -102,13 +103,17 @@ pub(crate) enum MembersCommand {
 pub(crate) struct MaxTtl {
     /// The longest TTL that the set grants, in seconds. After a restart, an endpoint does not vote for
     /// slightly longer. With several sets, more than 20 counts as 20
-    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=30))]
-    max_ttl: u64,
+    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=30))]
+    max_ttl: u32,
 }
 
 impl MaxTtl {
-    const fn get(&self) -> Duration {
-        Duration::from_secs(self.max_ttl)
+    const fn ms(&self) -> u32 {
+        self.max_ttl * 1_000
+    }
+
+    fn get(&self) -> Duration {
+        Duration::from_millis(self.ms().into())
     }
 }
 
@@ -151,24 +156,21 @@ async fn declare_new(
     if let Err(Failure { error: AdminError::NotNew { endpoint, members }, .. }) = &mut outcome {
         let report = reports.iter().find(|report| report.endpoint == *endpoint);
         // That reason offers --force only if the servers may be new.
-        *members += &match report.and_then(|report| report.reason.as_ref()) {
-            _ if sets != 1 => {
-                format!(". Instead, run `leasehold members spread --sets {sets} --max-ttl {}`", ttl.max_ttl)
-            }
+        *members += &word(&match report.and_then(|report| report.reason.as_ref()) {
+            _ if sets != 1 => remedy![". Instead, ", Action::Spread { sets, ttl_ms: ttl.ms() }],
             _ if failovers && report.is_some_and(|report| !report.failovers) => {
-                ". That set is not made for failovers; to change that, run `leasehold members failovers on`"
-                    .to_owned()
+                remedy![". That set is not made for failovers; to change that, ", Action::AllowFailovers]
             }
-            Some(reason) => format!(". It does not vote: {reason}"),
-            None => ". It needs no declaration".to_owned(),
-        };
+            Some(reason) => remedy![format!(". It does not vote: {reason}")],
+            None => remedy![". It needs no declaration"],
+        });
     }
     let grants = outcome?;
     tell_sets(&reports);
     if grants {
         say!("{AT_ONCE}");
     } else {
-        say!("the set is made; {} returns when it grants leases", complete("`leasehold doctor --wait`"));
+        say!("the set is made; {} returns when it grants leases", word(&Check::Wait.into()));
     }
     Ok(())
 }
@@ -176,9 +178,9 @@ async fn declare_new(
 async fn force_new(endpoints: &Endpoints, ttl: &MaxTtl) -> Result<(), Failure> {
     let longest = OPERATOR.force_new(endpoints.builder()?.max_ttl(ttl.get())).await?;
     if longest != ttl.get() {
-        let command = complete(&format!("`leasehold members move --max-ttl {}`", ttl.max_ttl));
+        let change = word(&Action::ChangeMaxTtl(ttl.ms()).into());
         say!(
-            "the set keeps the longest TTL that its first client chose, {longest:?}; to change that, run {command}"
+            "the set keeps the longest TTL that its first client chose, {longest:?}; to change that, {change}"
         );
     }
     say!("{AT_ONCE}");
@@ -215,9 +217,9 @@ async fn move_set(old: &Endpoints, ttl: &MaxTtl, to: &[String], gone: &[String])
         && listed.max_ttl == Some(LISTED_TTL_MAX)
         && ttl.get() > LISTED_TTL_MAX
     {
-        let one_set = complete(&format!("`leasehold members spread --sets 1 --max-ttl {}`", ttl.max_ttl));
+        let one_set = word(&Action::Spread { sets: 1, ttl_ms: ttl.ms() }.into());
         let reason =
-            format!("several sets allow 20 s at most. Request less, or go back to one set with {one_set}");
+            format!("several sets allow 20 s at most. Request less, or go back to one set: {one_set}");
         return Err(AdminError::Endpoint { endpoint: listed.endpoint.clone(), reason }.into());
     }
     if gone.is_empty() && reports.iter().all(is_blank) {
@@ -249,9 +251,8 @@ async fn forget(endpoints: &Endpoints) -> Result<(), Failure> {
     }
     say!("the endpoints forgot their set; the next client adds them to one");
     if let Some(sets) = reports.last().and_then(|report| report.set) {
-        let ttl_s = max_ttl(&reports).unwrap_or_default().as_secs_f64().ceil();
-        let spread = complete(&format!("`leasehold members spread --sets {sets} --max-ttl {ttl_s}`"));
-        say!("that set grants all names, until you run {spread}");
+        let ttl_ms = max_ttl(&reports).and_then(|ttl| ttl.as_millis().try_into().ok()).unwrap_or_default();
+        say!("that set grants all names, until you {}", word(&Action::Spread { sets, ttl_ms }.into()));
     }
     say!(
         "a new set waits 31 s, gets that client's longest TTL, and is made for failovers only with its consent"
@@ -283,7 +284,7 @@ fn show(reports: &[EndpointReport]) -> ExitCode {
                 say!("{name}{votes} of {members} members vote: a majority");
             }
             (votes, members) => {
-                let remedy = complete("`leasehold doctor` says what to do");
+                let remedy = word(&remedy![Check::Doctor, " says what to do"]);
                 say!("{name}{votes} of {members} members vote: no majority; {remedy}");
             }
         }

@@ -4,15 +4,11 @@ use std::fmt;
 use std::time::Duration;
 
 use leasehold_proto::Moment;
+use leasehold_proto::advice::Reader;
 use leasehold_proto::engine::SessionState;
 use leasehold_proto::membership::address::SLOT;
-use leasehold_proto::trouble::Trouble;
 
-use crate::error::{EVICTED, IN_QUARANTINE, READY, WAITING};
-
-/// The remedy for a server that evicts keys.
-pub(crate) const STOP_EVICTING: &str =
-    "give the locks a server of their own, or set its maxmemory-policy to noeviction";
+use crate::error::{Gist, IN_QUARANTINE, READY, WAITING};
 
 /// Says what it costs that the endpoint with this label may evict keys.
 pub(crate) fn cost_of_cache(policy: &str, can_copy: bool, label: &str) -> String {
@@ -79,7 +75,7 @@ impl fmt::Display for EndpointState {
                 write!(f, "{IN_QUARANTINE} for {:.1} s: {reason}", left.as_secs_f64())
             }
             Self::Waiting { reason } => write!(f, "{WAITING}{reason}"),
-            Self::Unreachable { reason } if self.is_slow() => write!(f, "slow: {reason}"),
+            Self::Unreachable { reason } if Gist::of(reason) == Gist::Slow => write!(f, "slow: {reason}"),
             Self::Unreachable { reason } => write!(f, "unreachable: {reason}"),
             Self::Refused { reason } => write!(f, "refused: {reason}"),
         }
@@ -103,33 +99,27 @@ impl EndpointState {
         }
     }
 
-    /// Whether the endpoint is unreachable, but has answered lately. Programs expect no other variant or field for that.
-    pub(crate) fn is_slow(&self) -> bool {
-        matches!(self, Self::Unreachable { reason } if *reason == Trouble::slow().to_string())
-    }
-
     /// Converts the state of a session.
-    pub(crate) fn new(session: &SessionState, now: Moment) -> Self {
+    pub(crate) fn new(session: &SessionState, now: Moment, reader: &Reader) -> Self {
         match session {
             SessionState::Connecting => Self::Connecting,
             SessionState::Member { quarantined_until, reason } => match quarantined_until.ns_since(now) {
                 0 => Self::Ready,
                 left => Self::Quarantined {
                     left: Duration::from_nanos(left),
-                    reason: match reason.as_deref() {
-                        Some(reason) if reason.starts_with(EVICTED) => format!("{reason}; {STOP_EVICTING}"),
-                        reason => reason.unwrap_or("it may have forgotten votes").to_owned(),
-                    },
+                    reason: reason.as_deref().unwrap_or("it may have forgotten votes").to_owned(),
                 },
             },
             SessionState::Unreachable(reason) if !reason.kind.is_denial() => {
-                Self::Unreachable { reason: reason.to_string() }
+                Self::Unreachable { reason: reason.worded(reader) }
             }
             SessionState::Unreachable(reason) | SessionState::Refused(reason) => {
-                Self::Refused { reason: reason.to_string() }
+                Self::Refused { reason: reason.worded(reader) }
             }
-            SessionState::Blocked(error) if error.is_passing() => Self::Waiting { reason: error.to_string() },
-            SessionState::Blocked(error) => Self::Refused { reason: error.to_string() },
+            SessionState::Blocked(error) if error.is_passing() => {
+                Self::Waiting { reason: error.trouble().worded(reader) }
+            }
+            SessionState::Blocked(error) => Self::Refused { reason: error.trouble().worded(reader) },
         }
     }
 }

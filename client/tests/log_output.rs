@@ -68,9 +68,12 @@ async fn lines_have_their_level_module_and_fields_and_are_written_when_shutdown_
     let builder = common::builder(&servers).max_ttl(Duration::from_secs(20));
     leasehold::admin::move_set(&builder, &builder, &[]).await.unwrap();
     client.lease("job").try_acquire().await.unwrap_err();
-    let changed = "`leasehold members move --max-ttl 30` restores it (this ends all leases, and a scheduled job may be repeated \
-        or skipped) old_ttl_ms=30000 new_ttl_ms=20000";
-    common::eventually("the set's new longest TTL is logged", || log.text().contains(changed)).await;
+    let changed = format!(
+        "to restore it, run `leasehold members move --max-ttl 30 --endpoints {}` (this ends all leases, and a scheduled job may be \
+         repeated or skipped) old_ttl_ms=30000 new_ttl_ms=20000",
+        servers.urls().join(",")
+    );
+    common::eventually("the set's new longest TTL is logged", || log.text().contains(&changed)).await;
     servers.server(0).kill().unwrap();
     common::eventually("the client notices", || format!("{client:?}").contains("Unreachable")).await;
     client.shutdown(Duration::ZERO).await;

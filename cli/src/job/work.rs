@@ -15,7 +15,6 @@ use nix::sys::signal::Signal;
 use tokio::time;
 
 use super::{Output, Signals, Task, processes, program, run, status_of, watchdog};
-use crate::endpoints::complete;
 use crate::exit;
 
 /// How long to wait for endpoints when the command starts, if nothing else is asked for. Not longer, because an
@@ -199,7 +198,7 @@ fn trouble(client: &Client, name: &str, holders: u16) -> String {
         format!("; {}: {}", labels.join(", "), group[0].state)
     };
     let silent: String = alike.filter(|group| group[0].state != EndpointState::Ready).map(describe).collect();
-    complete(&format!("{silent}; so no majority of endpoints votes"))
+    format!("{silent}; so no majority of endpoints votes")
 }
 
 /// The reason why a lease was not renewed.

@@ -1,7 +1,7 @@
 //! Plays the commands that `leasehold` advises, and the manual's recipes, while a lease is held.
 //!
 //! * `scene`: the holder, its rival and a daily job, and the verdict on them.
-//! * `printed`, `cluster`: advice in messages. `manual`: recipes, and the cases that break their conditions.
+//! * `printed`, `cluster`, `upkeep`: advice in messages. `manual`: recipes, and the cases that break their conditions.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -9,49 +9,88 @@ mod cluster;
 mod manual;
 mod printed;
 mod scene;
+mod upkeep;
 
+use std::path::{Path, PathBuf};
 use std::thread;
 
-use scene::Verdict;
+use leasehold::internal::advice::{Action, Declaration};
+use scene::{ROOT, Verdict};
 
 /// A case's name, the case, and the harm that it must show. That is empty unless the case breaks a stated condition.
 type Case = (&'static str, fn() -> Verdict, &'static str);
 
+/// Lists the cases, each with the actions that it plays. An action that no case plays does not compile.
 macro_rules! cases {
-    ($($case:path $(=> $harm:literal)?,)*) => { [$((stringify!($case), $case, concat!($($harm)?)),)*] };
+    ($($case:path $([$actions:pat])? $(=> $harm:literal)?,)*) => {
+        const CASES: &[Case] = &[$((stringify!($case), $case, concat!($($harm)?)),)*];
+        const _: fn(Action) = |action| match action { $($($actions => {})?)* };
+    };
 }
 
-const CASES: &[Case] = &cases![
-    printed::new_namespaces_beside_a_used_one,
+cases! {
+    printed::new_namespaces_beside_a_used_one
+        [Action::DeclareNew(Declaration::Blank | Declaration::Forced) | Action::DeclareFreshNamespace],
+    printed::a_new_namespace_on_a_server_with_a_replica [Action::DeclareNew(Declaration::ForFailovers)],
     printed::a_spare_whose_declaration_failed_takes_over,
+    printed::a_declared_spare_is_restarted_and_takes_over [Action::RestartSpare],
     printed::a_promoted_cache_without_a_record_is_declared_new,
-    printed::a_server_gets_a_replica,
+    printed::a_server_gets_a_replica [Action::AllowFailovers],
+    printed::a_replica_is_detached [Action::DetachReplica],
+    printed::a_member_that_follows_another_is_promoted [Action::PromoteReplica],
     printed::an_ordinary_set_is_declared_new_for_failovers,
-    printed::one_server_is_listed_with_two_more,
-    printed::a_caller_wants_a_longer_ttl,
-    printed::a_move_finds_a_silent_member,
+    printed::one_server_is_listed_with_two_more [Action::Move { .. }],
+    printed::a_caller_wants_a_longer_ttl [Action::ChangeMaxTtl(_)],
+    printed::a_move_finds_a_silent_member [Action::MoveWithout(_)],
     printed::a_move_is_killed_halfway,
-    printed::a_copy_is_listed_beside_its_original,
-    printed::a_copy_of_the_only_server_is_listed_beside_it,
+    printed::a_copy_is_listed_beside_its_original [Action::Forget(_)],
+    printed::a_copy_of_the_only_server_is_listed_beside_it [Action::DropCopy],
+    upkeep::an_old_library_is_upgraded [Action::UpgradeLibrary],
+    upkeep::a_missing_library_is_loaded [Action::LoadLibrary(_)],
+    upkeep::caches_stop_evicting [Action::StopEvicting],
+    upkeep::a_full_server_gets_more_memory [Action::Configure(..)],
+    upkeep::a_foreign_key_is_moved_away [Action::MoveKeyAway { .. }],
     cluster::a_caller_wants_a_longer_ttl,
-    cluster::a_listed_set_is_lost,
+    cluster::a_listed_set_is_lost [Action::Spread { .. }],
     cluster::the_directory_is_lost,
-    cluster::the_only_set_is_lost,
+    cluster::the_only_set_is_lost [Action::ReassignLostSlots],
     cluster::the_directory_moves_to_other_slots,
     cluster::the_directory_forgets_its_list,
-    cluster::two_members_share_a_node,
+    cluster::two_members_share_a_node [Action::MoveSlot { .. }],
     manual::servers_restart_one_after_the_other,
-    manual::an_empty_server_replaces_a_member,
+    manual::an_empty_server_replaces_a_member [Action::RestartEmpty],
     manual::a_set_moves,
     manual::a_set_moves_without_a_member,
     manual::an_empty_standby_takes_over,
-    manual::a_standby_from_a_backup_takes_over,
+    manual::a_standby_from_a_backup_takes_over [Action::SwitchToCopy],
     manual::the_holder_cannot_reach_that_standby,
     manual::that_standby_is_not_restarted => "two holders",
     manual::a_client_lists_only_new_servers_before_the_move => "two holders",
     manual::a_set_moves_to_a_late_clock_despite_the_warning => "tokens out of order",
     manual::servers_restart_empty_at_once => "the job ran twice",
-];
+}
+
+/// Plain words would escape the list above.
+#[test]
+fn only_an_action_names_a_command_that_changes_a_set() {
+    let mut paths: Vec<PathBuf> = ["client/src", "client/proto/src", "cli/src", "python/native/src"]
+        .map(|folder| Path::new(ROOT).join(folder))
+        .into();
+    let mut found = Vec::new();
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let is_advice =
+                |line: &str| !line.trim_start().starts_with("//") && line.contains("leasehold members");
+            if std::fs::read_to_string(&path).unwrap().lines().any(is_advice) {
+                found.push(path.strip_prefix(ROOT).unwrap().to_owned());
+            }
+        }
+    }
+    // That is the function library's own text, which no reader gets.
+    assert_eq!(found, [Path::new("client/proto/src/server/inspection.rs")]);
+}
 
 /// Each case waits for quarantines, so all run side by side. `LEASEHOLD_TEST_CASE` selects those whose names contain it.
 #[test]

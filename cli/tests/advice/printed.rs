@@ -3,7 +3,7 @@
 use std::process::Stdio;
 
 use leasehold_test_servers::{
-    Fsync, Persistence, Process, Proxy, RedisServers, Server, ServerOptions, wait_until,
+    Data, Fsync, Persistence, Process, Proxy, RedisServers, Server, ServerOptions, wait_until,
 };
 
 use crate::scene::{NEW, Scene, Verdict, command};
@@ -74,6 +74,27 @@ pub(crate) fn a_spare_whose_declaration_failed_takes_over() -> Verdict {
     scene.end(&only.url())
 }
 
+pub(crate) fn a_new_namespace_on_a_server_with_a_replica() -> Verdict {
+    let (server, replica) = (start(options()), start(options()));
+    replica.follow(&server).unwrap();
+    let mut scene = Scene::begin(&server.url(), &format!("{NEW} --failovers"));
+    let told = scene.ask("doctor --namespace blank", &server.url());
+    assert!(scene.paste(&told, "members new --failovers").contains("at once"));
+    scene.end(&server.url())
+}
+
+pub(crate) fn a_declared_spare_is_restarted_and_takes_over() -> Verdict {
+    let (mut only, mut scene) = Only::begin(start(options()), NEW);
+    let mut spare = start(options());
+    scene.ask("doctor", &spare.url());
+    spare.ask("FCALL lh_new 0").unwrap();
+    assert!(scene.ask("doctor", &spare.url()).contains("if it is a spare, restart it"));
+    spare.restart(Data::Keep).unwrap();
+    only.give_way(spare.port(), || {});
+    scene.read("docs/maintain.md", "## A standby for your only server");
+    scene.end(&only.url())
+}
+
 pub(crate) fn a_promoted_cache_without_a_record_is_declared_new() -> Verdict {
     let (mut only, mut scene) = Only::begin(start(options().cache()), &format!("{NEW} --failovers"));
     let replica = start(options().cache());
@@ -97,6 +118,26 @@ pub(crate) fn a_server_gets_a_replica() -> Verdict {
     replica.follow(&servers.servers()[0]).unwrap();
     let told = scene.ask("doctor", &urls);
     scene.paste(&told, "members failovers on");
+    scene.end(&urls)
+}
+
+pub(crate) fn a_replica_is_detached() -> Verdict {
+    let (servers, mut scene) = three(options());
+    let (urls, replica) = (scene.urls.clone(), start(options()));
+    replica.follow(&servers.servers()[0]).unwrap();
+    assert!(scene.ask("doctor", &urls).contains("REPLICAOF NO ONE on the replica"));
+    replica.ask("REPLICAOF NO ONE").unwrap();
+    scene.shell(&format!("leasehold doctor --wait --endpoints {urls}"), &[]);
+    scene.end(&urls)
+}
+
+pub(crate) fn a_member_that_follows_another_is_promoted() -> Verdict {
+    let (servers, mut scene) = three(options());
+    let (urls, stranger) = (scene.urls.clone(), start(options()));
+    servers.servers()[0].follow(&stranger).unwrap();
+    assert!(scene.ask("doctor", &urls).contains("REPLICAOF NO ONE makes it a server of its own"));
+    servers.servers()[0].ask("REPLICAOF NO ONE").unwrap();
+    scene.shell(&format!("leasehold doctor --wait --endpoints {urls}"), &[]);
     scene.end(&urls)
 }
 

@@ -27,7 +27,7 @@ const JOB: &str = "run report --once-per 24h --wait 90s -- echo ran";
 const PATIENCE: Duration = Duration::from_secs(90);
 /// How often a holder looks at its lease.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+pub(crate) const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 pub(crate) struct Scene {
     runtime: Runtime,
@@ -67,7 +67,8 @@ impl Scene {
 
     /// Runs the command that `told` advises, which begins with these words. The shell has no settings. Returns its output.
     pub(crate) fn paste(&mut self, told: &str, words: &str) -> String {
-        let command = told.split('`').find(|part| part.starts_with(&format!("leasehold {words}")));
+        let is_it = |part: &&str| part.strip_prefix("leasehold ").unwrap_or(part).starts_with(words);
+        let command = told.split('`').skip(1).step_by(2).find(is_it);
         self.shell(command.unwrap_or_else(|| panic!("no `{words}` is advised: {told}")), &[])
     }
 
@@ -113,6 +114,11 @@ impl Scene {
         self.read += &format!("$ {script}\n{told}");
         assert!(has_succeeded, "{}", self.read);
         told
+    }
+
+    /// Whether the holder still has the lease that it began with.
+    pub(crate) fn is_held(&self) -> bool {
+        !self.callers[0].is_finished()
     }
 
     /// Demands grants for a client with these endpoints, and judges all leases and the job.

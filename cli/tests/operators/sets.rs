@@ -53,7 +53,7 @@ fn spreading_says_its_price_and_names_the_way_out_of_each_refusal() {
         "TTLs longer than 20 s fail, and clients older than 0.1.7 are refused",
     );
     expect("members new --sets 2", false, "members spread --sets 2");
-    expect("members move --max-ttl 25", false, "go back to one set with `leasehold members spread --sets 1");
+    expect("members move --max-ttl 25", false, "go back to one set: run `leasehold members spread --sets 1");
     expect("members show", true, "set 2: 3 of 3 members vote");
     expect("run job --nonblock -- echo ran", true, "ran");
     expect("members spread --sets 2", true, "nothing had to change");

@@ -25,9 +25,10 @@
 //!   [`round_times`]: measured round trips, and the TTL derived from them. [`clocks`]: finds wrong clocks.
 //! * [`quorum`], [`tally`]: the endpoints that vote, and counting their votes.
 //! * [`name`], [`fence`]: lease names and tokens. [`wire`]: operations, replies and keys, and their encoding.
-//!   [`trouble`]: a problem and its remedy.
+//!   [`trouble`]: a problem and its remedy. [`advice`]: remedies, and their words.
 //! * [`slots`], [`limiter`]: when renewals are due, and their rate limit. [`reconnect_delay`]: when to connect again. `hash`: numbers for jitter and ids, from random bits.
 
+pub mod advice;
 pub mod attempt;
 pub mod clocks;
 pub mod engine;

@@ -3,7 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// A problem and its remedy.
+use crate::advice::{Action, Reader, Remedy};
+use crate::remedy;
+
+/// A problem and its remedy. `Display` words it for a reader of whom nothing is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
     /// What code may decide by. The texts are for people, and may change.
@@ -25,6 +28,8 @@ pub enum Kind {
     Unexpected,
     /// The server is a replica.
     Replica,
+    /// The server has a replica.
+    HasReplica,
     /// The name service knows no address of the host.
     UnknownHost,
     /// The server refuses the user or the password.
@@ -57,39 +62,17 @@ impl Kind {
     pub const fn is_denial(self) -> bool {
         matches!(self, Self::Login | Self::Permission | Self::Certificate | Self::Database)
     }
-
-    /// The kind of a text from the function library. Released libraries never change, and so neither do these words.
-    fn of_library(text: &str) -> Self {
-        match text.strip_prefix("cluster mode is on") {
-            Some(rest) if rest.ends_with("set cluster-enabled no") => Self::LibraryWithoutClusters,
-            Some(_) => Self::ClusterNode,
-            None => Self::Other,
-        }
-    }
-}
-
-/// What to do about a problem.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Remedy {
-    /// In words.
-    Advice(Arc<str>),
-    /// A command that somebody must send to the server.
-    Command(Arc<str>),
 }
 
 /// The advice if nothing answers.
 pub const UNANSWERED: &str = "restart the server if it does not answer on its own machine either; if it does, correct its address or the \
      network";
 
-/// Follows the advice to make a set for failovers, for a server without a set. A client's consent changes no set that exists.
-pub(crate) const WITHOUT_SET: &str = ", or on new servers `leasehold members new --failovers`. While no server has a set, a \
-     client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s";
-
 impl Trouble {
     /// A problem with advice.
     #[must_use]
-    pub fn new(problem: impl Into<Arc<str>>, advice: impl Into<Arc<str>>) -> Self {
-        Self { kind: Kind::Other, problem: problem.into(), remedy: Some(Remedy::Advice(advice.into())) }
+    pub fn new(problem: impl Into<Arc<str>>, advice: impl Into<Remedy>) -> Self {
+        Self { kind: Kind::Other, problem: problem.into(), remedy: Some(advice.into()) }
     }
 
     /// The same problem, of this kind.
@@ -100,8 +83,8 @@ impl Trouble {
 
     /// The same problem, with other advice.
     #[must_use]
-    pub fn with_advice(self, advice: impl Into<Arc<str>>) -> Self {
-        Self { remedy: Some(Remedy::Advice(advice.into())), ..self }
+    pub fn with_advice(self, advice: impl Into<Remedy>) -> Self {
+        Self { remedy: Some(advice.into()), ..self }
     }
 
     /// A timeout. The server may hang, and its machine or the network may be down.
@@ -120,25 +103,21 @@ impl Trouble {
     /// A server that is a replica. During a failover, that passes by itself.
     #[must_use]
     pub fn replica() -> Self {
-        Self::new(
-            "it is a replica",
-            "during a failover, wait; otherwise name its primary, which its INFO shows. REPLICAOF NO ONE makes it a server of its \
-             own, but gives two holders if that primary still runs, and is the only server of its set",
-        )
-        .of_kind(Kind::Replica)
+        let advice = "during a failover, wait; otherwise name its primary, which its INFO shows. ";
+        Self::new("it is a replica", remedy![advice, Action::PromoteReplica]).of_kind(Kind::Replica)
     }
 
-    /// Parses `PROBLEM: REMEDY` from the function library. The problem may contain colons, the remedy may
-    /// not. A remedy that begins with a word in capitals is a command.
+    /// The problem, followed by its remedy.
     #[must_use]
-    pub fn from_library(text: &str) -> Self {
-        let parts =
-            text.rsplit_once(": ").filter(|(problem, remedy)| !problem.is_empty() && !remedy.is_empty());
-        let Some((problem, remedy)) = parts else { return text.into() };
-        let first = remedy.split(' ').next().unwrap_or_default();
-        let is_command = first.len() > 1 && first.bytes().all(|byte| byte.is_ascii_uppercase());
-        let remedy = if is_command { Remedy::Command(remedy.into()) } else { Remedy::Advice(remedy.into()) };
-        Self { kind: Kind::of_library(text), problem: problem.into(), remedy: Some(remedy) }
+    pub fn message(&self) -> Remedy {
+        let remedy = self.remedy.iter().map(|remedy| remedy!["; ", remedy.clone()]);
+        remedy.fold(Arc::clone(&self.problem).into(), |problem, remedy| problem + remedy)
+    }
+
+    /// The problem and its remedy, in this reader's words.
+    #[must_use]
+    pub fn worded(&self, reader: &Reader) -> String {
+        reader.word(&self.message())
     }
 }
 
@@ -151,11 +130,6 @@ impl From<&str> for Trouble {
 
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.problem)?;
-        match &self.remedy {
-            Some(Remedy::Advice(advice)) => write!(f, "; {advice}"),
-            Some(Remedy::Command(command)) => write!(f, "; send it {command}"),
-            None => Ok(()),
-        }
+        self.message().fmt(f)
     }
 }

@@ -13,15 +13,12 @@ use leasehold_proto::membership::address::is_same;
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member, SetId};
 
-use super::servers::{Servers, addresses, failed};
+use super::operator::Effect;
+use super::servers::{Servers, addresses};
 use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;
 use crate::endpoint::{AdminEndpoint, CallError};
 use crate::error::{ConfigError, ConnectError, EndpointReason, EndpointReasons};
-
-/// The effects of a failure after the declaration.
-const NO_SET: &str = "No set was made: remove the cause, and run this command again";
-const HAS_SET: &str = "A set was made, so declare nothing again: `leasehold doctor` says what it lacks";
 
 /// Declares that these servers have never voted, and creates their set. Clients then get their first lease at
 /// once instead of after a quarantine.
@@ -118,8 +115,10 @@ impl Operator {
         servers.check_list(&replies)?;
         servers.check_never_spread(1).await?;
         for (endpoint, reply) in servers.endpoints.iter().zip(replies) {
-            if let Some(trace) =
-                servers.find_trace(endpoint, &reply).await.map_err(|error| failed(endpoint, &error))?
+            if let Some(trace) = servers
+                .find_trace(endpoint, &reply)
+                .await
+                .map_err(|error| servers.failed(endpoint, &error))?
             {
                 return Err(AdminError::HasVoted { endpoint: endpoint.label().to_owned(), trace }.into());
             }
@@ -168,7 +167,7 @@ impl Servers {
             if let Some(trouble) =
                 membership.reply(id).and_then(|reply| reply.obstacle(true)).filter(|_| failovers)
             {
-                return Err(failed(endpoint, &CallError::Unfit(trouble)));
+                return Err(self.failed(endpoint, &CallError::Unfit(trouble)));
             }
             if let NextStep::Blocked(_, error) = membership.next_step(now, id)
                 && !error.is_passing()
@@ -226,7 +225,7 @@ impl Servers {
                 AdminError::Endpoint { endpoint: declared.join(", "), reason }
             }
         };
-        Err(Failure { error, effect: Some(if members.is_empty() { NO_SET } else { HAS_SET }) })
+        Err(Failure { error, effect: Some(if members.is_empty() { Effect::NoSet } else { Effect::HasSet }) })
     }
 
     /// Says how long this set waits although it was declared new, and why. All members share the longest quarantine.

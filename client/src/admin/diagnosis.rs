@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
+use leasehold_proto::advice::{Action, Check, Setting};
 use leasehold_proto::membership::address::{SLOT, is_found, is_same};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member};
 use leasehold_proto::membership::{Membership, MembershipError, NextStep};
 use leasehold_proto::server::library::LIBRARY_VERSION;
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::BatchReply;
-use leasehold_proto::{Action, ClientId, LeaseName, Operation, OwnerId, Reply};
+use leasehold_proto::wire::operation;
+use leasehold_proto::{ClientId, LeaseName, Operation, OwnerId, Reply, remedy};
 
 use super::finding::{Checkup, Finding, server};
 use super::memory::check_memory;
@@ -56,19 +58,18 @@ pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminErro
         // The advice keeps the number of sets and their longest TTL, if a member tells them.
         let advising = listed.first().unwrap_or(&servers);
         let lost_slots = advising.advise_on_lost_slots((!listed.is_empty()).then_some(listed.len())).await;
-        findings.extend(lost_slots.map(|remedy| Finding::outage(set.to_owned(), effect, &remedy)));
+        findings.extend(
+            lost_slots.map(|remedy| Finding::outage(set.to_owned(), effect, remedy, &servers.reader)),
+        );
     } else {
         for (set, _) in listed.iter().zip(&diagnosed).filter(|(_, (checkups, _))| lacks_majority(checkups)) {
-            let remedy = format!("make new sets with {}", set.spread_within(&nodes, listed.len()));
+            let remedy = remedy!["make new sets: ", set.spread_within(&nodes, listed.len())];
             let name = format!("set {}", set.number.unwrap_or_default());
-            findings.push(Finding::outage(name, "its names get no lease", &remedy));
+            findings.push(Finding::outage(name, "its names get no lease", remedy, &servers.reader));
         }
     }
     findings.extend(diagnosed.into_iter().flat_map(|(_, found)| found));
     findings.extend(nodes.iter().filter_map(find_eviction));
-    for finding in &mut findings {
-        finding.remedy = servers.command_line.complete(&finding.remedy);
-    }
     findings.sort_by_key(|finding| !finding.is_fault);
     Ok(findings)
 }
@@ -86,8 +87,13 @@ impl Servers {
             check_server(checkup, &mut findings);
             findings.extend(find_standby(checkup));
             if self.unverified.iter().any(|label| label == checkup.endpoint.label()) {
-                let remedy = "if you can get its certificate or its root, name that with LEASEHOLD_TLS_CA, in place of \
-                              LEASEHOLD_TLS_INSECURE or ssl_cert_reqs=none";
+                let remedy = remedy![
+                    "if you can get its certificate or its root, name that with ",
+                    Setting::TlsRoots,
+                    ", in place of ",
+                    Setting::TlsInsecure,
+                    " or ssl_cert_reqs=none"
+                ];
                 findings.push(Finding::advice(checkup, UNVERIFIED, remedy));
             }
         }
@@ -134,6 +140,7 @@ impl Servers {
             refusal,
             is_out_of_memory,
             redis_cli_tls,
+            reader: Arc::clone(&self.reader),
         }
     }
 
@@ -145,11 +152,11 @@ impl Servers {
         let ttl_ms = TRIAL_MS;
         let proposal = clock::wall_us();
         let actions = [
-            (holder, Action::Acquire { ttl_ms, proposal }),
-            (waiter, Action::AcquireOrWait { ttl_ms, proposal, ticket: proposal }),
-            (holder, Action::Grace { ttl_ms }),
-            (holder, Action::Release),
-            (waiter, Action::Release),
+            (holder, operation::Action::Acquire { ttl_ms, proposal }),
+            (waiter, operation::Action::AcquireOrWait { ttl_ms, proposal, ticket: proposal }),
+            (holder, operation::Action::Grace { ttl_ms }),
+            (holder, operation::Action::Release),
+            (waiter, operation::Action::Release),
         ];
         let operations = actions.map(|(owner, action)| Operation { name: name.clone(), owner, action });
         match endpoint.run(voter, &operations, self.timeout_ms).await {
@@ -173,12 +180,7 @@ impl Servers {
             let twin = checkups[..place].iter().find(same_server);
             if let (Some(twin), Some(slot)) = (twin, checkup.endpoint.label().strip_prefix(SLOT)) {
                 let slot = slot.split('/').next().unwrap_or(slot);
-                let remedy = match self.find_primary_without(checkups).await {
-                    Some(node) => {
-                        format!("move slot {slot} to a primary without a member of this set, such as {node}")
-                    }
-                    None => format!("add a primary, and move slot {slot} to it"),
-                };
+                let to = self.find_primary_without(checkups).await.map(Into::into);
                 findings.push(Finding::advice(
                     checkup,
                     format!(
@@ -186,7 +188,7 @@ impl Servers {
                         server(checkup),
                         twin.endpoint.label()
                     ),
-                    format!("{remedy}; leases continue meanwhile (\"Move slots\" in docs/cluster.md)"),
+                    Action::MoveSlot { slot: slot.into(), to },
                 ));
             } else if let Some(twin) = twin {
                 findings.push(Finding::fault(
@@ -202,19 +204,19 @@ impl Servers {
                 });
                 let (copy, original) = if is_original { (twin, checkup) } else { (checkup, twin) };
                 let is_copy = |other: &Checkup| Arc::ptr_eq(&other.endpoint, &copy.endpoint);
-                let url =
-                    checkups.iter().position(is_copy).and_then(|place| self.command_line.urls.get(place));
+                let url = checkups.iter().position(is_copy).and_then(|place| self.reader.urls.get(place));
                 let url = url.map_or_else(|| copy.endpoint.label().to_owned(), String::clone);
                 // Without its record, such a copy would make a second set for the clients that list only it.
                 let remedy = if reply.record.as_ref().is_some_and(|record| record.members.len() == 1) {
-                    "each may grant the same leases, to the clients that list only it. Give all clients the address of one, and \
-                     switch the other off, or make it that one's replica"
-                        .to_owned()
+                    remedy![
+                        "each may grant the same leases, to the clients that list only it; ",
+                        Action::DropCopy
+                    ]
                 } else {
-                    let forget = self.command_line.command("members forget", &[url], &[]);
-                    format!(
-                        "{forget} removes the copied membership; if it is a member itself, a client then restores that"
-                    )
+                    remedy![
+                        Action::Forget(url),
+                        ", which removes the copied membership; if it is a member itself, a client then restores that"
+                    ]
                 };
                 let finding = format!(
                     "it has a copy of the data of {}, perhaps as its former replica",
@@ -271,17 +273,17 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
                 if reply.record.is_none() =>
             {
                 let wait = if reply.is_declared {
-                    String::new()
+                    remedy![]
                 } else {
-                    format!(", which then waits 31 s{}", membership.advice_if_new(id))
+                    remedy![", which then waits 31 s", membership.advice_if_new(id)]
                 };
-                findings.push(Finding::fault(
-                    checkup,
-                    "it belongs to no set yet",
-                    format!(
-                        "check LEASEHOLD_NAMESPACE, the database, and that all servers are listed. The first client makes the set{wait}"
-                    ),
-                ));
+                let remedy = remedy![
+                    "check ",
+                    Setting::Namespace,
+                    ", the database, and that all servers are listed. The first client makes the set",
+                    wait
+                ];
+                findings.push(Finding::fault(checkup, "it belongs to no set yet", remedy));
                 continue;
             }
             // `check_twins` reports this, because it can tell a copy from one server with two addresses.
@@ -306,7 +308,7 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
                 findings.push(Finding::fault(
                     checkup,
                     "it has no place in its set, as after a loss of its data",
-                    "wait: the next client gives it one, and so does `leasehold doctor`",
+                    remedy!["wait: the next client gives it one, and so does ", Check::Doctor],
                 ));
                 continue;
             }
@@ -321,10 +323,12 @@ fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding>
             findings.push(Finding::fault(
                 checkup,
                 format!("it does not vote for {left_s} s: {}", quarantine.reason),
-                format!(
-                    "wait: `leasehold doctor --wait` returns when all endpoints vote{}",
+                remedy![
+                    "wait: ",
+                    Check::Wait,
+                    " returns when all endpoints vote",
                     membership.advice_if_new(id)
-                ),
+                ],
             ));
         }
     }
@@ -359,7 +363,7 @@ fn find_unlisted(checkups: &[Checkup], membership: &Membership) -> Option<Findin
 fn find_standby(checkup: &Checkup) -> Option<Finding> {
     let reply = checkup.reply.as_ref().ok()?;
     let Some(record) = &reply.record else {
-        let remedy = "if it is a spare, restart it, which ends the declaration";
+        let remedy = remedy!["if it is a spare, ", Action::RestartSpare];
         return reply.is_declared.then(|| Finding::advice(checkup, DECLARED, remedy));
     };
     // A copy cannot tell itself from its original after a restart, so it serves its quarantine while the original still grants.
@@ -369,8 +373,7 @@ fn find_standby(checkup: &Checkup) -> Option<Finding> {
         Finding::advice(
             checkup,
             format!("its set knows it as {address}, so this is another name of that server, or a copy, such as a standby from a backup"),
-            "another name needs nothing. Before a copy takes over, stop the original, and only then restart the copy: otherwise it \
-             grants beside valid leases. Scheduled jobs that have started since the copy was made may be repeated",
+            remedy!["another name needs nothing. Before a copy takes over, ", Action::SwitchToCopy],
         )
     })
 }
@@ -396,9 +399,9 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
             checkup,
             format!("its function library has version {}, this command has {LIBRARY_VERSION}{risk}", reply.library_version),
             if checkup.is_out_of_memory {
-                "first raise its maxmemory, which has no room for the upgrade, and then run this command again"
+                remedy!["first raise its maxmemory, which has no room for the upgrade, and then run this command again"]
             } else {
-                "allow this user +function|load, and run this command again; a library that is loaded by hand costs a quarantine"
+                Action::UpgradeLibrary.into()
             },
         ));
     }

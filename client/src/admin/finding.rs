@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use leasehold_proto::trouble::{Remedy, Trouble};
+use leasehold_proto::advice::{Reader, RedisCli, Remedy};
+use leasehold_proto::remedy;
+use leasehold_proto::trouble::Trouble;
 use leasehold_proto::{JoinReply, Moment};
 
-use crate::endpoint::{AdminEndpoint, CallError, ServerFacts, redis_cli_address};
+use crate::endpoint::{self, AdminEndpoint, CallError, ServerFacts};
 
 /// One endpoint's reply.
 pub(super) struct Checkup {
@@ -22,6 +24,8 @@ pub(super) struct Checkup {
     pub(super) is_out_of_memory: bool,
     /// The options for TLS that `redis-cli` needs.
     pub(super) redis_cli_tls: String,
+    /// For whom its findings are worded.
+    pub(super) reader: Arc<Reader>,
 }
 
 /// A problem with a set, or a risk.
@@ -41,28 +45,29 @@ pub struct Finding {
 
 impl Finding {
     /// In a cluster, the silent endpoints alone do not tell which names are affected, nor how to do without their primaries.
-    pub(super) fn outage(set: String, effect: &str, otherwise: &str) -> Self {
-        let (finding, remedy) =
-            (format!("no majority answers, so {effect}"), format!("start its servers. Or {otherwise}"));
+    pub(super) fn outage(set: String, effect: &str, otherwise: Remedy, reader: &Reader) -> Self {
+        let finding = format!("no majority answers, so {effect}");
+        let remedy = reader.word(&remedy!["start its servers. Or ", otherwise]);
         Self { endpoint: Some(set), is_fault: true, finding, remedy }
     }
 
-    pub(super) fn fault(checkup: &Checkup, finding: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub(super) fn fault(checkup: &Checkup, finding: impl Into<String>, remedy: impl Into<Remedy>) -> Self {
         let endpoint = Some(checkup.endpoint.label().to_owned());
-        Self { endpoint, is_fault: true, finding: finding.into(), remedy: remedy.into() }
+        Self {
+            endpoint,
+            is_fault: true,
+            finding: finding.into(),
+            remedy: checkup.reader.word(&remedy.into()),
+        }
     }
 
-    pub(super) fn advice(checkup: &Checkup, finding: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub(super) fn advice(checkup: &Checkup, finding: impl Into<String>, remedy: impl Into<Remedy>) -> Self {
         Self { is_fault: false, ..Self::fault(checkup, finding, remedy) }
     }
 
     pub(super) fn of(checkup: &Checkup, Trouble { problem, remedy, .. }: &Trouble) -> Self {
-        let remedy = match remedy {
-            Some(Remedy::Advice(advice)) => advice.to_string(),
-            Some(Remedy::Command(command)) => configure(checkup, command),
-            None => "look at its log".to_owned(),
-        };
-        Self::fault(checkup, &**problem, remedy)
+        let remedy = remedy.clone().unwrap_or_else(|| "look at its log".into());
+        Self::fault(checkup, &**problem, remedy.at(&redis_cli(checkup, "")))
     }
 }
 
@@ -71,15 +76,7 @@ pub(super) fn server(checkup: &Checkup) -> String {
     checkup.endpoint.server().unwrap_or_else(|| checkup.endpoint.label().to_owned())
 }
 
-/// A shell command that sends `command` to the endpoint.
-pub(super) fn redis_cli(checkup: &Checkup, command: &str) -> String {
-    format!("`redis-cli{} {} {command}`", checkup.redis_cli_tls, redis_cli_address(&server(checkup)))
-}
-
-/// Like [`redis_cli`], for a change that must survive a restart.
-pub(super) fn configure(checkup: &Checkup, command: &str) -> String {
-    let now = redis_cli(checkup, command);
-    format!(
-        "{now}, and change its configuration file too; a managed service has it among its settings instead"
-    )
+/// How `redis-cli` reaches the endpoint, with these further options.
+pub(super) fn redis_cli(checkup: &Checkup, options: &str) -> RedisCli {
+    endpoint::redis_cli(&[&checkup.redis_cli_tls, options].concat(), &server(checkup))
 }

@@ -9,7 +9,7 @@ use leasehold_proto::name::marked;
 use leasehold_proto::validity::VOTE_MS_MAX;
 use leasehold_proto::wire::lock_record::Lock;
 use leasehold_proto::wire::{BATCH_LEN_MAX, BatchReply};
-use leasehold_proto::{Action, ClientId, LeaseName, Operation, OwnerId, Reply};
+use leasehold_proto::{Action, ClientId, LeaseName, Operation, OwnerId, Reply, advice, remedy};
 
 use super::finding::{Checkup, Finding, redis_cli};
 use super::servers::Servers;
@@ -57,22 +57,22 @@ impl Servers {
             if let Some((first, others)) = first_of(&foreign) {
                 let database = match self.space.database {
                     0 => String::new(),
-                    number => format!("-n {number} "),
+                    number => format!(" -n {number}"),
                 };
                 findings.push(Finding::fault(
                     checkup,
                     format!("key {first} is not a lock and never expires, so its lease cannot be acquired here{others}"),
-                    format!(
-                        "find out who writes there, then move the data away: {}",
-                        redis_cli(checkup, &format!("{database}RENAMENX {first} moved:{first}"))
-                    ),
+                    remedy![
+                        "find out who writes there, then ",
+                        advice::Action::MoveKeyAway { server: redis_cli(checkup, &database), key: first.as_str().into() }
+                    ],
                 ));
             }
             if let Some((first, others)) = first_of(&late) {
                 findings.push(Finding::fault(
                     checkup,
                     format!("key {first} expires too late, because the server's clock was stepped, and blocks its name until then{others}"),
-                    "restart this server without its data, and wait until it votes again before you restart the next one so",
+                    advice::Action::RestartEmpty,
                 ));
             }
             if let Some(ahead) = token_ahead {

@@ -11,7 +11,7 @@ use leasehold_proto::membership::join::JoinReply;
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::lock_record::{Lock, LockRecord, possible_holders};
 
-use super::servers::{Seen, Servers, failed};
+use super::servers::{Seen, Servers};
 use super::{AdminError, EndpointReport, Holder, JobRun};
 use crate::config::ClientBuilder;
 use crate::endpoint::{AdminEndpoint, CallError, KeySource, NAMES_LEN_MAX};
@@ -180,7 +180,7 @@ impl Servers {
                 )),
                 error => error.clone(),
             };
-            return Err(failed(asked[0], &error));
+            return Err(self.failed(asked[0], &error));
         }
         let mut is_cut = false;
         let mut names = BTreeSet::new();

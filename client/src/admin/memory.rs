@@ -1,6 +1,9 @@
 //! The part of a diagnosis that is about a server's memory: evictions, the function library's share, and shortage.
 
-use super::finding::{Checkup, Finding, configure};
+use leasehold_proto::advice::Action;
+use leasehold_proto::remedy;
+
+use super::finding::{Checkup, Finding, redis_cli};
 use crate::endpoint::{eviction_policy, field};
 use crate::status::{MORE_ROOM_FOR_JOBS, cost_of_cache};
 
@@ -27,7 +30,7 @@ pub(super) fn check_memory(checkup: &Checkup, info: &str, findings: &mut Vec<Fin
         findings.push(Finding::advice(
             checkup,
             format!("{cost}; {holds}, {limit} its maxmemory of {}", megabytes(most)),
-            "if you can, give the locks a server of their own, with maxmemory-policy noeviction; see \"Caches\" in docs/hosted.md",
+            remedy!["if you can, ", Action::StopEvicting, "; see \"Caches\" in docs/hosted.md"],
         ));
     }
     if let Ok(left_ms @ 1..) = checkup.reply.as_ref().map(|reply| reply.uncopied_start_ms) {
@@ -40,12 +43,12 @@ pub(super) fn check_memory(checkup: &Checkup, info: &str, findings: &mut Vec<Fin
     // A cache is meant to be full, as long as it finds keys to evict.
     let makes_room = policy.is_some() && endpoint.can_copy() && !checkup.is_out_of_memory;
     if most > 0 && used >= most / 100 * USED_PERCENT_MAX && !makes_room {
-        let raise =
-            configure(checkup, &format!("CONFIG SET maxmemory {}mb", (most.max(used) >> 20).max(1) * 2));
+        let setting = format!("maxmemory {}mb", (most.max(used) >> 20).max(1) * 2);
+        let raise = Action::Configure(redis_cli(checkup, ""), setting.into());
         let remedy = if is_counted && library >= most / 4 {
-            format!("{holds}, such as leasehold's copies of locks and jobs; raise the limit: {raise}")
+            remedy![holds, ", such as leasehold's copies of locks and jobs; raise the limit: ", raise]
         } else {
-            format!("find out what else is kept there, or raise it: {raise}")
+            remedy!["find out what else is kept there, or raise it: ", raise]
         };
         let percent = used.saturating_mul(100) / most;
         findings.push(Finding::fault(

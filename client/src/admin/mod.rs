@@ -38,9 +38,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_proto::NameError;
+use leasehold_proto::advice::{Check, Remedy};
+use leasehold_proto::membership::Membership;
 use leasehold_proto::membership::join::JoinReply;
 use leasehold_proto::membership::set_move::MoveError;
+use leasehold_proto::{NameError, remedy};
 
 pub use self::declaration::{declare_new, declare_new_for_failovers, declare_new_sets, force_new};
 pub use self::diagnosis::diagnose;
@@ -87,9 +89,7 @@ pub enum AdminError {
         members: String,
     },
     /// An endpoint has a trace of an earlier vote or set. Nothing has been written.
-    #[error(
-        "endpoint {endpoint} is not new: {trace}. Use it as it is: `leasehold doctor --wait` waits for any quarantine"
-    )]
+    #[error("{}", self.message())]
     HasVoted {
         /// The endpoint's label.
         endpoint: String,
@@ -100,7 +100,7 @@ pub enum AdminError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// The lock's key holds something that leasehold did not write.
-    #[error("key {key} holds something that is not a lease; `leasehold doctor` says how to move it away")]
+    #[error("{}", self.message())]
     NotALock {
         /// The key.
         key: String,
@@ -113,9 +113,7 @@ pub enum AdminError {
     },
     /// Too few endpoints recorded a revocation. It remains on those that did. Running the command again is
     /// safe.
-    #[error(
-        "the lease is not revoked, because too few endpoints took note: {endpoints}. See `leasehold doctor`"
-    )]
+    #[error("{}", self.message())]
     NoMajority {
         /// Each endpoint that failed, and why.
         endpoints: EndpointReasons,
@@ -141,6 +139,29 @@ pub enum AdminError {
 }
 
 leasehold_proto::debug_as_display!(AdminError);
+
+impl AdminError {
+    /// The message, which a reader may word otherwise than `Display`.
+    pub(crate) fn message(&self) -> Remedy {
+        match self {
+            Self::HasVoted { endpoint, trace } => remedy![
+                format!("endpoint {endpoint} is not new: {trace}. Use it as it is: "),
+                Check::Wait,
+                " waits for any quarantine"
+            ],
+            Self::NotALock { key } => remedy![
+                format!("key {key} holds something that is not a lease; "),
+                Check::Doctor,
+                " says how to move it away"
+            ],
+            Self::NoMajority { endpoints } => remedy![
+                format!("the lease is not revoked, because too few endpoints took note: {endpoints}. See "),
+                Check::Doctor
+            ],
+            _ => self.to_string().into(),
+        }
+    }
+}
 
 /// An endpoint's state, as it reports it.
 #[derive(Clone, Debug)]
@@ -186,12 +207,16 @@ impl fmt::Display for EndpointReport {
 }
 
 impl EndpointReport {
-    fn new(endpoint: &Arc<dyn AdminEndpoint>, reply: &Result<JoinReply, CallError>) -> Self {
+    fn new(
+        endpoint: &Arc<dyn AdminEndpoint>,
+        reply: &Result<JoinReply, CallError>,
+        membership: &Membership,
+    ) -> Self {
         let endpoint = endpoint.label().to_owned();
         let reply = match reply {
             Ok(reply) => reply,
             Err(error) => {
-                let reason = Some(error.to_string());
+                let reason = Some(error.worded(membership.reader()));
                 return Self {
                     endpoint,
                     answers: false,
@@ -215,8 +240,9 @@ impl EndpointReport {
         let is_unconfirmed = failovers && reply.roster.as_ref().is_none_or(|roster| !roster.is_confirmed);
         let unconfirmed =
             is_unconfirmed.then(|| "the other members do not count this process yet".to_owned());
+        let obstacle = reply.obstacle(failovers).map(|trouble| membership.with_all_remedies(trouble));
         let reason =
-            reply.obstacle(failovers).map(|trouble| trouble.to_string()).or(unconfirmed).or(quarantine);
+            obstacle.map(|trouble| trouble.worded(membership.reader())).or(unconfirmed).or(quarantine);
         let votes = reply.voter.is_some() && reason.is_none();
         let declared = (reply.is_declared && reply.record.is_none()).then(|| DECLARED.to_owned());
         let reason =
@@ -260,15 +286,15 @@ impl Servers {
     /// Describes each endpoint by its reply to a look.
     fn reports(&self, replies: &[Result<JoinReply, CallError>]) -> Vec<EndpointReport> {
         let membership = self.membership_after(replies.iter().map(|reply| reply.as_ref().ok()));
-        let list_problem = membership.list_trouble().map(|trouble| trouble.to_string());
+        let list_problem = membership.list_trouble().map(|trouble| trouble.worded(&self.reader));
         let report = |(id, (endpoint, reply))| {
             let mut report = EndpointReport {
                 list_problem: list_problem.clone(),
                 set: self.number,
-                ..EndpointReport::new(endpoint, reply)
+                ..EndpointReport::new(endpoint, reply, &membership)
             };
-            let advice = if report.members.is_empty() { String::new() } else { membership.advice_if_new(id) };
-            report.reason = report.reason.map(|reason| membership.complete(&reason) + &advice);
+            let advice = if report.members.is_empty() { remedy![] } else { membership.advice_if_new(id) };
+            report.reason = report.reason.map(|reason| reason + &self.reader.word(&advice));
             if report.votes && membership.is_stranger(id) {
                 report.votes = false;
                 report.reason = Some("another set is listed too".to_owned());
@@ -281,6 +307,7 @@ impl Servers {
     /// Checks that the endpoints with these replies have one set, or none.
     fn check_list(&self, replies: &[JoinReply]) -> Result<(), AdminError> {
         let trouble = self.membership_after(replies.iter().map(Some)).list_trouble();
-        trouble.map_or(Ok(()), |trouble| Err(AdminError::ListDiffers { problem: trouble.to_string() }))
+        trouble
+            .map_or(Ok(()), |trouble| Err(AdminError::ListDiffers { problem: trouble.worded(&self.reader) }))
     }
 }

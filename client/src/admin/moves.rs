@@ -11,7 +11,8 @@ use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member, SetId, S
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
 use tokio::time::timeout;
 
-use super::servers::{Servers, addresses, failed};
+use super::operator::Effect;
+use super::servers::{Servers, addresses};
 use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;
 use crate::endpoint::{AdminEndpoint, Saved};
@@ -23,12 +24,6 @@ const LONG_SAVE: Duration = Duration::from_secs(3);
 const MAY_REPEAT: &str = "all leases end, and a scheduled job may be repeated or skipped in its next period";
 const MAY_SKIP: &str =
     "all leases end, and a scheduled job with --on-unknown skip may be skipped in its next period";
-
-/// The effects of a failure.
-const HALFWAY: &str = "The change is half done, so grants may have stopped, and do not resume by themselves: remove the cause, \
-    and run this command again. If another one ran at the same time, ask `leasehold doctor` first";
-const OVERTAKEN: &str =
-    "Another command has replaced the set that this one made: `leasehold members show` describes the result";
 
 /// Moves a set from the endpoints of one builder to those of another. This replaces, adds or removes
 /// endpoints, or changes the longest TTL. Endpoints may be in both lists. `gone` names members of the old set
@@ -119,7 +114,7 @@ impl Operator {
         let mut replies = servers.tell_all(&JoinRequest::Look).await?;
         if failovers && replies.iter().all(|reply| reply.record.is_none()) {
             let made = servers.make_set_for_failovers(builder).await;
-            replies = made.map_err(|error| Failure { error, effect: Some(HALFWAY) })?;
+            replies = made.map_err(|error| Failure { error, effect: Some(Effect::Halfway) })?;
             // A client may have been faster, and made an ordinary set. That one is moved like any other.
             if replies.iter().flat_map(|reply| &reply.record).all(|record| record.failovers) {
                 let left_ms =
@@ -170,7 +165,7 @@ impl Operator {
             .await
             .and(forgotten)
             .map(drop)
-            .map_err(|error| Failure { error, effect: Some(HALFWAY) })
+            .map_err(|error| Failure { error, effect: Some(Effect::Halfway) })
     }
 }
 
@@ -190,10 +185,7 @@ fn check_same_nodes(old: &Servers, new: &Servers) -> Result<(), AdminError> {
     let found = |servers: &Servers| -> Vec<(String, String)> {
         let first_node = |url: &String| url.split('&').filter(|part| !part.starts_with("node=")).collect();
         let labels = servers.endpoints.iter().map(|endpoint| endpoint.label().to_owned());
-        labels
-            .zip(servers.command_line.urls.iter().map(first_node))
-            .filter(|(label, _)| is_found(label))
-            .collect()
+        labels.zip(servers.reader.urls.iter().map(first_node)).filter(|(label, _)| is_found(label)).collect()
     };
     let new = found(new);
     let differs =
@@ -226,7 +218,7 @@ pub(super) struct Change<'a> {
     /// Whether the command fails if a server cannot save its data. Otherwise it only tries.
     must_save: bool,
     /// What a failure would leave behind by now.
-    effect: Option<&'static str>,
+    effect: Option<Effect>,
     /// The notes that were told, because a move saves several times, and may start over.
     told: BTreeSet<String>,
 }
@@ -241,7 +233,8 @@ impl<'a> Change<'a> {
     }
 
     /// Carries out a move. Returns how long no lease is granted.
-    pub(super) async fn run(mut self, mut command: SetMove) -> Result<Duration, Failure> {
+    pub(super) async fn run(mut self, command: SetMove) -> Result<Duration, Failure> {
+        let mut command = command.with_reader(Arc::clone(&self.servers.reader));
         match self.follow(&mut command).await {
             Ok(()) => Ok(Duration::from_millis(command.quarantine_ms().into())),
             Err(error) => Err(Failure { error, effect: self.effect }),
@@ -303,7 +296,7 @@ impl<'a> Change<'a> {
         }
         let price = if command.keeps_starts() { MAY_SKIP } else { MAY_REPEAT };
         self.tell_once(&format!("{price}; if this command is interrupted, run it again"));
-        self.effect = Some(HALFWAY);
+        self.effect = Some(Effect::Halfway);
         Ok(())
     }
 
@@ -316,7 +309,7 @@ impl<'a> Change<'a> {
         let mut denials = Vec::new();
         for (place, reply) in join_all(calls).await {
             if let Some(error) = reply.as_ref().err().filter(|error| error.trouble().kind.is_denial()) {
-                denials.push((endpoints[place].label(), error.to_string()));
+                denials.push((endpoints[place].label(), error.worded(&self.servers.reader)));
             }
             replies[place] = reply.ok();
         }
@@ -338,7 +331,7 @@ impl<'a> Change<'a> {
         self.must_save = false;
         self.save(&Vec::from_iter(0..record.members.len())).await?;
 
-        self.effect = Some(OVERTAKEN);
+        self.effect = Some(Effect::Overtaken);
         let is_replaced =
             |reply: &JoinReply| reply.record.as_ref().is_some_and(|found| found.set != record.set);
         let replies = members.ask_all(&JoinRequest::Look).await;
@@ -372,7 +365,7 @@ impl<'a> Change<'a> {
                      that were deleted since; if the server is meant to restart empty, delete that file"
                 ),
                 Err(error) if self.must_save => {
-                    failure.get_or_insert_with(|| failed(endpoint, &error));
+                    failure.get_or_insert_with(|| servers.failed(endpoint, &error));
                     continue;
                 }
                 Err(error) => format!("the data of {label} was not saved: {error}"),

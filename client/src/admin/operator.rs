@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+use leasehold_proto::advice::{Check, Remedy};
+use leasehold_proto::remedy;
+
 use super::AdminError;
 
 /// Runs the commands that change servers. For the command `leasehold`, which has no log. No promise of stability.
@@ -21,15 +24,57 @@ impl Operator {
 pub struct Failure {
     /// The cause.
     pub error: AdminError,
-    /// What has changed, and what to run. `None` if nothing has.
-    pub effect: Option<&'static str>,
+    /// What has changed. `None` if nothing has.
+    pub effect: Option<Effect>,
+}
+
+/// The state in which a failed command has left the servers.
+#[derive(Clone, Copy, Debug)]
+pub enum Effect {
+    /// It was to make a first set, and there is none.
+    NoSet,
+    /// It was to make a first set, and there is one.
+    HasSet,
+    /// Some servers may have left their set.
+    Halfway,
+    /// Its set was made, and has been replaced.
+    Overtaken,
+}
+
+impl Effect {
+    fn message(self) -> Remedy {
+        match self {
+            Self::NoSet => remedy!["No set was made: remove the cause, and run this command again"],
+            Self::HasSet => {
+                remedy!["A set was made, so declare nothing again: ", Check::Doctor, " says what it lacks"]
+            }
+            Self::Halfway => remedy![
+                "The change is half done, so grants may have stopped, and do not resume by themselves: remove the cause, and run \
+                 this command again. If another one ran at the same time, ask ",
+                Check::Doctor,
+                " first"
+            ],
+            Self::Overtaken => {
+                remedy![
+                    "Another command has replaced the set that this one made: ",
+                    Check::Show,
+                    " describes the result"
+                ]
+            }
+        }
+    }
 }
 
 impl Failure {
     /// Logs the effect, because the variants of the error are released, and have no room for it.
     pub(super) fn logged(self) -> AdminError {
-        self.effect.into_iter().for_each(Operator::LOG.tell);
+        self.effect.into_iter().for_each(|effect| (Operator::LOG.tell)(&effect.message().to_string()));
         self.error
+    }
+
+    pub(crate) fn message(&self) -> Remedy {
+        let effect = self.effect.map_or_else(|| "This command has changed nothing".into(), Effect::message);
+        remedy![self.error.message(), ". ", effect]
     }
 }
 
@@ -41,7 +86,7 @@ impl<E: Into<AdminError>> From<E> for Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}. {}", self.error, self.effect.unwrap_or("This command has changed nothing"))
+        self.message().fmt(f)
     }
 }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use leasehold_proto::advice::Reader;
 use leasehold_proto::membership::directory::{SetList, set_of};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetRecord};
-use leasehold_proto::membership::{CommandLine, Membership, NextStep};
+use leasehold_proto::membership::{Membership, NextStep};
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::{EndpointId, LeaseName, Moment, Space};
 use tokio::time::{Instant, timeout_at};
@@ -28,7 +29,7 @@ const RESTORE_STEPS_MAX: usize = 16;
 pub(super) struct Servers {
     pub(super) endpoints: Vec<Arc<dyn AdminEndpoint>>,
     /// It has no URLs for endpoints in memory.
-    pub(super) command_line: CommandLine,
+    pub(super) reader: Arc<Reader>,
     /// The labels of those whose certificates are not verified.
     pub(super) unverified: Vec<String>,
     /// For each endpoint, the options for TLS that `redis-cli` needs.
@@ -38,7 +39,8 @@ pub(super) struct Servers {
     pub(super) timeout_ms: u32,
     pub(super) ttl_ms_max: u32,
     pub(super) failovers: bool,
-    /// The number of the set, from 1, if a directory lists it.
+    /// The list that has this set, if any, and the set's number in it, from 1.
+    pub(super) list: Option<SetList>,
     pub(super) number: Option<usize>,
 }
 
@@ -72,7 +74,7 @@ impl Servers {
         let endpoints = endpoints(builder, &config)?;
         Ok(Self {
             endpoints,
-            command_line: config.command_line(),
+            reader: Arc::clone(&config.reader),
             unverified: config.unverified(),
             redis_cli_tls: config.redis_cli_tls(),
             space: config.space,
@@ -80,6 +82,7 @@ impl Servers {
             timeout_ms: config.limits.connect_timeout_ms,
             ttl_ms_max: config.limits.ttl_ms_max,
             failovers: config.failovers,
+            list: None,
             number: None,
         })
     }
@@ -87,9 +90,7 @@ impl Servers {
     /// Connects to each set of a list.
     pub(super) fn of_list(&self, list: &SetList) -> Vec<Self> {
         let sets = (1..).zip(self.endpoints[0].connect_listed(list));
-        let ttl_ms_max = list.ttl_ms();
-        let command_line = CommandLine { list: Some(list.clone()), ..self.command_line.clone() };
-        let any = Self { ttl_ms_max, command_line, ..self.clone() };
+        let any = Self { ttl_ms_max: list.ttl_ms(), list: Some(list.clone()), ..self.clone() };
         sets.map(|(number, endpoints)| Self { endpoints, number: Some(number), ..any.clone() }).collect()
     }
 
@@ -118,7 +119,7 @@ impl Servers {
     /// Like [`ask_all`](Self::ask_all), but fails unless every endpoint answers.
     pub(super) async fn tell_all(&self, request: &JoinRequest) -> Result<Vec<JoinReply>, AdminError> {
         let replies = self.endpoints.iter().zip(self.ask_all(request).await);
-        replies.map(|(endpoint, reply)| reply.map_err(|error| failed(endpoint, &error))).collect()
+        replies.map(|(endpoint, reply)| reply.map_err(|error| self.failed(endpoint, &error))).collect()
     }
 
     pub(super) async fn ask(
@@ -156,7 +157,7 @@ impl Servers {
         for ((id, endpoint), (sent, reply, received)) in
             membership.quorum().ids().zip(&self.endpoints).zip(looks)
         {
-            let reply = reply.map_err(|error| failed(endpoint, &error))?;
+            let reply = reply.map_err(|error| self.failed(endpoint, &error))?;
             membership.handle_join(sent, received, id, JoinRequest::Look, reply);
         }
         Ok(begun)
@@ -167,8 +168,8 @@ impl Servers {
         let addresses = self.endpoints.iter().map(|endpoint| endpoint.label().into()).collect();
         Membership::new(addresses, self.ttl_ms_max)
             .for_failovers(self.failovers)
-            .listed(self.number.is_some())
-            .with_command_line(self.command_line.clone())
+            .listed_in(self.list.clone())
+            .with_reader(Arc::clone(&self.reader))
     }
 
     /// What that client knows after a look at each endpoint. `None` is no reply.
@@ -241,7 +242,7 @@ impl Servers {
         self.look_into(&mut membership).await?;
         for (id, endpoint) in membership.quorum().ids().zip(&self.endpoints) {
             if let Some(trouble) = membership.reply(id).and_then(|reply| reply.obstacle(true)) {
-                return Err(failed(endpoint, &CallError::Unfit(trouble)));
+                return Err(self.failed(endpoint, &CallError::Unfit(trouble)));
             }
         }
         // Members accept one after the other, in the order of their ids.
@@ -251,11 +252,16 @@ impl Servers {
         for (id, endpoint) in turns {
             let sent = self.clock.now();
             if let NextStep::Join(request @ JoinRequest::Accept { .. }) = membership.next_step(sent, id) {
-                let reply = self.ask(endpoint, &request).await.map_err(|error| failed(endpoint, &error))?;
+                let reply =
+                    self.ask(endpoint, &request).await.map_err(|error| self.failed(endpoint, &error))?;
                 membership.handle_join(sent, self.clock.now(), id, request, reply);
             }
         }
         Ok(())
+    }
+
+    pub(super) fn failed(&self, endpoint: &Arc<dyn AdminEndpoint>, error: &CallError) -> AdminError {
+        AdminError::Endpoint { endpoint: endpoint.label().to_owned(), reason: error.worded(&self.reader) }
     }
 
     /// Waits until the endpoint is connected.
@@ -295,10 +301,6 @@ fn restores(membership: &Membership, ids: &[EndpointId], request: &JoinRequest) 
         }),
         _ => false,
     }
-}
-
-pub(super) fn failed(endpoint: &Arc<dyn AdminEndpoint>, error: &CallError) -> AdminError {
-    AdminError::Endpoint { endpoint: endpoint.label().to_owned(), reason: error.to_string() }
 }
 
 pub(super) fn addresses(record: Option<&SetRecord>) -> Vec<String> {

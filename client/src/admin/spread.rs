@@ -4,11 +4,12 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use leasehold_proto::membership::LOST_SLOTS;
+use leasehold_proto::advice::{Action, Remedy};
 use leasehold_proto::membership::address::SLOT;
 use leasehold_proto::membership::directory::{SETS_LEN_MAX, SetList};
 use leasehold_proto::membership::join::{JoinRequest, SetId};
 use leasehold_proto::membership::set_move::SetMove;
+use leasehold_proto::remedy;
 
 use super::diagnosis::find_eviction;
 use super::moves::Change;
@@ -44,7 +45,8 @@ impl Operator {
             Ok(replies) => replies,
             Err(error) => {
                 let remedy = servers.advise_on_lost_slots(Some(sets)).await;
-                let remedy = remedy.map(|remedy| format!(". Or {remedy}")).unwrap_or_default();
+                let remedy =
+                    remedy.map(|remedy| servers.reader.word(&remedy![". Or ", remedy])).unwrap_or_default();
                 let problem = format!("all members of the URL's own set must answer: {error}{remedy}");
                 return Err(AdminError::Sets { problem }.into());
             }
@@ -107,9 +109,9 @@ impl Servers {
         if sets.len() < count {
             tell(&format!(
                 "this leaves {} of {count} sets, because each needs three primaries of a cluster that accept writes and evict \
-                 nothing. Once there are enough, run {}",
+                 nothing. Once there are enough, {}",
                 sets.len().max(1),
-                self.command_line.spread(count, self.ttl_ms_max)
+                self.reader.word(&Action::Spread { sets: count, ttl_ms: self.ttl_ms_max }.into())
             ));
         } else if is_unknown && nodes.iter().any(|node| node.has_listed_set) {
             tell("this leaves one set where there were several, because no old member tells how many");
@@ -119,20 +121,20 @@ impl Servers {
 
     /// How to do without silent members of a cluster, and keep its URL. `sets` is how many are wanted, if that is known. `None`
     /// outside a cluster, or if no node answers.
-    pub(super) async fn advise_on_lost_slots(&self, sets: Option<usize>) -> Option<String> {
+    pub(super) async fn advise_on_lost_slots(&self, sets: Option<usize>) -> Option<Remedy> {
         let nodes = self.endpoints[0].survey().await;
         let sets = sets.or_else(|| nodes.iter().any(|node| node.has_listed_set).then_some(SETS_LEN_MAX));
-        let spread = sets.map(|sets| format!(". Then run {}", self.spread_within(&nodes, sets)));
+        let spread = sets.map(|sets| remedy![". Then ", self.spread_within(&nodes, sets)]);
         nodes
             .iter()
             .any(|node| node.info.is_ok())
-            .then(|| format!("{LOST_SLOTS}{}", spread.unwrap_or_default()))
+            .then(|| remedy![Action::ReassignLostSlots, spread.unwrap_or_default()])
     }
 
     /// The command that makes this many sets, or as many as the primaries that answer can have.
-    pub(super) fn spread_within(&self, nodes: &[ClusterNode], sets: usize) -> String {
+    pub(super) fn spread_within(&self, nodes: &[ClusterNode], sets: usize) -> Action {
         let running = nodes.iter().filter(|node| node.tag.is_some() && node.info.is_ok()).count();
-        self.command_line.spread(sets.min(running / MEMBERS).max(1), self.ttl_ms_max)
+        Action::Spread { sets: sets.min(running / MEMBERS).max(1), ttl_ms: self.ttl_ms_max }
     }
 
     /// Creates the sets of a list that no directory has yet. A new set needs all its members, so a fault that the present
@@ -145,8 +147,8 @@ impl Servers {
             let replies = set.tell_all(&JoinRequest::Look).await?;
             let Some(place) = replies.iter().position(|reply| reply.record.is_none()) else { return Ok(()) };
             let trouble = replies.iter().find_map(|reply| reply.obstacle(true));
-            let reason =
-                trouble.map_or_else(|| "check the clocks of its primaries".to_owned(), |it| it.to_string());
+            let reason = trouble
+                .map_or_else(|| "check the clocks of its primaries".to_owned(), |it| it.worded(&self.reader));
             let label = set.endpoints[place].label();
             Err(AdminError::Sets { problem: format!("the new set of {label} could not be made: {reason}") })
         };
@@ -168,8 +170,8 @@ impl Servers {
             }
             None => return Ok(()),
         };
-        let spread = self.command_line.spread(sets, self.ttl_ms_max);
-        Err(AdminError::Sets { problem: format!("{trace}. Run this instead, which waits 31 s: {spread}") })
+        let spread = self.reader.word(&Action::Spread { sets, ttl_ms: self.ttl_ms_max }.into());
+        Err(AdminError::Sets { problem: format!("{trace}. Instead, {spread}, and wait 31 s") })
     }
 }
 

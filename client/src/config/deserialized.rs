@@ -9,8 +9,9 @@ use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::tls::TlsParts;
-use super::{ClientBuilder, Credentials, Origin, text};
+use super::{ClientBuilder, Credentials, text};
 use crate::error::ConfigError;
+use leasehold_proto::advice::Origin;
 
 /// A client's settings, as a part of your service's own. Needs the feature `serde`.
 ///

@@ -4,7 +4,9 @@ use std::io::ErrorKind;
 use std::{env, fs};
 
 use super::tls::TlsParts;
-use super::{Address, ClientBuilder, Credentials, Origin, Tls, text};
+use leasehold_proto::advice::Origin;
+
+use super::{Address, ClientBuilder, Credentials, Tls, text};
 use crate::error::ConfigError;
 
 const ENDPOINTS: &str = "LEASEHOLD_ENDPOINTS";

@@ -6,7 +6,6 @@ mod credentials;
 mod deserialized;
 mod environment;
 mod lookup;
-mod origin;
 pub mod settings;
 mod text;
 mod tls;
@@ -17,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_proto::Space;
+use leasehold_proto::advice::{Origin, Reader};
 use leasehold_proto::engine::Smoothing;
-use leasehold_proto::membership::CommandLine;
 use leasehold_proto::quorum::{ENDPOINTS_MAX, QuorumError};
 use leasehold_proto::round_times::Ttl;
 use leasehold_proto::server::library::Library;
@@ -30,7 +29,6 @@ pub use self::credentials::{Credentials, Destination};
 #[cfg(feature = "serde")]
 pub use self::deserialized::Settings;
 pub(crate) use self::lookup::{Lookup, NODES_LEN_MAX, Target};
-pub(crate) use self::origin::Origin;
 pub use self::tls::Tls;
 pub(crate) use self::tls::{TlsParts, UNVERIFIED};
 use crate::error::ConfigError;
@@ -70,6 +68,8 @@ pub struct ClientBuilder {
     library: Library,
     pub(crate) smoothing: Smoothing,
     origin: Origin,
+    /// Whether remedies are worded for the Python package.
+    pub(crate) is_python: bool,
     /// Whether the client only serves an operator's command, whose result says what is wrong. It logs no warnings.
     pub(crate) is_quiet: bool,
 }
@@ -96,7 +96,8 @@ pub(crate) struct Config {
     pub(crate) identity: Identity,
     pub(crate) library: Library,
     pub(crate) smoothing: Smoothing,
-    pub(crate) origin: Origin,
+    /// For whom remedies are worded.
+    pub(crate) reader: Arc<Reader>,
     pub(crate) is_quiet: bool,
 }
 
@@ -104,23 +105,6 @@ impl Config {
     /// Whether the endpoints are in this process, for tests.
     pub(crate) const fn is_in_memory(&self) -> bool {
         self.addresses.is_empty()
-    }
-
-    /// How an operator names these endpoints to the command.
-    pub(crate) fn command_line(&self) -> CommandLine {
-        let has_login =
-            self.credentials.is_some() || self.addresses.iter().any(|address| address.login.is_some());
-        CommandLine {
-            urls: self.addresses.iter().map(Address::url).collect(),
-            namespace: Some(self.space.namespace.clone()).filter(|namespace| namespace != NAMESPACE),
-            has_secrets: has_login || self.tls.is_some(),
-            has_sentinel_login: self
-                .addresses
-                .iter()
-                .filter_map(|address| address.lookup.as_ref())
-                .any(Lookup::has_login),
-            list: None,
-        }
     }
 
     /// For each endpoint, the options for TLS that `redis-cli` needs.
@@ -190,6 +174,7 @@ impl Default for ClientBuilder {
             library: Library::CURRENT,
             smoothing: Smoothing::Full,
             origin: Origin::Code,
+            is_python: false,
             is_quiet: false,
         }
     }
@@ -447,7 +432,8 @@ impl ClientBuilder {
         let tls = self.tls.clone();
         let credentials = self.check_credentials()?;
         let identity = Identity::of_this_process(self.application.as_deref());
-        let Self { library, smoothing, failovers, origin, is_quiet, .. } = *self;
+        let reader = Arc::new(self.reader(&addresses));
+        let Self { library, smoothing, failovers, is_quiet, .. } = *self;
         Ok(Config {
             space,
             limits,
@@ -460,9 +446,25 @@ impl ClientBuilder {
             identity,
             library,
             smoothing,
-            origin,
+            reader,
             is_quiet,
         })
+    }
+
+    /// The user of these settings, whose endpoints are these.
+    fn reader(&self, addresses: &[Address]) -> Reader {
+        let has_login = self.credentials.is_some() || addresses.iter().any(|address| address.login.is_some());
+        Reader {
+            urls: addresses.iter().map(Address::url).collect(),
+            namespace: Some(self.namespace.clone()).filter(|namespace| namespace != NAMESPACE),
+            has_secrets: has_login || self.tls.is_some(),
+            has_sentinel_login: addresses
+                .iter()
+                .filter_map(|address| address.lookup.as_ref())
+                .any(Lookup::has_login),
+            origin: self.origin,
+            is_python: self.is_python,
+        }
     }
 
     /// Rejects duplicate credentials, and connections that would be unencrypted by mistake.

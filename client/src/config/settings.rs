@@ -1,6 +1,9 @@
 //! Reads settings as the client does, for this repository's other programs. No promise of stability.
 
+use std::sync::Arc;
+
 use leasehold_proto::Space;
+use leasehold_proto::advice::Reader;
 
 pub use super::text::{decode, odd_line, unquoted, urls, value_of};
 pub use super::tls::UNVERIFIED;
@@ -77,8 +80,8 @@ pub fn space(builder: &ClientBuilder) -> Result<Space, ConfigError> {
     Ok(builder.check()?.space)
 }
 
-/// Adds the builder's endpoints to the commands that `text` advises.
+/// For whom a client with these settings words its remedies.
 #[must_use]
-pub fn complete(builder: &ClientBuilder, text: &str) -> String {
-    builder.check().map_or_else(|_| text.to_owned(), |config| config.command_line().complete(text))
+pub fn reader(builder: &ClientBuilder) -> Arc<Reader> {
+    builder.check().map(|config| config.reader).unwrap_or_default()
 }

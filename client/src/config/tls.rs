@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::{fmt, fs};
 
-use leasehold_proto::membership::command_line::quoted;
+use leasehold_proto::advice::quoted;
 
 use crate::error::ConfigError;
 

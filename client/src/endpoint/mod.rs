@@ -7,8 +7,8 @@ use std::task::Context;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use leasehold_proto::advice::{RedisCli, quoted};
 use leasehold_proto::engine::{CallId, Notification, Silence};
-use leasehold_proto::membership::command_line::quoted;
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::wire::BatchReply;
@@ -134,12 +134,13 @@ pub(crate) struct Batch {
     pub(crate) timeout_ms: u32,
 }
 
-/// The options by which `redis-cli` reaches the server with this label.
-pub(crate) fn redis_cli_address(label: &str) -> String {
-    match label.rsplit_once(':').filter(|_| !label.starts_with('/')) {
+/// How `redis-cli` reaches the server with this label, after these options.
+pub(crate) fn redis_cli(options: &str, label: &str) -> RedisCli {
+    let address = match label.rsplit_once(':').filter(|_| !label.starts_with('/')) {
         Some((host, port)) => format!("-h {} -p {port}", host.trim_matches(['[', ']'])),
         None => format!("-s {}", quoted(label)),
-    }
+    };
+    RedisCli(format!("{options} {address}").into())
 }
 
 /// A field of a reply to `INFO`.

@@ -1,20 +1,19 @@
 //! Errors: one small enum per operation. Each variant says what the caller may assume, and what to do.
 
+mod gist;
 mod reasons;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use leasehold_proto::advice::Remedy;
 use leasehold_proto::membership::address::{SERVICE, SLOT};
 use leasehold_proto::{LeaseName, LossReason, NameError, QuorumError, debug_as_display};
 
-use self::reasons::{
-    Causes, NOT_TAKEN, RECORDING_START, SLOTS_TAKEN, held, how_to_raise, if_quarantined, if_start_may_count,
-    too_late,
-};
-pub(crate) use self::reasons::{
-    EVICTED, HELD_HERE, IN_QUARANTINE, LEFT_HERE, NOT_AWAITED, READY, WAITING, describe,
-};
+pub(crate) use self::gist::{Gist, HELD_HERE, IN_QUARANTINE, LEFT_HERE, NOT_AWAITED, READY, WAITING};
+use self::gist::{NOT_TAKEN, RECORDING_START, SLOTS_TAKEN};
+pub(crate) use self::reasons::describe;
+use self::reasons::{Causes, held, no_quorum, too_late, ttl_too_long};
 pub use self::reasons::{EndpointReason, EndpointReasons};
 use crate::loss_text::explain;
 
@@ -216,11 +215,7 @@ pub enum AcquireError {
         endpoints: EndpointReasons,
     },
     /// The endpoints do not grant a TTL this long. Waiting does not help.
-    #[error(
-        "lease {name:?} was requested with a TTL of {ttl:?}, but its endpoints allow at most {max:?}; request less, since renewals \
-         let the work take longer{}",
-        how_to_raise(*ttl)
-    )]
+    #[error("{}", ttl_too_long(name, *ttl, *max))]
     TtlTooLong {
         /// The name.
         name: String,
@@ -246,12 +241,7 @@ pub enum AcquireError {
     ///
     /// With [`once_per`](crate::LeaseRequest::once_per), endpoints may have recorded the start without confirming it. The
     /// message then says that the start may count, although the job has not run.
-    #[error(
-        "{}no majority of endpoints voted on lease {name:?}{}{}",
-        Causes(endpoints),
-        if_start_may_count(endpoints),
-        if_quarantined(endpoints)
-    )]
+    #[error("{}", no_quorum(name, endpoints))]
     NoQuorum {
         /// The name.
         name: String,
@@ -305,6 +295,15 @@ pub enum AcquireError {
 }
 
 impl AcquireError {
+    /// The message, which a reader may word otherwise than `Display`.
+    pub(crate) fn message(&self) -> Remedy {
+        match self {
+            Self::TtlTooLong { name, ttl, max } => ttl_too_long(name, *ttl, *max),
+            Self::NoQuorum { name, endpoints } => no_quorum(name, endpoints),
+            _ => self.to_string().into(),
+        }
+    }
+
     /// Turns "this slot is held" into the error for a name whose `count` slots are all taken.
     pub(crate) fn for_all_slots(mut self, of: &LeaseName, count: usize) -> Self {
         if let Self::Held { name, endpoints, .. } = &mut self {

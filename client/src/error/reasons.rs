@@ -3,10 +3,13 @@
 use std::fmt;
 use std::time::Duration;
 
-use leasehold_proto::membership::command_line::PRICE;
+use leasehold_proto::advice::{Action, Remedy};
 use leasehold_proto::membership::directory::LISTED_TTL_MS_MAX;
+use leasehold_proto::remedy;
 use leasehold_proto::validity::TTL_MS_MAX;
 use leasehold_proto::wire::operation::Reply;
+
+use super::gist::{GRANTED, Gist, HELD, IN_QUARANTINE};
 
 /// Each endpoint's reply or state, in the order of the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,6 +22,16 @@ pub struct EndpointReason {
     pub endpoint: String,
     /// The reply or state, in words.
     pub reason: String,
+}
+
+impl EndpointReasons {
+    fn with_gist(&self, gist: Gist) -> impl Iterator<Item = &EndpointReason> {
+        self.0.iter().filter(move |endpoint| Gist::of(&endpoint.reason) == gist)
+    }
+
+    fn has(&self, gist: Gist) -> bool {
+        self.with_gist(gist).next().is_some()
+    }
 }
 
 impl fmt::Display for EndpointReasons {
@@ -44,10 +57,7 @@ impl fmt::Display for Causes<'_> {
             }
         }
         // Endpoints that work come last, and before them those that may only be waiting for the others.
-        groups.sort_by_key(|(reason, _)| {
-            let is_waiting = reason.starts_with(WAITING) || reason.ends_with("it does not vote yet");
-            ([GRANTED, HELD, NOT_AWAITED, READY].contains(reason), is_waiting)
-        });
+        groups.sort_by_key(|(reason, _)| [Gist::Works, Gist::Waits].map(|last| Gist::of(reason) == last));
         for (reason, endpoints) in &groups {
             write!(f, "{}: {reason}; ", endpoints.join(", "))?;
         }
@@ -55,70 +65,45 @@ impl fmt::Display for Causes<'_> {
     }
 }
 
-/// How to raise the longest TTL to `ttl`, after a full stop. Empty if no set allows that.
-pub(super) fn how_to_raise(ttl: Duration) -> String {
-    let unless = match u32::try_from(ttl.as_millis()) {
-        Ok(..=LISTED_TTL_MS_MAX) => "",
-        Ok(..=TTL_MS_MAX) => ", unless names are spread over several sets, which allow 20s at most,",
-        _ => return String::new(),
+pub(super) fn ttl_too_long(name: &str, ttl: Duration, max: Duration) -> Remedy {
+    let problem = remedy![format!(
+        "lease {name:?} was requested with a TTL of {ttl:?}, but its endpoints allow at most {max:?}; request less, since renewals \
+         let the work take longer"
+    )];
+    let (unless, ttl_ms) = match u32::try_from(ttl.as_millis()) {
+        Ok(ms @ ..=LISTED_TTL_MS_MAX) => ("", ms),
+        Ok(ms @ ..=TTL_MS_MAX) => {
+            (" unless names are spread over several sets, which allow 20s at most,", ms)
+        }
+        _ => return problem,
     };
-    let ttl_s = ttl.as_millis().div_ceil(1_000);
-    format!(". Or{unless} raise the limit with `leasehold members move --max-ttl {ttl_s}`{PRICE}")
+    problem + format!(". Or, to raise the limit,{unless} ") + Action::ChangeMaxTtl(ttl_ms)
 }
 
-/// How an endpoint's reason ends if it was asked to record a start.
-pub(super) const RECORDING_START: &str = " (while recording the start)";
-
-pub(super) fn if_start_may_count(endpoints: &EndpointReasons) -> &'static str {
-    if endpoints.0.iter().any(|endpoint| endpoint.reason.ends_with(RECORDING_START)) {
-        ". The job has not run, but its start may count, so that every machine skips this period; if they do, run it \
-         without a schedule"
+pub(super) fn no_quorum(name: &str, endpoints: &EndpointReasons) -> Remedy {
+    let problem = remedy![format!("{}no majority of endpoints voted on lease {name:?}", Causes(endpoints))];
+    if endpoints.has(Gist::RecordingStart) {
+        problem
+            + ". The job has not run, but its start may count, so that every machine skips this period; if they do, run it \
+               without a schedule"
+    } else if endpoints.with_gist(Gist::LostData).count() > endpoints.0.len() / 2 {
+        // Test suites restart and empty their servers all the time.
+        problem + ". Wait for longer than the quarantine; " + Action::DeclareFreshNamespace
     } else {
-        ""
+        problem
     }
 }
-
-/// The way out for test suites, which restart and empty their servers all the time.
-pub(super) fn if_quarantined(endpoints: &EndpointReasons) -> &'static str {
-    let has_lost_data = |endpoint: &&EndpointReason| {
-        endpoint.reason.contains(IN_QUARANTINE) && !endpoint.reason.contains(EVICTED)
-    };
-    if endpoints.0.iter().filter(has_lost_data).count() > endpoints.0.len() / 2 {
-        ". Wait for longer than the quarantine; for tests only, declare a fresh namespace new (\"Test your service\" in \
-         docs/guide.md)"
-    } else {
-        ""
-    }
-}
-
-pub(crate) const IN_QUARANTINE: &str = "in quarantine";
-/// How every function library begins its reason for a quarantine after an eviction.
-pub(crate) const EVICTED: &str = "keys were evicted";
-/// The reasons of an endpoint that works.
-const GRANTED: &str = "granted";
-pub(crate) const NOT_AWAITED: &str = "not waited for: the others had decided";
-pub(crate) const READY: &str = "ready";
-/// How the reason of an endpoint begins that is not a voting member yet.
-pub(crate) const WAITING: &str = "waiting: ";
-/// An endpoint's reason if this client holds the lease, and if another one does.
-pub(crate) const HELD_HERE: &str = "held by this client";
-const HELD: &str = "held by another client";
-/// The same if this client has left the lock to expire.
-pub(crate) const LEFT_HERE: &str = "left to expire by this client";
-/// How an endpoint's reason ends if a name has several holders.
-pub(super) const SLOTS_TAKEN: &str = "slots are taken";
 
 pub(super) fn held(name: &str, left: Duration, endpoints: &EndpointReasons) -> String {
-    // Only this text can tell: the fields of `AcquireError::Held` are public, so there is no other place.
-    if let Some(slots) = endpoints.0.iter().find(|endpoint| endpoint.reason.ends_with(SLOTS_TAKEN)) {
+    if let Some(slots) = endpoints.with_gist(Gist::SlotsTaken).next() {
         return format!("lease {name:?} is held: {}; wait for one, or allow more holders", slots.reason);
     }
-    if endpoints.0.iter().any(|endpoint| endpoint.reason == HELD_HERE) {
+    if endpoints.has(Gist::HeldHere) {
         return format!(
             "lease {name:?} is held by this client: another task, or a caller of this one; {endpoints}"
         );
     }
-    if endpoints.0.iter().any(|endpoint| endpoint.reason == LEFT_HERE) {
+    if endpoints.has(Gist::LeftHere) {
         return format!(
             "lease {name:?} is blocked for {left:?}, because this client's work under it panicked or was dropped; wait that long"
         );
@@ -126,11 +111,8 @@ pub(super) fn held(name: &str, left: Duration, endpoints: &EndpointReasons) -> S
     format!("lease {name:?} is held by another client; it expires in {left:?} unless renewed; {endpoints}")
 }
 
-/// How an endpoint's reason ends if the lease was granted in time.
-pub(super) const NOT_TAKEN: &str = " (the caller was late)";
-
 pub(super) fn too_late(name: &str, ttl: Duration, endpoints: &EndpointReasons) -> String {
-    if endpoints.0.iter().any(|endpoint| endpoint.reason.ends_with(NOT_TAKEN)) {
+    if endpoints.has(Gist::NotTaken) {
         return format!(
             "lease {name:?} was granted in time, but its caller was late to take it, so it has ended unused; find what \
              blocks the caller's thread or event loop, or wait longer"

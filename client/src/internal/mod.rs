@@ -7,15 +7,20 @@ mod released;
 #[cfg(feature = "terminal")]
 pub mod terminal;
 
+use std::error::Error;
+
 use leasehold_proto::LeaseName;
+use leasehold_proto::advice::Reader;
 pub use leasehold_proto::debug_as_display;
 pub use leasehold_proto::engine::Smoothing;
 pub use leasehold_proto::membership::directory::LISTED_TTL_MS_MAX;
+pub use leasehold_proto::{advice, remedy};
 
+use crate::admin::AdminError;
 pub use crate::admin::operator::{Failure, Operator};
 pub use crate::config::settings;
 pub use crate::system::fork::PerProcess;
-use crate::{Client, ClientBuilder, ConfigError, EndpointStatus, LeaseHandle};
+use crate::{AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, LeaseHandle};
 
 /// The parsers of servers' replies, and a bare connection.
 #[cfg(feature = "fuzzing")]
@@ -34,6 +39,22 @@ pub fn builder_from_env(
     ClientBuilder::read_env(argument, warn)
 }
 
+/// Words the remedies of a client with these settings for the Python package.
+#[must_use]
+pub const fn for_python(mut builder: ClientBuilder) -> ClientBuilder {
+    builder.is_python = true;
+    builder
+}
+
+/// An error's message in this reader's words. `Display` cannot know who reads it.
+#[must_use]
+pub fn worded(error: &(dyn Error + 'static), reader: &Reader) -> String {
+    let message = (error.downcast_ref().map(AcquireError::message))
+        .or_else(|| error.downcast_ref().map(AdminError::message))
+        .or_else(|| error.downcast_ref().map(Failure::message));
+    message.map_or_else(|| error.to_string(), |message| reader.word(&message))
+}
+
 /// Switches the token bucket or all smoothing of renewals off, to measure what they buy.
 #[must_use]
 pub const fn with_smoothing(mut builder: ClientBuilder, smoothing: Smoothing) -> ClientBuilder {
@@ -45,7 +66,7 @@ pub const fn with_smoothing(mut builder: ClientBuilder, smoothing: Smoothing) ->
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
 pub fn to_rustls(tls: &crate::Tls) -> Result<(rustls::ClientConfig, Option<&str>), ConfigError> {
     let converted =
-        crate::redis::to_rustls(tls).map_err(|error| crate::config::Origin::Code.reword_error(error))?;
+        crate::redis::to_rustls(tls, &Reader { origin: advice::Origin::Code, ..Reader::default() })?;
     if tls.is_insecure {
         tracing::warn!("{}", settings::UNVERIFIED);
     }

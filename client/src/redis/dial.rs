@@ -2,12 +2,14 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use fred::socket2::TcpKeepalive;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryFutureExt as _};
+use leasehold_proto::advice::Reader;
 use leasehold_proto::trouble::{Kind, Trouble, UNANSWERED};
 use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
@@ -16,7 +18,7 @@ use super::credentials::Login;
 use super::failure::Failure;
 use super::reply::{IS_IT_RUNNING, closed, trouble};
 use super::tls::Encryption;
-use crate::config::{Address, Location, Origin};
+use crate::config::{Address, Location};
 use crate::error::scheme_of;
 
 /// The most addresses to try for one name.
@@ -53,7 +55,7 @@ pub(super) struct Dialer {
     pub(super) encryption: Option<Encryption>,
     /// The source of credentials, unless they are in the URL.
     pub(super) login: Option<Login>,
-    pub(super) origin: Origin,
+    pub(super) reader: Arc<Reader>,
     /// The timeout of each step.
     pub(super) timeout: Duration,
 }
@@ -98,7 +100,7 @@ impl Dialer {
             }
             _ => {}
         }
-        outcome.map_err(|error| self.origin.reword(self.explain(&error)))
+        outcome.map_err(|error| self.explain(&error))
     }
 
     /// Why a connection was not set up. Some errors only hint at a wrong scheme in the URL.

@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use leasehold_proto::advice::{Remedy, Setting};
+use leasehold_proto::remedy;
 use leasehold_proto::trouble::{Kind, Trouble};
 
 /// A failure on either kind of connection.
@@ -107,52 +109,64 @@ fn of_tls(error: &rustls::Error) -> Option<Failure> {
 pub(super) const NO_NAMES: &str = "NoSubjectAltName";
 pub(super) const WRONG_KEY: &str = "WrongHandshakeKey";
 
-const NAME_ROOT: &str = "name its root with LEASEHOLD_TLS_CA. If its provider gives you none, LEASEHOLD_TLS_INSECURE=on \
-                         encrypts without verifying";
-const TRUST_IT: &str = "name the server's own certificate with LEASEHOLD_TLS_CA. If its provider gives you none, \
-                        LEASEHOLD_TLS_INSECURE=on encrypts without verifying";
-const TRUST_ITS_NAME: &str = "name the server's own certificate with LEASEHOLD_TLS_CA, and its common name (CN) with \
-                              LEASEHOLD_TLS_SERVER_NAME; or issue one with a subjectAltName. If its provider gives you \
-                              none, LEASEHOLD_TLS_INSECURE=on encrypts without verifying";
-
 impl CertificateFault {
-    /// The problem and advice. [`Origin`](crate::config::Origin) rewords the variables.
+    /// The problem and its remedy.
     pub(super) fn trouble(self) -> Trouble {
+        let trust_it = || remedy!["name the server's own certificate with ", Setting::TlsRoots];
+        let or_insecure = |remedy: Remedy| {
+            remedy
+                + ". If its provider gives you none, "
+                + Setting::TlsInsecure
+                + " encrypts without verifying"
+        };
+        let trust_its_name = || {
+            let name = remedy![", and its common name (CN) with ", Setting::TlsServerName];
+            or_insecure(trust_it() + name + "; or issue one with a subjectAltName")
+        };
         let (problem, advice) = match self {
-            Self::Untrusted => ("its certificate is signed by no root that is trusted here", NAME_ROOT),
+            Self::Untrusted => (
+                "its certificate is signed by no root that is trusted here",
+                or_insecure(remedy!["name its root with ", Setting::TlsRoots]),
+            ),
             Self::SelfSigned => (
                 "its certificate is self-signed, and not trusted here: it equals none of the roots",
-                TRUST_IT,
+                or_insecure(trust_it()),
             ),
             Self::Version1 => {
-                ("its certificate has X.509 version 1, which no root can vouch for", TRUST_ITS_NAME)
+                ("its certificate has X.509 version 1, which no root can vouch for", trust_its_name())
             }
             Self::NoSubjectAltName => {
-                ("its certificate has no subjectAltName, so no root can vouch for its host", TRUST_ITS_NAME)
+                ("its certificate has no subjectAltName, so no root can vouch for its host", trust_its_name())
             }
             Self::WrongHandshakeKey => (
                 "the handshake is not signed with the key of its certificate",
-                "see what answers at its address, and look at the server's log",
+                "see what answers at its address, and look at the server's log".into(),
             ),
             Self::OtherHost => (
                 "its certificate is for another host",
-                "name the certificate's host with LEASEHOLD_TLS_SERVER_NAME, or issue one for this host",
+                remedy![
+                    "name the certificate's host with ",
+                    Setting::TlsServerName,
+                    ", or issue one for this host"
+                ],
             ),
-            Self::Expired => ("its certificate has expired", "renew it, or correct this machine's clock"),
-            Self::NotValidYet => {
-                ("its certificate is not valid yet", "correct this machine's clock, or issue another one")
+            Self::Expired => {
+                ("its certificate has expired", "renew it, or correct this machine's clock".into())
             }
-            Self::Unfit => ("its certificate is not fit for a server", TRUST_IT),
-            Self::OwnMissing => (
-                "it asks for a client's certificate",
-                "name one with LEASEHOLD_TLS_CERT and LEASEHOLD_TLS_KEY",
+            Self::NotValidYet => (
+                "its certificate is not valid yet",
+                "correct this machine's clock, or issue another one".into(),
             ),
+            Self::Unfit => ("its certificate is not fit for a server", or_insecure(trust_it())),
+            Self::OwnMissing => {
+                ("it asks for a client's certificate", remedy!["name one with ", Setting::TlsIdentity])
+            }
             Self::OwnUntrusted => (
                 "it does not trust the root of this client's certificate",
-                "add that to its tls-ca-cert-file",
+                "add that to its tls-ca-cert-file".into(),
             ),
             Self::OwnRefused => {
-                ("it refused the connection, perhaps for this client's certificate", "look at its log")
+                ("it refused the connection, perhaps for this client's certificate", "look at its log".into())
             }
         };
         Trouble::new(format!("TLS: {problem}"), advice).of_kind(Kind::Certificate)

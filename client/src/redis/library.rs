@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fred::prelude::Value;
+use leasehold_proto::advice::Action;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::{self, Arguments};
@@ -13,7 +14,7 @@ use tokio::time::Instant;
 use super::RedisEndpoint;
 use super::pipeline::Command;
 use super::reply::decode;
-use crate::endpoint::{CallError, Endpoint as _, redis_cli_address};
+use crate::endpoint::{CallError, Endpoint as _, redis_cli};
 use crate::system::sync::lock;
 
 /// The number of keys in each `FCALL`: they are among the function's own arguments.
@@ -96,14 +97,15 @@ impl RedisEndpoint {
             }
             Err(_) if self.is_out_of_memory(timeout_ms).await => tracing::warn!(
                 endpoint = self.label,
-                "the function library is old, and the server has no memory for the new one; first raise its maxmemory, and then \
-                 run `leasehold doctor`"
+                "the function library is old, and the server has no memory for the new one; first raise its maxmemory, and then {}",
+                self.dialer.reader.word(&Action::UpgradeLibrary.into())
             ),
             // The older library still works as before.
             Err(error) => tracing::warn!(
                 endpoint = self.label,
-                %error,
-                "the function library is old, and this client cannot replace it; load deploy/leasehold.lua"
+                error = %error.trouble().problem,
+                "the function library is old, and this client cannot replace it; {}",
+                self.dialer.reader.word(&Action::UpgradeLibrary.into())
             ),
         }
         self.try_join(&JoinRequest::Look, timeout_ms).await
@@ -178,10 +180,7 @@ impl RedisEndpoint {
             Err(CallError::Refused(trouble)) if trouble.kind == Kind::LibraryExists => return Ok(()),
             Err(CallError::Forbidden(_)) => CallError::Forbidden(Trouble::new(
                 "it has no function library, and this user may not load it",
-                format!(
-                    "load it: `redis-cli {} -x FUNCTION LOAD < deploy/leasehold.lua`",
-                    redis_cli_address(&self.server().unwrap_or_else(|| self.label.clone()))
-                ),
+                Action::LoadLibrary(redis_cli("", &self.server().unwrap_or_else(|| self.label.clone()))),
             )),
             // The next connection may do better.
             Err(error) if error.is_silence() || error.trouble().kind == Kind::Replica => return Err(error),

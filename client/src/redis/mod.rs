@@ -131,8 +131,9 @@ impl<'a> Connector<'a> {
         drop(fred::clients::Client::default());
         let mut encryptions = Vec::new();
         for parts in tls_options(config) {
-            let encryption = parts.over(config.tls.as_ref()).and_then(|tls| Encryption::new(&tls));
-            encryptions.push((parts, encryption.map_err(|error| config.origin.reword_error(error))?));
+            let encryption =
+                parts.over(config.tls.as_ref()).and_then(|tls| Encryption::new(&tls, &config.reader));
+            encryptions.push((parts, encryption?));
         }
         if !config.is_quiet {
             log_options(config);
@@ -142,8 +143,9 @@ impl<'a> Connector<'a> {
 
     /// Reads the system's root certificates for forks, if an endpoint needs them.
     pub(crate) fn keep_roots(config: &Config) -> Result<(), ConfigError> {
-        let keep = |parts: &TlsParts| Encryption::keep_roots(&parts.over(config.tls.as_ref())?);
-        tls_options(config).into_iter().try_for_each(keep).map_err(|error| config.origin.reword_error(error))
+        let keep =
+            |parts: &TlsParts| Encryption::keep_roots(&parts.over(config.tls.as_ref())?, &config.reader);
+        tls_options(config).into_iter().try_for_each(keep)
     }
 
     /// Starts to connect in the background. Must be called on a runtime.
@@ -167,7 +169,7 @@ impl<'a> Connector<'a> {
                 .filter(|_| address.is_encrypted())
                 .map(|(_, encryption)| encryption.clone()),
             login,
-            origin: self.config.origin,
+            reader: Arc::clone(&self.config.reader),
             timeout,
         };
         RedisEndpoint::start(dialer, namespace, space, self.config.library, &mut self.cluster)

@@ -1,6 +1,7 @@
 //! Replaces `tls` in builds without the feature: requests for encryption fail with an error.
 
 use fred::types::config::Config;
+use leasehold_proto::advice::Reader;
 use tokio::net::TcpStream;
 
 use super::failure::Failure;
@@ -13,13 +14,13 @@ use crate::error::ConfigError;
 pub(super) enum Encryption {}
 
 impl Encryption {
-    pub(super) fn new(_: &Tls) -> Result<Self, ConfigError> {
+    pub(super) fn new(_: &Tls, _: &Reader) -> Result<Self, ConfigError> {
         let reason = "this program was built without it; enable the feature `tls` or `tls-aws-lc` of the crate leasehold";
         Err(ConfigError::Tls { reason: reason.to_owned() })
     }
 
-    pub(super) fn keep_roots(tls: &Tls) -> Result<(), ConfigError> {
-        Self::new(tls).map(drop)
+    pub(super) fn keep_roots(tls: &Tls, reader: &Reader) -> Result<(), ConfigError> {
+        Self::new(tls, reader).map(drop)
     }
 
     pub(super) async fn refresh(&self) {

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use fred::rustls_native_certs::load_native_certs;
 use fred::types::config::{Config, ServerConfig};
+use leasehold_proto::advice::{Reader, Setting};
+use leasehold_proto::remedy;
 use rustls::client::{ClientConfig, WantsClientCert};
 #[cfg(feature = "tls-aws-lc")]
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -45,6 +47,7 @@ struct Settings {
     connector: Mutex<TlsConnector>,
     has_files: bool,
     server_name: Option<String>,
+    reader: Arc<Reader>,
 }
 
 struct Source {
@@ -55,21 +58,22 @@ struct Source {
 
 impl Encryption {
     /// Reads certificates and keys.
-    pub(super) fn new(tls: &Tls) -> Result<Self, ConfigError> {
-        let connector = Mutex::new(connector(tls)?);
+    pub(super) fn new(tls: &Tls, reader: &Arc<Reader>) -> Result<Self, ConfigError> {
+        let connector = Mutex::new(connector(tls, reader)?);
         let source = Mutex::new(Source { tls: tls.clone(), problem: None });
         Ok(Self(Arc::new(Settings {
             source,
             connector,
             has_files: tls.has_files(),
             server_name: tls.server_name.clone(),
+            reader: Arc::clone(reader),
         })))
     }
 
     /// Reads the system's roots for all later clients of this process and its forks, if these settings use them.
-    pub(super) fn keep_roots(tls: &Tls) -> Result<(), ConfigError> {
+    pub(super) fn keep_roots(tls: &Tls, reader: &Reader) -> Result<(), ConfigError> {
         if tls.roots.is_empty() && tls.rustls.is_none() && !tls.is_insecure && KEPT_ROOTS.get().is_none() {
-            let roots = system_roots()?;
+            let roots = system_roots(reader)?;
             // If another thread was first, it has read the same.
             drop(between_forks(|| KEPT_ROOTS.set(roots)));
         }
@@ -126,7 +130,7 @@ impl Settings {
         let mut source = self.source.try_lock().ok()?;
         let new = source.tls.read_again().and_then(|tls| {
             let is_same = tls.roots == source.tls.roots && tls.identity == source.tls.identity;
-            if is_same { Ok(None) } else { Ok(Some((connector(&tls)?, tls))) }
+            if is_same { Ok(None) } else { Ok(Some((connector(&tls, &self.reader)?, tls))) }
         });
         match new {
             Ok(new) => {
@@ -147,12 +151,15 @@ impl Settings {
     }
 }
 
-fn connector(tls: &Tls) -> Result<TlsConnector, ConfigError> {
-    Ok(Arc::new(to_rustls(tls)?.0).into())
+fn connector(tls: &Tls, reader: &Reader) -> Result<TlsConnector, ConfigError> {
+    Ok(Arc::new(to_rustls(tls, reader)?.0).into())
 }
 
 /// The configuration of rustls, and the host to verify if the user has named one.
-pub(crate) fn to_rustls(tls: &Tls) -> Result<(ClientConfig, Option<&str>), ConfigError> {
+pub(crate) fn to_rustls<'a>(
+    tls: &'a Tls,
+    reader: &Reader,
+) -> Result<(ClientConfig, Option<&'a str>), ConfigError> {
     let server_name = tls.server_name.as_deref();
     if server_name.is_some_and(|name| ServerName::try_from(name).is_err()) {
         // It may be a URL with a password.
@@ -161,7 +168,7 @@ pub(crate) fn to_rustls(tls: &Tls) -> Result<(ClientConfig, Option<&str>), Confi
         ));
     }
     let config = match &tls.rustls {
-        None => own_config(tls)?,
+        None => own_config(tls, reader)?,
         Some(config) if tls.roots.is_empty() && tls.identity.is_none() && !tls.is_insecure => {
             config.0.clone()
         }
@@ -174,17 +181,19 @@ pub(crate) fn to_rustls(tls: &Tls) -> Result<(ClientConfig, Option<&str>), Confi
     Ok((config, server_name))
 }
 
-fn own_config(tls: &Tls) -> Result<ClientConfig, ConfigError> {
+fn own_config(tls: &Tls, reader: &Reader) -> Result<ClientConfig, ConfigError> {
     let trust = match (tls.is_insecure, tls.roots.is_empty()) {
-        (false, true) => Trust::Roots { store: system_roots()?, own: Vec::new() },
+        (false, true) => Trust::Roots { store: system_roots(reader)?, own: Vec::new() },
         (false, false) => own_roots(tls)?,
         (true, true) => Trust::Any,
         (true, false) => {
-            return Err(wrong(
-                "the roots in LEASEHOLD_TLS_CA would be ignored, because LEASEHOLD_TLS_INSECURE=on or a URL's \
-                 ssl_cert_reqs=none verifies nothing; remove one of them"
-                    .into(),
-            ));
+            return Err(wrong(reader.word(&remedy![
+                "the roots in ",
+                Setting::TlsRoots,
+                " would be ignored, because ",
+                Setting::TlsInsecure,
+                " or a URL's ssl_cert_reqs=none verifies nothing; remove one of them"
+            ])));
         }
     };
     // Name the provider: in a process with two of them, rustls panics when asked for the default.
@@ -209,7 +218,7 @@ fn own_roots(tls: &Tls) -> Result<Trust, ConfigError> {
     Ok(Trust::Roots { store, own })
 }
 
-fn system_roots() -> Result<RootCertStore, ConfigError> {
+fn system_roots(reader: &Reader) -> Result<RootCertStore, ConfigError> {
     if let Some(kept) = KEPT_ROOTS.get() {
         return Ok(kept.clone());
     }
@@ -221,10 +230,11 @@ fn system_roots() -> Result<RootCertStore, ConfigError> {
         return Ok(store);
     }
     let errors = found.errors.iter().map(|error| format!(": {error}"));
-    Err(wrong(format!(
-        "this system has no trusted roots{}; install its package of them (ca-certificates), or name your own with LEASEHOLD_TLS_CA",
-        errors.take(1).collect::<String>()
-    )))
+    Err(wrong(reader.word(&remedy![
+        format!("this system has no trusted roots{}", errors.take(1).collect::<String>()),
+        "; install its package of them (ca-certificates), or name your own with ",
+        Setting::TlsRoots
+    ])))
 }
 
 fn identified(

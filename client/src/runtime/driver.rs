@@ -11,11 +11,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use leasehold_proto::advice::Action;
 use leasehold_proto::engine::{
     Answer, Ask, Call, CallId, Command, DirectoryEvent, Engine, Event, LeaseId, NO_PERMIT, Refusal,
     SessionState, ValidationId,
 };
-use leasehold_proto::membership::command_line::PRICE;
+use leasehold_proto::trouble::Kind;
 use leasehold_proto::{AttemptFailure, EndpointId, LeaseEvent, LossReason, Moment};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
@@ -385,8 +386,9 @@ impl Driver {
                 );
             }
             Event::ListDiffers(trouble) => {
-                self.reports.of_set.list_warning.get_or_init(|| trouble.to_string());
-                tracing::warn!("{trouble}");
+                let warning = trouble.worded(self.engine.reader());
+                tracing::warn!("{warning}");
+                self.reports.of_set.list_warning.get_or_init(|| warning);
             }
             Event::MissingState(at) => log_missing_state(at),
             Event::SetReplaced { old_ttl_ms, new_ttl_ms } => {
@@ -397,8 +399,8 @@ impl Driver {
                     tracing::warn!(
                         old_ttl_ms,
                         new_ttl_ms,
-                        "the set's longest TTL has changed; `leasehold members move --max-ttl {}` restores it{PRICE}",
-                        old_ttl_ms.div_ceil(1_000)
+                        "the set's longest TTL has changed; to restore it, {}",
+                        self.engine.reader().word(&Action::ChangeMaxTtl(old_ttl_ms).into())
                     );
                 }
             }
@@ -457,7 +459,10 @@ impl Driver {
         if !self.sessions.iter().any(is_quarantined) {
             return;
         }
-        let states = self.sessions.iter().map(|session| EndpointState::new(&session.borrow(), now));
+        let states = self
+            .sessions
+            .iter()
+            .map(|session| EndpointState::new(&session.borrow(), now, self.engine.reader()));
         let absent = states.zip(&self.endpoints).filter(|(state, _)| *state != EndpointState::Ready);
         let absent: Vec<_> =
             absent.map(|(state, endpoint)| format!("{}: {state}", endpoint.label())).collect();
@@ -488,9 +493,10 @@ impl Driver {
         self.reports.copy_counters(&self.engine);
         self.descriptions.forget(endpoint.index());
         let label = self.endpoints[endpoint.index()].label();
-        let state = EndpointState::new(&session, self.clock.now());
+        let state = EndpointState::new(&session, self.clock.now(), self.engine.reader());
+        let is_slow = matches!(&session, SessionState::Unreachable(trouble) if trouble.kind == Kind::Slow);
         self.sessions[endpoint.index()].send_replace(session);
-        let name = if state.is_slow() { "slow" } else { state.name() };
+        let name = if is_slow { "slow" } else { state.name() };
         let before = std::mem::replace(&mut self.logged[endpoint.index()], name);
         match state {
             // Do not log a later end of the same quarantine, or a new cause of the same outage.

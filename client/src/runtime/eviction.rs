@@ -5,10 +5,11 @@ use std::sync::{Arc, OnceLock, Weak};
 use leasehold_proto::engine::SessionState;
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation::{Action, Operation, Reply, UNCOPIED_START};
+use leasehold_proto::{advice, remedy};
 use tokio::sync::watch;
 
 use crate::endpoint::{Endpoint, eviction_policy};
-use crate::status::{MORE_ROOM_FOR_JOBS, STOP_EVICTING, cost_of_cache};
+use crate::status::{MORE_ROOM_FOR_JOBS, cost_of_cache};
 
 /// Asks an endpoint once, when it is first admitted. Logs the warning, and keeps it in `warning`.
 pub(super) async fn check(
@@ -22,7 +23,8 @@ pub(super) async fn check(
     let info = server.memory_info(timeout_ms).await?;
     let (label, policy) = (server.label(), eviction_policy(&info)?);
     let cost = cost_of_cache(policy, server.can_copy(), label);
-    let warning = warning.get_or_init(|| format!("{label}: {cost}; if you can, {STOP_EVICTING}"));
+    let warning = warning
+        .get_or_init(|| format!("{label}: {cost}; if you can, {}", remedy![advice::Action::StopEvicting]));
     tracing::warn!("{warning}");
     Some(())
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::join_all;
+use leasehold_proto::advice::Action;
 use leasehold_proto::engine::{Command, DirectoryEvent, Permit};
 use leasehold_proto::membership::directory::{SetList, set_of};
 use leasehold_proto::{LeaseName, Moment, Sets};
@@ -168,9 +169,10 @@ impl Router {
                 if let Some(list) = list {
                     tracing::info!(sets = list.sets().len(), "names are spread over several sets");
                 } else if let Some(old) = old {
+                    let spread = Action::Spread { sets: old.sets().len(), ttl_ms: old.ttl_ms() };
                     tracing::warn!(
-                        "one set grants all names again; to spread them as before, run {}",
-                        self.common.config.command_line().spread(old.sets().len(), old.ttl_ms())
+                        "one set grants all names again; to spread them as before, {}",
+                        self.common.config.reader.word(&spread.into())
                     );
                 }
             }

@@ -11,7 +11,6 @@ use futures::{FutureExt as _, Stream};
 use leasehold_proto::engine::{
     Command, Engine, EngineParams, LeaseId, LeaseTerms, SessionState, ValidationId,
 };
-use leasehold_proto::membership::CommandLine;
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::JoinRequest;
 use leasehold_proto::wire::operation::Reply;
@@ -32,7 +31,7 @@ use crate::runtime::shared_lease::SharedLease;
 use crate::runtime::watchdog::Watchdog;
 use crate::runtime::{eviction, exit};
 use crate::status::{EndpointState, EndpointStatus};
-use crate::system::clock::{self, Clock};
+use crate::system::clock;
 
 /// How long endpoints remember who ran a scheduled job. Longer than the longest period.
 const RUN_TTL_MS: u64 = 40 * 24 * 3_600_000;
@@ -82,8 +81,8 @@ impl Set {
                 seed: random.bits(),
             },
         )
-        .with_command_line(CommandLine { list: list.cloned(), ..config.command_line() });
-        let engine = if list.is_some() { engine.listed() } else { engine };
+        .with_reader(Arc::clone(&config.reader));
+        let engine = list.into_iter().cloned().fold(engine, Engine::listed_in);
         let inbox = Arc::new(Inbox::default());
         let leases = Arc::new(Registry::default());
         // Endpoints in memory may use a clock that a test advances, and their client runs on the user's runtime.
@@ -215,12 +214,13 @@ impl Set {
         let show = |(place, endpoint): (usize, &EndpointHandle)| {
             let (server, mut session) = (Arc::clone(&endpoint.server), endpoint.session.clone());
             let (clock, names) = (self.common.config.clock.clone(), [name.clone()]);
+            let reader = Arc::clone(&self.common.config.reader);
             // In a task, because a call must run to its end even if nobody waits for it.
             let reply = self.common.tasks.spawn(async move {
                 // A lazy client may be asked before its first connection.
                 let first_answer = session.wait_for(|state| !matches!(state, SessionState::Connecting));
                 drop(tokio::time::timeout(connect_timeout, first_answer).await);
-                let state = EndpointState::new(&session.borrow(), clock.now());
+                let state = EndpointState::new(&session.borrow(), clock.now(), &reader);
                 let mut votes = match state {
                     EndpointState::Ready => true,
                     EndpointState::Quarantined { .. } => false,
@@ -233,16 +233,16 @@ impl Set {
                     let look = server
                         .join(&JoinRequest::Look, connect_timeout_ms)
                         .await
-                        .map_err(|error| error.to_string())?;
+                        .map_err(|error| error.worded(&reader))?;
                     votes &= look.voter.is_some() && look.quarantine.is_none();
                     records = server.show(&names, timeout_ms).await;
                 }
-                let mut records = records.map_err(|error| error.to_string())?;
+                let mut records = records.map_err(|error| error.worded(&reader))?;
                 // An endpoint in quarantine may have forgotten the lock.
                 records
                     .pop()
                     .filter(|record| votes || record.exists())
-                    .ok_or_else(|| EndpointState::new(&session.borrow(), clock.now()).to_string())
+                    .ok_or_else(|| EndpointState::new(&session.borrow(), clock.now(), &reader).to_string())
             });
             reply.map(move |reply| (place, reply.unwrap_or_else(|error| Err(error.to_string()))))
         };
@@ -275,7 +275,7 @@ impl Set {
     /// missing entry that it was not asked.
     pub(crate) fn reasons(&self, replies: &[Option<Reply>]) -> EndpointReasons {
         let reason = |(index, endpoint): (usize, &EndpointHandle)| {
-            let reason = match (replies.get(index), endpoint.state(&self.common.config.clock)) {
+            let reason = match (replies.get(index), endpoint.state(&self.common.config)) {
                 // The state also contains the reason, or the remedy.
                 (Some(Some(Reply::Quarantined { .. })), state @ EndpointState::Quarantined { .. })
                 | (
@@ -300,7 +300,7 @@ impl Set {
             let limit =
                 Duration::from_millis(left_ms.min(self.common.config.limits.request_timeout_ms.into()));
             let (mut session, now) = (endpoint.session.clone(), self.common.now());
-            let is_told = move |state: &SessionState| EndpointState::new(state, now) != EndpointState::Ready;
+            let is_told = move |state: &SessionState| !matches!(state, SessionState::Member { quarantined_until, .. } if *quarantined_until <= now);
             let is_known = is_told(&session.borrow());
             // In a task, because the caller's runtime may have no timers.
             let told = async move { drop(tokio::time::timeout(limit, session.wait_for(is_told)).await) };
@@ -348,10 +348,8 @@ impl Set {
 
     /// Waits until every endpoint votes.
     pub(crate) async fn all_vote(&self) {
-        while let Some(endpoint) = self
-            .endpoints
-            .iter()
-            .find(|endpoint| endpoint.state(&self.common.config.clock) != EndpointState::Ready)
+        while let Some(endpoint) =
+            self.endpoints.iter().find(|endpoint| endpoint.state(&self.common.config) != EndpointState::Ready)
         {
             let mut session = endpoint.session.clone();
             let quarantined_until = match &*session.borrow_and_update() {
@@ -372,7 +370,7 @@ impl Set {
             state: if self.common.is_forked() {
                 EndpointState::Unreachable { reason: ConnectError::Forked.to_string() }
             } else {
-                endpoint.state(&self.common.config.clock)
+                endpoint.state(&self.common.config)
             },
         };
         self.endpoints.iter().map(status).collect()
@@ -426,8 +424,8 @@ impl Set {
 }
 
 impl EndpointHandle {
-    fn state(&self, clock: &Clock) -> EndpointState {
-        EndpointState::new(&self.session.borrow(), clock.now())
+    fn state(&self, config: &Config) -> EndpointState {
+        EndpointState::new(&self.session.borrow(), config.clock.now(), &config.reader)
     }
 }
 

@@ -30,10 +30,11 @@ fn fill(subject: &VotingServer, thousands: usize, operations: impl Fn(&str) -> V
 }
 
 pub(crate) fn lua_bytes(subject: &VotingServer) -> u64 {
-    // Each collection halves the table of strings.
-    let count = "#!lua name=count\nredis.register_function('count', function() for _ = 1, 9 do collectgarbage() end return collectgarbage('count') end)";
+    let count = "#!lua name=count\nredis.register_function('count', function() collectgarbage() return collectgarbage('count') end)";
     subject.command(&["FUNCTION", "LOAD", "REPLACE", count]);
-    subject.command(&["FCALL", "count", "0"]).parse::<u64>().unwrap() * 1_024
+    // Each collection halves the table of strings.
+    let counts = (0..9).map(|_| subject.command(&["FCALL", "count", "0"]).parse::<u64>().unwrap());
+    counts.min().unwrap() * 1_024
 }
 
 #[test]

@@ -56,7 +56,7 @@ impl Access {
         };
         let is_denied = self.check(client);
         outcome.map_err(|error| match error {
-            AcquireError::NoQuorum { .. } if is_denied => errors::denied(error),
+            AcquireError::NoQuorum { .. } if is_denied => errors::denied(errors::for_python(&error)),
             error => errors::of_acquiring(error),
         })
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use leasehold::admin::{self, AdminError};
-use leasehold::internal::settings;
+use leasehold::internal::{for_python, settings};
 use leasehold::{ClientBuilder, OnUnknown, Renewal, Settings};
 use pyo3::prelude::*;
 
@@ -61,13 +61,13 @@ impl Client {
             // A machine that runs tests may lack the files.
             let mut settings = self.settings.clone();
             (settings.tls_ca, settings.tls_cert, settings.tls_key) = (None, None, None);
-            return memory.serve(settings.builder().map_err(wrong_setting)?);
+            return memory.serve(for_python(settings.builder().map_err(wrong_setting)?));
         }
         let builder = match self.settings.endpoints.as_slice() {
             [] => ClientBuilder::from_env().and_then(|builder| self.settings.apply_to(builder)),
             _ => self.settings.builder(),
         };
-        let builder = builder.map_err(errors::of_settings)?;
+        let builder = for_python(builder.map_err(errors::of_settings)?);
         let Some(suffix) = &self.suffix else { return Ok(builder) };
         let namespace = settings::space(&builder).map_err(errors::of_settings)?.namespace;
         Ok(builder.namespace(namespace + suffix))

@@ -1,10 +1,12 @@
 //! The crate's errors as the package's exceptions.
 
+use std::error::Error as StdError;
+
 use leasehold::admin::{self, AdminError};
+use leasehold::internal::advice::Reader;
+use leasehold::internal::worded;
 use leasehold::{AcquireError, ClientBuilder, ConfigError as Wrong, ConnectError, HolderError};
 use pyo3::prelude::*;
-
-use crate::wording::for_python;
 
 pyo3::import_exception!(leasehold._errors, Error);
 pyo3::import_exception!(leasehold._errors, AccessDenied);
@@ -14,20 +16,25 @@ pyo3::import_exception!(leasehold._errors, Held);
 pyo3::import_exception!(leasehold._errors, Lost);
 pyo3::import_exception!(leasehold._errors, NoQuorum);
 
+/// The message of an error that may have advice of its own. The client has already worded each endpoint's reason.
+pub(crate) fn for_python(error: &(dyn StdError + 'static)) -> String {
+    worded(error, &Reader { is_python: true, ..Reader::default() })
+}
+
 pub(crate) fn wrong_setting(error: impl ToString) -> PyErr {
-    ConfigError::new_err(for_python(error))
+    ConfigError::new_err(error.to_string())
 }
 
 pub(crate) fn other(error: impl ToString) -> PyErr {
-    Error::new_err(for_python(error))
+    Error::new_err(error.to_string())
 }
 
 pub(crate) fn no_quorum(error: impl ToString) -> PyErr {
-    NoQuorum::new_err(for_python(error))
+    NoQuorum::new_err(error.to_string())
 }
 
 pub(crate) fn denied(error: impl ToString) -> PyErr {
-    AccessDenied::new_err(for_python(error))
+    AccessDenied::new_err(error.to_string())
 }
 
 pub(crate) fn of_settings(error: Wrong) -> PyErr {
@@ -57,7 +64,7 @@ pub(crate) fn of_acquiring(error: AcquireError) -> PyErr {
              ttl, which does not limit how long the work may take"
         )),
         _ if error.is_invalid() => wrong_setting(error),
-        _ if error.is_unavailable() => no_quorum(error),
+        _ if error.is_unavailable() => no_quorum(for_python(&error)),
         _ => other(error),
     }
 }
@@ -82,6 +89,6 @@ pub(crate) async fn of_admin(error: AdminError, builder: &ClientBuilder) -> PyEr
             "endpoint {endpoint} is not new. Use it as it is: if a client has just made its set, that grants leases \
              within 31 s. For tests only, use leasehold.fresh_namespace()"
         )),
-        error => other(error),
+        error => other(for_python(&error)),
     }
 }

@@ -12,7 +12,6 @@ use crate::blocks::{Stop, Stopped};
 use crate::errors::Lost;
 use crate::pending::Pending;
 use crate::process::lock;
-use crate::wording::for_python;
 
 #[pyclass(frozen, module = "leasehold._native")]
 pub(crate) struct Lease {
@@ -80,7 +79,7 @@ impl Lease {
             let Some(lease) = lease else { return Ok(()) };
             match lease.release().await {
                 Ok(()) | Err(ReleaseError::Forked { .. }) => Ok(()),
-                Err(error) => Err(Lost::new_err(for_python(error))),
+                Err(error) => Err(Lost::new_err(error.to_string())),
             }
         })
     }
@@ -88,7 +87,7 @@ impl Lease {
     /// Ends with the reason when an `async with` must be cancelled.
     fn lost(&self) -> Pending {
         let lost = self.until_over(|stopped| stopped.drain_ends);
-        Pending::new(async { Ok(for_python(lost.await)) })
+        Pending::new(async { Ok(lost.await.to_string()) })
     }
 
     /// Ends with `true` when the lease is over, or with `false` after this time. A test may have frozen Python's clock.

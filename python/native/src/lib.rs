@@ -16,7 +16,6 @@ mod log;
 mod memory;
 mod pending;
 mod process;
-mod wording;
 
 #[pyo3::pymodule(gil_used = true)]
 mod _native {

@@ -12,7 +12,6 @@ use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
 use crate::process::{Local, lock};
-use crate::wording::for_python;
 
 /// The most lines that wait. The oldest give way.
 const LINES_MAX: usize = 1_000;
@@ -66,7 +65,6 @@ impl Subscriber for Queue {
                 name => write!(text, " {name}={value:?}"),
             };
         });
-        let text = for_python(text);
         let at_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
         let mut queue = lock(&LINES);
         let mut lines = queue.take().unwrap_or_default();

@@ -75,17 +75,19 @@ pub use self::messages::{
 };
 use self::timers::{Timer, earlier};
 use self::validations::Validations;
+use super::advice::Reader;
 use super::fence::{ClientId, OwnerId};
 use super::hash::hash;
 use super::lease::HeldLease;
 use super::limiter::Delays;
-use super::membership::CommandLine;
+use super::membership::directory::SetList;
 use super::quorum::{EndpointId, Quorum};
 use super::time::Moment;
 use super::validation::Question;
 use super::wire::call::Connection;
 pub use super::wire::operation::Notification;
 use super::wire::operation::{Action, Round};
+use std::sync::Arc;
 
 /// The state machine of one client. See the [module](self) for how to drive it.
 #[derive(Debug)]
@@ -114,18 +116,24 @@ impl Engine {
         Self { work, cx: Context::new(now, wall_us, params) }
     }
 
-    /// Sets how remedies name the endpoints.
+    /// Sets for whom remedies are worded.
     #[must_use]
-    pub fn with_command_line(mut self, command_line: CommandLine) -> Self {
-        self.cx.links = self.cx.links.with_command_line(command_line);
+    pub fn with_reader(mut self, reader: Arc<Reader>) -> Self {
+        self.cx.links = self.cx.links.with_reader(reader);
         self
+    }
+
+    /// For whom remedies are worded.
+    #[must_use]
+    pub fn reader(&self) -> &Reader {
+        self.cx.links.reader()
     }
 
     /// Makes this the engine of a set that a [directory](crate::membership::directory) lists. It then needs
     /// [permits](Command::Permit), and asks for no lock beyond [`EngineParams::ttl_ms_max`], whatever the endpoints allow.
     #[must_use]
-    pub fn listed(mut self) -> Self {
-        self.cx.links = self.cx.links.listed();
+    pub fn listed_in(mut self, list: SetList) -> Self {
+        self.cx.links = self.cx.links.listed_in(list);
         self
     }
 

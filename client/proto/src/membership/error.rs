@@ -4,13 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::address::{SET, SLOT};
+use crate::advice::{Action, Check, Remedy};
+use crate::remedy;
 use crate::trouble::Trouble;
-
-const MOVE: &str = "list those, or move their set; `leasehold doctor` prints the command";
-const ASK_DOCTOR: &str = "if this lasts, `leasehold doctor` prints the command that ends it";
-/// What to do about members of a cluster whose primaries have no replica left. Other slots would need a new URL.
-pub const LOST_SLOTS: &str = "once a member's primary is off for good, give its slots to a running primary without another \
-    member (\"Lost primaries\" in docs/cluster.md). That keeps the URL, but a scheduled job may be repeated or skipped";
 
 /// Why an endpoint does not vote for this client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,91 +113,97 @@ impl MembershipError {
     /// The problem and its remedy.
     #[must_use]
     pub fn trouble(&self) -> Trouble {
-        let (problem, remedy) = match self {
+        let (problem, remedy): (String, Remedy) = match self {
             Self::Unknown => return "it does not vote yet".into(),
             Self::Trouble(trouble) => return trouble.clone(),
             Self::DuplicateServer { place, has_left: false } => (
                 format!("it is the same server as endpoint {place}, or has a copy of its data"),
-                "each vote needs a server of its own; `leasehold doctor` tells which of the two it is, and what to do"
-                    .to_owned(),
+                remedy!["each vote needs a server of its own; ", Check::Doctor, " tells which of the two it is, and what to do"],
             ),
             Self::DuplicateServer { place, has_left: true } => (
                 format!("its server was endpoint {place} until now, and votes it gave there may still count"),
-                "it votes here within 31 s".to_owned(),
+                "it votes here within 31 s".into(),
             ),
             Self::Clock { ahead_s } => {
                 let side = if *ahead_s > 0 { "ahead of" } else { "behind" };
                 let by_s = ahead_s.unsigned_abs();
-                (format!("its clock is {by_s} s {side} the other endpoints' clocks"), "correct it".to_owned())
+                (format!("its clock is {by_s} s {side} the other endpoints' clocks"), "correct it".into())
             }
             Self::OtherSet { members } => (
                 format!("it belongs to another set than the other endpoints, whose members are {members}"),
-                MOVE.to_owned(),
+                list_or_move(),
             ),
             Self::TwoRecords => (
-                "the members name different sets, as when replicas that have missed a new set are promoted".to_owned(),
-                ASK_DOCTOR.to_owned(),
+                "the members name different sets, as when replicas that have missed a new set are promoted".into(),
+                ask_doctor(),
             ),
             Self::ShortList { listed, members } => (
                 format!("this client's list of {listed} leads to no majority of the members"),
-                format!("name more of them: {members}"),
+                format!("name more of them: {members}").into(),
             ),
             Self::NotAMember { members } => (
                 format!("it does not belong to the other endpoints' set, whose members are {members}"),
-                MOVE.to_owned(),
+                list_or_move(),
             ),
             Self::PlaceTaken { place } => (
                 format!("it lost its data, and endpoint {place} took over its place with a copy"),
-                ASK_DOCTOR.to_owned(),
+                ask_doctor(),
             ),
             Self::Copy { original } => (
                 format!("the others count another process as {original}: one from before its restart, or a copy of its data"),
                 "wait 31 s after a restart. If this lasts, stop the server that is not needed, and delete its data"
-                    .to_owned(),
+                    .into(),
             ),
             Self::UnknownAddress { original } => (
                 format!("it has the data of {original} at another address, and may be a copy: not every member answers"),
-                format!("list it as {original} if it is that server, or let this client reach every member"),
+                format!("list it as {original} if it is that server, or let this client reach every member").into(),
             ),
             Self::Unconfirmed { missing: Some(missing) } => (
                 format!("it is a new primary, and votes only after every member has given up the old one; {missing} has not"),
-                format!("let this client reach {missing}; {}", if_gone(missing)),
+                remedy![format!("let this client reach {missing}; "), if_gone(missing)],
             ),
             Self::Unconfirmed { missing: None } => (
-                "the other members count another primary in its place".to_owned(),
-                "wait a few seconds. If this lasts, clients reach two primaries of this member: stop the old one".to_owned(),
+                "the other members count another primary in its place".into(),
+                "wait a few seconds. If this lasts, clients reach two primaries of this member: stop the old one".into(),
             ),
             Self::Unnamed => (
-                "its Sentinels do not answer or disagree, and may have replaced this primary".to_owned(),
-                "start them, or let this client reach them".to_owned(),
+                "its Sentinels do not answer or disagree, and may have replaced this primary".into(),
+                "start them, or let this client reach them".into(),
             ),
             Self::Unlisted { members } => (
                 "it lost its data, and this client's list does not name every member that may know its set"
-                    .to_owned(),
-                format!("name all of them: {members}"),
+                    .into(),
+                format!("name all of them: {members}").into(),
             ),
             Self::MajorityLost { intact, members } => (
                 format!(
                     "it lost its data, and only {intact} of {members} members still have the set's record"
                 ),
-                "start each member that does not answer, or an empty server in its place once it is off for good; if all answer, \
-                 `leasehold doctor` prints the command that makes a new set".to_owned(),
+                remedy![
+                    "start each member that does not answer, or an empty server in its place once it is off for good; if all answer, ",
+                    Check::Doctor,
+                    " prints the command that makes a new set"
+                ],
             ),
             Self::NeverStarted { members } => (
                 format!("the set of {members} never started, because a member lost its data meanwhile"),
-                ASK_DOCTOR.to_owned(),
+                ask_doctor(),
             ),
             Self::FirstSet { missing } => (
                 format!("a new set needs every endpoint once, and endpoint {missing} has not joined it yet"),
-                "wait, or follow the remedy given for that endpoint".to_owned(),
+                "wait, or follow the remedy given for that endpoint".into(),
             ),
             Self::Even { endpoints } => (
                 format!("a new set needs an odd number of endpoints, and this client's list has {endpoints}"),
-                "add or remove one".to_owned(),
+                "add or remove one".into(),
             ),
             Self::Unfinished { members } => (
                 format!("a move to the members {members} has not ended"),
-                "wait for the command that moves it. If that was interrupted, repeat it; `leasehold doctor` prints it too".to_owned(),
+                remedy![
+                    "wait for the command that moves it. If that was interrupted, repeat it; ",
+                    Check::Doctor,
+                    " prints it too"
+                ],
             ),
         };
         Trouble::new(problem, remedy)
@@ -234,13 +236,23 @@ impl MembershipError {
     }
 }
 
+fn list_or_move() -> Remedy {
+    remedy!["list those, or move their set; ", Check::Doctor, " prints the command"]
+}
+
+fn ask_doctor() -> Remedy {
+    remedy!["if this lasts, ", Check::Doctor, " prints the command that ends it"]
+}
+
 /// How to do without a member.
-fn if_gone(address: &str) -> &'static str {
+fn if_gone(address: &str) -> Remedy {
     match address.strip_prefix(SLOT) {
-        Some(slot) if slot.contains(SET) => ASK_DOCTOR,
-        Some(_) => LOST_SLOTS,
-        None => {
-            "once it is off for good, start an empty server in its place, or see \"If an old server never answers again\" in docs/maintain.md"
-        }
+        Some(slot) if slot.contains(SET) => ask_doctor(),
+        // Other slots would need a new URL.
+        Some(_) => Action::ReassignLostSlots.into(),
+        None => remedy![
+            "once it is off for good, start an empty server in its place, or see \"If an old server never answers again\" in \
+             docs/maintain.md"
+        ],
     }
 }

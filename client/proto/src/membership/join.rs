@@ -10,6 +10,7 @@ use super::address::is_same;
 use super::directory::SetList;
 pub use super::ids::{MemberId, ProcessId, SetId};
 use super::roster::{AcceptedRoster, Roster};
+use crate::advice::Action;
 use crate::trouble::Trouble;
 use crate::validity::TTL_MS_MAX;
 
@@ -236,12 +237,8 @@ impl JoinReply {
         if !failovers {
             return self.trouble.clone();
         }
-        (self.library_version < ROSTERS_SINCE).then(|| {
-            Trouble::new(
-                "its function library is too old for failovers",
-                "run `leasehold doctor` as a user that may load functions",
-            )
-        })
+        (self.library_version < ROSTERS_SINCE)
+            .then(|| Trouble::new("its function library is too old for failovers", Action::UpgradeLibrary))
     }
 }
 
@@ -254,6 +251,8 @@ pub struct Quarantine {
     pub reason: Arc<str>,
     /// Whether the only reason is that a server was empty, as a new one is.
     pub is_precaution: bool,
+    /// Whether the server has evicted keys.
+    pub is_eviction: bool,
 }
 
 impl fmt::Display for Member {

@@ -1,18 +1,13 @@
-//! Compares a client's list with the sets that it leads to, and words the command that makes them agree.
+//! Compares a client's list with the sets that it leads to, and chooses the command that makes them agree.
 
 use super::join::{Member, SetRecord};
 use super::set_move::UNKNOWN_SET;
-use super::{CommandLine, Membership, MembershipError, addresses, is_in};
+use super::{Membership, MembershipError, addresses, is_in};
 use crate::quorum::EndpointId;
+use crate::remedy;
 use crate::trouble::Trouble;
 
 impl Membership {
-    /// Sets how remedies name the endpoints.
-    #[must_use]
-    pub fn with_command_line(self, command_line: CommandLine) -> Self {
-        Self { command_line, ..self }
-    }
-
     /// Whether more than half of the listed endpoints are members of the set whose votes count. No other set of this list
     /// can then be as large.
     pub(crate) fn is_set_large(&self) -> bool {
@@ -78,7 +73,7 @@ impl Membership {
                     "the endpoints belong to separate sets, {}, which could each grant the same lease",
                     sets.join(" and ")
                 ),
-                format!("correct the list, or make them one set with {}", self.move_command()),
+                remedy!["correct the list; or, to make them one set, ", self.move_command()],
             ));
         }
         let members = addresses(&set.members);
@@ -92,12 +87,12 @@ impl Membership {
             format!("{address} does not belong to the other endpoints' set, whose members are {members}")
         };
         let remedy = if listed.is_multiple_of(2) {
-            "list only its members; a set that is to replace it needs an odd number of endpoints".to_owned()
+            remedy!["list only its members; a set that is to replace it needs an odd number of endpoints"]
         } else {
-            format!(
-                "list only its members, or make the listed endpoints its members with {}",
+            remedy![
+                "list only its members; or, to make the listed endpoints its members, ",
                 self.move_command()
-            )
+            ]
         };
         Some(Trouble::new(problem, remedy))
     }

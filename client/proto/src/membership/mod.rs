@@ -8,7 +8,7 @@
 //! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`set_move`]: moves endpoints to
 //! another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
 //! for failovers, it uses a [`roster`]. `lists`: whether the client's list fits its set. [`address`]: compares
-//! addresses. `remedies`: what to do about a problem. [`command_line`]: words the commands for that. `ids`: random ids. [`directory`]: a set that lists other sets.
+//! addresses. `remedies`: what to do about a problem. `ids`: random ids. [`directory`]: a set that lists other sets.
 //! `known`: what is remembered of each endpoint.
 //!
 //! # Rules
@@ -62,7 +62,6 @@
 //! is never that old. `docs/guarantees.md` names that exception.
 
 pub mod address;
-pub mod command_line;
 pub mod directory;
 mod error;
 mod ids;
@@ -78,12 +77,12 @@ mod succession;
 use std::mem::discriminant;
 use std::sync::Arc;
 
-pub use self::command_line::CommandLine;
 use self::directory::SetList;
-pub use self::error::{LOST_SLOTS, MembershipError};
+pub use self::error::MembershipError;
 use self::join::{JoinReply, JoinRequest, Member, MemberId, ProcessId, SetId, SetRecord};
 use self::known::{KnownEndpoint, QUARANTINE_NEWS_NS, Voter};
 use self::succession::Succession;
+use crate::advice::Reader;
 use crate::clocks::ClockOffset;
 use crate::quorum::{EndpointId, Quorum};
 use crate::time::Moment;
@@ -110,7 +109,9 @@ pub enum NextStep {
 pub struct Membership {
     /// The addresses in the client's list. They identify a member that lost its data.
     addresses: Vec<Arc<str>>,
-    command_line: CommandLine,
+    reader: Arc<Reader>,
+    /// The list that has this set, if any. The reader's URLs are then those of its directory.
+    listed_in: Option<SetList>,
     /// The longest TTL of a set that this client creates.
     ttl_ms_max: u32,
     /// Whether such a set is made for failovers.
@@ -143,7 +144,8 @@ impl Membership {
             creates_list: None,
             succession: Succession::default(),
             addresses,
-            command_line: CommandLine::default(),
+            reader: Arc::default(),
+            listed_in: None,
             ttl_ms_max,
             endpoints,
             voters: Vec::new(),
@@ -167,11 +169,22 @@ impl Membership {
         Self { creates_list, ..self }
     }
 
-    /// Says whether a directory lists this set. No remedy then offers to declare it new.
+    /// Says which directory lists this set, if any. No remedy then offers to declare it new.
     #[must_use]
-    pub const fn listed(mut self, is_listed: bool) -> Self {
-        self.has_seen_votes |= is_listed;
-        self
+    pub fn listed_in(self, list: Option<SetList>) -> Self {
+        Self { has_seen_votes: self.has_seen_votes || list.is_some(), listed_in: list, ..self }
+    }
+
+    /// Sets for whom remedies are worded.
+    #[must_use]
+    pub fn with_reader(self, reader: Arc<Reader>) -> Self {
+        Self { reader, ..self }
+    }
+
+    /// For whom remedies are worded.
+    #[must_use]
+    pub fn reader(&self) -> &Reader {
+        &self.reader
     }
 
     /// The endpoints in the list, and the majority of the recorded members.

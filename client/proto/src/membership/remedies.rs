@@ -1,11 +1,14 @@
 //! Chooses the remedy for an endpoint's problem, by what all endpoints have said.
 
+use std::sync::Arc;
+
 use super::address::{SERVICE, SLOT};
-use super::command_line::{PRICE, join_urls, max_ttl};
 use super::join::{JoinReply, Member, SetRecord};
 use super::{Membership, MembershipError, address};
+use crate::advice::{Action, Declaration, Remedy, Setting};
 use crate::quorum::EndpointId;
-use crate::trouble::{Remedy, Trouble, WITHOUT_SET};
+use crate::remedy;
+use crate::trouble::{Kind, Trouble};
 use crate::validity::TTL_MS_MAX;
 
 impl Membership {
@@ -19,41 +22,60 @@ impl Membership {
     /// How to skip an endpoint's first wait, in brackets after a space. Empty if any server is known to have voted,
     /// or was promoted.
     #[must_use]
-    pub fn advice_if_new(&self, endpoint: EndpointId) -> String {
-        let Some(reply) = self.reply(endpoint).filter(|_| self.may_be_new()) else { return String::new() };
-        let flag = if self.replies().any(|(_, reply)| reply.record.is_some()) {
-            " --force"
+    pub fn advice_if_new(&self, endpoint: EndpointId) -> Remedy {
+        let Some(reply) = self.reply(endpoint).filter(|_| self.may_be_new()) else { return remedy![] };
+        let declaration = if self.replies().any(|(_, reply)| reply.record.is_some()) {
+            Declaration::Forced
         } else if reply.trouble.is_some() || self.creates_for_failovers {
-            " --failovers"
+            Declaration::ForFailovers
         } else {
-            ""
+            Declaration::Blank
         };
-        self.command_line
-            .complete(&format!(" (to skip the wait of new servers, run `leasehold members new{flag}`)"))
+        remedy![" (to skip the wait of new servers, ", Action::DeclareNew(declaration), ")"].offered()
+    }
+
+    /// Why an endpoint was in quarantine when it last answered, with any remedy.
+    #[must_use]
+    pub fn quarantine_reason(&self, endpoint: EndpointId) -> Option<String> {
+        let quarantine = self.reply(endpoint)?.quarantine.as_ref()?;
+        let remedy = if quarantine.is_eviction {
+            remedy!["; ", Action::StopEvicting]
+        } else {
+            self.advice_if_new(endpoint)
+        };
+        Some(self.reader.word(&remedy![Arc::clone(&quarantine.reason), remedy]))
     }
 
     /// What keeps an endpoint from voting until somebody changes it.
     pub(super) fn obstacle(&self, endpoint: EndpointId, reply: &JoinReply) -> Option<Trouble> {
         let record = reply.record.as_ref().or_else(|| self.set_of_others(endpoint));
         let failovers = record.map_or(self.creates_for_failovers, |record| record.failovers);
-        let trouble = if !failovers && address::is_found(&self.addresses[endpoint.index()]) {
+        if !failovers && address::is_found(&self.addresses[endpoint.index()]) {
             let problem =
                 "its set is not made for failovers, which a cluster or a Sentinel may begin at any time";
-            let other_remedies = if record.is_none() { WITHOUT_SET } else { "" };
-            Trouble::new(problem, format!("run `leasehold members failovers on`{other_remedies}"))
-        } else {
-            reply.obstacle(failovers)?
-        };
-        let Some(Remedy::Advice(advice)) = &trouble.remedy else { return Some(trouble) };
-        let advice = self.complete(advice);
-        Some(trouble.with_advice(advice))
+            return Some(Trouble::new(problem, remedy![Action::AllowFailovers, self.advice_without_set()]));
+        }
+        reply.obstacle(failovers).map(|trouble| self.with_all_remedies(trouble))
     }
 
-    /// [Completes](super::CommandLine::complete) a server's advice, and leaves out what only new servers may do.
+    /// Adds the remedies that depend on the other servers to a server's own.
     #[must_use]
-    pub fn complete(&self, advice: &str) -> String {
-        let advice = if self.may_be_new() { advice } else { &advice.replace(WITHOUT_SET, "") };
-        self.command_line.complete(advice)
+    pub fn with_all_remedies(&self, trouble: Trouble) -> Trouble {
+        let others = if trouble.kind == Kind::HasReplica { self.advice_without_set() } else { remedy![] };
+        Trouble { remedy: trouble.remedy.map(|own| own + others), ..trouble }
+    }
+
+    /// The other ways to a set for failovers, if the servers may be new. A client's consent changes no set that exists.
+    fn advice_without_set(&self) -> Remedy {
+        if !self.may_be_new() || self.records().next().is_some() {
+            return remedy![];
+        }
+        remedy![
+            remedy![", or on new servers ", Action::DeclareNew(Declaration::ForFailovers)].offered(),
+            ". While no server has a set, a client with ",
+            Setting::Failovers,
+            " makes one, which waits 31 s"
+        ]
     }
 
     /// An error with the command that ends it, for `leasehold doctor`. A client's own errors leave those commands to it, because
@@ -65,32 +87,28 @@ impl Membership {
         let trouble = self.explain(error).trouble();
         let is_cluster = self.addresses[0].starts_with(SLOT);
         let advice = match error {
-            Unconfirmed { missing: Some(missing) } if self.command_line.list.is_some() => {
-                format!("start the primary of {missing}, or run {}", self.move_command())
+            Unconfirmed { missing: Some(missing) } if self.listed_in.is_some() => {
+                remedy![format!("start the primary of {missing}, or "), self.move_command()]
             }
             // Only the silent member can tell whether it has a later set.
-            MajorityLost { .. } if !self.has_heard_all() && self.command_line.list.is_none() => {
-                return trouble;
-            }
-            PlaceTaken { place } if !is_cluster => {
-                format!("run {}", self.command_line.command("members forget", &[self.url(place - 1)], &[]))
-            }
+            MajorityLost { .. } if !self.has_heard_all() && self.listed_in.is_none() => return trouble,
+            PlaceTaken { place } if !is_cluster => Action::Forget(self.url(place - 1)).into(),
             Unfinished { .. } => {
-                format!(
-                    "if no move is running, repeat the interrupted command, or run {}",
+                remedy![
+                    "if no move is running, repeat the interrupted command, or ",
                     self.finishing_command()
-                )
+                ]
             }
             MajorityLost { .. } | NeverStarted { .. } | PlaceTaken { .. } | TwoRecords => {
-                format!("if this lasts, run {}", self.move_command())
+                remedy!["if this lasts, ", self.move_command()]
             }
             _ => return trouble,
         };
         trouble.with_advice(advice)
     }
 
-    /// The command that makes one new set of the listed endpoints, and its price.
-    pub(super) fn move_command(&self) -> String {
+    /// The command that makes one new set of the listed endpoints.
+    pub(super) fn move_command(&self) -> Remedy {
         // A set has an odd number of members.
         let is_even = self.addresses.len().is_multiple_of(2);
         let new: Vec<String> =
@@ -98,20 +116,20 @@ impl Membership {
         let longest = self.records().map(|(_, record)| record).max_by_key(|record| record.lease_ttl_ms());
         let even =
             if is_even { "; it leaves the last endpoint out, because a set needs an odd number" } else { "" };
-        self.move_to(&new, longest) + even
+        remedy![self.move_to(new, longest), even]
     }
 
-    /// The command that does what an interrupted move was to do, and its price.
-    fn finishing_command(&self) -> String {
+    /// The command that does what an interrupted move was to do.
+    fn finishing_command(&self) -> Remedy {
         let unfinished =
             self.records().find(|(_, record)| !record.from.is_empty() && self.started(record) == 0);
         let Some((place, record)) = unfinished else { return self.move_command() };
         let new: Vec<String> = record.members.iter().map(|member| self.url_of(member, place)).collect();
-        self.move_to(&new, Some(record))
+        self.move_to(new, Some(record)).into()
     }
 
     /// The command that moves all sets to these URLs. The new set gets the longest TTL and the number of sets of `model`.
-    fn move_to(&self, new: &[String], model: Option<&SetRecord>) -> String {
+    fn move_to(&self, new: Vec<String>, model: Option<&SetRecord>) -> Action {
         let ttl_ms = model.map_or(TTL_MS_MAX, SetRecord::lease_ttl_ms);
         let mut old: Vec<String> = (0..self.addresses.len()).map(|place| self.url(place)).collect();
         if !self.addresses[0].starts_with(SLOT) {
@@ -125,13 +143,14 @@ impl Membership {
             }
         } else if new.iter().all(|url| old.contains(url)) {
             // Unlike a move, a spread works where BGSAVE is restricted.
-            let sets = model.and_then(|record| record.list.as_ref()).map_or(1, |list| list.sets().len());
-            return self
-                .command_line
-                .spread_again()
-                .unwrap_or_else(|| self.command_line.spread(sets, ttl_ms));
+            // In a listed set, any other command would act on the directory.
+            let list = self.listed_in.as_ref().or_else(|| model?.list.as_deref());
+            return Action::Spread {
+                sets: list.map_or(1, |list| list.sets().len()),
+                ttl_ms: list.map_or(ttl_ms, |list| list.ttl_ms()),
+            };
         }
-        self.command_line.command("members move", &old, &[("--to", join_urls(new)), max_ttl(ttl_ms)]) + PRICE
+        Action::Move { from: old, to: new, ttl_ms }
     }
 
     /// The record of each endpoint that has one, with the endpoint's index.
@@ -140,7 +159,7 @@ impl Membership {
     }
 
     fn url(&self, place: usize) -> String {
-        self.command_line.urls.get(place).map_or(&*self.addresses[place], String::as_str).to_owned()
+        self.reader.urls.get(place).map_or(&*self.addresses[place], String::as_str).to_owned()
     }
 
     /// A member's URL. If it is not listed, it is probably reached like the endpoint at `place`.

@@ -10,10 +10,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::LOST_SLOTS;
 use super::address::{SLOT, is_found, is_same};
 use super::directory::{PERMIT_MS, SetList};
 use super::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
+use crate::advice::{Action, Reader};
+use crate::remedy;
 use crate::validity::TTL_MS_MAX;
 
 /// Stands for a replaced set of which no endpoint may have told.
@@ -85,18 +86,28 @@ impl fmt::Display for MoveError {
             Self::Duplicate { endpoint, other } => {
                 write!(f, "{endpoint} and {other} are the same server; each vote needs a server of its own")
             }
-            Self::Silent { endpoint } if endpoint.starts_with(SLOT) => write!(
-                f,
-                "endpoint {endpoint} belongs to the old set, and does not answer or is not listed. Start its primary. Otherwise, \
-                 {LOST_SLOTS}. Or add --gone {endpoint} once it is off for good, but then every client needs the new URL before \
-                 that slot gets a primary again: the old URL can give two holders"
-            ),
-            Self::Silent { endpoint } => write!(
-                f,
-                "endpoint {endpoint} belongs to the old set, and does not answer or is not listed. Start it, and name it in \
-                 --endpoints. Only if it is off for good, add --gone {endpoint}, and delete its data before it is switched on \
-                 again: while it runs, that can give two holders"
-            ),
+            Self::Silent { endpoint } => {
+                let without = Action::MoveWithout(Arc::clone(endpoint));
+                let remedy = if endpoint.starts_with(SLOT) {
+                    remedy![
+                        "Start its primary. Otherwise, ",
+                        Action::ReassignLostSlots,
+                        ". Or ",
+                        without,
+                        ". Every client then needs the new URL before that slot gets a primary again: the old URL can give two holders"
+                    ]
+                } else {
+                    remedy![
+                        "Start it, and name it in --endpoints. Or ",
+                        without,
+                        ", and delete its data before it is switched on again: while it runs, that can give two holders"
+                    ]
+                };
+                write!(
+                    f,
+                    "endpoint {endpoint} belongs to the old set, and does not answer or is not listed. {remedy}"
+                )
+            }
             Self::Changed { endpoint } => {
                 write!(
                     f,
@@ -129,6 +140,7 @@ pub struct SetMove {
     record: Option<SetRecord>,
     phase: MovePhase,
     restarts: u32,
+    reader: Arc<Reader>,
 }
 
 #[derive(Clone, Debug)]
@@ -187,6 +199,7 @@ impl SetMove {
             record: None,
             phase: MovePhase::Look,
             restarts: 0,
+            reader: Arc::default(),
         })
     }
 
@@ -202,6 +215,12 @@ impl SetMove {
     #[must_use]
     pub fn with_sets(self, sets: Vec<[u32; 3]>) -> Self {
         Self { sets, ..self }
+    }
+
+    /// Sets for whom errors are worded.
+    #[must_use]
+    pub fn with_reader(self, reader: Arc<Reader>) -> Self {
+        Self { reader, ..self }
     }
 
     /// The next step.
@@ -300,7 +319,9 @@ impl SetMove {
         let endpoints = self.endpoints.iter().map(|listed| (Arc::clone(&listed.address), listed.is_member));
         let fresh = Self::new(set, self.ttl_ms, endpoints.collect(), self.gone.clone())?;
         let restarts = self.restarts + 1;
-        *self = Self { failovers: self.failovers, sets: self.sets.clone(), restarts, ..fresh };
+        *self = Self { failovers: self.failovers, restarts, ..fresh }
+            .with_sets(self.sets.clone())
+            .with_reader(Arc::clone(&self.reader));
         Ok(())
     }
 
@@ -383,7 +404,7 @@ impl SetMove {
             };
             if let Some(trouble) = reply.obstacle(self.failovers == Some(true)).filter(|_| endpoint.is_member)
             {
-                let reason = Some(trouble.to_string().into());
+                let reason = Some(trouble.worded(&self.reader).into());
                 return Err(MoveError::Missing { endpoint: Arc::clone(&endpoint.address), reason });
             }
             if let Some((other, _)) = self

@@ -5,10 +5,10 @@ use super::keyspace::Keyspace;
 use super::library::LIBRARY_VERSION;
 use super::record::{AdmissionRecord, QUARANTINE_MS_MAX};
 use crate::Space;
-use crate::membership::join::{JoinReply, JoinRequest, MemberId, ProcessId, Quarantine};
+use crate::membership::join::{JoinReply, JoinRequest, MemberId, ProcessId};
 use crate::membership::roster::AcceptedRoster;
-use crate::trouble::{Trouble, WITHOUT_SET};
 use crate::validity::TTL_MS_MAX;
+use crate::wire::library_texts;
 
 impl AdmissionRecord {
     /// Starts the longest quarantine if a server gives up a record whose TTL may not limit its earlier votes.
@@ -184,16 +184,15 @@ impl LibraryMemory {
             _ => {}
         }
         let left_ms = admission.quarantine_left_ms(now_us);
-        let (reason, is_precaution) = (admission.quarantine_reason.into(), admission.is_precaution);
-        let other_remedies = if admission.set.is_none() && !admission.is_promoted { WITHOUT_SET } else { "" };
+        let (reason, is_precaution) = (admission.quarantine_reason.into(), Some(admission.is_precaution));
         JoinReply {
             server_time_us: now_us,
             library_version: LIBRARY_VERSION,
             voter: admission.voter.as_deref().map(Into::into),
             id: admission.id,
             record: admission.set.clone(),
-            quarantine: (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution }),
-            trouble: trouble.map(|trouble| Trouble::from_library(&[trouble, other_remedies].concat())),
+            quarantine: library_texts::quarantine(left_ms, reason, is_precaution),
+            trouble: trouble.map(library_texts::trouble),
             process: Some(admission.process),
             peers: admission.peers.list(now_us),
             roster: admission.roster.clone().map(|(accepted, at_us)| {

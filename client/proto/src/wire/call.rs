@@ -4,8 +4,11 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::library_texts;
 use super::operation::Reply;
-use crate::trouble::{Kind, Remedy, Trouble};
+use crate::advice::{Check, Reader, Setting};
+use crate::remedy;
+use crate::trouble::{Kind, Trouble};
 
 /// The state of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,11 +76,11 @@ impl CallError {
         let (code, words) = parts.unwrap_or((text, text));
         let advice = match code {
             "READONLY" | "MASTERDOWN" => return Some(Self::Unfit(Trouble::replica())),
-            "FULL" => return Some(Self::Refused(Trouble::from_library(words))),
-            "NOTREADY" => return Some(Self::Unfit(Trouble::from_library(words))),
+            "FULL" => return Some(Self::Refused(library_texts::trouble(words))),
+            "NOTREADY" => return Some(Self::Unfit(library_texts::trouble(words))),
             "NOPERM" => {
-                let trouble = Trouble::from_library(words);
-                let remedy = trouble.remedy.or_else(|| Some(Remedy::Advice(RULES.into())));
+                let trouble = library_texts::trouble(words);
+                let remedy = trouble.remedy.or_else(|| Some(RULES.into()));
                 return Some(Self::Forbidden(Trouble { kind: Kind::Permission, remedy, ..trouble }));
             }
             "OOM" => {
@@ -85,8 +88,11 @@ impl CallError {
                 return Some(Self::OutOfMemory(Trouble::new(text, advice)));
             }
             "WRONGPASS" | "NOAUTH" => {
-                let advice = "correct its user and password: LEASEHOLD_USER and LEASEHOLD_PASSWORD, or \
-                              redis://USER:PASSWORD@HOST:PORT; if the server lost its disk, create its users again";
+                let advice = remedy![
+                    "correct its user and password: ",
+                    Setting::Login,
+                    ", or redis://USER:PASSWORD@HOST:PORT; if the server lost its disk, create its users again"
+                ];
                 return Some(Self::Refused(Trouble::new(text, advice).of_kind(Kind::Login)));
             }
             "LOADING" => "wait until it has read its data",
@@ -133,11 +139,17 @@ impl CallError {
 
     /// The reply that each operation in the call gets.
     #[must_use]
-    pub fn reply(&self) -> Reply {
+    pub fn reply(&self, reader: &Reader) -> Reply {
         match self {
             Self::Unknown(trouble) => Reply::Unknown(Arc::clone(&trouble.problem)),
-            _ => Reply::Refused(self.to_string().into()),
+            _ => Reply::Refused(self.worded(reader).into()),
         }
+    }
+
+    /// The problem and its remedy, in this reader's words.
+    #[must_use]
+    pub fn worded(&self, reader: &Reader) -> String {
+        self.trouble().worded(reader)
     }
 
     /// The problem and its remedy.
@@ -145,7 +157,7 @@ impl CallError {
     pub fn trouble(&self) -> Trouble {
         match self {
             Self::NoLibrary => {
-                Trouble::new("it has no function library", "run `leasehold doctor`, which loads it")
+                Trouble::new("it has no function library", remedy!["run ", Check::Doctor, ", which loads it"])
             }
             Self::Forbidden(trouble)
             | Self::Unfit(trouble)

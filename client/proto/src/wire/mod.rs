@@ -6,6 +6,7 @@
 
 mod arguments;
 pub mod call;
+pub mod library_texts;
 pub mod lock_record;
 pub mod operation;
 pub mod space;
@@ -20,10 +21,9 @@ pub use self::arguments::{
 use self::lock_record::{Lock, LockRecord};
 use self::operation::{Action, HandOver, Notification, Operation, Reply};
 use super::fence::{FencingToken, OwnerId};
-use super::membership::join::{JoinReply, MemberId, Peer, ProcessId, Quarantine, SetRecord};
+use super::membership::join::{JoinReply, MemberId, Peer, ProcessId, SetRecord};
 use super::membership::roster::AcceptedRoster;
 use super::name::LeaseName;
-use super::trouble::Trouble;
 
 /// The most operations in one call.
 pub const BATCH_LEN_MAX: usize = 64;
@@ -137,7 +137,7 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     };
     let left_ms = unsigned(fields.next())?;
     let reason = text(fields.next())?;
-    let trouble = text_or_none(fields.next())?.map(|text| Trouble::from_library(&text));
+    let trouble = text_or_none(fields.next())?.map(|text| library_texts::trouble(&text));
     // The reply of library version 4 ends here.
     let process = match fields.next() {
         None => None,
@@ -151,11 +151,8 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     let roster = fields.next().map(|roster| text_or_none(Some(roster))).transpose()?.flatten();
     let mut roster =
         roster.map(|text| AcceptedRoster::parse(&text).map(Box::new).ok_or(WireError)).transpose()?;
-    let is_precaution = match fields.next() {
-        // That of version 8 ends here. Released libraries never change, and all word this reason alike.
-        None => reason.ends_with("has no record of earlier votes"),
-        code => integer(code)? == 1,
-    };
+    // That of version 8 ends here.
+    let is_precaution = fields.next().map(|code| integer(Some(code))).transpose()?.map(|code| code == 1);
     if let (Some(accepted), left_ms @ Some(_)) = (&mut roster, fields.next()) {
         accepted.votes_left_ms = u64::try_from(integer(left_ms)?).ok();
     }
@@ -165,7 +162,7 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     let is_declared = fields.next() == Some(Field::Int(1));
     let is_promoted = fields.next() == Some(Field::Int(1));
     let uncopied_start_ms = unsigned(fields.next()).unwrap_or_default();
-    let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
+    let quarantine = library_texts::quarantine(left_ms, reason, is_precaution);
     Ok(JoinReply {
         server_time_us,
         library_version,

@@ -1,6 +1,7 @@
 //! Tests `leasehold-proto` without a clock, a socket or a server. There is one file per topic.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
+mod advice;
 mod attempt;
 mod attempt_orders;
 mod clock_watch;

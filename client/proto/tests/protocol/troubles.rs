@@ -1,17 +1,27 @@
 //! Tests how errors of servers become problems with remedies.
 
-use leasehold_proto::trouble::{Kind, Remedy, Trouble};
+use leasehold_proto::advice::{Action, RedisCli};
+use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::call::CallError;
+use leasehold_proto::wire::library_texts;
 
 #[test]
 fn text_of_the_function_library_is_taken_apart_at_its_last_colon() {
-    let advice = Trouble::from_library("it has a replica: port 7: detach it");
-    assert_eq!(advice, Trouble::new("it has a replica: port 7", "detach it"));
-    let command = Trouble::from_library("it may evict locks: CONFIG SET maxmemory-policy noeviction");
-    let expected = Remedy::Command("CONFIG SET maxmemory-policy noeviction".into());
+    let advice = library_texts::trouble("it is odd: port 7: detach it");
+    assert_eq!(advice, Trouble::new("it is odd: port 7", "detach it"));
+    let command = library_texts::trouble("it may evict locks: CONFIG SET maxmemory-policy noeviction");
+    let expected = Action::Configure(RedisCli::default(), "maxmemory-policy noeviction".into()).into();
     assert_eq!((&*command.problem, command.remedy), ("it may evict locks", Some(expected)));
     for alone in ["", "a problem", "a problem: ", ": a remedy"] {
-        assert_eq!(Trouble::from_library(alone), alone.into());
+        assert_eq!(library_texts::trouble(alone), alone.into());
+    }
+}
+
+#[test]
+fn no_command_of_a_later_library_is_passed_on() {
+    for words in ["run `leasehold members new --quick`", "say FCALL lh_new 0 lh@0"] {
+        let told = library_texts::trouble(&format!("it is odd: {words}")).to_string();
+        assert_eq!(told, "it is odd; with the newest version of the command, run `leasehold doctor`");
     }
 }
 

@@ -93,18 +93,17 @@ async fn waiters_of_many_clients_are_served_in_the_order_in_which_they_came() {
     let served = Arc::new(Mutex::new(Vec::new()));
     let (mut waiters, mut clients) = (Vec::new(), Vec::new());
     for number in 0..8 {
-        let ((client, _), served) = (listener(&servers).await, Arc::clone(&served));
+        let ((client, recorder), served) = (listener(&servers).await, Arc::clone(&served));
         clients.push(client.clone());
         waiters.push(tokio::spawn(async move {
             let lease = client.lease("job").wait(Duration::from_secs(60)).acquire().await.unwrap();
             served.lock().unwrap().push(number);
             lease.release().await.unwrap();
         }));
-        let is_queued = |server: &&Server| library::waiters(server, "job") == number + 1;
-        common::eventually("a majority has queued it", || {
-            servers.servers().iter().filter(is_queued).count() >= 2
-        })
-        .await;
+        // The lengths of the queues would not tell: each client may prefer another majority.
+        let is_queued =
+            || recorder.attempts.lock().unwrap().iter().any(|it| it.outcome == AttemptOutcome::Held);
+        common::eventually("a majority has queued it", is_queued).await;
     }
     lease.release().await.unwrap();
     for waiter in waiters {

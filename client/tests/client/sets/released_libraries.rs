@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Lease, admin};
+use leasehold::{Client, ClientBuilder, Lease, admin};
 use leasehold_proto::JoinRequest;
-use leasehold_proto::server::library::LIBRARY_VERSION;
-use leasehold_test_servers::{RedisServers, Server};
+use leasehold_proto::server::library::{LIBRARY_VERSION, Library};
+use leasehold_test_servers::{RedisServers, Server, ServerOptions};
 
 use crate::{common, library};
 
@@ -112,6 +112,39 @@ async fn doctor_names_the_member_that_keeps_an_older_library_in_every_kind_of_se
         assert_eq!(found.endpoint, Some(format!("127.0.0.1:{}", keeping.port())));
         let versions = format!("has version {version}, this command has {LIBRARY_VERSION}");
         assert!(found.finding.contains(&versions) && found.remedy.contains("+function|load"), "{found:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_library_gets_a_used_set_to_be_declared_new_for_its_replica() {
+    for library in library::all_released().iter().copied().chain([Library::CURRENT]) {
+        let start =
+            || Server::start(ServerOptions::default().setting("repl-diskless-sync-delay", "0")).unwrap();
+        let (server, replica) = (start(), start());
+        let builder = Client::builder().endpoints([server.url()]).function_library(library);
+        admin::declare_new(builder.clone()).await.unwrap();
+        replica.follow(&server).unwrap();
+        let reason = async |builder: ClientBuilder| {
+            let report = async || admin::members(&builder).await.unwrap().remove(0).reason;
+            common::soon("it sees its replica", async {
+                loop {
+                    if let Some(reason) = report().await.filter(|reason| reason.contains("replica")) {
+                        break reason;
+                    }
+                }
+            })
+            .await
+        };
+
+        let used = reason(builder.clone()).await;
+        let command = format!("`leasehold members failovers on --endpoints {}`", server.url());
+        assert!(used.contains(&command) && !used.contains("members new"), "{}: {used}", library.version);
+        let blank = reason(builder.namespace("blank")).await;
+        assert!(
+            blank.contains("members new --failovers") && blank.contains("two holders"),
+            "{}: {blank}",
+            library.version
+        );
     }
 }
 

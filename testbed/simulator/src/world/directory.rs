@@ -22,7 +22,8 @@ impl World<'_> {
         let now = this.told;
         let permits = this.engines.handle(event, |list, servers| {
             let params = engine_params(self.plan, &this.plan, servers, this.client, this.dice.bits());
-            Engine::new(now, BEGIN_US, EngineParams { ttl_ms_max: list.ttl_ms(), ..params }).listed()
+            Engine::new(now, BEGIN_US, EngineParams { ttl_ms_max: list.ttl_ms(), ..params })
+                .listed_in(list.clone())
         });
         if is_list {
             let engines = &this.engines;

@@ -346,19 +346,17 @@ impl Link {
         }
     }
 
-    /// Passes an endpoint's reply on. A release that it has refused, or answered with an unknown error, is kept too.
+    /// Passes a reply on, and keeps a failed release for a retry. The reply comes with whether this user lacks a right.
     fn deliver(
         &mut self,
         now: Moment,
         common: &mut Common,
         requesters: &impl Requesters,
         request: QueuedRequest,
-        reply: Reply,
+        (reply, lacks_right): (Reply, bool),
     ) {
         let action = request.operation.action;
         let is_refused = matches!(reply, Reply::Refused(_) | Reply::Unknown(_));
-        let lacks_right =
-            matches!(&reply, Reply::Refused(text) if CallError::refusal(text).trouble().kind.is_denial());
         common.deliveries.push_back(request.answer(self.id, reply));
         if action.may_take_lock() {
             self.is_refusing = is_refused;
@@ -436,13 +434,10 @@ impl Link {
                     self.session.handle_time(sent, now, server_time_us, *request_timeout_ms, clock_alarm)
                 };
                 for (request, reply) in requests.into_iter().zip(replies) {
-                    self.deliver(
-                        now,
-                        common,
-                        requesters,
-                        request,
-                        if counts { reply } else { uncounted(reply) },
-                    );
+                    let is_denied = |text| CallError::refusal(text).trouble().kind.is_denial();
+                    let lacks_right = matches!(&reply, Reply::Refused(text) if is_denied(text));
+                    let reply = if counts { reply } else { uncounted(reply) };
+                    self.deliver(now, common, requesters, request, (reply, lacks_right));
                 }
                 return None;
             }
@@ -452,13 +447,14 @@ impl Link {
                 let reply = if is_current {
                     self.session.handle_failure(now, &error, &mut common.membership)
                 } else {
-                    error.reply()
+                    error.reply(common.membership.reader())
                 };
                 if error.is_silence() {
                     return Some((requests, reply));
                 }
+                let lacks_right = error.trouble().kind.is_denial();
                 for request in requests {
-                    self.deliver(now, common, requesters, request, reply.clone());
+                    self.deliver(now, common, requesters, request, (reply.clone(), lacks_right));
                 }
                 return None;
             }

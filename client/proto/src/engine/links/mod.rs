@@ -34,10 +34,12 @@ use super::events::Events;
 use super::messages::{Call, CallId, EngineParams, Event, LeaseId, Permit, QuestionId, SessionState};
 use super::timers::earlier;
 use super::timing::Timing;
+use crate::advice::Reader;
 use crate::clocks::ClockAlarm;
 use crate::fence::OwnerId;
+use crate::membership::Membership;
+use crate::membership::directory::SetList;
 use crate::membership::join::{JoinReply, SetRecord};
-use crate::membership::{CommandLine, Membership};
 use crate::quorum::{EndpointId, EndpointSet, Quorum};
 use crate::time::Moment;
 use crate::wire::call::{CallError, Connection};
@@ -264,13 +266,17 @@ impl Links {
         }
     }
 
-    pub(super) fn with_command_line(mut self, command_line: CommandLine) -> Self {
-        self.common.membership = self.common.membership.with_command_line(command_line);
+    pub(super) fn with_reader(mut self, reader: Arc<Reader>) -> Self {
+        self.common.membership = self.common.membership.with_reader(reader);
         self
     }
 
-    pub(super) fn listed(mut self) -> Self {
-        self.common.membership = self.common.membership.listed(true);
+    pub(super) fn reader(&self) -> &Reader {
+        self.common.membership.reader()
+    }
+
+    pub(super) fn listed_in(mut self, list: SetList) -> Self {
+        self.common.membership = self.common.membership.listed_in(Some(list));
         self.common.gate = Some(Gate::default());
         self
     }

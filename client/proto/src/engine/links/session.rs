@@ -142,9 +142,7 @@ impl Session {
             _ => match membership.reply(self.endpoint) {
                 Some(reply) if reply.voter.is_some() => SessionState::Member {
                     quarantined_until: membership.quarantined_until(self.endpoint),
-                    reason: reply.quarantine.as_ref().map(|quarantine| {
-                        [&*quarantine.reason, &membership.advice_if_new(self.endpoint)].concat().into()
-                    }),
+                    reason: membership.quarantine_reason(self.endpoint).map(Into::into),
                 },
                 _ => SessionState::Connecting,
             },
@@ -304,7 +302,7 @@ impl Session {
         } else {
             self.unanswered = Some(error.trouble());
         }
-        if error.is_silence() { Reply::Unknown(self.silence()) } else { error.reply() }
+        if error.is_silence() { Reply::Unknown(self.silence()) } else { error.reply(membership.reader()) }
     }
 
     /// Decides whose clock is off, if this endpoint's seems to be. If too few other endpoints answer, nobody

@@ -6,7 +6,7 @@ use leasehold_proto::engine::{
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::round_times::Ttl;
 use leasehold_proto::wire::call::Connection;
-use leasehold_proto::{Action, AttemptFailure, LeaseEvent, LossReason, Moment, Renewal, SetRecord};
+use leasehold_proto::{Action, AttemptFailure, LeaseEvent, LossReason, Moment, Renewal, SetId, SetRecord};
 use proptest::prelude::*;
 
 use super::{LEASE, REQUEST_TIMEOUT_MS, World, acquire, terms};
@@ -30,7 +30,8 @@ impl World {
     /// Its endpoints would grant a TTL of 30 s.
     fn listed() -> Self {
         let mut world = Self::with_ttl(3, REQUEST_TIMEOUT_MS, LISTED_TTL_MS);
-        world.engine = world.engine.listed();
+        world.engine =
+            world.engine.listed_in(SetList::new(SetId::new(1), LISTED_TTL_MS, vec![[0; 3]; 2]).unwrap());
         world.dial_all(1);
         world
     }

@@ -1,0 +1,211 @@
+//! Advice as data. Code decides by these types, and a [`Reader`] turns them into words last.
+//!
+//! A [`Remedy`] is a sequence of words, [`Setting`]s, [`Check`]s and [`Action`]s. Whatever changes a server must be an action.
+//! Its wording then includes its conditions and its price, and `cli/tests/advice` plays it while a lease is held.
+
+mod wording;
+
+use std::fmt;
+use std::ops::Add;
+use std::sync::Arc;
+
+pub use self::wording::{Origin, Reader, join_urls, quoted};
+
+/// Makes a [`Remedy`] of words, settings, checks, actions and other remedies.
+#[macro_export]
+#[doc(hidden)]
+macro_rules! remedy {
+    ($($part:expr),* $(,)?) => { $crate::advice::Remedy::default() $(+ $part)* };
+}
+
+/// What to do about a problem. `Display` words it for a reader of whom nothing is known.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Remedy(Vec<Part>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Part {
+    Words(Arc<str>),
+    Setting(Setting),
+    Check(Check),
+    Action(Action),
+    /// Left out for a reader who should not take one of its actions.
+    Offer(Remedy),
+}
+
+/// A change of servers that somebody is advised to make.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Skip the first quarantine. Only for servers that have never voted.
+    DeclareNew(Declaration),
+    /// Do that for a namespace that nobody has used. Only for tests.
+    DeclareFreshNamespace,
+    /// Make the set one for failovers.
+    AllowFailovers,
+    /// Make one new set of the endpoints `to`.
+    Move {
+        /// The URLs of all old members.
+        from: Vec<String>,
+        /// The URLs of the new members.
+        to: Vec<String>,
+        /// The longest TTL of the new set.
+        ttl_ms: u32,
+    },
+    /// Repeat a move without the member at this address. Only if that is off for good.
+    MoveWithout(Arc<str>),
+    /// Make a set of the same endpoints with this longest TTL, in milliseconds.
+    ChangeMaxTtl(u32),
+    /// Make new sets in a cluster.
+    Spread {
+        /// How many.
+        sets: usize,
+        /// Their longest TTL.
+        ttl_ms: u32,
+    },
+    /// Give the slots of a lost primary to another one.
+    ReassignLostSlots,
+    /// Move a member's slot away from the primary that it shares with another member.
+    MoveSlot {
+        /// The hash slot.
+        slot: Arc<str>,
+        /// A primary without a member, if there is one.
+        to: Option<Arc<str>>,
+    },
+    /// Make the endpoint with this URL leave its set.
+    Forget(String),
+    /// Replace the function library, so that the old one hands its state over.
+    UpgradeLibrary,
+    /// Load the function library into a server that has none.
+    LoadLibrary(RedisCli),
+    /// Let a member's replica stop following it.
+    DetachReplica,
+    /// Make a listed replica a primary.
+    PromoteReplica,
+    /// Restart a server that is declared new.
+    RestartSpare,
+    /// Restart a member without its data.
+    RestartEmpty,
+    /// Let a standby with a copy of a server's data take over.
+    SwitchToCopy,
+    /// Keep one of two servers that both have the data of a set's only member.
+    DropCopy,
+    /// Give the locks a server that evicts no keys.
+    StopEvicting,
+    /// Change a setting of a server, which is given as for `CONFIG SET`.
+    Configure(RedisCli, Arc<str>),
+    /// Rename a key that is not a lock.
+    MoveKeyAway {
+        /// The server and the database.
+        server: RedisCli,
+        /// The key.
+        key: Arc<str>,
+    },
+}
+
+/// Which servers are declared new.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Declaration {
+    /// They have no set.
+    Blank,
+    /// The same, and they may have replicas.
+    ForFailovers,
+    /// A client has already created their set.
+    Forced,
+}
+
+/// The options by which `redis-cli` reaches a server, each after a space. Empty if the server is not known.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RedisCli(pub Arc<str>);
+
+/// A command that does nothing beyond what any client does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Check {
+    /// Finds problems.
+    Doctor,
+    /// Waits until all endpoints vote.
+    Wait,
+    /// Shows the members.
+    Show,
+}
+
+/// A setting of a client. Its name depends on where the client reads it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setting {
+    /// The user and the password.
+    Login,
+    /// The namespace.
+    Namespace,
+    /// The consent to failovers, switched on.
+    Failovers,
+    /// The trusted roots.
+    TlsRoots,
+    /// The client's certificate and its key.
+    TlsIdentity,
+    /// The host that certificates must name.
+    TlsServerName,
+    /// Encryption without verification, switched on.
+    TlsInsecure,
+}
+
+impl Remedy {
+    /// Makes this a part that is left out for a reader who should not take one of its actions.
+    #[must_use]
+    pub fn offered(self) -> Self {
+        Self(vec![Part::Offer(self)])
+    }
+
+    /// Names the server that a function library has meant.
+    #[must_use]
+    pub fn at(mut self, server: &RedisCli) -> Self {
+        for part in &mut self.0 {
+            if let Part::Action(Action::Configure(meant, _)) = part {
+                meant.clone_from(server);
+            }
+        }
+        self
+    }
+
+    /// The actions that this advises or offers.
+    #[must_use]
+    pub fn actions(&self) -> Vec<&Action> {
+        let actions = self.0.iter().flat_map(|part| match part {
+            Part::Action(action) => vec![action],
+            Part::Offer(offer) => offer.actions(),
+            Part::Words(_) | Part::Setting(_) | Part::Check(_) => Vec::new(),
+        });
+        actions.collect()
+    }
+}
+
+impl<T: Into<Self>> Add<T> for Remedy {
+    type Output = Self;
+
+    fn add(mut self, rest: T) -> Self {
+        self.0.extend(rest.into().0);
+        self
+    }
+}
+
+macro_rules! from_part {
+    ($($source:ty => $part:ident,)*) => {$(
+        impl From<$source> for Remedy {
+            fn from(source: $source) -> Self {
+                Self(vec![Part::$part(source.into())])
+            }
+        }
+    )*};
+}
+
+from_part! {
+    &str => Words,
+    String => Words,
+    Arc<str> => Words,
+    Setting => Setting,
+    Check => Check,
+    Action => Action,
+}
+
+impl fmt::Display for Remedy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Reader::default().word(self))
+    }
+}

@@ -1,0 +1,253 @@
+//! Words a remedy for Rust, Python or the shell. A command works when it is pasted, and says what it costs.
+
+use super::{Action, Check, Declaration, Part, RedisCli, Remedy, Setting};
+use crate::validity::TTL_MS_MAX;
+
+/// Follows each command that skips a quarantine.
+const UNSAFE: &str =
+    ", but never on a spare or after a restart, a flush or a failover, when that can give two holders";
+/// Follows each command that replaces a set.
+const PRICE: &str = " (this ends all leases, and a scheduled job may be repeated or skipped)";
+/// Follows a remedy with a command, for Python.
+const NOT_IN_PACKAGE: &str = " (the command `leasehold` is not in this package: see docs/deploy.md)";
+
+/// Where a client's settings come from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Origin {
+    /// Environment variables, or a file with them.
+    #[default]
+    Environment,
+    /// Calls to the builder.
+    Code,
+    /// The fields of `Settings`, which are also Python's arguments.
+    Settings,
+}
+
+/// Who reads a remedy: how their client is configured, and how they name its endpoints to the command `leasehold`.
+#[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+pub struct Reader {
+    /// Each endpoint's URL, without user and password. Empty for endpoints in memory.
+    pub urls: Vec<String>,
+    /// The namespace, unless it is the default.
+    pub namespace: Option<String>,
+    /// Whether the endpoints need a password or a certificate, which no message shows.
+    pub has_secrets: bool,
+    /// Whether their Sentinels need a password, which only a URL can give.
+    pub has_sentinel_login: bool,
+    /// Where the settings come from.
+    pub origin: Origin,
+    /// Whether the reader uses the Python package.
+    pub is_python: bool,
+}
+
+/// The words of a remedy so far.
+struct Text<'a> {
+    reader: &'a Reader,
+    words: String,
+    has_command: bool,
+}
+
+impl Reader {
+    /// The remedy in words.
+    #[must_use]
+    pub fn word(&self, remedy: &Remedy) -> String {
+        let mut text = Text { reader: self, words: String::new(), has_command: false };
+        text.add(remedy);
+        text.words + if self.is_python && text.has_command { NOT_IN_PACKAGE } else { "" }
+    }
+
+    /// A server that has lost its data looks new, and a web service in Python meets that far more often than a new one.
+    const fn should_take(&self, action: &Action) -> bool {
+        !(self.is_python && matches!(action, Action::DeclareNew(_)))
+    }
+
+    const fn name(&self, setting: Setting) -> &'static str {
+        let [variable, code, field] = match setting {
+            Setting::Failovers if self.is_python => return "failovers=True",
+            Setting::TlsInsecure if self.is_python => return "tls_insecure=True",
+            Setting::Login => [
+                "LEASEHOLD_USER and LEASEHOLD_PASSWORD",
+                "ClientBuilder::credentials",
+                "the settings user and password",
+            ],
+            Setting::Namespace => {
+                ["LEASEHOLD_NAMESPACE", "ClientBuilder::namespace", "the setting namespace"]
+            }
+            Setting::Failovers => {
+                ["LEASEHOLD_FAILOVERS=on", "ClientBuilder::failovers", "the setting failovers"]
+            }
+            Setting::TlsRoots => {
+                ["LEASEHOLD_TLS_CA", "Tls::roots_file or Tls::roots_pem", "the setting tls_ca"]
+            }
+            Setting::TlsIdentity => [
+                "LEASEHOLD_TLS_CERT and LEASEHOLD_TLS_KEY",
+                "Tls::identity_files or Tls::identity_pem",
+                "the settings tls_cert and tls_key",
+            ],
+            Setting::TlsServerName => {
+                ["LEASEHOLD_TLS_SERVER_NAME", "Tls::server_name", "the setting tls_server_name"]
+            }
+            Setting::TlsInsecure => {
+                ["LEASEHOLD_TLS_INSECURE=on", "Tls::insecure", "the setting tls_insecure"]
+            }
+        };
+        match self.origin {
+            Origin::Environment => variable,
+            Origin::Code => code,
+            Origin::Settings => field,
+        }
+    }
+}
+
+impl Text<'_> {
+    fn add(&mut self, remedy: &Remedy) {
+        for part in &remedy.0 {
+            let words = match part {
+                Part::Words(words) => words.to_string(),
+                Part::Setting(setting) => self.reader.name(*setting).to_owned(),
+                Part::Check(Check::Doctor) => self.command("doctor"),
+                Part::Check(Check::Wait) => self.command("doctor --wait"),
+                Part::Check(Check::Show) => self.command("members show"),
+                Part::Action(action) => self.action(action),
+                Part::Offer(offer) => {
+                    if offer.actions().iter().all(|action| self.reader.should_take(action)) {
+                        self.add(offer);
+                    }
+                    continue;
+                }
+            };
+            self.words += &words;
+        }
+    }
+
+    /// An action as an imperative, with its conditions and its price.
+    fn action(&mut self, action: &Action) -> String {
+        match action {
+            Action::DeclareNew(declaration) => {
+                let flag = match declaration {
+                    Declaration::Blank => "",
+                    Declaration::ForFailovers => " --failovers",
+                    Declaration::Forced => " --force",
+                };
+                format!("run {}{UNSAFE}", self.command(&format!("members new{flag}")))
+            }
+            Action::DeclareFreshNamespace if self.reader.is_python => {
+                "for tests only, use leasehold.fresh_namespace() after each flush or restart".to_owned()
+            }
+            Action::DeclareFreshNamespace => {
+                "for tests only, declare a fresh namespace new (\"Test your service\" in docs/guide.md)".to_owned()
+            }
+            Action::AllowFailovers if self.reader.is_python => format!("call allow_failovers() once{PRICE}"),
+            Action::AllowFailovers => format!("run {}{PRICE}", self.command("members failovers on")),
+            Action::Move { from, to, ttl_ms } => {
+                let options = [("--to", join_urls(to)), max_ttl(*ttl_ms)];
+                format!("run {}{PRICE}", self.command_for("members move", from, &options))
+            }
+            Action::MoveWithout(member) => format!("add --gone {member}, but only once it is off for good"),
+            Action::ChangeMaxTtl(ttl_ms) => {
+                let words = format!("members move --max-ttl {}", ttl_ms.div_ceil(1_000));
+                format!("run {}{PRICE}", self.command(&words))
+            }
+            Action::Spread { sets, ttl_ms } => {
+                let (words, urls) = (format!("members spread --sets {sets}"), &self.reader.urls);
+                format!("run {}{PRICE}", self.command_for(&words, urls, &[max_ttl(*ttl_ms)]))
+            }
+            Action::ReassignLostSlots => {
+                "once a member's primary is off for good, give its slots to a running primary without another member (\"Lost \
+                 primaries\" in docs/cluster.md). That keeps the URL, but a scheduled job may be repeated or skipped"
+                    .to_owned()
+            }
+            Action::MoveSlot { slot, to } => {
+                let words = to.as_ref().map_or_else(
+                    || format!("add a primary, and move slot {slot} to it"),
+                    |node| format!("move slot {slot} to a primary without a member of this set, such as {node}"),
+                );
+                words + "; leases continue meanwhile (\"Move slots\" in docs/cluster.md)"
+            }
+            Action::Forget(url) => {
+                format!("run {}", self.command_for("members forget", std::slice::from_ref(url), &[]))
+            }
+            Action::UpgradeLibrary => format!(
+                "run {} as the Redis user admin, or another with +function|load; a library that is loaded by hand costs a quarantine",
+                self.command("doctor")
+            ),
+            Action::LoadLibrary(RedisCli(server)) => {
+                format!("load it: `redis-cli{server} -x FUNCTION LOAD < deploy/leasehold.lua`")
+            }
+            Action::DetachReplica => "detach it (REPLICAOF NO ONE on the replica)".to_owned(),
+            Action::PromoteReplica => {
+                "REPLICAOF NO ONE makes it a server of its own, but gives two holders if that primary still runs, and is the only \
+                 server of its set"
+                    .to_owned()
+            }
+            Action::RestartSpare => "restart it, which ends the declaration".to_owned(),
+            Action::RestartEmpty => {
+                "restart this server without its data, and wait until it votes again before you restart the next one so".to_owned()
+            }
+            Action::SwitchToCopy => {
+                "stop the original, and only then restart the copy: otherwise it grants beside valid leases. Scheduled jobs that \
+                 have started since the copy was made may be repeated"
+                    .to_owned()
+            }
+            Action::DropCopy => {
+                "give all clients the address of one, and switch the other off, or make it that one's replica".to_owned()
+            }
+            Action::StopEvicting => {
+                "give the locks a server of their own, or set its maxmemory-policy to noeviction".to_owned()
+            }
+            // Without options, `redis-cli` would reach some other server.
+            Action::Configure(RedisCli(server), setting) if server.is_empty() => format!("send it CONFIG SET {setting}"),
+            Action::Configure(RedisCli(server), setting) => format!(
+                "run `redis-cli{server} CONFIG SET {setting}`, and change its configuration file too; a managed service has it among \
+                 its settings instead"
+            ),
+            Action::MoveKeyAway { server: RedisCli(server), key } => {
+                format!("move the data away: `redis-cli{server} RENAMENX {} {}`", quoted(key), quoted(&format!("moved:{key}")))
+            }
+        }
+    }
+
+    /// A command for the reader's endpoints, in backquotes.
+    fn command(&mut self, words: &str) -> String {
+        self.command_for(words, &self.reader.urls, &[])
+    }
+
+    fn command_for(&mut self, words: &str, urls: &[String], options: &[(&str, String)]) -> String {
+        let Reader { namespace, has_secrets, has_sentinel_login, .. } = self.reader;
+        self.has_command = true;
+        let endpoints = [("--endpoints", join_urls(urls))];
+        let namespace = [("--namespace", namespace.clone().unwrap_or_default())];
+        let options =
+            endpoints.iter().chain(options).chain(&namespace).filter(|(_, value)| !value.is_empty());
+        let options: String = options.map(|(name, value)| format!(" {name} {}", quoted(value))).collect();
+        let secrets =
+            if *has_secrets { " (with your LEASEHOLD_USER, LEASEHOLD_PASSWORD or TLS settings)" } else { "" };
+        let sentinels = if *has_sentinel_login { " (add your Sentinels' login to each URL)" } else { "" };
+        format!("`leasehold {words}{options}`{secrets}{sentinels}")
+    }
+}
+
+/// The option that keeps a longest TTL. Its value is empty if that is the default.
+fn max_ttl(ttl_ms: u32) -> (&'static str, String) {
+    ("--max-ttl", if ttl_ms < TTL_MS_MAX { ttl_ms.div_ceil(1_000).to_string() } else { String::new() })
+}
+
+/// A list of endpoints, as the command takes it. The members of a cluster share one URL, which names all their slots.
+#[must_use]
+pub fn join_urls(urls: &[String]) -> String {
+    let slot = |url: &String| Some(format!("&slot={}", url.split_once("?slot=")?.1.split('&').next()?));
+    match urls {
+        [first, others @ ..] if slot(first).is_some() => {
+            first.clone() + &others.iter().filter_map(slot).collect::<String>()
+        }
+        _ => urls.join(","),
+    }
+}
+
+/// One word for a shell.
+#[must_use]
+pub fn quoted(word: &str) -> String {
+    let is_plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.,:/".contains(&byte));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}

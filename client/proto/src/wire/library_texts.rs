@@ -1,0 +1,48 @@
+//! Translates the texts of the function libraries into types. No other code may search them for words.
+//!
+//! Released libraries never change, and released clients match their texts, so later libraries keep those. A library cannot
+//! know who asks, nor what the other servers say. So none of its commands reaches a reader as it is.
+
+use std::sync::Arc;
+
+use crate::advice::{Action, Check, RedisCli};
+use crate::membership::join::Quarantine;
+use crate::remedy;
+use crate::trouble::{Kind, Trouble};
+
+/// How every library begins its text for a server with a replica.
+const REPLICA: &str = "it has a replica, which would vote a second time if it were promoted";
+
+/// Translates `PROBLEM: REMEDY`. The problem may contain colons, the remedy may not.
+#[must_use]
+pub fn trouble(text: &str) -> Trouble {
+    if text.starts_with(REPLICA) {
+        let remedy = remedy![Action::DetachReplica, ", or ", Action::AllowFailovers];
+        return Trouble::new(REPLICA, remedy).of_kind(Kind::HasReplica);
+    }
+    let parts = text.rsplit_once(": ").filter(|(problem, remedy)| !problem.is_empty() && !remedy.is_empty());
+    let Some((problem, words)) = parts else { return text.into() };
+    let remedy = match words.strip_prefix("CONFIG SET ") {
+        Some(setting) => Action::Configure(RedisCli::default(), setting.into()).into(),
+        // Only a later library can say this.
+        None if words.contains("`leasehold ") || words.contains("lh_new") => {
+            remedy!["with the newest version of the command, run ", Check::Doctor]
+        }
+        None => remedy![words],
+    };
+    let kind = match text.strip_prefix("cluster mode is on") {
+        Some(rest) if rest.ends_with("set cluster-enabled no") => Kind::LibraryWithoutClusters,
+        Some(_) => Kind::ClusterNode,
+        None => Kind::Other,
+    };
+    Trouble::new(problem, remedy).of_kind(kind)
+}
+
+/// Translates the reason for a quarantine. `None` if no time is left. Libraries before version 9 do not say whether it
+/// `is_precaution`.
+#[must_use]
+pub fn quarantine(left_ms: u64, reason: Arc<str>, is_precaution: Option<bool>) -> Option<Quarantine> {
+    let is_precaution = is_precaution.unwrap_or_else(|| reason.ends_with("has no record of earlier votes"));
+    let is_eviction = reason.starts_with("keys were evicted");
+    (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution, is_eviction })
+}
