@@ -177,7 +177,7 @@ fn force_ends_the_wait_after_a_client_has_connected_first() {
     });
     assert!(begun.elapsed() < Duration::from_secs(30), "the job waited for the whole quarantine");
     let again = leasehold(&["members", "new", "--force"], &urls);
-    assert!(!again.status.success() && text(&again).contains("earlier leases"), "{}", text(&again));
+    assert!(!again.status.success() && text(&again).contains("has been voting"), "{}", text(&again));
 }
 
 #[test]

@@ -24,6 +24,7 @@ mod clocks;
 mod declaration;
 mod diagnosis;
 mod finding;
+mod first_set;
 mod keys;
 mod leases;
 mod memory;

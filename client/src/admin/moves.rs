@@ -113,8 +113,10 @@ impl Operator {
         let servers = Servers::connect(builder)?;
         let mut replies = servers.tell_all(&JoinRequest::Look).await?;
         if failovers && replies.iter().all(|reply| reply.record.is_none()) {
-            let made = servers.make_set_for_failovers(builder).await;
-            replies = made.map_err(|error| Failure { error, effect: Some(Effect::Halfway) })?;
+            // They may have lost their data, so the set begins in quarantine.
+            servers.create_set(true).await?;
+            let made = servers.tell_all(&JoinRequest::Look).await;
+            replies = made.map_err(|error| Failure { error, effect: Some(Effect::HasSet) })?;
             // A client may have been faster, and made an ordinary set. That one is moved like any other.
             if replies.iter().flat_map(|reply| &reply.record).all(|record| record.failovers) {
                 let left_ms =
@@ -166,16 +168,6 @@ impl Operator {
             .and(forgotten)
             .map(drop)
             .map_err(|error| Failure { error, effect: Some(Effect::Halfway) })
-    }
-}
-
-impl Servers {
-    /// Gives servers without a set one for failovers. They may have lost their data, so it begins in quarantine. Returns
-    /// their state afterwards.
-    async fn make_set_for_failovers(&self, builder: &ClientBuilder) -> Result<Vec<JoinReply>, AdminError> {
-        self.begin_set_for_failovers(None).await?;
-        builder.clone().connect().await?;
-        self.tell_all(&JoinRequest::Look).await
     }
 }
 

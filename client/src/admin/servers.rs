@@ -21,7 +21,7 @@ use crate::system::clock::{self, Clock};
 /// How long to keep trying an endpoint that refuses connections.
 const REFUSED_MS_MAX: u32 = 1_000;
 
-/// A member that lost its data is restored after four calls, and a new set takes about ten.
+/// A member that lost its data is restored after four calls, and a new roster takes some more.
 const RESTORE_STEPS_MAX: usize = 16;
 
 /// The endpoints that an operator's command talks to.
@@ -147,22 +147,6 @@ impl Servers {
         (sent, reply, self.clock.now())
     }
 
-    /// Looks at every endpoint, and passes the replies to `membership`. Returns a moment at which none of them is outdated.
-    pub(super) async fn look_into(&self, membership: &mut Membership) -> Result<Moment, AdminError> {
-        let begun = self.clock.now();
-        let looks =
-            join_all(self.endpoints.iter().map(|endpoint| self.ask_timed(endpoint, &JoinRequest::Look)))
-                .await;
-        membership.handle_wall_clock(self.clock.now(), clock::wall_us());
-        for ((id, endpoint), (sent, reply, received)) in
-            membership.quorum().ids().zip(&self.endpoints).zip(looks)
-        {
-            let reply = reply.map_err(|error| self.failed(endpoint, &error))?;
-            membership.handle_join(sent, received, id, JoinRequest::Look, reply);
-        }
-        Ok(begun)
-    }
-
     /// What a new client of these endpoints knows.
     pub(super) fn membership(&self) -> Membership {
         let addresses = self.endpoints.iter().map(|endpoint| endpoint.label().into()).collect();
@@ -190,15 +174,6 @@ impl Servers {
     /// data, and introduces a restarted server to the other members. Never creates a set, and does not choose
     /// between two servers with the same data.
     pub(super) async fn restore_members(&self) {
-        self.follow_rules(false).await;
-    }
-
-    /// Creates a set as a client would, and restores its members. The next client does whatever fails here.
-    pub(super) async fn create_set(&self) {
-        self.follow_rules(true).await;
-    }
-
-    async fn follow_rules(&self, may_create: bool) {
         let mut membership = self.membership();
         let ids: Vec<EndpointId> = membership.quorum().ids().collect();
         let look_at_all = || ids.iter().map(|&id| (id, JoinRequest::Look)).collect();
@@ -216,9 +191,7 @@ impl Servers {
                 }
             }
             let next = |&id: &EndpointId| match membership.next_step(self.clock.now(), id) {
-                NextStep::Join(request) if may_create || restores(&membership, &ids, &request) => {
-                    Some((id, request))
-                }
+                NextStep::Join(request) if restores(&membership, &ids, &request) => Some((id, request)),
                 _ => None,
             };
             calls = ids.iter().filter(|id| membership.reply(**id).is_some()).filter_map(next).collect();
@@ -233,31 +206,6 @@ impl Servers {
                 calls = look_at_all();
             }
         }
-    }
-
-    /// Makes these endpoints accept a first set that is made for failovers, with any list. Any client does the rest. If
-    /// they may not accept it, a client reports why.
-    pub(super) async fn begin_set_for_failovers(&self, list: Option<SetList>) -> Result<(), AdminError> {
-        let mut membership = self.membership().for_failovers(true).with_list(list);
-        self.look_into(&mut membership).await?;
-        for (id, endpoint) in membership.quorum().ids().zip(&self.endpoints) {
-            if let Some(trouble) = membership.reply(id).and_then(|reply| reply.obstacle(true)) {
-                return Err(self.failed(endpoint, &CallError::Unfit(trouble)));
-            }
-        }
-        // Members accept one after the other, in the order of their ids.
-        let turns = self.endpoints.iter().flat_map(|_| self.endpoints.iter().enumerate());
-        let turns: Vec<_> =
-            turns.filter_map(|(index, endpoint)| Some((EndpointId::from_index(index)?, endpoint))).collect();
-        for (id, endpoint) in turns {
-            let sent = self.clock.now();
-            if let NextStep::Join(request @ JoinRequest::Accept { .. }) = membership.next_step(sent, id) {
-                let reply =
-                    self.ask(endpoint, &request).await.map_err(|error| self.failed(endpoint, &error))?;
-                membership.handle_join(sent, self.clock.now(), id, request, reply);
-            }
-        }
-        Ok(())
     }
 
     pub(super) fn failed(&self, endpoint: &Arc<dyn AdminEndpoint>, error: &CallError) -> AdminError {

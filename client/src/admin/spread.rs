@@ -143,14 +143,9 @@ impl Servers {
     /// They are not declared new, so the last start of each scheduled job is unknown there.
     pub(super) async fn create_listed(&self, list: &SetList) -> Result<(), AdminError> {
         let create = async |set: Self| {
-            set.create_set().await;
-            let replies = set.tell_all(&JoinRequest::Look).await?;
-            let Some(place) = replies.iter().position(|reply| reply.record.is_none()) else { return Ok(()) };
-            let trouble = replies.iter().find_map(|reply| reply.obstacle(true));
-            let reason = trouble
-                .map_or_else(|| "check the clocks of its primaries".to_owned(), |it| it.worded(&self.reader));
-            let label = set.endpoints[place].label();
-            Err(AdminError::Sets { problem: format!("the new set of {label} could not be made: {reason}") })
+            let name = format!("the new set {}", set.number.unwrap_or_default());
+            let failed = |failure: Failure| format!("{name} could not be made: {}", failure.error);
+            set.create_set(true).await.map_err(|failure| AdminError::Sets { problem: failed(failure) })
         };
         try_join_all(self.of_list(list).into_iter().map(create)).await.map(drop)
     }

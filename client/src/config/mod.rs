@@ -70,8 +70,6 @@ pub struct ClientBuilder {
     origin: Origin,
     /// Whether remedies are worded for the Python package.
     pub(crate) is_python: bool,
-    /// Whether the client only serves an operator's command, whose result says what is wrong. It logs no warnings.
-    pub(crate) is_quiet: bool,
 }
 
 /// The endpoints that vote.
@@ -98,7 +96,6 @@ pub(crate) struct Config {
     pub(crate) smoothing: Smoothing,
     /// For whom remedies are worded.
     pub(crate) reader: Arc<Reader>,
-    pub(crate) is_quiet: bool,
 }
 
 impl Config {
@@ -175,7 +172,6 @@ impl Default for ClientBuilder {
             smoothing: Smoothing::Full,
             origin: Origin::Code,
             is_python: false,
-            is_quiet: false,
         }
     }
 }
@@ -433,7 +429,7 @@ impl ClientBuilder {
         let credentials = self.check_credentials()?;
         let identity = Identity::of_this_process(self.application.as_deref());
         let reader = Arc::new(self.reader(&addresses));
-        let Self { library, smoothing, failovers, is_quiet, .. } = *self;
+        let Self { library, smoothing, failovers, .. } = *self;
         Ok(Config {
             space,
             limits,
@@ -447,7 +443,6 @@ impl ClientBuilder {
             library,
             smoothing,
             reader,
-            is_quiet,
         })
     }
 

@@ -135,9 +135,7 @@ impl<'a> Connector<'a> {
                 parts.over(config.tls.as_ref()).and_then(|tls| Encryption::new(&tls, &config.reader));
             encryptions.push((parts, encryption?));
         }
-        if !config.is_quiet {
-            log_options(config);
-        }
+        log_options(config);
         Ok(Self { config, encryptions, cluster: None })
     }
 

@@ -71,7 +71,6 @@ pub(crate) struct Driver {
     sessions: Vec<watch::Sender<SessionState>>,
     /// The last logged state of each endpoint.
     logged: Vec<&'static str>,
-    is_quiet: bool,
     reports: Reports,
     descriptions: Descriptions,
     /// Gets what the engine tells of listed sets.
@@ -118,7 +117,6 @@ impl Driver {
             releasing: Vec::new(),
             sessions,
             logged,
-            is_quiet: config.is_quiet,
             reports,
             descriptions,
             on_directory: Box::new(drop),
@@ -504,7 +502,6 @@ impl Driver {
             EndpointState::Ready => tracing::info!(endpoint = label, "endpoint is ready"),
             // Endpoints in memory wait for each other at every start.
             EndpointState::Waiting { .. } if matches!(self.clock, Clock::Runtime(_)) => {}
-            state if self.is_quiet => tracing::info!(endpoint = label, "endpoint is {state}"),
             state => tracing::warn!(endpoint = label, "endpoint is {state}"),
         }
     }

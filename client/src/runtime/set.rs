@@ -114,7 +114,7 @@ impl Set {
             eviction: Arc::default(),
         };
         let handles: Vec<_> = endpoints.iter().zip(receivers).map(handle).collect();
-        for EndpointHandle { server, session, eviction } in handles.iter().filter(|_| !config.is_quiet) {
+        for EndpointHandle { server, session, eviction } in &handles {
             let (server, timeout_ms) = (Arc::downgrade(server), limits.request_timeout_ms);
             tasks.spawn(eviction::check(server, session.clone(), timeout_ms, Arc::clone(eviction)));
         }

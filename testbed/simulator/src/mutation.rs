@@ -141,11 +141,15 @@ pub enum SimMutation {
     PermitFromReply,
     /// No waiter is far, as with clients and libraries up to 0.1.8, so a backlog keeps the servers overloaded.
     NobodyFar,
+    /// A declaration that has led to no set is not withdrawn, as with 0.1.7.
+    NotWithdrawn,
+    /// A promoted replica can be declared new, like one with a library before version 13.
+    PromotedDeclared,
 }
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 64] = [
+    pub const ALL: [Self; 66] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -210,6 +214,8 @@ impl SimMutation {
         Self::PermitIgnored,
         Self::PermitFromReply,
         Self::NobodyFar,
+        Self::NotWithdrawn,
+        Self::PromotedDeclared,
     ];
 
     /// The bias for this mutation's seeds, if it needs one.
@@ -236,6 +242,7 @@ impl SimMutation {
             Self::VotesUncopied | Self::EarlierVotesIgnored => Bias::CachesFill,
             Self::HistoryIgnored => Bias::CacheFailsBack,
             Self::PermitOfOtherList | Self::PermitIgnored | Self::PermitFromReply => Bias::NamesSpread,
+            Self::NotWithdrawn | Self::PromotedDeclared => Bias::Declared,
             Self::NobodyFar => Bias::Overloaded,
             Self::RevocationIgnored => Bias::HoldersRevoked,
             Self::NoReset => Bias::NetworkAway,

@@ -56,6 +56,10 @@ pub enum Stream {
     Spreads = 23,
     /// The load and the cause of an overload.
     Overloads = 24,
+    /// Plans in which an operator declares servers new.
+    Declarations = 25,
+    /// The messages of the commands that make a first set.
+    FirstSets = 26,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

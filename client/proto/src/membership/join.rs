@@ -251,8 +251,6 @@ pub struct Quarantine {
     pub reason: Arc<str>,
     /// Whether the only reason is that a server was empty, as a new one is.
     pub is_precaution: bool,
-    /// Whether the server has evicted keys.
-    pub is_eviction: bool,
 }
 
 impl fmt::Display for Member {

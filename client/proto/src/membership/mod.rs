@@ -5,8 +5,8 @@
 //! recorded members, whatever the client's list says. A first set needs every endpoint of the list once. An
 //! endpoint that lost its data gets its record back while a majority of members still has theirs.
 //!
-//! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`set_move`]: moves endpoints to
-//! another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
+//! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`first_set`]: an operator makes a
+//! set. [`set_move`]: an operator moves endpoints to another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
 //! for failovers, it uses a [`roster`]. `lists`: whether the client's list fits its set. [`address`]: compares
 //! addresses. `remedies`: what to do about a problem. `ids`: random ids. [`directory`]: a set that lists other sets.
 //! `known`: what is remembered of each endpoint.
@@ -64,6 +64,7 @@
 pub mod address;
 pub mod directory;
 mod error;
+pub mod first_set;
 mod ids;
 pub mod join;
 mod known;
@@ -161,12 +162,6 @@ impl Membership {
     pub const fn for_failovers(mut self, has_consent: bool) -> Self {
         self.creates_for_failovers |= has_consent;
         self
-    }
-
-    /// Makes a set that this client creates a directory, if there is a list.
-    #[must_use]
-    pub fn with_list(self, creates_list: Option<SetList>) -> Self {
-        Self { creates_list, ..self }
     }
 
     /// Says which directory lists this set, if any. No remedy then offers to declare it new.

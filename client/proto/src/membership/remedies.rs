@@ -38,7 +38,7 @@ impl Membership {
     #[must_use]
     pub fn quarantine_reason(&self, endpoint: EndpointId) -> Option<String> {
         let quarantine = self.reply(endpoint)?.quarantine.as_ref()?;
-        let remedy = if quarantine.is_eviction {
+        let remedy = if quarantine.is_eviction() {
             remedy!["; ", Action::StopEvicting]
         } else {
             self.advice_if_new(endpoint)

@@ -43,6 +43,13 @@ pub fn trouble(text: &str) -> Trouble {
 #[must_use]
 pub fn quarantine(left_ms: u64, reason: Arc<str>, is_precaution: Option<bool>) -> Option<Quarantine> {
     let is_precaution = is_precaution.unwrap_or_else(|| reason.ends_with("has no record of earlier votes"));
-    let is_eviction = reason.starts_with("keys were evicted");
-    (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution, is_eviction })
+    (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution })
+}
+
+impl Quarantine {
+    /// Whether its reason is that the server has evicted keys.
+    #[must_use]
+    pub fn is_eviction(&self) -> bool {
+        self.reason.starts_with("keys were evicted")
+    }
 }

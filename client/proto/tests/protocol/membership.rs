@@ -322,7 +322,7 @@ fn a_first_set_waits_as_long_as_any_of_its_members() {
     let mut servers = Servers::start(&["a", "b", "c"]);
     let reason = Arc::from("it has no record of earlier votes");
     servers.servers.get_mut("b").unwrap().quarantine =
-        Some(Quarantine { left_ms: 20_000, reason, is_precaution: true, is_eviction: false });
+        Some(Quarantine { left_ms: 20_000, reason, is_precaution: true });
     let mut client = Client::new(&["a", "b", "c"]);
     for _ in 0..2 {
         for place in 0..3 {

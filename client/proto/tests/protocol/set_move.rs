@@ -183,7 +183,7 @@ fn a_quarantine_that_a_member_reports_counts() {
     let mut servers = servers();
     let reason = Arc::from("an operator made it forget its set");
     servers.get_mut("d").unwrap().quarantine =
-        Some(Quarantine { left_ms: 29_000, reason, is_precaution: false, is_eviction: false });
+        Some(Quarantine { left_ms: 29_000, reason, is_precaution: false });
     let mut command = command(9, &REPLACE_C);
     play(&mut command, &REPLACE_C, &mut servers, &[], 6).unwrap();
     assert_eq!(command.quarantine_ms(), 29_000);

@@ -348,12 +348,7 @@ fn an_endpoint_says_to_which_set_it_belongs_and_whether_it_votes() {
     assert_eq!(reply.voter.as_deref(), Some("000000000000000a:000000000000000b"));
     assert_eq!(
         reply.quarantine,
-        Some(Quarantine {
-            left_ms: 20,
-            reason: "it restarted".into(),
-            is_precaution: false,
-            is_eviction: false
-        })
+        Some(Quarantine { left_ms: 20, reason: "it restarted".into(), is_precaution: false })
     );
     assert_eq!(reply.trouble, None);
 

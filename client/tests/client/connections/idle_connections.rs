@@ -22,9 +22,9 @@ async fn servers_that_close_them_are_no_news_and_refuse_nobody() {
         };
         servers.servers().iter().map(count).sum::<u64>()
     };
-    // The operator's client and this one each log that an endpoint is ready, slightly after the event.
+    // The client logs that an endpoint is ready, slightly after the event.
     let ready = || lines().iter().filter(|line| line.contains("is ready")).count();
-    common::eventually("all are said to be ready", || ready() == 2 * servers.servers().len()).await;
+    common::eventually("all are said to be ready", || ready() == servers.servers().len()).await;
     let (before, begun) = (lines(), connections());
     for round in 0..4 {
         client.lease(format!("job:{round}")).try_acquire().await.unwrap().release().await.unwrap();

@@ -100,6 +100,8 @@ pub enum Bias {
     Overloaded,
     /// The usual faults, while so many hosts wait for one name that most of them are far.
     LongQueues,
+    /// An operator declares servers new beside clients, and may die: new servers, a spare that later takes over, or a promoted replica.
+    Declared,
 }
 
 impl Plan {
@@ -147,6 +149,7 @@ impl Plan {
             Bias::HoldersRevoked => holders_revoked(self, &mut dice),
             Bias::Overloaded => *self = Self::draw_overload(self.seed),
             Bias::LongQueues => waiters::long_queues(self, &mut dice),
+            Bias::Declared => self.draw_declarations(),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => waiters::network_away(self, &mut dice),

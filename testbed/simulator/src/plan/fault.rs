@@ -71,6 +71,11 @@ pub enum FaultKind {
     /// An operator makes the first endpoints the directory of these servers, three to a set, or an ordinary set if there are
     /// none. The command dies and is repeated like that of a move.
     Spread { sets: u32, steps: u32 },
+    /// An operator makes a first set of these servers. The command dies after this many steps.
+    MakeSet { command: SetCommand, members: u32, steps: u32 },
+    /// The server dies for good, and a running spare takes its address. The operator first restarts a spare that a command may have
+    /// left declared or in a set, as the messages say.
+    TakeOver { endpoint: usize, spare: usize },
     /// Another server starts with a copy of an endpoint's data. It stops when the fault ends, and its data is
     /// deleted.
     CopyData { endpoint: usize, copy: usize },
@@ -82,6 +87,15 @@ pub enum FaultKind {
     RunOff { endpoint: usize, rate_ppm: i64 },
     /// Violates the assumptions: a host's machine freezes, and its clock with it.
     Freeze { host: usize },
+}
+
+/// An operator's command that makes a first set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SetCommand {
+    /// `members new`.
+    New,
+    /// `members new --force`.
+    ForcedNew,
 }
 
 /// The data that a server has after a restart.
@@ -175,7 +189,7 @@ pub(crate) const QUARANTINE: usize = KINDS.len() - 2;
 pub(crate) const MESSAGE: usize = KINDS.len() - 1;
 
 impl FaultKind {
-    /// The index in [`KINDS`].
+    /// The index in [`KINDS`]. Similar faults share one.
     #[must_use]
     pub const fn index(&self) -> usize {
         match self {
@@ -187,7 +201,7 @@ impl FaultKind {
             Self::CrashServer { data: Data::LastSecondLost, .. } => 5,
             Self::CrashServer { data: Data::Older { .. }, .. } => 6,
             Self::Flush { .. } => 7,
-            Self::Failover { .. } => 8,
+            Self::Failover { .. } | Self::TakeOver { .. } => 8,
             Self::Split { .. } => 9,
             Self::Partition { .. } => 10,
             Self::Slow { .. } => 11,
@@ -196,7 +210,7 @@ impl FaultKind {
             Self::StepBack { .. } => 14,
             Self::StepWall { .. } => 15,
             Self::SwapData { .. } => 16,
-            Self::MoveSet { .. } => 17,
+            Self::MoveSet { .. } | Self::MakeSet { .. } => 17,
             Self::Revoke { .. } => 18,
             Self::CopyData { .. } => 19,
             Self::StepForward { .. } => 20,
@@ -244,6 +258,7 @@ impl FaultKind {
                 | Self::SwapData { .. }
                 | Self::MoveSet { .. }
                 | Self::Spread { .. }
+                | Self::TakeOver { .. }
         )
     }
 
@@ -291,11 +306,14 @@ impl FaultKind {
             | Self::StepBack { endpoint, .. }
             | Self::StepForward { endpoint, .. }
             | Self::RunOff { endpoint, .. } => endpoint < endpoints_len,
-            Self::CopyData { endpoint, copy } => endpoint < endpoints_len && copy < endpoints_len,
+            Self::CopyData { endpoint, copy: other } | Self::TakeOver { endpoint, spare: other } => {
+                endpoint < endpoints_len && other < endpoints_len
+            }
             Self::Partition { .. }
             | Self::Silence { .. }
             | Self::MoveSet { .. }
             | Self::Spread { .. }
+            | Self::MakeSet { .. }
             | Self::Revoke { .. } => true,
         }
     }
@@ -348,6 +366,10 @@ impl fmt::Display for FaultKind {
             Self::StepWall { host, ms } => write!(f, "{name} host={host} ms={ms}"),
             Self::MoveSet { members, steps } => write!(f, "{name} members={members:b} steps={steps}"),
             Self::Spread { sets, steps } => write!(f, "{name} sets={sets:b} steps={steps}"),
+            Self::MakeSet { command, members, steps } => {
+                write!(f, "make-set {command:?} members={members:b} steps={steps}")
+            }
+            Self::TakeOver { endpoint, spare } => write!(f, "take-over endpoint={endpoint} spare={spare}"),
             Self::Revoke { name: of, endpoints } => write!(f, "{name} name={of} endpoints={endpoints}"),
             Self::CopyData { endpoint, copy } => write!(f, "{name} endpoint={endpoint} copy={copy}"),
             Self::RunOff { endpoint, rate_ppm } => {

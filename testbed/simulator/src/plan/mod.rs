@@ -4,6 +4,7 @@
 mod bias;
 mod caches;
 mod crowds;
+mod declarations;
 mod draw;
 mod elections;
 mod failovers;
@@ -21,7 +22,7 @@ mod workload;
 
 pub use bias::Bias;
 pub use crowds::Crowd;
-pub use fault::{Data, Direction, Extra, Fault, FaultKind, KINDS};
+pub use fault::{Data, Direction, Extra, Fault, FaultKind, KINDS, SetCommand};
 pub(crate) use fault::{MESSAGE, QUARANTINE};
 pub use links::Link;
 pub use machine::Machine;

@@ -241,6 +241,17 @@ impl Server {
         self.store.restart_from(&original.store, incarnation);
     }
 
+    /// Ends the process, and gives its address to the spare's. An empty server starts in the spare's place.
+    pub(crate) fn give_way(&mut self, spare: &mut Self, now: At) {
+        self.die();
+        spare.die();
+        std::mem::swap(&mut self.store, &mut spare.store);
+        std::mem::swap(&mut self.clock, &mut spare.clock);
+        std::mem::swap(&mut self.rate_ppm, &mut spare.rate_ppm);
+        self.next_incarnation();
+        spare.start(now, Data::Lost);
+    }
+
     pub(crate) fn flush(&mut self) {
         self.store.flush();
     }
@@ -285,8 +296,10 @@ impl Server {
         self.is_settled = false;
         let incarnation = self.next_incarnation();
         self.store.restart_from(&replica, incarnation);
-        self.store.set_role(Role::Replica);
-        self.store.set_role(Role::Master);
+        if self.mutation != Some(SimMutation::PromotedDeclared) {
+            self.store.set_role(Role::Replica);
+            self.store.set_role(Role::Master);
+        }
     }
 
     const fn next_incarnation(&mut self) -> u64 {

@@ -60,7 +60,8 @@ impl Server {
                 let ttl_ms = self.membership().map_or(0, |(record, _)| u64::from(record.ttl_ms));
                 *wait_ms = Some(wait_ms.unwrap_or(u64::MAX).min(ttl_ms * 101 / 100 + 1_000));
             }
-            (SimMutation::OutdatedStays, JoinRequest::Leave { .. }) => return JoinRequest::Look,
+            (SimMutation::OutdatedStays, JoinRequest::Leave { .. })
+            | (SimMutation::NotWithdrawn, JoinRequest::Withdraw) => return JoinRequest::Look,
             _ => {}
         }
         request

@@ -51,6 +51,11 @@ impl World<'_> {
             FaultKind::SwapData { endpoint } => self.servers[endpoint].swap_data(),
             FaultKind::MoveSet { members, steps } => self.move_set(Target::set(members), steps, 0),
             FaultKind::Spread { sets, steps } => self.move_set(Target::directory(sets), steps, 0),
+            FaultKind::MakeSet { command, members, steps } => self.begin_first_set(command, members, steps),
+            FaultKind::TakeOver { endpoint, spare } => {
+                self.take_over(endpoint, spare);
+                self.lose_connections(endpoint);
+            }
             FaultKind::CopyData { endpoint, copy } => {
                 if let Ok([original, copied]) = self.servers.get_disjoint_mut([endpoint, copy]) {
                     copied.start_copy(original);
@@ -280,6 +285,8 @@ pub(super) fn touches_path(kind: FaultKind, from: usize, to: usize) -> bool {
         }
         FaultKind::MoveSet { .. }
         | FaultKind::Spread { .. }
+        | FaultKind::MakeSet { .. }
+        | FaultKind::TakeOver { .. }
         | FaultKind::CopyData { .. }
         | FaultKind::Split { .. }
         | FaultKind::ReplicaCutOff { .. } => true,

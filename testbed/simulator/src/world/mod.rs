@@ -8,6 +8,7 @@ mod edge;
 mod engines;
 mod fairness;
 mod faults;
+mod first_sets;
 mod flood;
 mod full_disk;
 mod host;
@@ -80,6 +81,8 @@ enum Event {
     Snapshot,
     /// An operator's command continues, or an operator checks whether one is needed.
     Operator(operator::OperatorEvent),
+    /// A command that makes a first set continues.
+    FirstSet(first_sets::FirstSetEvent),
     /// Check that a lock is gone, unless there was a fault.
     Remains(Box<liveness::Remains>),
     /// The quiet phase continues.
@@ -172,6 +175,7 @@ struct World<'a> {
     busy: Vec<Busy>,
     watches: Vec<fairness::Watch>,
     operator: operator::Operator,
+    first_sets: first_sets::FirstSets,
     revocations: Vec<revocation::Revocation>,
     checker: Checker,
     counts: Counts,
@@ -244,6 +248,7 @@ impl<'a> World<'a> {
             busy: vec![Busy::default(); plan.names],
             watches: vec![fairness::Watch::default(); plan.names],
             operator: operator::Operator::new(plan.seed),
+            first_sets: first_sets::FirstSets::new(plan.seed),
             revocations: Vec::new(),
             checker: Checker::new(plan.names),
             counts: Counts::default(),
@@ -327,6 +332,7 @@ impl<'a> World<'a> {
             Event::Fault { place, begins } => self.handle_fault(place, begins),
             Event::Snapshot => self.handle_snapshot(),
             Event::Operator(work) => self.handle_operator(work),
+            Event::FirstSet(event) => self.handle_first_set(event),
             Event::Remains(remains) => self.handle_remains(&remains),
             Event::Calm(stage) => self.handle_calm(stage),
             Event::Request => self.handle_request(),

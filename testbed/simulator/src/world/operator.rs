@@ -177,7 +177,7 @@ impl World<'_> {
         }
     }
 
-    fn ask_server(&mut self, endpoint: usize, request: JoinRequest) -> Answer {
+    pub(super) fn ask_server(&mut self, endpoint: usize, request: JoinRequest) -> Answer {
         if request != JoinRequest::Look {
             self.operator.changed_at = self.now;
             self.disturb_all(self.now);
@@ -223,8 +223,8 @@ impl World<'_> {
         let undecidable = self
             .undecidable_records()
             .or_else(|| self.is_union_interrupted().then_some(Situation::UnionInterrupted));
-        let is_calm =
-            self.servers.iter().all(crate::server::Server::is_well) && self.operator.runs.is_empty();
+        let is_idle = self.operator.runs.is_empty() && !self.first_sets.is_running();
+        let is_calm = is_idle && self.servers.iter().all(crate::server::Server::is_well);
         let is_stuck = is_calm && (is_lost || undecidable.is_some());
         let since = self.operator.stuck_since.take().filter(|_| is_stuck);
         self.operator.stuck_since = is_stuck.then(|| since.unwrap_or(self.now));

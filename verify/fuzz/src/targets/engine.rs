@@ -221,7 +221,6 @@ impl Script<'_> {
                 left_ms: u64::from(byte) * 100,
                 reason,
                 is_precaution: false,
-                is_eviction: false,
             }),
             ..JoinReply::blank(MemberId::new(u64::from(byte >> 5) + 1))
         }

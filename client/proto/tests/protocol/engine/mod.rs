@@ -168,7 +168,6 @@ impl World {
                 left_ms: QUARANTINE_MS,
                 reason: "it lost its data".into(),
                 is_precaution: false,
-                is_eviction: false,
             }),
             trouble: None,
             process: None,

@@ -1,0 +1,94 @@
+//! Drives the [command that makes a first set](FirstSet) over real connections.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use leasehold_proto::membership::first_set::{self, Answer, Cause, FirstSet, Goal, Step};
+use leasehold_proto::{EndpointId, QuorumError};
+
+use super::operator::Effect;
+use super::servers::{Servers, addresses};
+use super::{AdminError, Failure};
+use crate::error::{ConfigError, ConnectError, EndpointReason, EndpointReasons};
+use crate::system::clock;
+
+impl Servers {
+    /// Prepares a command. With `failovers`, its set is made for failovers whatever the settings say.
+    pub(super) fn first_set(&self, goal: Goal, failovers: bool) -> FirstSet {
+        FirstSet::new(goal, self.membership().for_failovers(failovers), self.timeout_ms)
+    }
+
+    /// Creates a set as a client would.
+    pub(super) async fn create_set(&self, failovers: bool) -> Result<(), Failure> {
+        let mut command = self.first_set(Goal::Join, failovers);
+        self.drive(&mut command).await?;
+        command.handle_checked(self.clock.now(), None);
+        self.drive(&mut command).await
+    }
+
+    /// Carries out the steps of a command, up to its [check](Step::Check) or its end.
+    pub(super) async fn drive(&self, command: &mut FirstSet) -> Result<(), Failure> {
+        loop {
+            match command.poll_step(self.clock.now()) {
+                Step::Ask(calls) => {
+                    let answers = calls.into_iter().map(async |(endpoint, request)| {
+                        let (sent, reply, received) =
+                            self.ask_timed(&self.endpoints[endpoint.index()], &request).await;
+                        Answer { endpoint, request, sent, received, reply }
+                    });
+                    let answers = join_all(answers).await;
+                    command.handle_answers(self.clock.now(), clock::wall_us(), answers);
+                }
+                Step::Wait(until) => self.clock.sleep_until(until).await,
+                Step::Check => return Ok(()),
+                Step::Done(outcome) => return outcome.map_err(|failure| self.explain(failure)),
+            }
+        }
+    }
+
+    fn explain(&self, first_set::Failure { cause, declared, has_set }: first_set::Failure) -> Failure {
+        let error = match cause.map(|cause| self.error_of(cause)) {
+            Some(error) if declared.is_empty() => error,
+            error => {
+                let cause = error.map(|error| format!(". The command failed for this reason: {error}"));
+                let reason = format!(
+                    "it may remain declared new, and would then grant at once in another server's place, so restart it before \
+                     any other use{}",
+                    cause.unwrap_or_default()
+                );
+                let labels = Vec::from_iter(declared.into_iter().map(|endpoint| self.label(endpoint)));
+                AdminError::Endpoint { endpoint: labels.join(", "), reason }
+            }
+        };
+        Failure { error, effect: has_set.map(|has_set| if has_set { Effect::HasSet } else { Effect::NoSet }) }
+    }
+
+    fn error_of(&self, cause: Cause) -> AdminError {
+        match cause {
+            Cause::Endpoint(endpoint, trouble) => {
+                AdminError::Endpoint { endpoint: self.label(endpoint), reason: trouble.worded(&self.reader) }
+            }
+            Cause::NotNew(endpoint, record) => AdminError::NotNew {
+                endpoint: self.label(endpoint),
+                members: addresses(Some(&record)).join(", "),
+            },
+            Cause::HasVoted(endpoint, trace) => {
+                AdminError::HasVoted { endpoint: self.label(endpoint), trace: trace.to_string() }
+            }
+            Cause::ListDiffers(trouble) => AdminError::ListDiffers { problem: trouble.worded(&self.reader) },
+            Cause::Even(endpoints) => ConfigError::from(QuorumError { endpoints }).into(),
+            Cause::Unfit(troubles) => {
+                let reasons = troubles.into_iter().map(|(endpoint, trouble)| EndpointReason {
+                    endpoint: self.label(endpoint),
+                    reason: trouble.worded(&self.reader),
+                });
+                let endpoints = EndpointReasons(reasons.collect());
+                ConnectError::NoQuorum { after: Duration::ZERO, endpoints }.into()
+            }
+        }
+    }
+
+    fn label(&self, endpoint: EndpointId) -> String {
+        self.endpoints[endpoint.index()].label().to_owned()
+    }
+}
