@@ -27,7 +27,7 @@ pub use schema::contention::{Contention, NameCounts};
 pub use schema::environment::{Environment, Harness, ServerInfo, Usage};
 pub use schema::findings::{Count, Safety, Undecided, Violation, ViolationKind, Violations};
 pub use schema::grant::{GrantRecord, ReleaseOutcome};
-pub use schema::lock::{is_peer, title};
+pub use schema::lock::{is_peer, stable_title, title};
 pub use schema::renewals::{Delays, RenewalRate, RenewalTimes};
 pub use schema::replay::{Replay, SkipReason, Skipped};
 pub use schema::shard::Shard;

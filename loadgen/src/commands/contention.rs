@@ -15,7 +15,7 @@ use super::sweep::{self, SweepArgs};
 Examples:
   loadgen contention                                          a quarter of an hour
   loadgen contention --duration 3s --warm-up 500ms --cool-down 200ms --attempts 1     six minutes
-  loadgen contention --locks leasehold,setnx --busy 20%,50%,80% --rate 100 --hold 10ms --polls 50ms,5ms
+  loadgen contention --locks leasehold,redis-plain --busy 20%,50%,80% --rate 100 --hold 10ms --polls 50ms,5ms
 
 The rate stays the same, and a growing share of it asks for one name. Unless an option or --scenario sets others, there \
 are 500 acquisitions per second, each held for 2 ms, and a run measures 8 s.

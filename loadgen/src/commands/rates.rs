@@ -15,7 +15,7 @@ const KEYS: u32 = 5_000;
 #[command(after_help = concat!("\
 Examples:
   loadgen rates
-  loadgen rates --locks leasehold,setnx --rates 100,200,400,800,1600 --hold 10ms --keys 500
+  loadgen rates --locks leasehold,redis-plain --rates 100,200,400,800,1600 --hold 10ms --keys 500
 
 The locks take turns, and those on Redis use the same servers. Unless an option or --scenario sets others, there are \
 5000 names, and a run measures 8 s. It measures longer if a p99 needs that, unless the scenario sets its length.

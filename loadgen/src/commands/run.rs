@@ -18,7 +18,7 @@ use super::options::{CommonArgs, LockParser, SummaryArgs, exit_status};
 #[command(after_help = concat!("\
 Examples:
   loadgen run                                        leasehold, 500 acquisitions per second for 30 s
-  loadgen run --lock setnx --scenario gc-pause       SET NX PX, with holders paused for longer than the TTL
+  loadgen run --lock redis-plain --scenario gc-pause Redis's plain lock, with holders paused for longer than the TTL
   loadgen run --rate 300 --hold 50ms --max-p99 12ms  fails if p99 is over 12 ms
   loadgen run --lock 'mine=exec:python3 mine.py'     your own lock, in any language
   loadgen run --trace access.log.gz --hold 20ms      your own traffic

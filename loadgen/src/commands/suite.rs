@@ -66,7 +66,7 @@ length = "50ms"
 #[derive(Debug, Args)]
 #[command(after_help = concat!("\
 Examples:
-  loadgen suite --scenario gc-pause                                    five locks, then leasehold with broken rules
+  loadgen suite --scenario gc-pause                                    six locks, then leasehold with broken rules
   loadgen suite --scenario calm --locks leasehold,rslock --repeats 5   five runs of each of two locks
   loadgen suite --scenario deployment --locks leasehold-no-smoothing,leasehold-no-bucket,leasehold --no-mutations
                                                                        what the limiter of renewals does for you
@@ -85,7 +85,7 @@ pub(crate) struct SuiteArgs {
         value_parser = LockParser,
         value_name = "LOCK",
         value_delimiter = ',',
-        default_values = ["leasehold", "setnx", "lease", "rslock", "none"]
+        default_values = ["leasehold", "redis-plain", "setnx", "lease", "rslock", "none"]
     )]
     locks: Vec<Driver>,
     /// Runs of each lock. A claim about speed needs five

@@ -24,7 +24,7 @@ const DURATION: Duration = Duration::from_secs(8);
 #[derive(Debug, Args)]
 pub(super) struct SweepArgs {
     /// The locks to compare
-    #[arg(long, value_parser = LockParser, value_name = "LOCK", value_delimiter = ',', default_values = ["leasehold", "rslock", "setnx"])]
+    #[arg(long, value_parser = LockParser, value_name = "LOCK", value_delimiter = ',', default_values = ["leasehold", "rslock", "redis-plain"])]
     locks: Vec<Driver>,
     /// Runs of each lock at each point of the chart
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]

@@ -1,6 +1,6 @@
 //! Every lock, while its holders are paused.
 
-use crate::{PAUSES, Run, count};
+use crate::{PAUSES, Run, command, count};
 
 /// Pauses are twice as long as the TTL. About thirty of them affect a held lock, and half of these locks are
 /// requested by others during the pause.
@@ -17,6 +17,31 @@ fn set_nx_has_two_holders_when_one_is_paused_past_its_ttl() {
     assert_eq!(run.json["safety"]["token_regressions"], serde_json::Value::Null, "it has no tokens");
     assert_eq!(run.code, 3, "not safe");
     assert!(run.json["latency_us"]["attempt"]["count"].as_u64() > run.json["attempted"].as_u64());
+}
+
+#[test]
+fn the_plain_lock_deletes_only_its_own_key_but_its_paused_holders_write_late() {
+    for servers in ["", "--memory"] {
+        let run = Run::of(&format!("--lock redis-plain {servers} {PAUSES} {LOAD}"));
+        run.assert_complete();
+        assert_eq!(
+            ["exclusion_violations", "foreign_releases"].map(|field| run.seen(field)),
+            [0, 0],
+            "{servers}"
+        );
+        assert!(run.seen("stale_writes_accepted") > 0, "it has no tokens: {servers}");
+        assert_eq!(run.code, 3, "not safe: {servers}");
+    }
+}
+
+#[test]
+fn the_plain_lock_releases_on_a_server_that_has_forgotten_its_script() {
+    let scenario = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
+    let fault = r#"fault = [{ kind = "kill-endpoint", endpoints = [0], data = "discard", length = "50ms" }]"#;
+    std::fs::write(&scenario, fault).unwrap();
+    let load = "--nodes 2 --rate 20 --keys 1 --ttl 30s --wait 5s --warm-up 0s --duration 3s --cool-down 0s";
+    let run = Run::with(command(&format!("run --lock redis-plain {load} --scenario")).arg(scenario.path()));
+    assert_eq!(run.json["granted"], run.json["attempted"], "a lock that stayed would refuse all others");
 }
 
 #[test]

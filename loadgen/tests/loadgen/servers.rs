@@ -84,7 +84,7 @@ fn a_suite_drives_its_locks_on_named_servers() {
     let suite = command(&args).arg("--out").arg(results.path()).output().unwrap();
     assert!(matches!(suite.status.code(), Some(0 | 4)), "{}", text(&suite.stderr));
     let told = text(&suite.stderr);
-    assert!(told.contains(&format!("SET NX PX lock on {}", servers.urls().join(", "))), "{told}");
+    assert!(told.contains(&format!("SET NX + bare DEL lock on {}", servers.urls().join(", "))), "{told}");
     let calls = servers.servers()[0].command(&["INFO", "commandstats"]).unwrap();
     let calls = format!("{calls:?}");
     assert!(
@@ -180,7 +180,7 @@ fn an_interrupted_suite_reports_the_runs_that_finished() {
     assert!(!rest.contains("nothing was written"), "{rest}");
     assert_eq!(suite.wait().unwrap().code(), Some(4), "{rest}");
     let comparison = std::fs::read_to_string(crate::only_folder(results.path()).join("suite.txt")).unwrap();
-    assert!(comparison.contains("\nSET NX PX was safe"), "{comparison}");
+    assert!(comparison.contains("\nSET NX + bare DEL was safe"), "{comparison}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! nothing behind.
 
 use crate::{PAUSES, command, loadgen, text};
-use leasehold_test_servers::{ReservedPort, isolated};
+use leasehold_test_servers::{ReservedPort, Server, ServerOptions, isolated};
 
 /// Checks that the command fails with this reason, before it writes anything.
 #[track_caller]
@@ -69,6 +69,13 @@ fn endpoints_that_are_down_are_named() {
         }
     }
     refused(&format!("run --lock setnx --endpoints {}", urls[0]), "Connection refused");
+}
+
+#[test]
+fn a_server_without_scripts_is_no_handicap_for_the_plain_lock_but_a_refusal() {
+    let server = Server::start(ServerOptions::default()).unwrap();
+    server.command(&["ACL", "SETUSER", "default", "-@scripting"]).unwrap();
+    refused(&format!("run --lock redis-plain --endpoints {}", server.url()), "allow EVAL, EVALSHA");
 }
 
 #[test]

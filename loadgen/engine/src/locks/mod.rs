@@ -1,4 +1,4 @@
-//! The locks that a run can drive. Each is one [`Driver`] in a file of its own, and is listed in `BUILTIN`.
+//! The locks that a run can drive. Each is one [`Driver`], and is listed in `BUILTIN`.
 //!
 //! - `holder`: what a node does with a lock. `refusal`: why it got none.
 //! - `exec`: any other lock, through a program.
@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use ::leasehold::memory::MemoryEndpoints;
 use futures::future::BoxFuture;
+use loadgen_record::stable_title;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::leasehold::{LEASEHOLD, Mutation, REQUEST_TIMEOUT};
@@ -40,11 +41,12 @@ pub(crate) use holder::{Client, Holding, Job};
 use holder::{Held, Lock};
 pub(crate) use none::NONE;
 pub(crate) use refusal::{Cause, Failure, NotGranted};
-pub use setnx::SETNX;
+pub use setnx::{REDIS_PLAIN, SETNX};
 
 /// The locks that are compiled in.
 const BUILTIN: &[Driver] = &[
     LEASEHOLD,
+    REDIS_PLAIN,
     SETNX,
     lease::LEASE,
     #[cfg(feature = "peers")]
@@ -165,7 +167,10 @@ impl Driver {
 
 /// The built-in lock with this id or title.
 fn builtin(name: &str) -> Option<Driver> {
-    BUILTIN.iter().copied().find(|lock| name == lock.id || name.eq_ignore_ascii_case(lock.title))
+    let has_title = |lock: &Driver| {
+        [lock.title, stable_title(lock.id)].iter().any(|title| name.eq_ignore_ascii_case(title))
+    };
+    BUILTIN.iter().copied().find(|lock| name == lock.id || has_title(lock))
 }
 
 /// What `--lock` takes, each with a description.
@@ -235,10 +240,15 @@ mod tests {
 
     #[test]
     fn options_take_the_released_name_and_the_one_for_people() {
-        for (id, for_people) in [("quorum", "leasehold"), ("redlock", "rslock"), ("setnx", "SET NX PX")] {
+        for (id, for_people) in
+            [("quorum", "leasehold"), ("redlock", "rslock"), ("setnx", "SET NX + bare DEL")]
+        {
             assert_eq!(id.parse::<Driver>().unwrap().title, for_people);
             assert_eq!(for_people.parse::<Driver>().unwrap().to_string(), id);
         }
-        assert!("redis".parse::<Driver>().unwrap_err().contains("leasehold, setnx, lease, rslock"));
+        assert_eq!("SET NX PX".parse(), Ok(SETNX));
+        assert!(
+            "redis".parse::<Driver>().unwrap_err().contains("leasehold, redis-plain, setnx, lease, rslock")
+        );
     }
 }

@@ -1,11 +1,13 @@
-//! `SET key owner NX PX ttl` on one server, a plain DEL, and no renewal, as many tutorials teach it.
+//! The two locks that take `SET key owner NX PX ttl` on one server, and never renew it.
+//!
+//! One follows Redis's documentation, as redis-py does. The other is what many tutorials teach, and many services run.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fred::clients::Client;
-use fred::interfaces::{ClientLike, KeysInterface};
+use fred::interfaces::{ClientLike, KeysInterface, LuaInterface};
 use fred::types::{Expiration, SetOptions};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -17,10 +19,22 @@ use super::{Driver, Failure, Held, Job, Lock, Needs, NotGranted, Setup, prefligh
 use crate::servers::{Backend, ConnectError, connection};
 use crate::system::clock::{duration_ns, now_ns};
 
+/// The lock of Redis's documentation, which is the baseline of comparisons.
+pub const REDIS_PLAIN: Driver = Driver {
+    id: PLAIN_ID,
+    title: "plain Redis",
+    about: "the lock of Redis's documentation: SET NX PX on the first server, no renewal, and a release that compares \
+            the owner",
+    prepare: |setup| check_scripts(setup).boxed(),
+    connect: |setup| async { Ok(Arc::new(Setnx::connect(setup, Recipe::Documented).await?) as _) }.boxed(),
+    ..SETNX
+};
+
+/// The same lock with a release that deletes the key, whoever owns it.
 pub const SETNX: Driver = Driver {
     id: "setnx",
-    title: "SET NX PX",
-    about: "SET NX PX on the first server, fixed TTL, plain DEL, no renewal",
+    title: "SET NX + bare DEL",
+    about: "SET NX PX on the first server, no renewal, and a bare DEL that may delete another holder's lock",
     program: None,
     backend: Backend::Redis,
     needs: Needs::First,
@@ -30,12 +44,58 @@ pub const SETNX: Driver = Driver {
     needs_runtime: true,
     attempts_max: Some(5_120),
     prepare: |setup| preflight::redis(setup).boxed(),
-    connect: |setup| async { Ok(Arc::new(Setnx::connect(setup).await?) as _) }.boxed(),
+    connect: |setup| async { Ok(Arc::new(Setnx::connect(setup, Recipe::Tutorial).await?) as _) }.boxed(),
 };
+
+const PLAIN_ID: &str = "redis-plain";
+const RELEASE: &str =
+    "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
+static RELEASE_SHA: LazyLock<String> = LazyLock::new(|| fred::util::sha1_hash(RELEASE));
+
+#[derive(Clone, Copy)]
+enum Recipe {
+    /// The holder's deadline counts from the request, and the release compares the owner.
+    Documented,
+    /// The holder's deadline counts from the reply, although the server's counts from the request. The release is a
+    /// bare `DEL`.
+    Tutorial,
+}
+
+/// Fails if the server refuses the release. Each lock would then stay for its TTL, and the run would blame the lock.
+async fn check_scripts(setup: &Setup) -> Result<(), ConnectError> {
+    preflight::redis(setup).await?;
+    let client = connection::connect(setup.first_endpoint()?).await?;
+    let released = run_release(&client, &format!("{PLAIN_ID}:loadgen:check"), "nobody").await;
+    client.quit().await.unwrap_or_default();
+    released.map_err(|error| {
+        ConnectError(format!(
+            "{PLAIN_ID} releases with a script, which the server refuses: {}\n  allow EVAL, EVALSHA, GET and DEL on the \
+             keys {PLAIN_ID}:*, or use --lock setnx",
+            connection::in_words(&error),
+        ))
+    })
+}
+
+/// Sends only the script's hash, as client libraries do, unless the server does not know the script.
+async fn run_release(client: &Client, key: &str, owner: &str) -> Result<(), fred::error::Error> {
+    match client.evalsha(RELEASE_SHA.as_str(), key, owner).await {
+        Err(error) if error.details().starts_with("NOSCRIPT") => client.eval(RELEASE, key, owner).await,
+        outcome => outcome,
+    }
+}
+
+/// A server in memory has no scripts, so this keeps other nodes from coming between two commands.
+fn exclusively() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// One node's client of the one server.
 struct Setnx {
     server: SetnxServer,
+    recipe: Recipe,
+    /// Begins each key, so that one lock never meets what the other has left behind.
+    prefix: &'static str,
     node: u32,
     ttl: Duration,
     grants: AtomicU64,
@@ -49,13 +109,21 @@ enum SetnxServer {
 }
 
 impl Setnx {
-    async fn connect(setup: &Setup) -> Result<Self, ConnectError> {
+    async fn connect(setup: &Setup, recipe: Recipe) -> Result<Self, ConnectError> {
         let server = match setup.memory.as_ref().and_then(|memory| memory.server(0)) {
             Some(server) => SetnxServer::Memory(server.clone()),
             None => SetnxServer::Redis(connection::connect(setup.first_endpoint()?).await?),
         };
-        let poller = Poller::new(setup);
-        Ok(Self { server, node: setup.node, ttl: setup.ttl, grants: AtomicU64::new(0), poller })
+        let (prefix, poller) = (setup.lock.id, Poller::new(setup));
+        Ok(Self {
+            server,
+            recipe,
+            prefix,
+            node: setup.node,
+            ttl: setup.ttl,
+            grants: AtomicU64::new(0),
+            poller,
+        })
     }
 }
 
@@ -69,7 +137,10 @@ impl SetnxServer {
         wait_end_ns: u64,
     ) -> Result<(), NotGranted> {
         let was_free = match self {
-            Self::Memory(server) => server.set_nx_px(key, value, ttl),
+            Self::Memory(server) => {
+                let _turn = exclusively();
+                server.set_nx_px(key, value, ttl)
+            }
             Self::Redis(client) => {
                 let ttl_ms = i64::try_from(ttl.as_millis()).map_err(|_| Failure::Refused)?;
                 let (expiry, options) = (Some(Expiration::PX(ttl_ms)), Some(SetOptions::NX));
@@ -87,20 +158,41 @@ impl SetnxServer {
             Self::Redis(client) => client.getdel(key).await.map_err(|_| Failure::Unknown),
         }
     }
+
+    /// Deletes the key only if this owner still has it.
+    async fn del_own(&self, key: &str, owner: &str) -> Result<(), Failure> {
+        match self {
+            Self::Memory(server) => {
+                let _turn = exclusively();
+                if server.get(key).as_deref() == Some(owner) {
+                    server.del(key);
+                }
+                Ok(())
+            }
+            Self::Redis(client) => run_release(client, key, owner).await.map_err(|_| Failure::Unknown),
+        }
+    }
 }
 
 impl Lock for Setnx {
     type Grant = SetnxGrant;
 
     async fn acquire(&self, job: &Job) -> Result<SetnxGrant, NotGranted> {
-        let key = format!("setnx:{}", job.name);
-        // The unique value shows later whose key the plain delete has removed.
+        let key = format!("{}:{}", self.prefix, job.name);
+        // With a bare `DEL`, the unique value only shows whose key was removed.
         let owner = format!("{}-{}", self.node, self.grants.fetch_add(1, Ordering::Relaxed));
         let wait_end_ns = now_ns().saturating_add(duration_ns(job.wait));
-        self.poller.until(wait_end_ns, || self.server.set_nx_px(&key, &owner, self.ttl, wait_end_ns)).await?;
-        // As in the tutorials, the deadline counts from the reply, but the server's from the request.
-        let valid_until_ns = now_ns().saturating_add(duration_ns(self.ttl));
-        Ok(SetnxGrant { server: self.server.clone(), key, owner, valid_until_ns })
+        let attempt = || async {
+            let sent_ns = now_ns();
+            self.server.set_nx_px(&key, &owner, self.ttl, wait_end_ns).await.map(|()| sent_ns)
+        };
+        let sent_ns = self.poller.until(wait_end_ns, attempt).await?;
+        let since_ns = match self.recipe {
+            Recipe::Documented => sent_ns,
+            Recipe::Tutorial => now_ns(),
+        };
+        let valid_until_ns = since_ns.saturating_add(duration_ns(self.ttl));
+        Ok(SetnxGrant { server: self.server.clone(), recipe: self.recipe, key, owner, valid_until_ns })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
@@ -116,6 +208,7 @@ impl Lock for Setnx {
 
 struct SetnxGrant {
     server: SetnxServer,
+    recipe: Recipe,
     key: String,
     owner: String,
     valid_until_ns: u64,
@@ -127,7 +220,11 @@ impl Held for SetnxGrant {
     }
 
     async fn release(self) -> ReleaseOutcome {
-        match self.server.del(&self.key).await {
+        let deleted = match self.recipe {
+            Recipe::Documented => self.server.del_own(&self.key, &self.owner).await.map(|()| None),
+            Recipe::Tutorial => self.server.del(&self.key).await,
+        };
+        match deleted {
             Ok(Some(owner)) if owner != self.owner => ReleaseOutcome::Foreign,
             Ok(_) => ReleaseOutcome::Clean,
             Err(_) => ReleaseOutcome::Unknown,

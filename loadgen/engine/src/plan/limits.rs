@@ -63,7 +63,7 @@ pub fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
     check_faults(plan, servers)?;
     if *servers == Source::Memory && !plan.lock.runs_in_memory {
         return Err(format!(
-            "the lock {} needs servers; omit --memory, or use leasehold or setnx",
+            "the lock {} needs servers; omit --memory, or use leasehold, redis-plain or setnx",
             plan.lock.title
         )
         .into());

@@ -3,6 +3,7 @@
 //! The sides of one lock are called A and B. `value` is that of the valid runs, and `invalid_value` that of the
 //! others. `certainty` calls likely and untested differences `undecided`.
 
+use loadgen_record::{stable_title, title};
 use serde_json::{Value, json};
 
 use super::{Certainty, Metric, Side, baseline, certainty, change, ends, median};
@@ -30,6 +31,11 @@ const FIELDS: [&str; 19] = [
     "unaffected",
 ];
 
+/// Programs find a group by its name, so that must not follow a lock's title.
+fn stable_name<S: Side>(side: &S) -> String {
+    side.name().replace(title(side.subject()), stable_title(side.subject()))
+}
+
 /// Each figure of each side. `value` is the share of a count, or the median of the valid runs. It is null if it is
 /// unknown, or if it falls on acquisitions that were not granted: then `unbounded` is true.
 fn lines<S: Side>(sides: &[S], metrics: &[Metric]) -> Vec<Value> {
@@ -45,7 +51,7 @@ fn lines<S: Side>(sides: &[S], metrics: &[Metric]) -> Vec<Value> {
         let ((least, most), (invalid_least, invalid_most)) = (ends(&sample.valid), ends(&sample.invalid));
         // JSON has no infinite numbers: they become null.
         json!({
-            "group": side.name(),
+            "group": stable_name(side),
             "lock": side.subject(),
             "figure": metric.name,
             "unit": metric.unit.name(),
@@ -56,7 +62,7 @@ fn lines<S: Side>(sides: &[S], metrics: &[Metric]) -> Vec<Value> {
             "count": count.as_ref().map(|count| count.count),
             "of": count.as_ref().map(|count| count.of),
             "runs": sample.valid_runs,
-            "against": change.and(first).map(Side::name),
+            "against": change.and(first).map(stable_name),
             "change": change,
             "certainty": certainty.filter(|_| metric.is_claimed()).map(Certainty::name),
             "invalid_runs": sample.invalid_runs,

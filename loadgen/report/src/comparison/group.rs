@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use loadgen_record::{Count, Doubt, Exit, OutageKind, Run, disturbances, main_disturbance, title};
+use loadgen_record::{Count, Doubt, Exit, OutageKind, Run, disturbances, is_peer, main_disturbance, title};
 
 use super::failure::{Failure, Kind};
 use super::turns::{Turns, turns};
@@ -80,7 +80,11 @@ impl<'a> Group<'a> {
             }
             groups.extend(pair);
         }
-        of_b.first().map_or(Ok(groups), |b| Err(NotComparable::Locks(b.name.clone())))
+        // A stored baseline may lack a peer that a later version adds to its suite.
+        match of_b.iter().find(|b| !is_peer(b.subject())) {
+            Some(b) => Err(NotComparable::Locks(b.name.clone())),
+            None => Ok([groups, of_b].concat()),
+        }
     }
 
     /// Whether any run found a violation.

@@ -57,12 +57,12 @@ fn all_that_went_wrong_is_shown_and_still_fits() {
     other.safety.foreign_releases = Count::new(82, 400);
     let text = on_screen(&Group::by_lock([&other, &ours])).split_whitespace().collect::<Vec<_>>().join(" ");
     for told in [
-        "SET NX PX was NOT safe.",
+        "SET NX + bare DEL was NOT safe.",
         "| stale writes accepted | \u{2717} 1 | 0 |",
         "| leases lost | - | 3 |",
         "| renewals that succeeded | 75.00 % |",
-        "Violations (82 with SET NX PX): releases of another holder's lock.",
-        "(30 with SET NX PX, 30 with leasehold): the name was still held when --wait 2s ran out.",
+        "Violations (82 with SET NX + bare DEL): releases of another holder's lock.",
+        "(30 with SET NX + bare DEL, 30 with leasehold): the name was still held when --wait 2s ran out.",
         "Servers did not vote for up to 31.0 s with leasehold.",
     ] {
         assert!(text.contains(told), "{told} is missing: {text}");

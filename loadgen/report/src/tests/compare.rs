@@ -49,7 +49,7 @@ fn the_headline_says_who_was_safe_and_served() {
         "{text}"
     );
     let expected =
-        "SET NX PX was NOT safe (no double acquisitions, 1 stale write accepted), granted 50.00 %.";
+        "SET NX + bare DEL was NOT safe (no double acquisitions, 1 stale write accepted), granted 50.00 %.";
     assert!(of_other.starts_with(expected), "{text}");
 }
 
@@ -159,15 +159,31 @@ fn each_lock_of_a_side_is_compared_with_itself() {
     let four = Group::sides(&before, &after, None).unwrap();
     let compared: Vec<_> = pairs(&four).iter().map(|(a, b)| (a.name.clone(), b.name.clone())).collect();
     let pair = |lock: &str| (format!("A ({lock})"), format!("B ({lock})"));
-    assert_eq!(compared, [pair("leasehold"), pair("SET NX PX")]);
+    assert_eq!(compared, [pair("leasehold"), pair("SET NX + bare DEL")]);
     assert!(
         matches!(Group::sides(&before, &after[..1], None), Err(NotComparable::Locks(lock)) if lock == "leasehold")
     );
     assert_eq!(
         Group::sides(&before[..1], &after[..1], None).unwrap()[1].name,
-        "SET NX PX",
+        "SET NX + bare DEL",
         "one lock against another"
     );
+}
+
+#[test]
+fn a_peer_that_the_baseline_lacks_stands_alone() {
+    let with = |lock: &str| Run { lock: lock.to_owned(), ..run() };
+    let (before, after) = (["quorum", "setnx"].map(with), ["quorum", "redis-plain", "setnx"].map(with));
+    let all = groups(&before, &after);
+    assert_eq!((pairs(&all).len(), all[4].name.as_str()), (2, "plain Redis"));
+    assert!(Group::sides(&before[1..], &after, None).is_err(), "leasehold would escape the rules");
+}
+
+#[test]
+fn programs_find_setnx_under_its_released_name() {
+    let all = [Run { lock: "setnx".to_owned(), ..run() }];
+    let line = &json(&groups(&all, &all), &[Metric::P99], &[], &[])["figures"][1];
+    assert_eq!([&line["group"], &line["against"]], ["B (SET NX PX)", "A (SET NX PX)"]);
 }
 
 /// Runs whose times, rates and costs vary by chance.

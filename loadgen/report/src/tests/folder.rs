@@ -87,7 +87,7 @@ fn a_folder_of_the_first_release_opens() {
     assert_eq!((record.run.granted, record.run.contention.retries_per_grant.is_some()), (149, true));
     assert_eq!((&record.run.contention.met_a_holder, &record.run.safety.done_twice), (&None, &None));
     assert!(record.timeline.latency(Phase::Acquire).count > 0 && !record.violations.violations.is_empty());
-    assert!(run_page(&record).contains("SET NX PX, scenario gc-pause"));
+    assert!(run_page(&record).contains("SET NX + bare DEL, scenario gc-pause"));
 }
 
 #[test]

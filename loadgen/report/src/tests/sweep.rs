@@ -24,7 +24,7 @@ fn each_lock_has_its_spread_and_invalid_figures_are_marked() {
     let table = &sweep.tables()[0];
     assert_eq!(table.rows[0], ["100/s", "1.000 (0.900 to 1.200)", "0.500 (0.500 to 0.500)"]);
     assert_eq!(table.rows[1], ["200/s", "not served", "0.700 (0.700 to 0.700)*"]);
-    assert!(sweep.gap().unwrap().starts_with("SET NX PX at 200/s is undecided"));
+    assert!(sweep.gap().unwrap().starts_with("SET NX + bare DEL at 200/s is undecided"));
     let chart = sweep.svg();
     assert!(chart.contains("✕ more than 1 % not granted") && !chart.contains("NaN"), "{chart}");
     assert_eq!(
@@ -63,7 +63,8 @@ fn contention_has_a_line_for_each_polling_interval_and_for_the_perfect_queue() {
     let runs = [one("hot:0.55", 10_000, 104e3), one("hot:0.55", 1_000, 30e3), one("hot:0.1", 1_000, 9e3)];
     let sweep = Sweep::new(Axis::Contention, &runs);
     let [times, retries] = &sweep.tables()[..] else { panic!("two tables") };
-    let names = ["SET NX PX, polls every 10 ms", "SET NX PX, polls every 1 ms", "perfect queue"];
+    let names =
+        ["SET NX + bare DEL, polls every 10 ms", "SET NX + bare DEL, polls every 1 ms", "perfect queue"];
     assert_eq!(times.head[1..], names);
     assert_eq!(
         times.rows[1],

@@ -55,7 +55,7 @@ const DURATION: Duration = Duration::from_secs(10);
 Examples:
   loadgen capacity --scenario peak-load --max-p99 12ms
   loadgen capacity --lock rslock --skew hot:0.9 --rate 100
-  loadgen capacity --locks leasehold,rslock,setnx --keys 100000 --rate 4000
+  loadgen capacity --locks leasehold,rslock,redis-plain --keys 100000 --rate 4000
 
 The search overloads the servers on purpose, so give --endpoints only spare ones. Rates that are too high are no \
 error.

@@ -28,9 +28,12 @@ fn runs_are_compared_and_other_workloads_only_on_request() {
     }
     let compare = |rest: &str| loadgen_in(here.path(), &format!("compare {rest}"));
     let (status, text) = compare("a -- b --fail-if exclusion_violations>0");
-    assert!(status == 0 && text.starts_with("p90: ") && text.contains(" with a (SET NX PX)"), "{text}");
+    assert!(
+        status == 0 && text.starts_with("p90: ") && text.contains(" with a (SET NX + bare DEL)"),
+        "{text}"
+    );
     let verbose = compare("a b --verbose").1;
-    assert!(verbose.contains("\na (SET NX PX) was safe, granted "), "{verbose}");
+    assert!(verbose.contains("\na (SET NX + bare DEL) was safe, granted "), "{verbose}");
     assert_eq!([&text, &verbose].map(|text| text.contains("| retries per grant")), [false, true]);
     assert_eq!(compare("a b --fail-if granted<101%").0, 2);
     assert_eq!(compare("a b --fail-if granted<99").0, 1);

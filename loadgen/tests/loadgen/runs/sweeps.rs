@@ -35,7 +35,7 @@ fn every_lock_has_a_point_at_every_rate_even_on_a_busy_machine() {
     let read = |file| fs::read_to_string(only_folder(&here.path().join("results")).join(file)).unwrap();
     assert!(printed.starts_with(read("rates.txt").trim()), "{printed}");
     let chart = read("rates.svg");
-    assert!(chart.contains("leasehold") && chart.contains("SET NX PX"), "{chart}");
+    assert!(chart.contains("leasehold") && chart.contains("SET NX + bare DEL"), "{chart}");
     assert_eq!(chart.matches("<circle").count(), 4, "{printed}");
 }
 
@@ -69,7 +69,7 @@ fn contention_measures_each_polling_interval_at_each_level() {
     let expected = "quorum hot:0.1 null, quorum hot:0.2 null, setnx hot:0.1 1000, setnx hot:0.1 10000, \
         setnx hot:0.2 1000, setnx hot:0.2 10000";
     assert_eq!(ran.join(", "), expected, "{printed}");
-    for part in ["| 6 % busy", "SET NX PX, polls every 1 ms", "retries per grant"] {
+    for part in ["| 6 % busy", "SET NX + bare DEL, polls every 1 ms", "retries per grant"] {
         assert!(printed.contains(part), "{part} is missing: {printed}");
     }
     let chart = fs::read_to_string(only_folder(&here.path().join("results")).join("contention.svg")).unwrap();
