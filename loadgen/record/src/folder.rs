@@ -103,10 +103,11 @@ impl Record {
             serde_json::to_writer(&mut faults, fault)?;
             faults.push(b'\n');
         }
+        let length_s = u32::try_from(self.run.measured_ms().div_ceil(1_000))?;
         let hlog = |timeline: &Timeline, phase: &str| -> Result<Vec<u8>, Error> {
             let (mut facts, mut hlog) = (Vec::new(), Vec::new());
             write_facts(&self.run, phase, "ns", &mut facts)?;
-            write_hlog(timeline, self.started, &facts, &mut hlog)?;
+            write_hlog(timeline, self.started, length_s, &facts, &mut hlog)?;
             Ok(hlog)
         };
         let mut files = vec![

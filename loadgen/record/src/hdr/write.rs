@@ -1,5 +1,6 @@
 //! Writes histograms in the formats that HdrHistogram's plotters read: `.hgrm` and `.hlog`.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::{Duration, SystemTime};
 
@@ -7,7 +8,7 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::V2DeflateSerializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, Tag};
 
-use crate::{Error, Phase, Run, Timeline};
+use crate::{Error, Phase, Run, Timeline, new_histogram};
 
 /// The number of steps per halving of the distance to 100 %, as in the Java tools.
 const TICKS_PER_HALF_DISTANCE: u32 = 5;
@@ -50,11 +51,15 @@ pub fn write_hgrm(histogram: &Histogram<u64>, out: &mut impl Write) -> io::Resul
     writeln!(out, "#[Buckets = {:12}, SubBuckets     = {sub_buckets:12}]", histogram.buckets())
 }
 
-/// Writes one histogram per second and phase. Acquisitions have no tag, because by default, readers use the
-/// lines without a tag. `facts` are the lines of [`write_facts`].
+/// Writes one histogram per second and phase, for at least `length_s` seconds. Acquisitions have no tag, because by
+/// default, readers use the lines without a tag. `facts` are the lines of [`write_facts`].
+///
+/// A second without samples gets an empty histogram, or a plotter would draw over an outage. Of the other phases, those
+/// without any sample are left out.
 pub fn write_hlog(
     timeline: &Timeline,
     started: SystemTime,
+    length_s: u32,
     facts: &[u8],
     out: &mut impl Write,
 ) -> Result<(), Error> {
@@ -68,10 +73,18 @@ pub fn write_hlog(
     let mut log = IntervalLogWriterBuilder::new()
         .with_max_value_divisor(NS_PER_MS)
         .begin_log_with(out, &mut serializer)?;
-    for (second, phase, histogram) in timeline.seconds() {
-        let start = Duration::from_secs(u64::from(second));
-        let tag = if phase == Phase::Acquire { None } else { Tag::new(phase.name()) };
-        log.write_histogram(&histogram?, start, Duration::from_secs(1), tag)?;
+    let phases: BTreeSet<Phase> = timeline.totals().keys().copied().chain([Phase::Acquire]).collect();
+    let (mut recorded, empty) = (timeline.seconds().peekable(), new_histogram());
+    // Samples after the measured part are few, and a gap between them is no outage.
+    let later = timeline.recorded_seconds().filter(|second| *second >= length_s);
+    for second in (0..length_s).chain(later) {
+        for &phase in &phases {
+            let found = recorded.next_if(|(at, of, _)| (*at, *of) == (second, phase));
+            let histogram = found.map(|(.., histogram)| histogram).transpose()?;
+            let start = Duration::from_secs(u64::from(second));
+            let tag = if phase == Phase::Acquire { None } else { Tag::new(phase.name()) };
+            log.write_histogram(histogram.as_ref().unwrap_or(&empty), start, Duration::from_secs(1), tag)?;
+        }
     }
     Ok(())
 }

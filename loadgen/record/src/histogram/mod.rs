@@ -5,7 +5,7 @@ mod spool;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use hdrhistogram::Histogram;
@@ -78,11 +78,12 @@ impl Timeline {
     /// Adds samples from a worker, in any order and without loss.
     pub fn add(&mut self, interval: Interval) -> Result<(), CodecError> {
         let Interval { second, phase, histogram } = interval;
-        self.totals
-            .entry(phase)
-            .or_insert_with(new_histogram)
-            .add(decode(&histogram)?)
-            .map_err(CodecError::new)?;
+        let samples = decode(&histogram)?;
+        // A log has a line for each second without samples too.
+        if samples.is_empty() {
+            return Ok(());
+        }
+        self.totals.entry(phase).or_insert_with(new_histogram).add(samples).map_err(CodecError::new)?;
         let places = self.seconds.entry((second, phase)).or_insert_with(|| Vec::with_capacity(2));
         places.push(self.spool.push(&histogram));
         Ok(())
@@ -132,6 +133,11 @@ impl Timeline {
     /// Every second of every phase, in chronological order.
     pub fn seconds(&self) -> impl Iterator<Item = (u32, Phase, Result<Histogram<u64>, CodecError>)> {
         self.seconds.iter().map(|(&(second, phase), places)| (second, phase, self.sum(places)))
+    }
+
+    /// The seconds that have samples, in order.
+    pub(crate) fn recorded_seconds(&self) -> impl Iterator<Item = u32> {
+        self.seconds.keys().map(|(second, _)| *second).collect::<BTreeSet<u32>>().into_iter()
     }
 
     fn sum(&self, places: &[Place]) -> Result<Histogram<u64>, CodecError> {

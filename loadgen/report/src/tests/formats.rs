@@ -7,7 +7,7 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::Deserializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
 use loadgen_record::hdr::{write_hgrm, write_hlog};
-use loadgen_record::{Phase, new_histogram};
+use loadgen_record::{Interval, Phase, Timeline, new_histogram};
 
 use super::{started, timeline};
 
@@ -19,7 +19,7 @@ fn hgrm(histogram: &Histogram<u64>) -> String {
 
 fn hlog() -> String {
     let mut bytes = Vec::new();
-    write_hlog(&timeline(), started(), &[], &mut bytes).unwrap();
+    write_hlog(&timeline(), started(), 3, &[], &mut bytes).unwrap();
     String::from_utf8(bytes).unwrap()
 }
 
@@ -111,6 +111,27 @@ fn the_interval_log_holds_what_was_recorded() {
     assert_eq!(seconds, [0, 1, 2]);
     assert_eq!(acquire, timeline().total(Phase::Acquire));
     assert_eq!(hold, timeline().total(Phase::Hold));
+}
+
+#[test]
+fn a_second_without_samples_has_an_empty_histogram() {
+    let (mut timeline, mut one) = (Timeline::default(), new_histogram());
+    one.saturating_record(2_000_000);
+    for (second, phase) in [(1, Phase::Acquire), (2, Phase::Hold), (9, Phase::Hold)] {
+        timeline.add(Interval::new(second, phase, &one).unwrap()).unwrap();
+    }
+    let mut log = Vec::new();
+    write_hlog(&timeline, started(), 4, &[], &mut log).unwrap();
+    let lines = |tag: Option<&str>| -> Vec<(u64, bool)> {
+        let intervals = IntervalLogIterator::new(&log).filter_map(|entry| match entry.unwrap() {
+            LogEntry::Interval(interval) if interval.tag().map(|tag| tag.as_str()) == tag => Some(interval),
+            _ => None,
+        });
+        intervals.map(|interval| (interval.start_timestamp().as_secs(), interval.max() > 0.0)).collect()
+    };
+    assert_eq!(lines(None), [(0, false), (1, true), (2, false), (3, false), (9, false)]);
+    assert_eq!(lines(Some("hold")), [(0, false), (1, false), (2, true), (3, false), (9, true)]);
+    assert_eq!(lines(Some("renew")), []);
 }
 
 #[test]
