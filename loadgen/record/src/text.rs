@@ -154,3 +154,9 @@ pub fn printable(text: &str) -> String {
         |c: char| c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     text.chars().map(|c| if is_obeyed(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
+
+/// The value of an option, in quotes if a shell needs them.
+pub fn argument(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "=,+:._-@/".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", printable(text).replace('\'', r"'\''")) }
+}

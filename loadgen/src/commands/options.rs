@@ -12,8 +12,8 @@ use loadgen_engine::coordinator::Watch;
 use loadgen_engine::locks::{self, Driver, Needs};
 use loadgen_engine::plan::{Plan, limits};
 use loadgen_engine::scenario::{
-    Arrivals, Choices, Columns, Condition, FaultKind, Hold, Load, Profile, Scenario, Selection, Times,
-    duration, find, rate, share,
+    Arrivals, BUILTIN, Choices, Columns, Condition, FaultKind, Hold, Load, Profile, Scenario, Selection,
+    Times, duration, find, rate, share,
 };
 use loadgen_engine::servers::{Backend, Servers, Source, Topology, variable};
 use loadgen_record::text::Layout;
@@ -33,6 +33,8 @@ Exit status:
     };
 }
 pub(crate) use exit_status;
+
+const DEFAULT_SCENARIO: &str = "calm";
 
 pub(super) const OWN_RATES: &str = "stages and traces have their own rates, so --rate, `rates` and `capacity` do not apply; a trace has --speed";
 
@@ -77,7 +79,7 @@ pub(crate) struct CommonArgs {
 
 /// The scenario, and values that replace the scenario's.
 #[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Load (replaces the scenario's values)")]
+#[command(next_help_heading = "Load (replaces the scenario's values, which replace the defaults)")]
 pub(crate) struct LoadArgs {
     /// A scenario file, or a built-in name (see `loadgen scenarios`) [default: calm]
     #[arg(long, value_name = "FILE|NAME", help_heading = None)]
@@ -150,6 +152,11 @@ pub(crate) struct ReplayArgs {
     /// Replay a CSV file, JSON lines, a web server's access log or another log, perhaps in gzip. --hold replaces its holds
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
+    /// Read any other format with a regular expression whose named groups are the columns, such as
+    /// '^(?<time>\S+) locked (?<name>\S+) for (?<hold_ms>\d+)'. Lines that do not match are skipped and counted
+    #[arg(long, value_name = "REGEX", allow_hyphen_values = true)]
+    #[allow(rustdoc::invalid_html_tags, reason = "this is the text of --help")]
+    pattern: Option<String>,
     /// Its columns, by title, number or dotted field, such as time=1+2,name=request.uri:path,hold=took:ms. :path takes
     /// the path of a URL, without its query [default: by their titles]
     #[arg(long, value_name = "LIST")]
@@ -220,14 +227,15 @@ impl SummaryArgs {
 impl LoadArgs {
     /// The scenario that the command line names, with its profile or its trace.
     pub(crate) fn scenario(&self, watch: &WatchArgs) -> Result<Scenario, Error> {
-        let mut scenario = find(self.scenario.as_deref().unwrap_or("calm"))?;
-        let ReplayArgs { trace, columns, conditions, from, speed, times } = self.replay.clone();
+        let mut scenario = find(self.scenario.as_deref().unwrap_or(DEFAULT_SCENARIO))?;
+        let ReplayArgs { trace, pattern, columns, conditions, from, speed, times } = self.replay.clone();
         // A file's length and hold were chosen for that file's own stages or trace.
         let has_length = scenario.states("duration") && self.profile.is_none() && trace.is_none();
         let has_hold = scenario.states("hold") && scenario.states("trace");
         let load = &mut scenario.load;
         load.profile = self.profile.as_ref().unwrap_or(&load.profile).clone();
         load.trace = trace.or_else(|| load.trace.take());
+        load.pattern = pattern.or_else(|| load.pattern.take());
         load.columns = columns.unwrap_or_else(|| load.columns.clone());
         if !conditions.is_empty() {
             load.selection = Selection(conditions);
@@ -342,6 +350,18 @@ impl WatchArgs {
             ));
         }
         Ok(watch)
+    }
+}
+
+/// Adds its default to the help of an option that replaces a key of the scenario.
+pub(super) fn with_default(option: clap::Arg) -> clap::Arg {
+    let calm = BUILTIN.iter().filter(|builtin| builtin.name == DEFAULT_SCENARIO);
+    let mut keys = calm.flat_map(|builtin| builtin.text.lines()).filter_map(|line| line.split_once(" = "));
+    match (keys.find(|(key, _)| option.get_id() == key), option.get_help().map(ToString::to_string)) {
+        (Some((_, value)), Some(help)) if !help.contains("[default") => {
+            option.help(format!("{help} [default: {}]", value.trim_matches('"')))
+        }
+        _ => option,
     }
 }
 

@@ -12,10 +12,10 @@ use loadgen_engine::system::process::Interrupts;
 use loadgen_record::{Error, Exit, Shard};
 use loadgen_report::save_run;
 
-use super::options::{CommonArgs, LockParser, SummaryArgs, exit_status};
+use super::options::{CommonArgs, LockParser, SummaryArgs, exit_status, with_default};
 
 #[derive(Debug, Args)]
-#[command(after_help = concat!("\
+#[command(mut_args = with_default, after_help = concat!("\
 Examples:
   loadgen run                                        leasehold, 500 acquisitions per second for 30 s
   loadgen run --lock redis-plain --scenario gc-pause Redis's plain lock, with holders paused for longer than the TTL

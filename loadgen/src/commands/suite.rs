@@ -17,7 +17,7 @@ use loadgen_record::{Error, Exit, Run, compact_utc, is_peer};
 use loadgen_report::comparison::{Group, answers, brief, compare};
 use loadgen_report::{write_charts, write_comparison};
 
-use super::options::{CommonArgs, LockParser, ServerArgs, SummaryArgs, exit_status};
+use super::options::{CommonArgs, LockParser, ServerArgs, SummaryArgs, exit_status, with_default};
 use crate::commands::series::{in_turn, run_all};
 
 /// Pauses that are longer than the TTL, which reveal most mutations.
@@ -64,7 +64,7 @@ length = "50ms"
 "#;
 
 #[derive(Debug, Args)]
-#[command(after_help = concat!("\
+#[command(mut_args = with_default, after_help = concat!("\
 Examples:
   loadgen suite --scenario gc-pause                                    six locks, then leasehold with broken rules
   loadgen suite --scenario calm --locks leasehold,rslock --repeats 5   five runs of each of two locks

@@ -131,3 +131,17 @@ fn help_is_no_error() {
     assert_eq!(loadgen("--version").status.code(), Some(0));
     assert_eq!(loadgen("").status.code(), Some(1));
 }
+
+#[test]
+fn the_short_help_has_the_defaults_of_the_load() {
+    for command in ["run", "suite"] {
+        let help = crate::unwrapped(&loadgen(&format!("{command} -h")).stdout);
+        for (option, default) in
+            [("nodes", "40"), ("rate", "500"), ("keys", "200"), ("hold", "2ms"), ("warm-up", "2s")]
+        {
+            let (_, rest) = help.split_once(&format!(" --{option} <")).unwrap();
+            let own = rest.split(" --").next().unwrap();
+            assert!(own.ends_with(&format!("[default: {default}]")), "{command} --{option}: {own}");
+        }
+    }
+}

@@ -3,19 +3,23 @@
 use crate::locks::{Driver, ExecOption};
 use crate::servers::{without_password, without_passwords};
 
-/// This program's arguments, without passwords, the command lines of programs, and the values of `--where`.
+/// This program's arguments, without passwords, the command lines of programs, and the values of `--where` and
+/// `--pattern`.
 pub(crate) fn shown_arguments() -> impl Iterator<Item = String> {
     without_cells(std::env::args()).map(|argument| shown(&argument))
 }
 
-/// The value in a condition is a cell of the user's log, and may be a name.
+/// The value in a condition is a cell of the user's log, and may be a name. A pattern may spell one out too.
 fn without_cells(arguments: impl Iterator<Item = String>) -> impl Iterator<Item = String> {
-    arguments.scan(false, |is_condition, argument| {
-        let follows_option = std::mem::replace(is_condition, argument == "--where");
-        let condition =
-            argument.strip_prefix("--where=").or_else(|| follows_option.then_some(argument.as_str()));
-        let value = condition.and_then(|condition| condition.split_once('=')).map(|(_, value)| value);
-        let kept = value.filter(|value| !value.is_empty()).and_then(|value| argument.strip_suffix(value));
+    arguments.scan(String::new(), |previous, argument| {
+        let previous = std::mem::replace(previous, argument.clone());
+        let value_of = |option: &str| {
+            let joined = argument.strip_prefix(option).and_then(|rest| rest.strip_prefix('='));
+            (previous == option).then_some(argument.as_str()).or(joined)
+        };
+        let cell = value_of("--where").and_then(|condition| condition.split_once('=')).map(|(_, cell)| cell);
+        let private = value_of("--pattern").or(cell).filter(|value| !value.is_empty());
+        let kept = private.and_then(|value| argument.strip_suffix(value));
         Some(kept.map_or_else(|| argument.clone(), |kept| format!("{kept}…")))
     })
 }
@@ -115,6 +119,9 @@ mod tests {
             ["--where", "user=ann=1", "--where=2!=bob", "--where", "key!=", "--columns", "name=user"];
         let shown: Vec<String> = without_cells(arguments.map(str::to_owned).into_iter()).collect();
         assert_eq!(shown.join(" "), "--where user=… --where=2!=… --where key!= --columns name=user");
+        let shown =
+            without_cells(["--pattern", "ann (.*)", "--pattern=bob=(.*)"].map(str::to_owned).into_iter());
+        assert_eq!(Vec::from_iter(shown), ["--pattern", "…", "--pattern=…"]);
     }
 
     #[test]

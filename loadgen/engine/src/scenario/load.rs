@@ -56,6 +56,8 @@ pub struct Load {
     pub trace: Option<PathBuf>,
     /// Divides its times. Shorter holds would hide timeouts and expired leases.
     pub speed: f64,
+    /// A regular expression whose named groups are its columns. Without one, loadgen finds out its format.
+    pub pattern: Option<String>,
     #[serde(with = "text::parsed")]
     pub columns: Columns,
     /// Which of its rows are replayed. Without conditions, all are.
@@ -102,6 +104,7 @@ impl Default for Load {
             log: LogReader::None,
             trace: None,
             speed: 1.0,
+            pattern: None,
             columns: Columns::default(),
             selection: Selection::default(),
             from: None,

@@ -4,13 +4,16 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::text::{counted, whole};
+use crate::text::{argument, counted, whole};
 
 /// What was read of a log, and how.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replay {
     /// The columns in use, such as `time=time,name=path`.
     pub columns: String,
+    /// The same with their units, as a value for `--columns`. Missing in older runs.
+    #[serde(default)]
+    pub columns_option: Option<String>,
     pub rows_read: u64,
     pub rows_in_window: u64,
     /// Where the window begins, from the log's earliest row.
@@ -45,6 +48,8 @@ pub enum SkipReason {
     NotSelected,
     /// The log is in JSON, and these lines have no whole object.
     NotJson,
+    /// `--pattern` does not match them.
+    NotMatched,
     NoTime,
     NoName,
     /// Their hold is -1, a dash or empty.
@@ -59,6 +64,7 @@ impl fmt::Display for Skipped {
         let reason = match self.reason {
             SkipReason::NotSelected => "that --where does not select",
             SkipReason::NotJson => "without valid JSON",
+            SkipReason::NotMatched => "that --pattern does not match",
             SkipReason::NoTime => "without a time",
             SkipReason::NoName => "without a name",
             SkipReason::NoHold => "with a hold of -1 or none",
@@ -77,6 +83,11 @@ impl Replay {
             Some(skipped) => skipped.lines += 1,
             None => self.skipped.push(Skipped { reason, lines: 1, first_line: line }),
         }
+    }
+
+    /// The columns as a user can paste them.
+    pub fn shown_columns(&self) -> String {
+        self.columns_option.as_deref().map_or_else(|| self.columns.clone(), argument)
     }
 
     /// Says what became of the log's lines, of which a run has replayed so many.
@@ -98,6 +109,10 @@ impl Replay {
             (true, _) => "; its times are whole seconds, so rows came in bursts (--times spread avoids that)",
             _ => "",
         };
-        format!("{read} read, {replayed} replayed ({}){}{times}", self.columns, skipped.unwrap_or_default())
+        format!(
+            "{read} read, {replayed} replayed ({}){}{times}",
+            self.shown_columns(),
+            skipped.unwrap_or_default()
+        )
     }
 }

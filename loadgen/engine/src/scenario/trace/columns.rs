@@ -37,6 +37,11 @@ pub(super) fn unit_ns(unit: &str) -> Option<f64> {
     }
 }
 
+/// The shortest name of the unit with this length.
+pub(super) fn unit_name(length_ns: f64) -> Option<&'static str> {
+    ["s", "ms", "us", "100ns", "ns"].into_iter().find(|unit| unit_ns(unit) == Some(length_ns))
+}
+
 impl FromStr for Columns {
     type Err = &'static str;
 

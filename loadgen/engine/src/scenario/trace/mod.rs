@@ -95,6 +95,8 @@ struct Hints {
     kinds: Option<String>,
     /// The value of `--columns` that would leave the names' queries out, unless they are left out already.
     columns_for_paths: Option<String>,
+    /// Warnings that cells are not what the user takes them for.
+    misreads: Vec<String>,
 }
 
 impl Scenario {
@@ -103,12 +105,13 @@ impl Scenario {
     /// Returns sentences that show the user what was read. They have the log's names, so they belong in no report.
     pub fn read_trace(&mut self, choices: Choices) -> Result<Vec<String>, Error> {
         let Some(path) = self.load.trace.take() else {
-            let Load { speed, columns, selection, from, times, .. } = &self.load;
-            let chooses_cells = *columns != Columns::default() || !selection.0.is_empty();
+            let Load { speed, pattern, columns, selection, from, times, .. } = &self.load;
+            let chooses_cells =
+                pattern.is_some() || *columns != Columns::default() || !selection.0.is_empty();
             return if *speed == 1.0 && !chooses_cells && from.is_none() && times.is_none() {
                 Ok(Vec::new())
             } else {
-                Err("--speed, --columns, --where, --from and --times need a trace; add --trace FILE".into())
+                Err("--speed, --pattern, --columns, --where, --from and --times need a trace; add --trace FILE".into())
             };
         };
         if !(0.01..=100_000.0).contains(&self.load.speed) {

@@ -14,7 +14,6 @@ const SHOWN_CHARS: usize = 60;
 
 /// The path in a URL or in a request line, such as `GET https://shop:443/cart?id=7 HTTP/1.1`. Other text stays as it is.
 pub(super) fn path(text: &str) -> &str {
-    let is_method = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase());
     let request = text.split_once(' ').filter(|(method, _)| is_method(method));
     let target =
         request.map_or(text, |(_, rest)| rest.rsplit_once(" HTTP/").map_or(rest, |(target, _)| target));
@@ -26,6 +25,25 @@ pub(super) fn path(text: &str) -> &str {
         None if has_query || target.contains('/') => target,
         None => text,
     }
+}
+
+/// Whether the text is a URL or a request line, and not a word with a slash or a message that quotes a URL.
+pub(super) fn is_url(text: &str) -> bool {
+    let request = text.split_once(' ').filter(|(method, _)| is_method(method)).map(|(_, rest)| rest);
+    if request.is_some_and(|rest| rest.contains(" HTTP/")) {
+        return true;
+    }
+    let target = request.unwrap_or(text);
+    let (before_query, query) = target.split_once('?').unwrap_or((target, ""));
+    // That is a scheme or a host, as in `https://shop/cart` and `shop.example/cart`.
+    let is_origin = |first: &str| first.ends_with(':') || first.contains('.');
+    let has_path =
+        before_query.split_once('/').is_some_and(|(first, _)| first.is_empty() || is_origin(first));
+    (has_path || query.contains('=')) && !before_query.contains([' ', '"', '{'])
+}
+
+fn is_method(word: &str) -> bool {
+    word.bytes().all(|byte| byte.is_ascii_uppercase())
 }
 
 /// The name, or its start and its hash if it is too long, so that different names stay apart.

@@ -32,7 +32,7 @@ impl Trace {
     /// Sentences on the rows, the skipped lines, the rate and the most wanted names, and then any warnings.
     pub(super) fn preview(&self, demand: &Demand) -> Vec<String> {
         let replay = &self.replay;
-        let mut lines = vec![format!("trace: {} read ({})", self.about, replay.columns)];
+        let mut lines = vec![format!("trace: {} read ({})", self.about, replay.shown_columns())];
         lines.extend(replay.skipped.iter().map(|skipped| format!("trace: skipped {skipped}")));
         let (rows, length_s) = (replay.rows_in_window, demand.length.as_secs_f64());
         lines.push(format!(
@@ -47,7 +47,8 @@ impl Trace {
         });
         let all = counted(self.keys.len() as u64, "name");
         lines.push(format!("trace: {all}; most wanted: {}", names.collect::<Vec<_>>().join(", ")));
-        let warnings = self.hints.kinds.clone().into_iter().chain(self.split_by_queries());
+        let warnings =
+            self.hints.kinds.iter().chain(&self.hints.misreads).cloned().chain(self.split_by_queries());
         lines.extend(warnings.map(|warning| format!("warning: {warning}")));
         lines
     }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use loadgen_record::text::{listed, printable};
+use loadgen_record::text::{argument, listed, printable};
 
 use super::cell::Spelling;
-use super::column::{Column, KIND_TITLES, argument, position, title};
+use super::column::{Column, KIND_TITLES, position, title};
 use super::dialect::{ACCESS_TITLES, Dialect, Format, MONITOR_COMMAND, MONITOR_TITLES, Record};
 use super::layout::{Layout, Wanted};
 use super::sample::Sample;
@@ -81,6 +81,16 @@ fn no_fields(sample: &Sample, wanted: Wanted<'_>) -> String {
         "Choose by name, as in --columns time=FIELD,name=FIELD"
     };
     format!("{problem}. {} {advice}", fields(sample))
+}
+
+/// Names the groups that the user's pattern lacks.
+pub(super) fn no_groups(groups: &[String], wanted: Wanted<'_>) -> String {
+    let shown: Vec<String> = (0..groups.len().min(COLUMNS_MAX)).map(|at| title(groups, at)).collect();
+    format!(
+        "--pattern has no group called {}. It has {}. Rename a group, or choose with --columns time=GROUP,name=GROUP",
+        listed(&missing(groups, wanted)),
+        shown.join(", "),
+    )
 }
 
 /// A sentence that lists the fields of a log of objects.
@@ -167,7 +177,7 @@ pub(super) fn kinds(layout: &Layout, records: &[Record]) -> Option<String> {
 
 /// The value of `--columns` that would take only the paths of the names. `None` if the layout does that already.
 pub(super) fn columns_for_paths(layout: &Layout, wanted: Wanted<'_>) -> Option<String> {
-    let name = format!("name={}:path", layout.name.title(&layout.header));
+    let name = format!("name={}:path", layout.name.option(&layout.header));
     let others = wanted.columns.to_string();
     let others = others.split_terminator(',').filter(|choice| !choice.trim_start().starts_with("name"));
     (!layout.name.takes_path).then(|| argument(&others.chain([name.as_str()]).collect::<Vec<_>>().join(",")))

@@ -17,6 +17,8 @@ const UNIX_NS_MIN: i64 = 100_000_000_000_000_000;
 const TICKS_UNTIL_1970: f64 = 116_444_736e9;
 const NO_TIME: &str =
     "is no time such as 2026-12-30 14:05:09.250; --columns time=COLUMN names another column";
+pub(super) const NO_LENGTH: &str =
+    "is no length such as 20ms; select rows of one kind with --where, or give all rows one --hold";
 pub(super) const NO_UNIT: &str = "has no unit";
 
 /// The end of a sentence about a cell.
@@ -87,8 +89,7 @@ impl Spelling {
 
     pub(super) fn hold(&self, cell: &str, unit_ns: Option<f64>) -> Result<Duration, Complaint> {
         let Some(number) = self.number(cell)? else {
-            return duration(cell)
-                .map_err(|_| "is no length such as 20ms; select rows of one kind with --where, or give all rows one --hold");
+            return duration(cell).map_err(|_| NO_LENGTH);
         };
         let unit_ns = unit_ns.ok_or(NO_UNIT)?;
         let ns = whole_ns(number * unit_ns)?;

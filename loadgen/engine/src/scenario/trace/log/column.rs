@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
-use loadgen_record::text::printable;
+use loadgen_record::text::{argument, printable};
 
-use super::cell::NO_UNIT;
-use crate::scenario::trace::columns::{Columns, Named, unit_ns};
+use super::cell::{NO_LENGTH, NO_UNIT};
+use super::pattern::OR_A_PATTERN;
+use crate::scenario::trace::columns::{Columns, Named, unit_name, unit_ns};
 use crate::scenario::trace::name::{path, quoted};
 
 /// What the columns of times, names and holds may be called, in order of preference.
@@ -75,6 +76,25 @@ impl Column {
         parts.join("+") + if self.takes_path { ":path" } else { "" }
     }
 
+    /// As `--columns` takes it: with its unit, and by number if that option would misread its title.
+    pub(super) fn option(&self, header: &[String]) -> String {
+        let part = |at: &usize| {
+            let title = title(header, *at);
+            let is_plain = format!("name={title}").parse::<Columns>().is_ok_and(|columns| {
+                matches!(&columns.named, [None, Some(named), None] if named.parts == [title.as_str()])
+            });
+            if is_plain && position(header, &title) == Some(*at) {
+                title
+            } else {
+                at.saturating_add(1).to_string()
+            }
+        };
+        let of_title = header.get(self.parts[0]).and_then(|title| unit_in(title));
+        let unit = self.unit_ns.filter(|unit_ns| Some(*unit_ns) != of_title).and_then(unit_name);
+        let suffix = unit.or_else(|| self.takes_path.then_some("path")).map(|suffix| format!(":{suffix}"));
+        self.parts.iter().map(part).collect::<Vec<_>>().join("+") + &suffix.unwrap_or_default()
+    }
+
     /// Says why one of its cells cannot be read.
     pub(super) fn complaint(&self, header: &[String], role: &str, cell: &str, why: &str) -> String {
         let (title, shown) = (self.title(header), quoted(cell));
@@ -86,6 +106,7 @@ impl Column {
             NO_UNIT => format!(
                 "the {role} {shown} {why}; add {role}={title}:UNIT to --columns, with s, ms, us, 100ns or ns"
             ),
+            NO_LENGTH => format!("the {role} {shown} {why}. {OR_A_PATTERN}"),
             _ => format!("the {role} {shown} {why}"),
         }
     }
@@ -111,10 +132,4 @@ pub(super) fn position(header: &[String], column: &str) -> Option<usize> {
 pub(super) fn title(header: &[String], at: usize) -> String {
     let title = header.get(at).filter(|title| !title.is_empty());
     title.map_or_else(|| at.saturating_add(1).to_string(), |title| printable(&format!("{title:.100}")))
-}
-
-/// The value of an option, in quotes if a shell needs them.
-pub(super) fn argument(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "=,+:._-@/".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", printable(text).replace('\'', r"'\''")) }
 }

@@ -28,6 +28,8 @@ pub(super) enum Format {
     Access,
     /// What Redis's `MONITOR` prints: words, whose second may have brackets within its own.
     Monitor,
+    /// Each line is one cell, for a pattern to split.
+    Lines,
     /// Each row has named fields.
     Objects(Syntax),
 }
@@ -122,6 +124,8 @@ impl Dialect {
             Format::Table(_) => record.iter().map(cell_text).collect(),
             Format::Access => access_cells(&cell_text(record.as_slice())),
             Format::Monitor => monitor_cells(&cell_text(record.as_slice())),
+            // A pattern may count on the spaces at the ends.
+            Format::Lines => return vec![decoded(record.as_slice()).trim_matches(['\r', '\n']).to_owned()],
             Format::Words | Format::Objects(_) => words(&cell_text(record.as_slice())),
         };
         // IIS and Zeek put this before their titles.

@@ -1,6 +1,7 @@
 //! Where a log has its columns, and how to read them in each row.
 
 use std::borrow::Cow;
+use std::io::Read;
 use std::time::Duration;
 
 use loadgen_record::SkipReason;
@@ -8,6 +9,7 @@ use loadgen_record::SkipReason;
 use super::cell::{NO_UNIT, Spelling, Stamp, compact_time};
 use super::column::{Column, position};
 use super::dialect::{Dialect, Format, MONITOR_COMMAND, Record};
+use super::pattern::{OR_A_PATTERN, Pattern};
 use crate::scenario::trace::columns::{Columns, ROLES};
 use crate::scenario::trace::name::{NAME_BYTES_MAX, fitted};
 use crate::scenario::trace::selection::{Condition, Selection};
@@ -26,6 +28,8 @@ pub(super) struct Wanted<'a> {
 #[derive(Clone)]
 pub(super) struct Layout {
     pub(super) dialect: Dialect,
+    /// Splits the dialect's lines, if the user gave one.
+    pattern: Option<Pattern>,
     pub(super) spelling: Spelling,
     /// Empty if the file has none. For objects, the fields that are read.
     pub(super) header: Vec<String>,
@@ -36,7 +40,7 @@ pub(super) struct Layout {
     pub(super) name: Column,
     pub(super) hold: Option<Column>,
     /// Whether its times are those of a clock, so that a small number among them is no time.
-    pub(super) has_clock: bool,
+    has_clock: bool,
     /// Each with the position of its cell.
     conditions: Vec<(usize, Condition)>,
 }
@@ -64,6 +68,7 @@ impl Layout {
         let spelling = Spelling::new(dialect.format == Format::Table(b';'));
         Some(Self {
             dialect,
+            pattern: None,
             spelling,
             header: header.to_vec(),
             header_line,
@@ -76,10 +81,40 @@ impl Layout {
         })
     }
 
-    /// The columns in use, as `--columns` names them.
-    pub(super) fn columns(&self) -> String {
+    /// `None` if the pattern lacks a group.
+    pub(super) fn of_pattern(pattern: &Pattern, line_end: u8, wanted: Wanted<'_>) -> Option<Self> {
+        let layout = Self::new(Dialect { format: Format::Lines, line_end }, 0, &pattern.header(), wanted)?;
+        Some(Self { pattern: Some(pattern.clone()), ..layout })
+    }
+
+    pub(super) fn records<'a>(
+        &self,
+        text: Box<dyn Read + 'a>,
+    ) -> Box<dyn Iterator<Item = Result<Record, String>> + 'a> {
+        let records = self.dialect.records(text, self.header.clone());
+        let Some(pattern) = self.pattern.clone() else { return records };
+        Box::new(records.filter_map(move |read| read.map(|line| pattern.split(line)).transpose()))
+    }
+
+    /// Learns how the log spells its cells from these records of its start, and keeps the selected ones.
+    pub(super) fn learn(&mut self, records: &mut Vec<Record>) {
+        records
+            .retain(|record| record.line > self.header_line && self.rejected_cell(&record.cells).is_none());
+        for Record { cells, .. } in &*records {
+            let time = self.time_cell(cells);
+            self.spelling.learn(&time);
+            self.hold.iter().for_each(|hold| self.spelling.learn(&hold.of(cells)));
+        }
+        let on_clock =
+            records.iter().filter(|record| Spelling::is_clock_time(&self.time_cell(&record.cells)));
+        self.has_clock = on_clock.count() * 2 > records.len();
+    }
+
+    /// The columns in use, each described by [`Column::title`] or [`Column::option`].
+    pub(super) fn columns(&self, describe: fn(&Column, &[String]) -> String) -> String {
         let used = ROLES.iter().zip([Some(&self.time), Some(&self.name), self.hold.as_ref()]);
-        let used = used.filter_map(|(role, column)| Some(format!("{role}={}", column?.title(&self.header))));
+        let used =
+            used.filter_map(|(role, column)| Some(format!("{role}={}", describe(column?, &self.header))));
         used.collect::<Vec<_>>().join(",")
     }
 
@@ -88,7 +123,7 @@ impl Layout {
         let is_comment = || cells[0].starts_with('#') && (!self.name.parts.contains(&0) || cells.len() == 1);
         let is_header =
             || cells.get(1..) == self.header.get(1..) && !Spelling::is_time(&self.time_cell(cells));
-        self.has_objects()
+        self.has_fields()
             || (*line > self.header_line
                 && cells.iter().any(|cell| !cell.is_empty())
                 && !is_comment()
@@ -139,8 +174,12 @@ impl Layout {
 
     /// The time of a row, or why it is skipped. Fails for a time that could mean two things.
     pub(super) fn time(&mut self, cells: &[String]) -> Result<Result<Stamp, SkipReason>, String> {
-        if self.has_objects() && cells.is_empty() {
-            return Ok(Err(SkipReason::NotJson));
+        if self.has_fields() && cells.is_empty() {
+            return Ok(Err(if self.pattern.is_some() {
+                SkipReason::NotMatched
+            } else {
+                SkipReason::NotJson
+            }));
         }
         if self.rejected_cell(cells).is_some() {
             return Ok(Err(SkipReason::NotSelected));
@@ -166,9 +205,9 @@ impl Layout {
             && self.header_line > 0
             && cells.iter().skip(self.header.len()).any(|cell| !cell.is_empty())
         {
-            return Err(
-                "the row has more cells than the header; quote a cell that contains the delimiter".to_owned()
-            );
+            return Err(format!(
+                "the row has more cells than the header; quote a cell that contains the delimiter. {OR_A_PATTERN}"
+            ));
         }
         let name = self.name.of(cells);
         if name.is_empty() || (name.len() > NAME_BYTES_MAX && record.has_line_breaks) {
@@ -194,7 +233,8 @@ impl Layout {
         matches!(self.dialect.format, Format::Table(_))
     }
 
-    const fn has_objects(&self) -> bool {
-        matches!(self.dialect.format, Format::Objects(_))
+    /// Whether each line names its own cells, so that there is neither a header nor a comment.
+    pub(super) const fn has_fields(&self) -> bool {
+        matches!(self.dialect.format, Format::Objects(_) | Format::Lines)
     }
 }

@@ -1,8 +1,8 @@
 //! Reads the user's log.
 //!
-//! - `source`: its text. `dialect`, `objects`, `logfmt`: its records. `cell`: its times and lengths.
+//! - `source`: its text. `dialect`, `objects`, `logfmt`, `pattern`: its records. `cell`: its times and lengths.
 //! - `column`, `layout`: where it has what. `sample`, `well_known`: find that out.
-//! - `advice`: tells the user what would help. `window`: the part to replay.
+//! - `advice`: tells the user what would help. `misreads`: warns of wrong cells. `window`: the part to replay.
 
 mod advice;
 mod cell;
@@ -10,7 +10,9 @@ mod column;
 mod dialect;
 mod layout;
 mod logfmt;
+mod misreads;
 mod objects;
+mod pattern;
 mod sample;
 mod source;
 mod well_known;
@@ -24,7 +26,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use loadgen_record::text::{counted, listed, printable};
+use loadgen_record::text::{argument, counted, listed, printable};
 use loadgen_record::{Error, Replay, SkipReason};
 
 use super::name::quoted;
@@ -34,9 +36,12 @@ use super::{Choices, Hints, Times, Trace};
 use crate::scenario::Load;
 use crate::system::clock::duration_ns;
 use cell::Stamp;
-use dialect::Record;
+use column::Column;
+use dialect::{Record, line_end};
 use layout::{Layout, Wanted};
+use misreads::Misreads;
 use objects::OBJECT_BYTES_MAX;
+use pattern::{OR_A_PATTERN, Pattern};
 use sample::Sample;
 use source::Source;
 use window::{shown, window};
@@ -51,13 +56,15 @@ const HOLD_MAX: Duration = Duration::from_secs(15 * 60);
 const LENGTH_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// How many cells of skipped lines an error shows.
 const EXAMPLES_MAX: usize = 5;
+const LINE_CHARS_SHOWN: usize = 300;
 const A_PART: &str = "replay a part with --from and --duration";
 
 /// Errors name the file and the line.
 pub(super) fn read(path: &Path, load: &Load, choices: Choices) -> Result<Trace, Error> {
     let has_window = load.from.is_some() || choices.length.is_some();
+    let pattern = load.pattern.as_deref().map(Pattern::new).transpose()?;
     let source = Source::open(path, has_window, choices.quiet).map_err(|error| unreadable(path, &error))?;
-    let log = Log { path, source, load, choices };
+    let log = Log { path, source, pattern, load, choices };
     // A window depends on the earliest row, which is usually the first.
     let mut pass = log.pass(None)?;
     if let Some([earliest, _]) = pass.ends
@@ -84,6 +91,7 @@ fn read_start(text: &mut impl BufRead) -> io::Result<Vec<u8>> {
 struct Log<'a> {
     path: &'a Path,
     source: Source,
+    pattern: Option<Pattern>,
     load: &'a Load,
     choices: Choices,
 }
@@ -98,16 +106,16 @@ impl Log<'_> {
         // If lines end with a carriage return, the last one may be cut off.
         let last_end =
             start.iter().rposition(|byte| *byte == b'\r').filter(|_| !is_whole && !start.contains(&b'\n'));
-        let sample = Sample::new(last_end.map_or(&start[..], |end| &start[..end]), is_whole);
-        let (layout, hints) = self.layout(&sample).map_err(|error| format!("{file}: {error}"))?;
-        let fields = sample.has_objects().then(|| advice::fields(&sample));
-        drop(sample);
+        let sample = last_end.map_or(&start[..], |end| &start[..end]);
+        let (layout, hints, way_out) =
+            self.layout(sample, is_whole).map_err(|error| format!("{file}: {error}"))?;
         let mut pass = Pass {
             log: self,
             window_ns: earliest.map(|earliest| self.window(earliest, &layout)).transpose()?,
             layout,
             hints,
-            fields,
+            way_out,
+            misreads: Misreads::default(),
             examples: Vec::new(),
             ends: None,
             has_fractions: false,
@@ -117,27 +125,31 @@ impl Log<'_> {
             kept_ns: (i64::MAX, i64::MIN),
             longest_hold: Duration::ZERO,
         };
-        for record in pass.layout.dialect.records(Box::new(start.chain(text)), pass.layout.header.clone()) {
+        for record in pass.layout.records(Box::new(start.chain(text))) {
             let record = record.map_err(|error| unreadable(&error))?;
             pass.take(&record).map_err(|error| format!("{file}:{}: {error}", record.line))?;
         }
         Ok(pass)
     }
 
-    fn layout(&self, sample: &Sample) -> Result<(Layout, Hints), String> {
+    /// The layout of a log with this start, hints for the user, and advice in case no line is a row.
+    fn layout(&self, start: &[u8], is_whole: bool) -> Result<(Layout, Hints, String), String> {
         let wanted = Wanted { columns: &self.load.columns, selection: &self.load.selection };
-        let (mut layout, records) =
-            sample.layout(wanted).ok_or_else(|| advice::no_columns(sample, wanted))?;
+        let (mut layout, records, way_out) = match &self.pattern {
+            Some(pattern) => by_pattern(pattern, start, wanted)?,
+            None => by_format(start, is_whole, wanted).map_err(|error| format!("{error}. {OR_A_PATTERN}"))?,
+        };
         layout.hold.take_if(|_| self.choices.replaces_holds);
         if layout.hold.is_none() && self.choices.hold.is_none() {
-            return Err(
-                "found no column called hold; add one such as --hold 20ms, or hold=COLUMN:UNIT to --columns"
-                    .to_owned(),
-            );
+            let group = if self.pattern.is_some() { "or" } else { "or use --pattern with" };
+            return Err(format!(
+                "found no column called hold; add one such as --hold 20ms, or hold=COLUMN:UNIT to --columns, {group} a \
+                 group such as (?<hold_ms>\\d+)"
+            ));
         }
         let (kinds, columns_for_paths) =
             (advice::kinds(&layout, &records), advice::columns_for_paths(&layout, wanted));
-        Ok((layout, Hints { kinds, columns_for_paths }))
+        Ok((layout, Hints { kinds, columns_for_paths, misreads: Vec::new() }, way_out))
     }
 
     fn window(&self, earliest: Stamp, layout: &Layout) -> Result<Range<i64>, String> {
@@ -146,13 +158,39 @@ impl Log<'_> {
     }
 }
 
+/// A layout, the selected records of the log's start, and advice in case no line is a row.
+type Found = (Layout, Vec<Record>, String);
+
+fn by_format(start: &[u8], is_whole: bool, wanted: Wanted<'_>) -> Result<Found, String> {
+    if start.starts_with(b"<?xml") {
+        return Err("it is XML; save it as CSV or as JSON lines".to_owned());
+    }
+    let sample = Sample::new(start, is_whole);
+    let (layout, records) = sample.layout(wanted).ok_or_else(|| advice::no_columns(&sample, wanted))?;
+    let fields = if sample.has_objects() { format!(" {}", advice::fields(&sample)) } else { String::new() };
+    Ok((layout, records, format!("Check --columns and --where.{fields} {OR_A_PATTERN}")))
+}
+
+fn by_pattern(pattern: &Pattern, start: &[u8], wanted: Wanted<'_>) -> Result<Found, String> {
+    let line_end = line_end(start);
+    let mut layout = Layout::of_pattern(pattern, line_end, wanted)
+        .ok_or_else(|| advice::no_groups(&pattern.header(), wanted))?;
+    let records = layout.records(Box::new(start)).map_while(Result::ok);
+    let mut records: Vec<Record> = records.filter(|record| !record.cells.is_empty()).collect();
+    layout.learn(&mut records);
+    let first = start.trim_ascii_start().split(|byte| *byte == line_end).next().unwrap_or_default();
+    let first = printable(&format!("{:.LINE_CHARS_SHOWN$}", source::decoded(first).trim_end()));
+    Ok((layout, records, format!("Check --pattern and --where. The log begins with: {first}")))
+}
+
 /// What has been read of a log.
 struct Pass<'a> {
     log: &'a Log<'a>,
     layout: Layout,
     hints: Hints,
-    /// For an error: a sentence on the fields of a log of objects, and some cells for which lines were skipped.
-    fields: Option<String>,
+    misreads: Misreads,
+    /// For an error: what the user can do if no line is a row, and some cells for which lines were skipped.
+    way_out: String,
     examples: Vec<(SkipReason, String)>,
     /// The earliest and the latest of all rows.
     ends: Option<[Stamp; 2]>,
@@ -196,6 +234,7 @@ impl Pass<'_> {
             return Ok(());
         }
         let (name, hold) = self.layout.name_and_hold(record)?;
+        self.misreads.note(&self.layout, record);
         self.keep(stamp.ns, &name, hold)
     }
 
@@ -228,10 +267,8 @@ impl Pass<'_> {
         let Some(skipped) = skipped.reduce(|all, next| format!("{all}; {next}")) else {
             return format!("{file} has no rows below its header");
         };
-        let (columns, fields) = (self.layout.columns(), self.fields.as_deref().unwrap_or_default());
-        format!("{file} has no rows with {columns}: skipped {skipped}. Check --columns and --where. {fields}")
-            .trim_end()
-            .to_owned()
+        let columns = argument(&self.layout.columns(Column::option));
+        format!("{file} has no rows with {columns}: skipped {skipped}. {}", self.way_out)
     }
 
     fn keep(&mut self, time_ns: i64, name: &str, hold: Duration) -> Result<(), Error> {
@@ -284,14 +321,15 @@ impl Pass<'_> {
             longest_hold: self.longest_hold,
             about: format!("{file}, {}", counted(self.replay.rows_read, "row")),
             replay: Replay {
-                columns: self.layout.columns(),
+                columns: self.layout.columns(Column::title),
+                columns_option: Some(self.layout.columns(Column::option)),
                 from_ms: start_ns.abs_diff(earliest.ns) / 1_000_000,
                 whole_seconds: !self.has_fractions,
                 spread,
                 own_holds: self.layout.hold.is_some(),
                 ..self.replay
             },
-            hints: self.hints,
+            hints: Hints { misreads: self.misreads.warnings(&self.layout), ..self.hints },
             keys: Arc::new(self.keys),
             spool: self.spool.finish()?,
         })

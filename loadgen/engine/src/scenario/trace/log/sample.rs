@@ -62,17 +62,7 @@ impl Sample {
             // The kind of rows that the user selects may come later in the log.
             [true, false].map(|only_selected| merit(layout, records, only_selected))
         })?;
-        records.retain(|record| {
-            record.line > layout.header_line && layout.rejected_cell(&record.cells).is_none()
-        });
-        for Record { cells, .. } in &records {
-            let time = layout.time_cell(cells);
-            layout.spelling.learn(&time);
-            layout.hold.iter().for_each(|hold| layout.spelling.learn(&hold.of(cells)));
-        }
-        let on_clock =
-            records.iter().filter(|record| Spelling::is_clock_time(&layout.time_cell(&record.cells)));
-        layout.has_clock = on_clock.count() * 2 > records.len();
+        layout.learn(&mut records);
         Some((layout, records))
     }
 

@@ -50,9 +50,6 @@ impl Source {
                 "it is neither text nor gzip; use --trace <({command} FILE), or save a spreadsheet as CSV"
             )));
         }
-        if start.starts_with(b"<?xml") {
-            return Err(io::Error::other("it is XML; save it as CSV or as JSON lines"));
-        }
         let bytes: Box<dyn Read> =
             if start.starts_with(GZIP) { Box::new(MultiGzDecoder::new(bytes)) } else { Box::new(bytes) };
         Ok(DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(bytes))

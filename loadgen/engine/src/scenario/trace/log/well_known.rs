@@ -52,6 +52,7 @@ const UNITS_NS: [(&str, &str, f64); 6] = [
     // Elastic Common Schema
     ("event.duration", "event.duration", 1.0),
 ];
+const REQUEST_S_MAX: f64 = 10.0;
 
 /// The user's columns, and well-known ones of `fields` for the other roles.
 pub(super) fn complete(columns: &Columns, fields: &[String], objects: &[&Object]) -> Columns {
@@ -63,9 +64,19 @@ pub(super) fn complete(columns: &Columns, fields: &[String], objects: &[&Object]
         let is_it = |(field, beside, _): &&(&str, &str, f64)| {
             hold.parts[0].eq_ignore_ascii_case(field) && fields.iter().any(|known| known == beside)
         };
-        hold.unit_ns = UNITS_NS.iter().find(is_it).map(|(.., unit_ns)| *unit_ns);
+        let usual_ns = UNITS_NS.iter().find(is_it).map(|(.., unit_ns)| *unit_ns);
+        hold.unit_ns = usual_ns.filter(|unit_ns| *unit_ns < 1e9 || may_be_seconds(&hold.parts[0], objects));
     }
     columns
+}
+
+/// A service can be set to another unit. Measured seconds have fractions, and most requests take less than ten.
+fn may_be_seconds(field: &str, objects: &[&Object]) -> bool {
+    let cells = || objects.iter().map(|object| cell(object, field));
+    let numbers: Vec<f64> =
+        cells().filter_map(|cell| cell.parse().ok()).filter(|number| *number > 0.0).collect();
+    let are_long = numbers.iter().filter(|number| **number >= REQUEST_S_MAX).count() * 2 > numbers.len();
+    numbers.is_empty() || (!are_long && cells().any(|cell| cell.contains(['.', 'e'])))
 }
 
 /// The best field that most rows have. A service's messages about itself have other fields than its requests.

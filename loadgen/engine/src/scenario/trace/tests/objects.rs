@@ -82,7 +82,7 @@ fn a_named_field_may_first_occur_after_the_sample() {
     assert_eq!(replayed(&text, "columns = 'name=request.uri:path,hold=duration:s'").unwrap(), TWO_ROWS);
     let error = replayed(&text, "hold = '0s', columns = 'name=typo'").unwrap_err();
     assert!(
-        error.contains("skipped 42 lines without a name") && error.ends_with("It has msg, ts."),
+        error.contains("skipped 42 lines without a name") && error.contains("It has msg, ts. "),
         "{error}"
     );
 }

@@ -64,3 +64,34 @@ fn a_path_has_no_method_host_query_or_fragment() {
         assert_eq!(path(text), expected);
     }
 }
+
+#[test]
+fn the_echo_of_the_columns_has_their_units_and_can_be_pasted() {
+    for (text, keys, echo) in [
+        ("0 a 0.5\n", "columns = 'time=1:ms,name=2,hold=3:s'", "(time=1:ms,name=2,hold=3:s)"),
+        ("Time (s),name,holdms\n0,a,1\n", "", "('time=Time (s),name=name,hold=holdms:ms')"),
+        ("time_s;a+b;x, y;name\n0;a;1;b\n", "columns = 'name=2,hold=3:us'", "(time=time_s,name=2,hold=3:us)"),
+        ("time_s,id,id,hold:ms\n0,a,b,1\n", "columns = 'name=3'", "(time=time_s,name=3,hold=4)"),
+    ] {
+        let told = preview(text, keys);
+        assert!(told.contains(echo) && replayed(text, keys).is_ok(), "{told}");
+    }
+}
+
+#[test]
+fn the_examples_of_the_manual_read_their_logs() {
+    let page = include_str!("../../../../../scenarios/README.md");
+    let between = |from, to| page.split_once(from).unwrap().1.split_once(to).unwrap().0;
+    // The second request came first, and took longer.
+    let alb = [("1.100", "/a", "0.100", "1.000"), ("1.500", "/b", "0.900", "0.600")].map(|(end, path, took, start)| {
+        format!(
+            "https 2026-12-13T14:05:0{end}Z app/lb/1 10.0.0.1:5 10.0.0.2:80 0.000 {took} 0.000 200 200 125 859 \"GET \
+             https://shop:443{path}?id=1 HTTP/1.1\" \"A/1 (B)\" - - arn \"Root=1\" \"shop\" \"-\" 0 \
+             2026-12-13T14:05:0{start}Z \"forward\" \"-\" \"-\"\n"
+        )
+    });
+    let keys = format!("columns = '{}'", between("trace: alb.log, 1,200 rows read (", ")"));
+    assert_eq!(replayed(alb.concat(), &keys).unwrap(), ["0 /b 900.0", "400 /a 100.0"]);
+    let keys = format!("pattern = '{}'", between("--pattern '", "'"));
+    assert_eq!(replayed(between("```text\n", "```"), &keys).unwrap(), ["0 /pay 21.0"]);
+}
