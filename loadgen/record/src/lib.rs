@@ -43,7 +43,7 @@ pub use verdict::overload::overload;
 pub use verdict::validity::{
     Conditions, OTHERS_SHARE_MAX, Objection, disturbances, disturbing_causes, main_disturbance,
 };
-pub use verdict::{Exit, SAMPLES_FOR_P99, conclusion, verdicts};
+pub use verdict::{Exit, SAMPLES_FOR_P99, advice_on_bound, conclusion, verdicts};
 
 /// An error that ends a command. Only its text matters, so it needs no type of its own.
 pub type Error = Box<dyn std::error::Error>;

@@ -142,10 +142,12 @@ pub fn left_out(run: &Run) -> Vec<String> {
     let listed = |opening: &str, items: &[String], separator: &str| {
         (!items.is_empty()).then(|| format!("{opening}: {}.", items.join(separator)))
     };
+    // Replaying a part of a log is what `--duration` is for.
+    let cut_profile = run.parameters.load_cut_off.clone().filter(|_| run.parameters.trace.is_empty());
     let sentences = [
         listed(&format!("The lock {lock} ran without faults that it cannot have"), faults_left_out, ", "),
         pairs_left_out.then(|| format!("The lock {lock} ran without pairs: it takes one name at a time.")),
-        listed("The run ended before its load", run.parameters.load_cut_off.as_slice(), ""),
+        listed("The run is shorter than its profile", cut_profile.as_slice(), ""),
         listed("The end of the run cut off faults", faults_cut_off, "; "),
         listed("Targets that the run does not have were left out", targets_left_out, "; "),
     ];

@@ -39,16 +39,23 @@ impl Table {
 
     /// Whether a terminal shows each figure in one line. The head and the longest names of rows may take several.
     pub(crate) fn fits_terminal(&self) -> bool {
-        self.least_widths().iter().map(|width| width + 1).sum::<usize>() < TERMINAL_WIDTH.into()
+        self.padding().is_some()
+    }
+
+    /// The most spaces on each side of a cell with which it fits a terminal.
+    fn padding(&self) -> Option<u16> {
+        let width = |padding| self.least_widths(padding).iter().map(|width| width + 1).sum::<usize>();
+        [1, 0].into_iter().find(|padding| width(*padding) < TERMINAL_WIDTH.into())
     }
 
     /// What each column needs for its rows and the words of its head, with its padding.
-    fn least_widths(&self) -> Vec<usize> {
+    fn least_widths(&self, padding: u16) -> Vec<usize> {
         let width = |(at, head): (usize, &String)| {
             let lines = self.rows.iter().filter_map(|row| row.get(at)).flat_map(|cell| cell.lines());
             let words = head.split_whitespace().map(|word| word.chars().count().min(HEAD_CHARS_MAX));
             let most = if at == 0 { ROW_NAME_CHARS_MAX } else { usize::MAX };
-            lines.map(|line| line.chars().count().min(most)).chain(words).max().unwrap_or(0) + 2
+            lines.map(|line| line.chars().count().min(most)).chain(words).max().unwrap_or(0)
+                + 2 * usize::from(padding)
         };
         self.head.iter().enumerate().map(width).collect()
     }
@@ -58,7 +65,8 @@ impl Table {
         if layout == Layout::File || wide.lines().all(|line| line.chars().count() <= TERMINAL_WIDTH.into()) {
             return wide;
         }
-        if self.fits_terminal() {
+        let has_remarks = self.rows.iter().flatten().any(|cell| cell.contains(" ("));
+        if self.padding().is_some_and(|padding| padding > 0 || !has_remarks) {
             return self.narrow();
         }
         // A remark in parentheses gets a line of its own, so that the figures stay whole.
@@ -93,9 +101,12 @@ impl Table {
     pub(crate) fn narrow(&self) -> String {
         let mut table = self.markdown();
         table.set_content_arrangement(ContentArrangement::Dynamic).set_width(TERMINAL_WIDTH);
-        if self.fits_terminal() {
-            let least =
-                self.least_widths().into_iter().map(|width| u16::try_from(width).unwrap_or(TERMINAL_WIDTH));
+        if let Some(padding) = self.padding() {
+            table.column_iter_mut().for_each(|column| _ = column.set_padding((padding, padding)));
+            let least = self
+                .least_widths(padding)
+                .into_iter()
+                .map(|width| u16::try_from(width).unwrap_or(TERMINAL_WIDTH));
             table.set_constraints(least.map(|width| ColumnConstraint::LowerBoundary(Width::Fixed(width))));
             return format!("{table}\n");
         }

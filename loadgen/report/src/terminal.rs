@@ -1,7 +1,7 @@
 //! The summary of a run on a terminal. It ends with the verdicts, which stay in view.
 
 use loadgen_record::text::{percent, whole, wrapped};
-use loadgen_record::{Count, Exit, Run, conclusion, verdicts};
+use loadgen_record::{Count, Exit, Run, advice_on_bound, conclusion, verdicts};
 
 use crate::summary::{
     ACQUIRE, INTERRUPTED, doubt_about_times, facts, failures, latencies, names, remarks, safety, stages,
@@ -53,14 +53,13 @@ impl Style {
     /// The conclusion, and the three answers.
     fn verdicts(self, run: &Run) -> String {
         let verdicts = verdicts(run);
-        let (colour, status) = match (Exit::of(run), run.bounds.max_p99_us) {
-            (Exit::Undecided, None) if run.has_whole_load() && run.was_served() => {
-                (YELLOW, " That is status 4. With --max-p99, a run within that bound passes.")
+        let (colour, status) = match Exit::of(run) {
+            Exit::Undecided => {
+                (YELLOW, format!(" That is status 4. {}", advice_on_bound(run).unwrap_or_default()))
             }
-            (Exit::Undecided, _) => (YELLOW, " That is status 4."),
-            (Exit::Fine, _) if verdicts[2].passed.is_some() => (GREEN, ""),
-            (Exit::Fine, _) => (YELLOW, ""),
-            _ => (RED, ""),
+            Exit::Fine if verdicts[2].passed.is_some() => (GREEN, String::new()),
+            Exit::Fine => (YELLOW, String::new()),
+            _ => (RED, String::new()),
         };
         let gap = if self.verbose { "\n\n" } else { "\n" };
         let lines = verdicts.map(|verdict| {
@@ -69,7 +68,9 @@ impl Style {
             let colour = verdict.passed.map_or(YELLOW, |passed| if passed { GREEN } else { RED });
             line.replacen(answer, &self.painted(answer, colour), 1)
         });
-        self.painted(wrapped(&(conclusion(run) + status), 0).trim_end(), colour) + gap + &lines.concat()
+        self.painted(wrapped(&(conclusion(run) + status.trim_end()), 0).trim_end(), colour)
+            + gap
+            + &lines.concat()
     }
 
     fn painted(self, text: &str, colour: u8) -> String {

@@ -8,8 +8,9 @@ use loadgen_record::hdr::{HdrFile, read_percentiles};
 use loadgen_record::text::Layout;
 use loadgen_record::{Error, Exit, Run, is_run, read_run, search};
 use loadgen_report::comparison::{
-    FileGroup, Group, Metric, Missed, Side, Threshold, Varied, answers, baseline, brief, check_same_workload,
-    compare, csv, disturbed_files, doubt, file_notes, json, notes, percentile_table, sentences,
+    FileGroup, Group, Metric, Missed, Passed, Side, Threshold, Varied, answers, baseline, brief,
+    check_same_workload, compare, csv, disturbed_files, doubt, estimate_note, file_notes, json, notes,
+    percentile_table, sentences,
 };
 use loadgen_report::{write_comparison, write_percentiles};
 
@@ -25,6 +26,7 @@ Examples:
   loadgen compare small large --vary nodes
   loadgen compare before.hlog after.hgrm --unit us,ms        HdrHistogram files of any tool
 
+Each rule prints a line with its outcome; with --json or --csv, to standard error. \
 A change that is smaller than the spread of the runs is noise, and fails nothing. Status 4 means that a rule is \
 undecided, because runs were disturbed, unserved, incomplete or unsafe. For violations and lost leases, a whole \
 number is a count: 'lost > 0'.
@@ -136,7 +138,7 @@ fn compare_runs(
     if let Some(html) = &args.html {
         write_comparison(paths, &groups, html)?;
     }
-    Ok(args.conclude(findings))
+    Ok(args.conclude(&findings))
 }
 
 /// The paths from `split` on are the second side. Without any, each file is a side.
@@ -181,7 +183,7 @@ fn compare_files(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<
     if let Some(html) = &args.html {
         write_percentiles(&groups, &table, &remarks, doubt(&groups, table.has_mark()), html)?;
     }
-    Ok(args.conclude(findings))
+    Ok(args.conclude(&findings))
 }
 
 /// Of loadgen's own logs, which have a tag for each phase, this shows only the acquisitions.
@@ -190,7 +192,8 @@ fn brief_files(groups: &[FileGroup<'_>], unmatched: Option<String>) -> String {
     let shown = if acquisitions > 1 { &groups[..acquisitions] } else { groups };
     let others = (shown.len() < groups.len()).then(|| "--verbose shows the other phases too.".to_owned());
     let notes = file_notes(shown, &percentile_table(shown, false, false));
-    files_as_text(shown, false, notes.into_iter().chain(unmatched).chain(others).collect())
+    let estimate = estimate_note(shown, &Metric::of_files());
+    files_as_text(shown, false, notes.into_iter().chain(estimate).chain(unmatched).chain(others).collect())
 }
 
 fn files_as_text(groups: &[FileGroup<'_>], verbose: bool, mut remarks: Vec<String>) -> String {
@@ -230,12 +233,8 @@ fn answerable<'a, 'b>(
     Ok(checks)
 }
 
-/// What the rules of `--fail-if` found.
-struct Findings {
-    missed: Vec<Missed>,
-    /// Changes beyond a bound that passed as noise.
-    doubts: Vec<String>,
-}
+/// What the rules of `--fail-if` found, in their order.
+type Findings = Vec<Result<Passed, Missed>>;
 
 impl CompareArgs {
     /// The percentiles in the rules that a comparison does not show anyway.
@@ -275,32 +274,49 @@ impl CompareArgs {
         text: &str,
         unmerged: Option<Missed>,
     ) -> Findings {
-        let missed = checks.iter().filter_map(|check| check.rule.check(check.baseline, check.side).err());
-        let doubts = checks.iter().filter_map(|check| check.rule.doubt(check.baseline, check.side));
-        let (missed, doubts): (Vec<Missed>, Vec<String>) =
-            (missed.chain(unmerged).collect(), doubts.collect());
+        let checked = checks.iter().map(|check| check.rule.check(check.baseline, check.side));
+        let findings: Findings = checked.chain(unmerged.map(Err)).collect();
         if self.json {
-            let missed: Vec<String> = missed.iter().map(Missed::to_string).collect();
-            say!("{:#}", json(sides, metrics, &[notes, &doubts].concat(), &missed));
+            let doubts = findings.iter().flatten().filter(|passed| matches!(passed, Passed::AsNoise(_)));
+            let notes: Vec<String> = notes.iter().cloned().chain(doubts.map(Passed::to_string)).collect();
+            let missed: Vec<String> = missed(&findings).map(Missed::to_string).collect();
+            say!("{:#}", json(sides, metrics, &notes, &missed));
         } else if self.csv {
             say!("{}", csv(sides, metrics));
         } else {
             say!("{}", text.trim_end());
         }
-        Findings { missed, doubts }
+        let is_unused = |rule: &&Threshold| checks.iter().all(|check| !std::ptr::eq(check.rule, *rule));
+        for rule in self.fail_if.iter().filter(is_unused) {
+            self.tell(&format!("not checked: {rule}: it applies to no side"));
+        }
+        findings
     }
 
     /// Ends with what the rules found.
-    fn conclude(&self, Findings { missed, doubts }: Findings) -> Exit {
+    fn conclude(&self, findings: &Findings) -> Exit {
         self.html.iter().for_each(|html| log!("charts: {}", html.display()));
-        for sentence in doubts.into_iter().chain(missed.iter().map(Missed::to_string)) {
-            log!("{}", Layout::of(&stderr()).line(&sentence));
+        for finding in findings {
+            self.tell(&finding.as_ref().map_or_else(Missed::to_string, Passed::to_string));
         }
         // A rule that has failed is certain, whatever is unknown about the others.
-        match missed.iter().min() {
+        match missed(findings).min() {
             None => Exit::Fine,
             Some(Missed::Failed(_)) => Exit::Missed,
             Some(Missed::Unknown(_)) => Exit::Undecided,
         }
     }
+
+    /// Prints the line of a rule below the table, or to standard error if a program reads the output.
+    fn tell(&self, line: &str) {
+        if self.json || self.csv {
+            log!("{}", Layout::of(&stderr()).line(line));
+        } else {
+            say!("{}", Layout::of(&stdout()).line(line));
+        }
+    }
+}
+
+fn missed(findings: &Findings) -> impl Iterator<Item = &Missed> {
+    findings.iter().filter_map(|finding| finding.as_ref().err())
 }

@@ -134,6 +134,11 @@ impl Safety {
         of_all_runs.into_iter().chain(done_twice)
     }
 
+    /// The stale writes that the resource refused for their fencing tokens. One that checks none would accept them.
+    pub const fn refused_writes(&self) -> u64 {
+        self.stale_writes.count.saturating_sub(self.stale_writes_accepted.count)
+    }
+
     /// The reasons why the run was unsafe, the most serious first. Empty for a safe run.
     pub fn unsafe_because(&self) -> Vec<String> {
         let counts = self.must_be_zero().filter_map(|(what, count)| Some((what, count?)));

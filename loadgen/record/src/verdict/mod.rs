@@ -57,10 +57,10 @@ impl Verdict {
     }
 }
 
-/// The three answers. An undecided run has missed nothing for certain.
+/// The three answers. A run that is undecided about speed has missed nothing for certain, whether or not it was safe.
 pub fn verdicts(run: &Run) -> [Verdict; 3] {
     let excused = |verdict: Verdict| match verdict.passed {
-        Some(false) if Exit::of(run) == Exit::Undecided => {
+        Some(false) if run.is_undecided() => {
             Verdict { passed: None, reason: format!("{UNDECIDED}: {}", verdict.reason), ..verdict }
         }
         _ => verdict,
@@ -82,13 +82,14 @@ pub fn conclusion(run: &Run) -> String {
         Exit::Undecided | Exit::Missed if run.was_served() && run.acquire_us(0.99).is_none() => {
             too_short(run)
         }
-        Exit::Undecided if run.servers_with_outages().next().is_some() => {
-            undecided(&format!("{lock} missed a bound while servers were down, and the machine was busy too"))
-        }
+        // A busy machine delays the servers' answers too, so an outage need not be a server that was down.
+        Exit::Undecided if run.servers_with_outages().next().is_some() => undecided(&format!(
+            "{lock} missed a bound while a server did not answer or vote in time, but the machine may be the cause"
+        )),
         Exit::Undecided => undecided(&format!("{lock} missed a bound, but the machine may be the cause")),
         Exit::Missed if run.was_served() => format!("{lock} missed the bound on p99."),
         Exit::Missed if run.were_servers_down() => {
-            format!("{lock} granted too little, because its servers were down or did not vote.")
+            format!("{lock} granted too little, because its servers did not answer or vote.")
         }
         Exit::Missed => format!("{lock} granted too little of this load."),
         Exit::Fine if safe(run).passed.is_some() => format!("{lock} passed, and was safe."),
@@ -97,12 +98,32 @@ pub fn conclusion(run: &Run) -> String {
 }
 
 fn too_short(run: &Run) -> String {
-    let remedy = if run.parameters.trace.is_empty() {
+    format!(
+        "The run is too short for its bound on p99, which needs 1,000 acquisitions: {}.",
+        lengthening(run)
+    )
+}
+
+fn lengthening(run: &Run) -> String {
+    if run.parameters.trace.is_empty() {
         format!("use --duration {}s", (SAMPLES_FOR_P99 / run.parameters.rate_per_s).ceil())
     } else {
         "replay more rows".to_owned()
-    };
-    format!("The run is too short for its bound on p99, which needs 1,000 acquisitions: {remedy}.")
+    }
+}
+
+/// How a run can pass that is undecided only because it has no bound on p99. `None` for any other run.
+pub fn advice_on_bound(run: &Run) -> Option<String> {
+    let lacks_bound = run.bounds.max_p99_us.is_none() && run.has_whole_load() && run.was_served();
+    match run.acquire_us(0.99) {
+        _ if Exit::of(run) != Exit::Undecided || !lacks_bound => None,
+        None => Some(format!(
+            "A bound on p99 would decide, but needs 1,000 acquisitions: {}, and set --max-p99.",
+            lengthening(run)
+        )),
+        // No bound passes a p99 that falls on refusals, or on the longest time that is recorded.
+        Some(us) => (us < LONGEST_US).then(|| "With --max-p99, a run within that bound passes.".to_owned()),
+    }
 }
 
 /// Whether enough acquisitions were granted, and at least one.
@@ -158,9 +179,9 @@ fn safe(run: &Run) -> Verdict {
         return Verdict { question: "safe", passed: None, reason: format!("not shown: {reason}") };
     }
     let reason = if unsafe_because.is_empty() {
-        let refused = match safety.stale_writes.count {
+        let refused = match safety.refused_writes() {
             0 => String::new(),
-            stale => format!("; {} refused", counted(stale, "stale write")),
+            stale => format!("; the resource checks tokens, and refused {}", counted(stale, "stale write")),
         };
         let exposure = match safety.exposure.count {
             _ if run.parameters.faults.is_empty() => String::new(),

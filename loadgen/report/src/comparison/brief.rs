@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use loadgen_record::text::{DOUBT, Layout, NOTHING, REFUSED, counted, listed, percent, seconds, whole};
 
 use super::answer::failed_groups;
-use super::notes::{limitations, without_rows};
-use super::text::count_change;
+use super::notes::{limitations, token_mark, token_note, without_rows};
+use super::text::{count_change, estimate_note};
 use super::workload::changes;
 use super::{Figure, Group, Metric, Reading, Side, answers, difference_cell, doubt, families, median, pairs};
 use crate::table::{MARK, Table};
@@ -34,8 +34,10 @@ fn text(groups: &[Group<'_>], asked: &[Metric], layout: Layout, is_crowded: bool
     let tables: Vec<Table> = families(groups).iter().flat_map(|family| tables(family, &metrics)).collect();
     let top = layout.lines(answers(groups).into_iter().chain(failed_groups(groups)));
     let zeros = (!zeros.is_empty()).then(|| format!("No {}.", listed(&zeros).replace(" and ", " or ")));
-    let mut facts: Vec<String> = zeros
+    let mut facts: Vec<String> = token_note(groups)
         .into_iter()
+        .chain(zeros)
+        .chain(estimate_note(groups, &metrics))
         .chain([without_rows(groups), outages(groups), limitations(groups)].concat())
         .chain(differences(groups))
         .collect();
@@ -56,8 +58,12 @@ fn choose(groups: &[Group<'_>], asked: &[Metric], is_crowded: bool) -> (Vec<Metr
         groups.iter().filter_map(|group| group.pooled(metric)).map(|of| of.count).reduce(|a, b| a + b)
     };
     let keeps_leases = groups.iter().flat_map(|group| &group.runs).any(|run| run.kept > 0);
+    let mark =
+        |metric: &Metric| groups.iter().map(|group| token_mark(metric, group)).max().unwrap_or_default();
     let went_wrong = |metric: &Metric| match metric.name {
         "renewed" => groups.iter().any(|group| group.value(metric).is_some_and(|share| share < 1.0)),
+        // A zero that the check of tokens has caused needs its mark.
+        "stale_writes_accepted" if !mark(metric).is_empty() => true,
         _ => metric.is_number() && sum(metric) > Some(0),
     };
     let named = |name: &str| Metric::ALL.into_iter().find(|metric| metric.name == name);
@@ -81,7 +87,7 @@ fn choose(groups: &[Group<'_>], asked: &[Metric], is_crowded: bool) -> (Vec<Metr
     let zeros = Metric::ALL
         .iter()
         .filter(|metric| is_zero(metric) && !seen.contains(metric.name) && !is_implied(metric));
-    (rows, zeros.map(|metric| metric.label.to_owned()).collect())
+    (rows, zeros.map(|metric| metric.label.to_owned() + mark(metric)).collect())
 }
 
 /// As few tables as fit a terminal. Each begins with the baseline.
@@ -150,7 +156,7 @@ fn cell(metric: &Metric, group: &Group<'_>) -> String {
     if let Some(count) = group.pooled(metric) {
         return match count.count {
             found @ 1.. if metric.must_be_zero() => format!("{MARK} {}", whole(found)),
-            found if metric.is_number() => whole(found),
+            found if metric.is_number() => whole(found) + token_mark(metric, group),
             _ => percent(count.rate),
         };
     }

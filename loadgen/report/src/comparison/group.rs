@@ -92,6 +92,11 @@ impl<'a> Group<'a> {
         self.runs.iter().any(|run| !run.safety.unsafe_because().is_empty())
     }
 
+    /// The stale writes that the resource refused for their fencing tokens.
+    pub(crate) fn refused_writes(&self) -> u64 {
+        self.runs.iter().map(|run| run.safety.refused_writes()).sum()
+    }
+
     /// Why it has not shown its lock to be safe: a run fails for a doubt, or all have one.
     pub(super) fn doubt_about_safety(&self) -> Option<Doubt> {
         let doubts: Vec<Doubt> = self.runs.iter().filter_map(|run| Doubt::of(run)).collect();

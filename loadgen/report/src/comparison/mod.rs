@@ -35,9 +35,9 @@ pub(crate) use metric::Figure;
 pub use metric::Metric;
 pub use notes::notes;
 pub use statistics::median;
-pub use text::{compare, sentences};
+pub use text::{compare, estimate_note, sentences};
 pub(crate) use text::{figures, verdict_lines};
-pub use threshold::{Missed, Threshold};
+pub use threshold::{Missed, Passed, Threshold};
 #[cfg(test)]
 pub(crate) use workload::NotComparable;
 pub use workload::{Varied, check_same_workload, workload_differences};
@@ -216,6 +216,21 @@ fn change<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
     shift(&logs(&both[0], 1.0, true), &logs(&both[1], 1.0, true)).filter(|_| has_ratio).map(f64::exp_m1)
 }
 
+/// The one figure for the change from `a` to `b`, in tables, on pages and in rules. It is that of [`change`], wherever
+/// that has one. `None` if a side has no value.
+fn estimate<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
+    let of_values = || {
+        let (before, after) = a.value(metric).zip(b.value(metric))?;
+        Some(if before == after { 0.0 } else { after / before - 1.0 })
+    };
+    // Without a valid run, no rule decides, and people still want to see the difference.
+    let of_marked_runs = || {
+        let [a, b] = [a, b].map(|side| logs(&side.reading(metric).values, 1.0, true));
+        shift(&a, &b).map(f64::exp_m1)
+    };
+    change(metric, a, b).or_else(of_values).or_else(of_marked_runs)
+}
+
 /// The gravest failure that stands against a measured figure of this side. Counts speak for themselves.
 fn failure(metric: &Metric, side: &impl Side) -> Option<Failure> {
     side.failures(metric).into_iter().find(Failure::counts).filter(|_| metric.is_measured())
@@ -253,7 +268,7 @@ fn test_runs<S: Side>(metric: &Metric, a: &S, b: &S, factor: f64, above: bool) -
 
 /// That decision, in the direction of the change.
 pub(crate) fn certainty<S: Side>(metric: &Metric, a: &S, b: &S) -> Certainty {
-    decide(metric, a, b, 1.0, change(metric, a, b).is_none_or(|change| change >= 0.0))
+    decide(metric, a, b, 1.0, estimate(metric, a, b).is_none_or(|change| change >= 0.0))
 }
 
 /// Counts hold on any machine.
@@ -271,23 +286,33 @@ fn count_alike<S: Side>(metric: &Metric, a: &S, b: &S) -> bool {
     metric.name != "rate" || a.counts_late_grants() == b.counts_late_grants()
 }
 
-/// The ratio of the medians that people are shown. A baseline that failed gives none.
-fn ratio<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
-    let ratio = median(&b.reading(metric).values)? / median(&a.reading(metric).values)?;
-    (ratio.is_normal() && count_alike(metric, a, b) && !a.has_failed()).then_some(ratio)
+/// The value of a side in a table.
+fn shown_value(metric: &Metric, side: &impl Side) -> Option<f64> {
+    median(&side.reading(metric).values).or_else(|| side.pooled(metric)?.rate)
+}
+
+/// The change that a reader would work out from the two values in a table.
+fn apparent_change<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
+    Some(shown_value(metric, b)? / shown_value(metric, a)? - 1.0)
+}
+
+/// The estimate, if a table shows it. A baseline that failed gives none, and neither does a refusal or a zero.
+fn shown_change<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
+    let has_ratio = (apparent_change(metric, a, b)? + 1.0).is_normal();
+    estimate(metric, a, b).filter(|_| has_ratio && count_alike(metric, a, b) && !a.has_failed())
 }
 
 /// The cell for the difference of `b` from `a` in a measured figure. Empty if there is none. Unless it is `verbose`,
 /// it leaves doubts to the sentence of [`doubt()`].
 fn difference_cell<S: Side>(metric: &Metric, a: &S, b: &S, verbose: bool) -> String {
-    let Some(ratio) = ratio(metric, a, b) else { return String::new() };
+    let Some(change) = shown_change(metric, a, b).map(changed) else { return String::new() };
     let certainty = certainty(metric, a, b);
     let is_told = match certainty {
         Certainty::Undecided => verbose,
         Certainty::Untested => verbose && metric.is_claimed(),
         Certainty::Shown | Certainty::Likely | Certainty::Noise => metric.is_claimed(),
     };
-    if is_told { format!("{}, {}", changed(ratio - 1.0), certainty.name()) } else { changed(ratio - 1.0) }
+    if is_told { format!("{change}, {}", certainty.name()) } else { change }
 }
 
 /// A change as text: `+12.0 %`, or `25 times` for a factor of at least ten.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use loadgen_record::text::{seconds, whole};
+use loadgen_record::text::{listed, seconds, whole};
 use loadgen_record::{Doubt, Run, disturbing_causes};
 
 use super::workload::other_conditions;
@@ -12,10 +12,12 @@ use crate::summary::{debug_build, left_out, not_kept};
 const WARM_UP: &str = "The totals of violations, lost leases and contention include warm-up and cool-down. The other figures do not.";
 const LATE_GRANTS: &str =
     "Some runs are of an older version, whose grants per second include grants after the measured part.";
+/// Ends a count that would be higher if the resource did not check fencing tokens.
+const BY_TOKEN: &str = "\u{2020}";
 
 /// All notes: refusals, disturbed runs, what was left out, and other conditions.
 pub fn notes(groups: &[Group<'_>]) -> Vec<String> {
-    let mut notes = [without_rows(groups), limitations(groups)].concat();
+    let mut notes = [Vec::from_iter(token_note(groups)), without_rows(groups), limitations(groups)].concat();
     for group in groups {
         let causes = disturbing_causes(&group.runs);
         notes.extend(causes.map(|causes| format!("What disturbed {}: {causes}.", group.name)));
@@ -41,6 +43,21 @@ pub fn notes(groups: &[Group<'_>]) -> Vec<String> {
         }
     }
     distinct(notes)
+}
+
+/// The mark for a count that a lock owes to the resource's check. Empty for any other.
+pub(super) fn token_mark(metric: &Metric, group: &Group<'_>) -> &'static str {
+    let is_owed = matches!(metric.name, "stale_writes_accepted" | "done_twice") && group.refused_writes() > 0;
+    if is_owed { BY_TOKEN } else { "" }
+}
+
+/// Explains that mark.
+pub(super) fn token_note(groups: &[Group<'_>]) -> Option<String> {
+    let helped = groups.iter().filter(|group| group.refused_writes() > 0);
+    let names: Vec<String> = helped.map(|group| group.name.clone()).collect();
+    (!names.is_empty()).then(|| {
+        format!("{BY_TOKEN} Only because the resource checks the fencing tokens of {}.", listed(&names))
+    })
 }
 
 /// What went wrong, and has no row among the figures: each cause of refusals, and the rarer violations.

@@ -3,15 +3,19 @@
 use loadgen_record::text::{DOUBT, Layout, NOTHING, counted, percent, whole};
 use loadgen_record::{Count, Run};
 
+use super::notes::token_mark;
 use super::{
-    Certainty, Group, Metric, Reading, Side, baseline, certainty, changed, difference_cell, doubt, ends,
-    families, median, notes, pairs, ratio,
+    Certainty, Group, Metric, Reading, Side, apparent_change, baseline, certainty, changed, difference_cell,
+    doubt, ends, families, median, notes, pairs, shown_change,
 };
 use crate::table::{MARK, Table};
 
 /// Explains the words in the column of differences.
 const LEGEND: &str = "A difference is \"noise\" if the runs of one side vary as much, and otherwise \"likely\". It is \
     \"shown\" if five undisturbed runs a side leave no doubt.";
+const ESTIMATE: &str = "A difference is the median over pairs of usable runs, not a ratio of two cells.";
+/// Rounding to three digits moves the ratio of two cells as much.
+const UNNOTICED_GAP: f64 = 0.01;
 
 /// The comparison as text.
 pub fn compare(groups: &[Group<'_>], layout: Layout) -> String {
@@ -73,10 +77,13 @@ fn safety(group: &Group<'_>) -> String {
         };
         return format!("was NOT safe ({violations}, {} accepted{twice})", counted(accepted, "stale write"));
     }
-    match sum(|run| run.safety.stale_writes.count).saturating_sub(accepted) {
+    match group.refused_writes() {
         _ if group.doubt_about_safety().is_some() => "was not shown to be safe".to_owned(),
         0 => "was safe".to_owned(),
-        refused => format!("was safe and refused {}", counted(refused, "stale write")),
+        refused => format!(
+            "was safe because the resource checks tokens ({} refused)",
+            counted(refused, "stale write")
+        ),
     }
 }
 
@@ -95,7 +102,8 @@ pub(crate) fn figures(groups: &[Group<'_>], verbose: bool) -> Table {
     let mut table = Table::new(head);
     for metric in &Metric::ALL {
         if groups.iter().any(|group| group.pooled(metric).is_some()) {
-            let cell = |group: &Group<'_>| count_cell(metric, group.pooled(metric));
+            let cell =
+                |group: &Group<'_>| count_cell(metric, group.pooled(metric)) + token_mark(metric, group);
             table.row(row(metric.label.to_owned(), &cell, &|a, b| count_change(metric, a, b)));
         }
         if groups.iter().any(|group| !group.reading(metric).values.is_empty()) {
@@ -122,7 +130,7 @@ fn count_cell(metric: &Metric, count: Option<Count>) -> String {
 }
 
 /// The difference between two shares, in percentage points. Empty if there is none.
-pub(super) fn count_change(metric: &Metric, a: &Group<'_>, b: &Group<'_>) -> String {
+pub(super) fn count_change<S: Side>(metric: &Metric, a: &S, b: &S) -> String {
     match a.value(metric).zip(b.value(metric)).map(|(a, b)| (b - a) * 100.0) {
         None | Some(0.0) => String::new(),
         Some(points) if points.abs() < 0.01 => format!("{points:+.1e} points"),
@@ -151,21 +159,32 @@ pub fn sentences<S: Side>(sides: &[S]) -> Vec<String> {
     let mut sentences = Vec::new();
     for (first, side) in &pairs {
         for metric in Metric::ALL.iter().filter(|metric| metric.is_claimed()) {
-            if let (Some(ratio), Certainty::Shown) =
-                (ratio(metric, *first, side), certainty(metric, *first, side))
+            if let (Some(change), Certainty::Shown) =
+                (shown_change(metric, *first, side), certainty(metric, *first, side))
             {
                 let (label, side, first) = (metric.label, side.name(), first.name());
-                sentences.push(format!("{label}: {} for {side} against {first}.", changed(ratio - 1.0)));
+                sentences.push(format!("{label}: {} for {side} against {first}.", changed(change)));
             }
         }
     }
     let is_decided = |metric: &Metric, (a, b): &(&S, &S)| {
-        ratio(metric, *a, *b).is_some()
+        shown_change(metric, *a, *b).is_some()
             && !matches!(certainty(metric, *a, *b), Certainty::Untested | Certainty::Undecided)
     };
     let mut claimed = Metric::ALL.iter().filter(|metric| metric.is_claimed());
     sentences.extend(
         claimed.any(|metric| pairs.iter().any(|pair| is_decided(metric, pair))).then(|| LEGEND.to_owned()),
     );
+    sentences.extend(estimate_note(sides, &Metric::ALL));
     sentences
+}
+
+/// Says what a difference is, if that of one of these figures is not what the values beside it suggest.
+pub fn estimate_note<S: Side>(sides: &[S], metrics: &[Metric]) -> Option<String> {
+    let surprises = |metric: &Metric, (a, b): (&S, &S)| {
+        let both = shown_change(metric, a, b).zip(apparent_change(metric, a, b));
+        both.is_some_and(|(shown, apparent)| (shown - apparent).abs() > UNNOTICED_GAP * (1.0 + apparent))
+    };
+    let is_needed = metrics.iter().any(|metric| pairs(sides).into_iter().any(|pair| surprises(metric, pair)));
+    is_needed.then(|| ESTIMATE.to_owned())
 }

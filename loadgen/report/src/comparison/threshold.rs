@@ -13,9 +13,8 @@
 //! | two | in about 1 of 6 at most |
 //! | one | whenever they differ by more than the rule allows |
 //!
-//! If a change exceeds the bound but passes as noise, `compare` says so on standard error. A rule also fails if its
-//! figure has too few samples, or is unbounded on both sides. A rule about violations fails for a run that is "not
-//! shown" with status 2.
+//! Each check gives one line with its outcome, whose figure is that of the table. A rule also fails if its figure has too
+//! few samples, or is unbounded on both sides. A rule about violations fails for a run that is "not shown" with status 2.
 
 use std::fmt;
 use std::str::FromStr;
@@ -25,7 +24,11 @@ use loadgen_record::text::{UNDECIDED, whole};
 
 use super::metric::{Unit, UnknownMetric};
 use super::statistics::share_rose;
-use super::{Certainty, Metric, Side, are_undecided, certainty, change, changed, decide, failure, median};
+use super::text::count_change;
+use super::{
+    Certainty, Metric, Side, apparent_change, are_undecided, certainty, changed, decide, estimate, failure,
+    median, shown_value,
+};
 
 /// A `--fail-if` condition.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +46,23 @@ enum Bound {
     Value(f64),
     /// The number of violations or losses in all runs of the group.
     Count(f64),
+}
+
+/// How a threshold is met.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Passed {
+    Within(String),
+    /// The change is beyond the bound, but not for certain.
+    AsNoise(String),
+}
+
+impl fmt::Display for Passed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Within(text) => write!(f, "passed: {text}"),
+            Self::AsNoise(text) => write!(f, "passed as noise: {text}"),
+        }
+    }
 }
 
 /// Why a threshold is not met. What is certain comes first.
@@ -136,45 +156,65 @@ impl Threshold {
     }
 
     /// Checks the rule. A change within the noise never misses it. A value without enough samples always does.
-    pub fn check<S: Side>(&self, first: &S, side: &S) -> Result<(), Missed> {
-        let found = match self.bound {
+    pub fn check<S: Side>(&self, first: &S, side: &S) -> Result<Passed, Missed> {
+        let passed = match self.bound {
             Bound::Count(bound) => {
                 let count = side.pooled(&self.metric).filter(|count| count.of > 0);
                 let count = count.ok_or_else(|| self.no_value(side))?.count;
-                self.is_beyond(count as f64, bound).then(|| format!("has {}", whole(count)))
+                let text = format!("{self}: {} has {}", side.name(), whole(count));
+                outcome(self.is_beyond(count as f64, bound), text)?
             }
-            Bound::Value(bound) => {
-                self.beyond(side, bound)?.map(|value| format!("has {}", self.metric.show(value)))
-            }
+            Bound::Value(bound) => self.check_value(side, bound)?,
             Bound::Change(bound) => {
-                let found = self.changed_beyond(first, side, bound);
-                match (found, self.failed_runs(first, side)) {
-                    (Ok(None) | Err(Missed::Unknown(_)), Some(failed)) => {
-                        return Err(Missed::Unknown(failed));
-                    }
+                match (self.check_change(first, side, bound), self.failed_runs(first, side)) {
+                    (Ok(_) | Err(Missed::Unknown(_)), Some(failed)) => return Err(Missed::Unknown(failed)),
                     (found, _) => found?,
                 }
             }
         };
-        let untested = side.untested_because().filter(|_| self.metric.is_violation());
-        let found = found.or_else(|| Some(format!("was not shown to be safe: {}", untested?)));
-        found.map_or(Ok(()), |text| Err(Missed::Failed(format!("{self}: {} {text}", side.name()))))
+        match side.untested_because().filter(|_| self.metric.is_violation()) {
+            Some(why) => {
+                Err(Missed::Failed(format!("{self}: {} was not shown to be safe: {why}", side.name())))
+            }
+            None => Ok(passed),
+        }
     }
 
-    /// The change in words, if it is beyond the bound and more than noise.
-    fn changed_beyond<S: Side>(&self, first: &S, side: &S, bound: f64) -> Result<Option<String>, Missed> {
+    fn check_change<S: Side>(&self, first: &S, side: &S, bound: f64) -> Result<Passed, Missed> {
         let change = self.change(first, side)?;
-        let [from, to] = self.values(first, side)?.map(|value| self.metric.show(value));
-        let text = format!("changed by {}, from {from} to {to}", changed(change));
+        let text = format!(
+            "{self}: {} changed by {}{}",
+            side.name(),
+            changed(change),
+            self.basis(first, side, change)
+        );
         match self.is_beyond(change, bound).then(|| self.certainty(first, side, bound)) {
-            None | Some(Certainty::Noise) => Ok(None),
+            None => Ok(Passed::Within(text)),
+            Some(Certainty::Noise) => Ok(Passed::AsNoise(format!(
+                "{text}, but the runs vary too much to be sure; more runs can tell"
+            ))),
             Some(Certainty::Undecided) => {
                 let because =
                     self.failed(first).unwrap_or_else(|| "the send lag may be the cause".to_owned());
-                Err(Missed::Unknown(format!("{self}: {} {text}, but {because}", side.name())))
+                Err(Missed::Unknown(format!("{text}, but {because}")))
             }
-            Some(_) => Ok(Some(text)),
+            Some(_) => Err(Missed::Failed(text)),
         }
+    }
+
+    /// The two values of the table, if they give this change. Otherwise they would seem to contradict it.
+    fn basis<S: Side>(&self, first: &S, side: &S, change: f64) -> String {
+        let metric = &self.metric;
+        let Some((from, to)) = shown_value(metric, first).zip(shown_value(metric, side)) else {
+            return String::new();
+        };
+        if from != to && apparent_change(metric, first, side).map(changed) != Some(changed(change)) {
+            return " in the median over pairs of usable runs".to_owned();
+        }
+        // The table has the difference of two shares in points.
+        let points = side.pooled(metric).map(|_| count_change(metric, first, side));
+        let points = points.filter(|points| !points.is_empty()).map(|points| format!(" ({points})"));
+        format!(", from {} to {}{}", metric.show(from), metric.show(to), points.unwrap_or_default())
     }
 
     /// Names the failed runs that keep a rule about a change from passing.
@@ -187,44 +227,41 @@ impl Threshold {
         Some(failure(&self.metric, side)?.of_sides(&[side.name().to_owned()]))
     }
 
-    /// Says that a change is beyond the bound, although it passed as noise.
-    pub fn doubt<S: Side>(&self, first: &S, side: &S) -> Option<String> {
-        let Bound::Change(bound) = self.bound else { return None };
-        let change = self.change(first, side).ok().filter(|change| self.is_beyond(*change, bound))?;
-        (self.certainty(first, side, bound) == Certainty::Noise).then(|| {
-            let (name, change) = (side.name(), changed(change));
-            format!("passed as noise: {self}: {name} changed by {change}, but runs vary as much; more runs can tell")
-        })
-    }
-
     fn is_beyond(&self, value: f64, bound: f64) -> bool {
         if self.above { value > bound } else { value < bound }
     }
 
-    /// The side's value, if it is beyond a fixed bound.
-    fn beyond(&self, side: &impl Side, bound: f64) -> Result<Option<f64>, Missed> {
+    fn check_value(&self, side: &impl Side, bound: f64) -> Result<Passed, Missed> {
         // The longest time that is recorded may have been any longer one.
         let is_longest = |value: f64| self.metric.unit == Unit::Time && value >= LONGEST_US;
         let is_beyond =
             |value: f64| self.is_beyond(if is_longest(value) { f64::INFINITY } else { value }, bound);
+        // The table's value may include runs that cannot decide, and so lie on the other side of the bound.
+        let has = |deciding: f64| match shown_value(&self.metric, side) {
+            Some(shown) if is_beyond(shown) == is_beyond(deciding) => {
+                format!("{self}: {} has {}", side.name(), self.metric.show(shown))
+            }
+            _ => format!(
+                "{self}: {} has {} in the runs that can decide",
+                side.name(),
+                self.metric.show(deciding)
+            ),
+        };
         let sample = side.sample(&self.metric);
         if let (true, [least, Some(most)]) =
             (self.above && self.metric.quantile().is_some(), side.limits(&self.metric))
         {
-            if !is_beyond(most) {
-                return Ok(None);
+            if !is_beyond(most) || least.is_some_and(|least| is_longest(most) || is_beyond(least)) {
+                return outcome(is_beyond(most), has(most));
             }
-            if least.is_some_and(|least| is_longest(most) || is_beyond(least)) {
-                return Ok(Some(median(&side.reading(&self.metric).values).unwrap_or(most)));
-            }
-            let (name, value) = (side.name(), self.metric.show(most));
             let because = Some(side.disturbances()).filter(|because| !because.is_empty());
             let because = because.unwrap_or_else(|| "the send lag may be the cause".to_owned());
-            return Err(Missed::Unknown(format!("{self}: {name} has {value}, but {because}")));
+            return Err(Missed::Unknown(format!("{}, but {because}", has(most))));
         }
         // A delay that is small against a percentile does not change which side of a value it is on.
         let unaffected = median(&sample.invalid).filter(|_| sample.unaffected && sample.valid_runs == 0);
-        Ok(Some(unaffected.map_or_else(|| self.value(side), Ok)?).filter(|value| is_beyond(*value)))
+        let value = unaffected.map_or_else(|| self.value(side), Ok)?;
+        outcome(is_beyond(value), has(value))
     }
 
     /// The side's value in its valid runs.
@@ -271,12 +308,7 @@ impl Threshold {
                 "{self}: {name} and its baseline both refused too much to have this figure; lower {rate}"
             )));
         }
-        Ok(match change(&self.metric, first, side) {
-            Some(change) => change,
-            None if before == after => 0.0,
-            None if before > 0.0 => after / before - 1.0,
-            None => f64::INFINITY,
-        })
+        estimate(&self.metric, first, side).ok_or_else(|| self.no_value(side))
     }
 
     /// Tests this figure alone, and only in the direction of the rule.
@@ -292,11 +324,18 @@ impl Threshold {
     }
 }
 
+fn outcome(is_beyond: bool, text: String) -> Result<Passed, Missed> {
+    if is_beyond { Err(Missed::Failed(text)) } else { Ok(Passed::Within(text)) }
+}
+
 impl fmt::Display for Threshold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sign = if self.above { '>' } else { '<' };
         match self.bound {
-            Bound::Change(bound) => write!(f, "{} {sign} {:+}%", self.metric.name, bound * 100.0),
+            Bound::Change(bound) => {
+                // As an `f64`, 0.07 x 100 is 7.000000000000001.
+                write!(f, "{} {sign} {:+}%", self.metric.name, (bound * 1e11).round() / 1e9)
+            }
             Bound::Count(bound) => write!(f, "{} {sign} {bound}", self.metric.name),
             Bound::Value(bound) => write!(f, "{} {sign} {}", self.metric.name, self.metric.show(bound)),
         }

@@ -23,7 +23,7 @@ const kinds = {
 };
 
 // Each kind of fault or violation has a lane above the plot, so that many short ones leave the lines readable.
-const laneHeight = 24;
+const laneHeight = 34;
 function drawLanes(plot, lanes) {
   const { ctx, bbox } = plot, scale = devicePixelRatio;
   ctx.save();
@@ -31,15 +31,17 @@ function drawLanes(plot, lanes) {
   ctx.textBaseline = "top";
   ctx.textAlign = "left";
   lanes.forEach(({ name, spans, bad }, at) => {
-    // The name stands above the marks, so that neither hides the other.
+    // The name stands above the track of its marks, and a gap parts it from the track above.
     const top = bbox.top - (lanes.length - at) * laneHeight * scale;
     ctx.fillStyle = colour("ink");
     ctx.fillText(name, bbox.left, top);
+    ctx.fillStyle = colour("panel");
+    ctx.fillRect(bbox.left, top + 15 * scale, bbox.width, 10 * scale);
     ctx.fillStyle = colour(bad ? "bad" : "fault");
     for (const [from, to] of spans) {
       const left = Math.max(plot.valToPos(from, "x", true), bbox.left);
       const right = Math.min(plot.valToPos(to, "x", true), bbox.left + bbox.width);
-      if (right >= left) ctx.fillRect(left, top + 13 * scale, Math.max(right - left, 1.5 * scale), 8 * scale);
+      if (right >= left) ctx.fillRect(left, top + 15 * scale, Math.max(right - left, 2 * scale), 10 * scale);
     }
   });
   ctx.restore();

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use loadgen_record::Error;
+use loadgen_record::text::listed;
 use maud::{Markup, html};
 
 use super::{PERFECT_QUEUE, Saved, banners, link, page, rate_charts, remark, write};
@@ -27,7 +28,7 @@ pub fn write_demo(pauses: &Act<'_>, hot_name: &Act<'_>, file: &Path) -> Result<(
     let mut charts = first.charts(&pauses.groups);
     charts["percentiles"] = second.charts(&hot_name.groups)["percentiles"].take();
     let timed: Vec<_> = hot_name.groups.iter().flat_map(|group| group.runs.iter().copied()).collect();
-    let title = pauses.groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>().join(" and ");
+    let title = listed(&pauses.groups.iter().map(|group| group.name.clone()).collect::<Vec<_>>());
     let body = html! {
         header {
             p.over { "loadgen demo" }

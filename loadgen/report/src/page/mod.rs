@@ -13,8 +13,9 @@ mod top;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::slice;
 
-use loadgen_record::text::DOUBT;
+use loadgen_record::text::{DOUBT, percent};
 use loadgen_record::{Error, Exit, REPORT_FILE, Record, Run, conclusion, is_peer, title, verdicts};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value;
@@ -32,7 +33,8 @@ pub use demo::{Act, write_demo};
 use lifelines::lifelines;
 pub(crate) use percentile_chart::percentile_chart;
 use renewal_chart::renewal_chart;
-use top::{key_figures, origin};
+pub(crate) use top::key_figures;
+use top::origin;
 
 const STYLE: &str = concat!(include_str!("uplot.min.css"), include_str!("style.css"));
 const SCRIPTS: &str = concat!(include_str!("uplot.min.js"), "\n", include_str!("charts.js"));
@@ -70,7 +72,8 @@ pub(super) fn run_page(record: &Record) -> String {
         header {
             p.over { "loadgen run: " (title) }
             h1.banner[exit == Exit::Unsafe] { (conclusion(run)) }
-            (key_figures(&Group { name: String::new(), runs: vec![run] }))
+            @let group = Group { name: String::new(), runs: vec![run] };
+            (key_figures(&group, slice::from_ref(&group)))
             (origin(&[run]))
             (remark(doubt_about_times(&[run]).or_else(|| Some(format!("Warning: {}.", why_times_may_be_off(run)?)))))
             (verdict_list(run))
@@ -141,12 +144,26 @@ fn remark(doubt: Option<String>) -> Markup {
     html! { @if let Some(doubt) = doubt { p.doubt { (doubt) } } }
 }
 
-/// The first lines of a comparison.
-fn headline(sides: &[impl Side]) -> Markup {
+/// The first lines of a comparison of runs. Speed comes second if a lock was not safe.
+pub(crate) fn lead(groups: &[Group<'_>]) -> Markup {
+    let failed = failed_groups(groups).unwrap_or_default();
+    html! {
+        @if groups.iter().any(Group::is_unsafe) {
+            h1.answer.failed { (failed) }
+            (headline(groups, false))
+        } @else {
+            (headline(groups, true))
+            @if !failed.is_empty() { p.failed { (failed) } }
+        }
+    }
+}
+
+/// Each side's p99. If this `is_first` on its page, it begins with the heading.
+fn headline(sides: &[impl Side], is_first: bool) -> Markup {
     html! { @for (at, answer) in answers(sides).iter().enumerate() {
         // A narrow page breaks the line between sides, and not within a figure.
         @let answer = html! { @for side in answer.split_inclusive(", ") { span { (side.trim_end()) } " " } };
-        @if at == 0 { h1.answer { (answer) } } @else { p.answer { (answer) } }
+        @if is_first && at == 0 { h1.answer { (answer) } } @else { p.answer { (answer) } }
     } }
 }
 
@@ -234,12 +251,11 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
         header {
             p.over { "loadgen compare: " (title) }
             (banners(groups))
-            (headline(groups))
-            @if let Some(failed) = failed_groups(groups) { p.failed { (failed) } }
+            (lead(groups))
             (remark(doubt(groups, figures.has_mark())))
             @for group in groups {
                 h3 { (group.name) @if group.runs.len() > 1 { small { ", " (group.runs.len()) " runs" } } }
-                (key_figures(group))
+                (key_figures(group, groups))
             }
             (origin(&records.iter().map(|record| &record.run).collect::<Vec<_>>()))
             ul.verdicts { @for (line, group) in verdict_lines(groups).iter().zip(groups) {
@@ -260,13 +276,17 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
         (figures.html())
         ul { @for sentence in sentences(groups).into_iter().chain(notes(groups)) { li { (sentence) } } }
         h2 { "Runs" }
-        div.scroll { table {
-            thead { tr { th { "run" } th { "verdict" } th { "served" } th { "safe" } th { "seed" } } }
+        div.scroll { table.runs {
+            thead { tr { th { "run" } th { "seed" } th { "granted" } th { "safe" } th { "verdict" } } }
             tbody { @for group in groups { @for (folder, record) in saved.of(group) {
-                @let [served, _, safe] = verdicts(&record.run);
+                @let run = &record.run;
+                @let [served, _, safe] = verdicts(run);
                 tr {
-                    th scope="row" { a href=(link(file, folder)) { (group.name) } @if record.run.may_be_off_at(0.99) { (DOUBT) } }
-                    td { (Exit::of(&record.run).name().replace('_', " ")) } td { (served.answer()) } td { (safe.answer()) } td { (record.run.seed) }
+                    th scope="row" { a href=(link(file, folder)) { (group.name) } @if run.may_be_off_at(0.99) { (DOUBT) } }
+                    td { (run.seed) }
+                    td.bad[!run.was_served()] title=(served.reason) { (percent(run.granted_count().rate)) }
+                    td.bad[safe.passed == Some(false)] { (safe.answer()) }
+                    td { (conclusion(run)) }
                 }
             } } }
         } }
@@ -305,7 +325,7 @@ pub fn write_percentiles(
         header {
             p.over { "HdrHistogram files" }
             @match by_tag.first().filter(|first| first.len() <= HEADLINE_SIDES_MAX) {
-                Some(first) => (headline(first)),
+                Some(first) => (headline(first, true)),
                 // The tags of one log are too many for a headline.
                 None => h1 { (title) },
             }
@@ -376,8 +396,8 @@ mod tests {
         let link = |file: &str, folder: &str| link(Path::new(file), Path::new(folder));
         assert_eq!(link("both.html", "results/a"), "results/a/report.html");
         assert_eq!(link("./both.html", "results/a"), "results/a/report.html");
-        assert_eq!(link("/tmp/both.html", "/tmp/results/a"), "results/a/report.html");
-        assert_eq!(link("/tmp/pages/both.html", "/tmp/a"), "../a/report.html");
+        assert_eq!(link("/no-such/both.html", "/no-such/results/a"), "results/a/report.html");
+        assert_eq!(link("/no-such/pages/both.html", "/no-such/a"), "../a/report.html");
         assert_eq!(link("both.html", "build:#7/a"), "build%3A%237/a/report.html");
     }
 }

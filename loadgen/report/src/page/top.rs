@@ -6,8 +6,10 @@ use maud::{Markup, html};
 
 use crate::comparison::{Group, Metric, Reading, Side, median};
 
-/// Rate, p50, p99, contention and double acquisitions of one or more runs.
-pub(super) fn key_figures(group: &Group<'_>) -> Markup {
+const STALE_WRITES: &str = "stale writes accepted";
+
+/// Rate, p50, p99, contention and violations of one or more runs. `all` are the groups on its page.
+pub(crate) fn key_figures(group: &Group<'_>, all: &[Group<'_>]) -> Markup {
     let granted = group.value(&Metric::GRANTED);
     let rate = median(&group.reading(&Metric::RATE).values).unwrap_or_default();
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "saturates; never negative")]
@@ -25,16 +27,36 @@ pub(super) fn key_figures(group: &Group<'_>) -> Markup {
         let value = if may_be_off && value != NOTHING { format!("{value}{DOUBT}") } else { value };
         figure(metric.name, &value, &note, false)
     };
-    let double = group.pooled(&Metric::DOUBLE).map_or(0, |count| count.count);
     html! {
         div.figures {
             (figure("rate", &format!("{rate}/s"), &format!("{} granted", percent(granted)), false))
             (latency(Metric::P50))
             (latency(Metric::P99))
             (figure("contention", &percent(group.value(&Metric::CONTENTION)), "met a holder", false))
-            (figure("double acquisitions", &whole(double), "in the whole run", double > 0))
+            (violations(group, all))
         }
     }
+}
+
+/// Double acquisitions, and what else any lock on the page has or owes to tokens. So an unsafe lock has a red figure.
+fn violations(group: &Group<'_>, all: &[Group<'_>]) -> Markup {
+    let sum = |group: &Group<'_>, name: &str| -> u64 {
+        let counts = group.runs.iter().flat_map(|run| run.safety.must_be_zero());
+        counts.filter_map(|(of, found)| found.filter(|_| of == name)).map(|found| found.count).sum()
+    };
+    let is_owed = |group: &Group<'_>, name: &str| name == STALE_WRITES && group.refused_writes() > 0;
+    let mut names = vec![Metric::DOUBLE.label];
+    names.extend(
+        Some(STALE_WRITES).filter(|name| all.iter().any(|of| sum(of, name) > 0 || is_owed(of, name))),
+    );
+    if names.iter().all(|name| sum(group, name) == 0) {
+        let others = group.runs.iter().flat_map(|run| run.safety.must_be_zero());
+        names.extend(others.map(|(name, _)| name).find(|name| sum(group, name) > 0));
+    }
+    html! { @for name in names {
+        @let note = if is_owed(group, name) { "because the resource checks tokens" } else { "in the whole run" };
+        (figure(name, &whole(sum(group, name)), note, sum(group, name) > 0))
+    } }
 }
 
 fn figure(name: &str, value: &str, note: &str, is_bad: bool) -> Markup {

@@ -58,7 +58,7 @@ fn the_sentence_the_table_and_the_rule_make_one_decision() {
         let groups = sides(&before, &after);
         let row = figures(&groups, true).rows.into_iter().find(|row| row[0] == "acquire p99").unwrap();
         let rule = "p99 > +10%".parse::<Threshold>().unwrap().check(&groups[0], &groups[1]);
-        let rule = rule.map_or_else(|missed| missed.to_string(), |()| "passed".to_owned());
+        let rule = rule.map_or_else(|missed| missed.to_string(), |passed| passed.to_string());
         let open = open(&before, &after);
         assert!(open.ends_with(told) && open.is_empty() == told.is_empty(), "{word}: {open}");
         assert!(row[3].ends_with(word) && rule.starts_with(ruling), "{word}: {row:?}, {rule}");

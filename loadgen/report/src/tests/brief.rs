@@ -30,7 +30,11 @@ fn on_screen(groups: &[Group<'_>]) -> String {
 }
 
 fn row_names(text: &str) -> Vec<&str> {
-    text.lines().filter_map(|line| Some(line.strip_prefix("| ")?.split_once('|')?.0.trim())).skip(1).collect()
+    text.lines()
+        .filter_map(|line| Some(line.strip_prefix('|')?.split_once('|')?.0.trim()))
+        .skip_while(|name| !name.starts_with('-'))
+        .skip(1)
+        .collect()
 }
 
 #[test]
@@ -58,7 +62,8 @@ fn all_that_went_wrong_is_shown_and_still_fits() {
     let text = on_screen(&Group::by_lock([&other, &ours])).split_whitespace().collect::<Vec<_>>().join(" ");
     for told in [
         "SET NX + bare DEL was NOT safe.",
-        "| stale writes accepted | \u{2717} 1 | 0 |",
+        "| stale writes accepted | \u{2717} 1 | 0\u{2020} |",
+        "\u{2020} Only because the resource checks the fencing tokens of leasehold.",
         "| leases lost | - | 3 |",
         "| renewals that succeeded | 75.00 % |",
         "Violations (82 with SET NX + bare DEL): releases of another holder's lock.",
@@ -70,8 +75,8 @@ fn all_that_went_wrong_is_shown_and_still_fits() {
 }
 
 #[test]
-fn the_five_locks_of_a_suite_share_one_table() {
-    let all = ["quorum", "setnx", "lease", "redlock", "none"].map(calm);
+fn the_six_locks_of_a_suite_share_one_table() {
+    let all = ["quorum", "redis-plain", "setnx", "lease", "redlock", "none"].map(calm);
     let text = on_screen(&Group::by_lock(&all));
     assert!(text.matches("\n|--").count() == 1 && row_names(&text).contains(&"difference in p99"), "{text}");
 }
@@ -87,7 +92,11 @@ fn any_number_of_groups_with_any_names_keeps_its_figures_whole() {
         assert_eq!(text.matches("may be off").count(), 1, "{text}");
     }
     let tables = short.matches("\n|--").count();
-    assert_eq!(short.matches(" 8 ms* |").count(), locks.len() - 1 + tables, "each has the baseline: {short}");
+    assert_eq!(
+        short.replace(" |", "|").matches(" 8 ms*|").count(),
+        locks.len() - 1 + tables,
+        "each has the baseline: {short}"
+    );
 }
 
 #[test]
@@ -98,7 +107,7 @@ fn a_difference_has_its_word_and_other_settings_are_named() {
             server.settings.insert("appendfsync".to_owned(), value.to_owned());
         }
     }
-    let text = on_screen(&sides(&before, &after));
+    let text = on_screen(&sides(&before, &after)).replace("\n  ", " ");
     assert!(
         text.contains(" +410.0 %, shown |") && text.contains("The sides differ in appendfsync."),
         "{text}"

@@ -1,6 +1,8 @@
 //! What a late or disturbed run still decides.
 
-use loadgen_record::{Exit, Latency, Objection, Outage, OutageKind, Run, conclusion, verdicts};
+use loadgen_record::{
+    Exit, Latency, Objection, Outage, OutageKind, Run, advice_on_bound, conclusion, verdicts,
+};
 
 use super::summary;
 use super::{run, safety};
@@ -54,7 +56,7 @@ fn a_run_and_a_rule_judge_a_bound_alike() {
     ] {
         let group = &Group::by_lock([&run])[0];
         let of_rule = match "p99 > 12ms".parse::<Threshold>().unwrap().check(group, group) {
-            Ok(()) => Exit::Fine,
+            Ok(_) => Exit::Fine,
             Err(Missed::Failed(_)) => Exit::Missed,
             Err(Missed::Unknown(_)) => Exit::Undecided,
         };
@@ -96,10 +98,41 @@ fn a_busy_machine_is_not_blamed_for_servers_that_were_down_together() {
                 cause: String::new(),
             });
         }
-        assert!(conclusion(&run).contains("servers were down"));
-        Exit::of(&run)
+        (Exit::of(&run), conclusion(&run))
     };
-    assert_eq!([[0, 1_000], [0, 7_000]].map(down_from), [Exit::Missed, Exit::Undecided]);
+    let [together, apart] = [[0, 1_000], [0, 7_000]].map(down_from);
+    assert!(together.0 == Exit::Missed && together.1.contains("servers did not answer"), "{together:?}");
+    assert!(apart.0 == Exit::Undecided && apart.1.contains("a server did not answer"), "{apart:?}");
+}
+
+#[test]
+fn a_late_answer_on_a_busy_machine_is_no_server_that_was_down() {
+    let mut run = Run { granted: 50_000, ..busy(1.0) };
+    let server = &mut run.servers.as_mut().unwrap()[0];
+    let cause = "no reply within 500 ms".to_owned();
+    server.no_answer_ms = 700;
+    server.outages.push(Outage { kind: OutageKind::NoAnswer, start_ms: 0, end_ms: 700, cause });
+    assert!(conclusion(&run).ends_with("but the machine may be the cause."), "{}", conclusion(&run));
+    assert!(!summary(&run).contains("down"), "{}", summary(&run));
+}
+
+#[test]
+fn a_bound_is_advised_only_as_it_can_pass() {
+    let mut run = busy(1.0);
+    assert_eq!(advice_on_bound(&run).unwrap(), "With --max-p99, a run within that bound passes.");
+    assert_eq!(Exit::of(&within_12_ms(run.clone())), Exit::Fine);
+    (run.latency_us.acquire.p99, run.parameters.rate_per_s) = (None, 50.0);
+    assert!(advice_on_bound(&run).unwrap().ends_with("use --duration 24s, and set --max-p99."));
+    (run.granted, run.bounds.min_granted) = (30_000, 0.1);
+    assert_eq!((Exit::of(&run), advice_on_bound(&run)), (Exit::Undecided, None), "its p99 is a refusal");
+}
+
+#[test]
+fn a_busy_machine_excuses_the_refusals_of_an_unsafe_lock_as_those_of_a_safe_one() {
+    let (safe, not_safe) =
+        (Run { granted: 10_200, ..busy(1.0) }, Run { granted: 40_800, safety: safety(None), ..busy(1.0) });
+    assert_eq!([&safe, &not_safe].map(|run| verdicts(run)[0].passed), [None, None]);
+    assert_eq!(Exit::of(&not_safe), Exit::Unsafe);
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn the_headline_says_who_was_safe_and_served() {
     let text = compare(&Group::by_lock(&all));
     let (of_ours, of_other) = text.split_once("; ").unwrap();
     assert!(
-        of_ours.starts_with("leasehold was safe and refused 1 stale write, granted 99.94 %, p99 "),
+        of_ours.starts_with("leasehold was safe because the resource checks tokens (1 stale write refused), granted 99.94 %, p99 "),
         "{text}"
     );
     let expected =
@@ -63,8 +63,12 @@ fn a_side_has_one_figure_which_keeps_the_marks_of_its_runs() {
     assert_eq!(group.value(&Metric::P99), Some(1_500.0));
     assert_eq!(group.pooled(&Metric::GRANTED).map(|count| count.of), Some(240_000));
     let (a, b) = all.split_at(1);
-    let cells = ["1.000 ms", "451.0 ms (2.000 to 900.0)*", "451 times, untested"];
-    assert_eq!(row(a, b, "acquire p99").unwrap(), cells, "without the interrupted run");
+    let cells = ["1.000 ms", "451.0 ms (2.000 to 900.0)*", "+100.0 %, untested"];
+    assert_eq!(
+        row(a, b, "acquire p99").unwrap(),
+        cells,
+        "the median lacks the interrupted run, and the difference the invalid one too"
+    );
     let text = compare(&groups(a, b));
     let warning =
         "What disturbed B (leasehold): in 2 of 3 runs, a run was interrupted; acquisitions were sent late.";

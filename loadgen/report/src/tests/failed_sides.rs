@@ -26,7 +26,7 @@ fn object(run: &mut Run, objection: Objection) {
 fn status(rule: &str, [before, after]: &[Vec<Run>; 2]) -> u8 {
     let groups = Group::sides(before, after, None).unwrap();
     match rule.parse::<Threshold>().unwrap().check(&groups[0], &groups[1]) {
-        Ok(()) => 0,
+        Ok(_) => 0,
         Err(Missed::Failed(_)) => 2,
         Err(Missed::Unknown(_)) => 4,
     }
@@ -127,5 +127,4 @@ fn an_undecided_rule_names_the_failed_runs() {
     let rule: Threshold = "p99 > +10%".parse().unwrap();
     let missed = rule.check(&groups[0], &groups[1]).unwrap_err().to_string();
     assert_eq!(missed, "undecided: p99 > +10%: B (leasehold) was not served in 1 of 5 runs");
-    assert_eq!(rule.doubt(&groups[0], &groups[1]), None, "nothing passed as noise");
 }

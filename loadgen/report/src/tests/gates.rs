@@ -145,11 +145,10 @@ fn a_rule_that_asks_for_an_improvement_fails_without_one() {
 fn a_change_that_passes_as_noise_is_told() {
     let (a, b) = (runs(&[1_000.0, 1_500.0]), runs(&[1_400.0, 1_900.0]));
     let groups = Group::sides(&a, &b, None).unwrap();
-    let doubt = |rule: &str| rule.parse::<Threshold>().unwrap().doubt(&groups[0], &groups[1]);
-    assert!(
-        doubt("p99 > +10%").unwrap().starts_with("passed as noise: p99 > +10%: B (leasehold) changed by +33")
-    );
-    assert_eq!(doubt("p99 > +50%"), None);
+    let line =
+        |rule: &str| rule.parse::<Threshold>().unwrap().check(&groups[0], &groups[1]).unwrap().to_string();
+    assert!(line("p99 > +7%").starts_with("passed as noise: p99 > +7%: B (leasehold) changed by +33"));
+    assert!(line("p99 > +50%").starts_with("passed: p99 > +50%: B (leasehold) changed by +33"));
 }
 
 #[test]

@@ -11,6 +11,8 @@ mod folder;
 mod formats;
 mod gates;
 mod meanings;
+mod one_figure;
+mod pages;
 mod percentile_chart;
 mod screen;
 mod sweep;

@@ -27,7 +27,7 @@ fn status(after: &[Run], word: &str) -> u8 {
     let groups = Group::sides(&before, after, None).unwrap();
     assert_eq!(certainty(&Metric::P99, &groups[0], &groups[1]).name(), word);
     match "p99 > +10%".parse::<Threshold>().unwrap().check(&groups[0], &groups[1]) {
-        Ok(()) => 0,
+        Ok(_) => 0,
         Err(Missed::Failed(_)) => 2,
         Err(Missed::Unknown(_)) => 4,
     }

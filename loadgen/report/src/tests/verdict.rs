@@ -167,7 +167,8 @@ fn a_summary_ends_with_the_verdicts() {
         lines[2..],
         [
             "safe   yes  no double acquisition in 2 grants, warm-up included, 1 of them",
-            "            during a fault; 1 stale write refused"
+            "            during a fault; the resource checks tokens, and refused 1 stale",
+            "            write"
         ]
     );
 }

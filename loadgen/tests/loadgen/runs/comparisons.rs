@@ -8,7 +8,7 @@ use flate2::write::GzEncoder;
 use serde_json::Value;
 
 use super::{LOAD, copy_run, loadgen_in, set_valid};
-use crate::{Run, count};
+use crate::{Run, command, count, text};
 
 /// A figure of a group in the output of `compare --json`.
 fn figure(output: &str, group: &str, figure: &str) -> Value {
@@ -145,6 +145,26 @@ fn table(middle: u32, most: u32) -> String {
 }
 
 #[test]
+fn each_rule_has_a_line_which_stays_out_of_what_programs_read() {
+    let here = tempfile::tempdir().unwrap();
+    fs::write(here.path().join("a"), table(2, 10)).unwrap();
+    fs::write(here.path().join("b"), table(2, 12)).unwrap();
+    let lines = "MISSED: p99 > +10%: b changed by +20.0 %, from 10.00 ms to 12.00 ms\n\
+                 passed: p50 > 3.000 ms: b has 2.000 ms";
+    for format in ["", "--json", "--csv"] {
+        let args = format!("compare a b --unit ms --fail-if p99>+10% --fail-if p50>3ms {format}");
+        let output = command(&args).current_dir(&here).output().unwrap();
+        let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+        assert_eq!(output.status.code(), Some(2));
+        assert_eq!(
+            (stdout.ends_with(lines), stdout.contains("passed")),
+            (format.is_empty(), format.is_empty())
+        );
+        assert_eq!(stderr, if format.is_empty() { "" } else { lines });
+    }
+}
+
+#[test]
 #[ignore = "trial: make trials"]
 fn the_unit_of_other_tools_is_asked_for() {
     let here = tempfile::tempdir().unwrap();
@@ -264,7 +284,12 @@ fn the_files_of_several_operations_are_no_runs_of_one() {
         }
     }
     let (status, text) = loadgen_in(here.path(), "compare before after --unit ms --fail-if p95>+10%");
-    assert!(status == 2 && text.ends_with(": READ changed by 45 times, from 2.000 ms to 90.00 ms"), "{text}");
+    assert!(
+        status == 2
+            && text
+                .contains("MISSED: p95 > +10%: after: READ changed by 45 times, from 2.000 ms to 90.00 ms\n"),
+        "{text}"
+    );
 }
 
 #[test]

@@ -107,6 +107,14 @@ fn a_log_without_holds_compares_by_its_speed_and_not_with_an_older_run_in_bursts
 }
 
 #[test]
+fn replaying_the_start_of_a_log_is_no_cause_for_a_remark() {
+    let here = tempfile::tempdir().unwrap();
+    fs::write(here.path().join("log.csv"), "time_s,name,hold_ms\n0.5,a,2\n30,a,2\n").unwrap();
+    let (_, summary) = loadgen_in(here.path(), "run -q --memory --nodes 2 --trace log.csv --duration 1s");
+    assert!(summary.contains("2 rows read, 1 replayed") && !summary.contains("cut short"), "{summary}");
+}
+
+#[test]
 fn a_read_that_is_killed_leaves_no_file() {
     let temporary = tempfile::tempdir().unwrap();
     let mut reading = command("run --trace /dev/stdin")

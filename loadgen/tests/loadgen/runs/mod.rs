@@ -6,6 +6,7 @@ mod conditions;
 mod latency;
 mod loads;
 mod pages;
+mod pipeline;
 mod renewals;
 mod sweeps;
 mod workers;
