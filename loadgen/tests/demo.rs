@@ -18,29 +18,29 @@ fn loadgen(args: &str, path: &Path) -> String {
     stdout.trim().to_owned()
 }
 
-/// The cells in the row with this name, for `SET NX PX` and for leasehold.
-fn row(table: &str, name: &str) -> [String; 2] {
-    let row =
-        table.lines().find(|line| line.contains(name)).unwrap_or_else(|| panic!("no {name} in {table}"));
-    let cells: Vec<String> = row.split('|').map(|cell| cell.trim().to_owned()).collect();
-    [cells[2].clone(), cells[3].clone()]
+/// The cells in the first row with this name, one for each lock.
+fn row<const LOCKS: usize>(table: &str, name: &str) -> [String; LOCKS] {
+    let is_it = |line: &&str| line.starts_with('|') && line.contains(name);
+    let row = table.lines().find(is_it).unwrap_or_else(|| panic!("no {name} in {table}"));
+    let cells = row.trim_matches('|').split('|').skip(1).map(|cell| cell.trim().to_owned());
+    cells.collect::<Vec<_>>().try_into().unwrap_or_else(|_| panic!("not {LOCKS} locks in {table}"))
 }
 
 #[test]
 #[ignore = "trial: make trials"]
-fn paused_holders_book_twice_with_the_naive_lock_and_never_with_leasehold() {
+fn paused_holders_book_twice_with_the_plain_lock_and_never_with_leasehold() {
     let results = tempfile::tempdir().unwrap();
     let stdout = loadgen("demo --quiet --duration 10s --out", results.path());
-    let [naive, ours] = row(&stdout, "payments booked twice");
-    assert!(naive.parse::<u32>().unwrap() > 0, "{stdout}");
-    assert_eq!(ours, "0");
-    assert_eq!(row(&stdout, "double acquisitions")[1], "0");
-    assert_eq!(row(&stdout, "what that cost"), [cost(&naive), "0.00".to_owned()]);
-    for cell in row(&stdout, "met a holder") {
+    let [bare, plain, ours] = row(&stdout, "payments booked twice");
+    assert!(plain.parse::<u32>().unwrap() > 0, "{stdout}");
+    assert_eq!(ours, "0, by token check");
+    assert_eq!(row::<3>(&stdout, "double acquisitions")[1..], ["0", "0"], "only a bare DEL causes them");
+    assert_eq!(row(&stdout, "what that cost"), [cost(&bare), cost(&plain), "0.00".to_owned()]);
+    for cell in row::<2>(&stdout, "met a holder") {
         assert!(cell.ends_with(" %") && cell != "0 %", "somebody waits with either lock: {stdout}");
     }
-    let [naive, ours] = row(&stdout, "retries per grant").map(|cell| cell.parse::<f64>().unwrap());
-    assert!(naive > ours, "polling asks more often than a queue: {stdout}");
+    let [plain, ours] = row(&stdout, "retries per grant").map(|cell| cell.parse::<f64>().unwrap());
+    assert!(plain > ours, "polling asks more often than a queue: {stdout}");
     assert_ne!(row(&stdout, "p99 of an acquisition"), ["-", "-"]);
     let (said, path) = stdout.rsplit_once('\n').unwrap();
     assert!(said.lines().all(|line| line.chars().count() <= 80), "{stdout}");

@@ -1,4 +1,4 @@
-//! `loadgen demo`: shows what paused processes and a hot name cost with `SET NX PX`, and with leasehold.
+//! `loadgen demo`: shows what paused processes and a hot name cost with Redis's plain lock, and with leasehold.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,12 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use loadgen_engine::coordinator::Watch;
-use loadgen_engine::locks::{Driver, LEASEHOLD, SETNX};
+use loadgen_engine::locks::{Driver, LEASEHOLD, REDIS_PLAIN, SETNX};
 use loadgen_engine::plan::Plan;
 use loadgen_engine::scenario::{Hold, duration};
 use loadgen_engine::system::process::Interrupts;
 use loadgen_engine::system::was_interrupted;
-use loadgen_record::text::{DOUBT, NOTHING, decimal, length, ms, percent, whole, wrapped};
+use loadgen_record::text::{DOUBT, Layout, NOTHING, counted, decimal, length, ms, percent, whole, wrapped};
 use loadgen_record::{DEMO_PAGE, Error, Exit, Run, SECOND_ACT, Skew, compact_utc};
 use loadgen_report::comparison::Group;
 use loadgen_report::table::Table;
@@ -20,7 +20,6 @@ use loadgen_report::{Act, doubt_about_times, percentile_cell, write_demo};
 use super::options::{LoadArgs, ServerArgs, WatchArgs};
 use crate::commands::series::{run_all, turn_of};
 
-const LOCKS: [Driver; 2] = [SETNX, LEASEHOLD];
 /// The amount that each holder books.
 const PAYMENT_CENTS: u64 = 50_00;
 /// The longest measured part of the second act. A p99 needs seven seconds.
@@ -31,7 +30,7 @@ const HOT_SHARE: f64 = 0.4;
 #[derive(Debug, Args)]
 pub(crate) struct DemoArgs {
     /// Length of the measured part for each lock. On the hot name, it is at most 10s
-    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "12s", value_parser = duration)]
     pub(crate) duration: Duration,
     /// Seed of all random choices
     #[arg(long, value_name = "N", default_value_t = 1)]
@@ -57,7 +56,7 @@ pub(crate) fn run(args: &DemoArgs) -> Result<Exit, Error> {
         let Some(first) = stage.play(&PAUSES, args.duration, &folder).await? else { return interrupted() };
         let (length, below) = (args.duration.min(HOT_NAME_LENGTH), folder.join(SECOND_ACT));
         let Some(second) = stage.play(&HOT_NAME, length, &below).await? else { return interrupted() };
-        if let Some(doubt) = doubt_about_times(&second.runs.each_ref()) {
+        if let Some(doubt) = doubt_about_times(&Vec::from_iter(&second.runs)) {
             say!("{}", wrapped(&doubt, 0));
         }
         let (pauses, hot_name, page) = (first.act(), second.act(), folder.join(DEMO_PAGE));
@@ -65,7 +64,8 @@ pub(crate) fn run(args: &DemoArgs) -> Result<Exit, Error> {
         say!("{}{}", wrapped(&pauses.conclusion, 0), wrapped(&hot_name.conclusion, 0));
         say!("For a browser:\n{}", page.display());
         // A busy machine affects latencies, but not whether leasehold is safe.
-        let is_safe = [&first, &second].iter().all(|played| Exit::of(&played.runs[1]) != Exit::Unsafe);
+        let is_safe =
+            [&first, &second].iter().all(|played| Exit::of(played.run_of(LEASEHOLD)) != Exit::Unsafe);
         Ok(if is_safe { Exit::Fine } else { Exit::Unsafe })
     })
 }
@@ -73,12 +73,14 @@ pub(crate) fn run(args: &DemoArgs) -> Result<Exit, Error> {
 /// What an act runs, and what it says.
 struct Script {
     title: &'static str,
+    /// In the order of the table's columns. They include the baseline and leasehold.
+    locks: &'static [Driver],
     load: fn() -> LoadArgs,
     story: fn(&Plan) -> Vec<String>,
     /// The head of the table's first column.
     corner: &'static str,
     rows: &'static [Row],
-    conclusion: fn(&[Run; 2]) -> String,
+    conclusion: fn(&Played) -> String,
 }
 
 /// A row's name, and its cell for a run.
@@ -91,29 +93,40 @@ const DOUBLE: Row = ("double acquisitions", |run| whole(run.safety.exclusion_vio
 /// It shows no times: its p99 is that of the pauses.
 const PAUSES: Script = Script {
     title: "1. Paused processes",
+    locks: &[SETNX, REDIS_PLAIN, LEASEHOLD],
     load: || LoadArgs { scenario: Some("gc-pause".to_owned()), ..LoadArgs::default() },
     story: story_of_pauses,
-    corner: "same requests, same pauses",
+    corner: "same load and pauses",
     rows: &[
         GRANTED,
         DOUBLE,
-        ("late writes that the ledger refused", |run| {
-            whole(run.safety.stale_writes.count - run.safety.stale_writes_accepted.count)
+        ("late writes refused", |run| whole(run.safety.refused_writes())),
+        ("payments booked twice", |run| {
+            let by_token = if run.safety.refused_writes() > 0 { ", by token check" } else { "" };
+            whole(booked_twice(run)) + by_token
         }),
-        ("payments booked twice", |run| whole(booked_twice(run))),
         ("what that cost", |run| money(booked_twice(run) * PAYMENT_CENTS)),
     ],
-    conclusion: |[naive, ours]| {
-        let (twice, cost) = (whole(booked_twice(naive)), money(booked_twice(naive) * PAYMENT_CENTS));
-        let ours = whole(booked_twice(ours));
+    conclusion: |played| {
+        let [plain, ours] = [REDIS_PLAIN, LEASEHOLD].map(|lock| played.run_of(lock));
+        let because = match ours.safety.refused_writes() {
+            0 => String::new(),
+            late => {
+                format!(", because the ledger checked tokens and refused {}", counted(late, "late write"))
+            }
+        };
         format!(
-            "With SET NX PX customers paid {twice} payments twice, which cost {cost}. With leasehold: {ours}."
+            "With plain Redis, customers paid {} twice, which cost {}. With leasehold: {}{because}.",
+            counted(booked_twice(plain), "payment"),
+            money(booked_twice(plain) * PAYMENT_CENTS),
+            whole(booked_twice(ours)),
         )
     },
 };
 
 const HOT_NAME: Script = Script {
     title: "2. One hot name",
+    locks: &[REDIS_PLAIN, LEASEHOLD],
     // With the scenario's own holds of 2 ms, a busy laptop needs as long for a hand-over, and no lock keeps up.
     load: || LoadArgs {
         scenario: Some("hot-key".to_owned()),
@@ -137,14 +150,15 @@ const HOT_NAME: Script = Script {
         }),
         DOUBLE,
     ],
-    conclusion: |runs| {
-        let [naive, ours] = runs.each_ref().map(|run| {
+    conclusion: |played| {
+        let [plain, ours] = [REDIS_PLAIN, LEASEHOLD].map(|lock| {
+            let run = played.run_of(lock);
             let doubt = if run.may_be_off_at(0.99) { DOUBT.to_string() } else { String::new() };
             let p99 = run.acquire_us(0.99).filter(|us| us.is_finite());
             let p99 = p99.map(|us| format!(", and a p99 of {} ms{doubt}", ms(Some(us))));
             format!("{} retries per grant{}", retries(run), p99.unwrap_or_default())
         });
-        format!("On a hot name, SET NX PX had {naive}. leasehold had {ours}.")
+        format!("On a hot name, plain Redis had {plain}. leasehold had {ours}.")
     },
 };
 
@@ -156,7 +170,7 @@ struct Stage {
 }
 
 impl Stage {
-    /// Runs both locks, and prints the act. `None` if it was interrupted.
+    /// Runs its locks, and prints the act. `None` if it was interrupted.
     async fn play(
         &mut self,
         script: &'static Script,
@@ -169,27 +183,33 @@ impl Stage {
         say!("{}\n", script.title);
         story.iter().for_each(|paragraph| say!("{}", wrapped(paragraph, 0)));
         fs::create_dir_all(folder)?;
-        let (turn, start) = (turn_of(&plan, &LOCKS, 0), |plan: &Plan| servers.start(plan));
+        let (turn, start) = (turn_of(&plan, script.locks, 0), |plan: &Plan| servers.start(plan));
         let (runs, folders, outcome) =
             run_all(turn, start, 1, folder, &self.watch, &mut self.interrupts).await;
         was_interrupted(outcome)?;
-        let runs = <[Run; 2]>::try_from(runs).ok().filter(|runs| runs.iter().all(|run| run.complete));
-        let played = runs.map(|runs| Played { script, story, runs, folders });
-        Ok(played.inspect(|played| say!("\n{}", played.table())))
+        let is_complete = runs.len() == script.locks.len() && runs.iter().all(|run| run.complete);
+        let played = is_complete.then_some(Played { script, story, runs, folders });
+        Ok(played.inspect(|played| say!("\n{}", played.table().laid_out(Layout::Terminal))))
     }
 }
 
-/// An act that both locks have completed.
+/// An act that all its locks have completed.
 struct Played {
     script: &'static Script,
     story: Vec<String>,
-    runs: [Run; 2],
+    /// One for each of its locks, in their order.
+    runs: Vec<Run>,
     folders: Vec<PathBuf>,
 }
 
 impl Played {
+    fn run_of(&self, lock: Driver) -> &Run {
+        &self.runs[self.script.locks.iter().take_while(|other| **other != lock).count()]
+    }
+
     fn table(&self) -> Table {
-        let mut table = Table::new([self.script.corner].into_iter().chain(LOCKS.map(|lock| lock.title)));
+        let titles = self.script.locks.iter().map(|lock| lock.title);
+        let mut table = Table::new([self.script.corner].into_iter().chain(titles));
         for (name, cell) in self.script.rows {
             table.row([(*name).to_owned()].into_iter().chain(self.runs.iter().map(cell)));
         }
@@ -201,7 +221,7 @@ impl Played {
             title: self.script.title,
             story: self.story.clone(),
             table: self.table(),
-            conclusion: (self.script.conclusion)(&self.runs),
+            conclusion: (self.script.conclusion)(self),
             groups: Group::by_lock(&self.runs),
             folders: &self.folders,
         }
@@ -221,14 +241,16 @@ fn story_of_pauses(plan: &Plan) -> Vec<String> {
         shown(plan.load.ttl),
         money(PAYMENT_CENTS),
     );
-    let ledger = "The ledger refuses a fencing token that is smaller than one it has seen. leasehold gives tokens, \
-        SET NX PX has none. Without that check in the ledger no lock is enough: a paused process books when it wakes.";
-    vec![load, ledger.to_owned()]
+    let locks = "Plain Redis is the lock of Redis's documentation: SET NX PX, and a release that compares the owner. \
+        Many services release with a bare DEL instead.";
+    let ledger = "The ledger refuses a fencing token that is smaller than one it has seen. Only leasehold gives tokens. \
+        Without that check in the ledger no lock is enough: a paused process books when it wakes.";
+    vec![load, locks.to_owned(), ledger.to_owned()]
 }
 
 fn story_of_hot_name(plan: &Plan) -> Vec<String> {
     vec![format!(
-        "{} nodes want {} leases a second, {:.0} % of them on one account, and hold each for {}. SET NX PX asks one \
+        "{} nodes want {} leases a second, {:.0} % of them on one account, and hold each for {}. Plain Redis asks one \
          server again every {} on average. leasehold waits in a queue on three. A perfect queue hands over in no time, \
          so its p99 is what the load alone causes.",
         plan.load.nodes,

@@ -38,7 +38,7 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Drive one lock, print a summary, and write a report
     Run(Box<run::RunArgs>),
-    /// Show in about a minute what paused processes and a hot name cost with SET NX PX, and with leasehold
+    /// Show in 80 s what paused processes and a hot name cost with Redis's plain lock, and with leasehold
     Demo(demo::DemoArgs),
     /// Drive several locks under the same load and faults, and compare them
     Suite(Box<suite::SuiteArgs>),
