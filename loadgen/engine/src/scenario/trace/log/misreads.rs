@@ -64,11 +64,11 @@ impl Misreads {
     pub(super) fn warnings(&self, layout: &Layout) -> Vec<String> {
         let without_url = self.without_url.as_ref().map(|(count, line, cell)| {
             format!(
-                "{} of {} have no URL in column {}, so their names are no paths (first: line {line}, {cell}). Check \
+                "column {} has no URL in {} of {}, so those names are no paths (first: line {line}, {cell}). Check \
                  --columns, or pick the path with --pattern",
+                layout.name.title(&layout.header).trim_end_matches(":path"),
                 whole(*count),
                 counted(self.rows, "row"),
-                layout.name.title(&layout.header).trim_end_matches(":path"),
             )
         });
         let mut columns = layout.name.parts.iter().chain(layout.hold.iter().flat_map(|hold| &hold.parts));

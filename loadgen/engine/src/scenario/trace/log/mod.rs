@@ -57,6 +57,7 @@ const LENGTH_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// How many cells of skipped lines an error shows.
 const EXAMPLES_MAX: usize = 5;
 const LINE_CHARS_SHOWN: usize = 300;
+const TIME_GROUP: &str = "the time must look like 2026-12-30 14:05:09.250, 14:05:09 or a Unix time";
 const A_PART: &str = "replay a part with --from and --duration";
 
 /// Errors name the file and the line.
@@ -180,7 +181,7 @@ fn by_pattern(pattern: &Pattern, start: &[u8], wanted: Wanted<'_>) -> Result<Fou
     layout.learn(&mut records);
     let first = start.trim_ascii_start().split(|byte| *byte == line_end).next().unwrap_or_default();
     let first = printable(&format!("{:.LINE_CHARS_SHOWN$}", source::decoded(first).trim_end()));
-    Ok((layout, records, format!("Check --pattern and --where. The log begins with: {first}")))
+    Ok((layout, records, format!("Check --pattern and --where; {TIME_GROUP}. The log begins with: {first}")))
 }
 
 /// What has been read of a log.

@@ -33,7 +33,7 @@ fn the_path_of_a_cell_without_a_url_gets_a_warning() {
     let told =
         |templates, columns| preview(log(templates), &format!("hold = '0s', columns = 'time=1,{columns}'"));
     let warning =
-        r#"4 of 12 rows have no URL in column 2, so their names are no paths (first: line 3, "Engine/2")"#;
+        r#"column 2 has no URL in 4 of 12 rows, so those names are no paths (first: line 3, "Engine/2")"#;
     assert!(told(["$T /a", "$T Engine/$I"], "name=2:path").contains(warning));
     for (templates, columns) in [
         (["$T /a", "$T Engine/$I"], "name=2"),
@@ -43,7 +43,7 @@ fn the_path_of_a_cell_without_a_url_gets_a_warning() {
         assert!(!told(templates, columns).contains("warning"), "{templates:?}");
     }
     let of_json = preview(r#"{"time":"1s","request":"served /a to ann"}"#, "hold = '0s'");
-    assert!(of_json.contains("no URL in column request"), "{of_json}");
+    assert!(of_json.contains("column request has no URL"), "{of_json}");
 }
 
 #[test]
