@@ -33,7 +33,7 @@ fn paused_holders_book_twice_with_the_plain_lock_and_never_with_leasehold() {
     let stdout = loadgen("demo --quiet --duration 10s --out", results.path());
     let [bare, plain, ours] = row(&stdout, "payments booked twice");
     assert!(plain.parse::<u32>().unwrap() > 0, "{stdout}");
-    assert_eq!(ours, "0, by token check");
+    assert_eq!(ours, "0 (token check)");
     assert_eq!(row::<3>(&stdout, "double acquisitions")[1..], ["0", "0"], "only a bare DEL causes them");
     assert_eq!(row(&stdout, "what that cost"), [cost(&bare), cost(&plain), "0.00".to_owned()]);
     for cell in row::<2>(&stdout, "met a holder") {

@@ -102,7 +102,7 @@ const PAUSES: Script = Script {
         DOUBLE,
         ("late writes refused", |run| whole(run.safety.refused_writes())),
         ("payments booked twice", |run| {
-            let by_token = if run.safety.refused_writes() > 0 { ", by token check" } else { "" };
+            let by_token = if run.safety.refused_writes() > 0 { " (token check)" } else { "" };
             whole(booked_twice(run)) + by_token
         }),
         ("what that cost", |run| money(booked_twice(run) * PAYMENT_CENTS)),
