@@ -79,7 +79,7 @@ FUZZ_TIME ?= 60
 fuzz: ## Search for inputs that break what reads them, FUZZ_TIME (60) seconds a target; needs a C++ compiler
 	@FUZZ_TIME="$(FUZZ_TIME)" exec scripts/fuzz
 
-bench: ## Measure, side by side with the peers, and write a table of each into results/ (a quarter of an hour)
+bench: ## Measure, side by side with the peers, and write a table of each into results/ (20 minutes)
 	@$(WITH) redis postgresql etcd -- scripts/bench
 
 results: ## Record the figures of results/README.md again (about two hours on a quiet machine)

@@ -233,8 +233,18 @@ fn answerable<'a, 'b>(
     Ok(checks)
 }
 
-/// What the rules of `--fail-if` found, in their order.
-type Findings = Vec<Result<Passed, Missed>>;
+/// What decides the exit status.
+struct Findings {
+    /// The outcome of each check of a rule, in order.
+    outcomes: Vec<Result<Passed, Missed>>,
+    unmerged: Option<Missed>,
+}
+
+impl Findings {
+    fn missed(&self) -> impl Iterator<Item = &Missed> {
+        self.outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).chain(&self.unmerged)
+    }
+}
 
 impl CompareArgs {
     /// The percentiles in the rules that a comparison does not show anyway.
@@ -275,11 +285,12 @@ impl CompareArgs {
         unmerged: Option<Missed>,
     ) -> Findings {
         let checked = checks.iter().map(|check| check.rule.check(check.baseline, check.side));
-        let findings: Findings = checked.chain(unmerged.map(Err)).collect();
+        let findings = Findings { outcomes: checked.collect(), unmerged };
         if self.json {
-            let doubts = findings.iter().flatten().filter(|passed| matches!(passed, Passed::AsNoise(_)));
+            let doubts =
+                findings.outcomes.iter().flatten().filter(|passed| matches!(passed, Passed::AsNoise(_)));
             let notes: Vec<String> = notes.iter().cloned().chain(doubts.map(Passed::to_string)).collect();
-            let missed: Vec<String> = missed(&findings).map(Missed::to_string).collect();
+            let missed: Vec<String> = findings.missed().map(Missed::to_string).collect();
             say!("{:#}", json(sides, metrics, &notes, &missed));
         } else if self.csv {
             say!("{}", csv(sides, metrics));
@@ -296,11 +307,12 @@ impl CompareArgs {
     /// Ends with what the rules found.
     fn conclude(&self, findings: &Findings) -> Exit {
         self.html.iter().for_each(|html| log!("charts: {}", html.display()));
-        for finding in findings {
-            self.tell(&finding.as_ref().map_or_else(Missed::to_string, Passed::to_string));
+        for outcome in &findings.outcomes {
+            self.tell(&outcome.as_ref().map_or_else(Missed::to_string, Passed::to_string));
         }
+        findings.unmerged.iter().for_each(|why| log!("{}", Layout::of(&stderr()).line(&why.to_string())));
         // A rule that has failed is certain, whatever is unknown about the others.
-        match missed(findings).min() {
+        match findings.missed().min() {
             None => Exit::Fine,
             Some(Missed::Failed(_)) => Exit::Missed,
             Some(Missed::Unknown(_)) => Exit::Undecided,
@@ -315,8 +327,4 @@ impl CompareArgs {
             say!("{}", Layout::of(&stdout()).line(line));
         }
     }
-}
-
-fn missed(findings: &Findings) -> impl Iterator<Item = &Missed> {
-    findings.iter().filter_map(|finding| finding.as_ref().err())
 }

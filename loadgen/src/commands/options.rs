@@ -155,7 +155,6 @@ pub(crate) struct ReplayArgs {
     /// Read any other format with a regular expression whose named groups are the columns, such as
     /// '^(?<time>\S+) locked (?<name>\S+) for (?<hold_ms>\d+)'. Lines that do not match are skipped and counted
     #[arg(long, value_name = "REGEX", allow_hyphen_values = true)]
-    #[allow(rustdoc::invalid_html_tags, reason = "this is the text of --help")]
     pattern: Option<String>,
     /// Its columns, by title, number or dotted field, such as time=1+2,name=request.uri:path,hold=took:ms. :path takes
     /// the path of a URL, without its query [default: by their titles]

@@ -318,6 +318,8 @@ fn difference_cell<S: Side>(metric: &Metric, a: &S, b: &S, verbose: bool) -> Str
 /// A change as text: `+12.0 %`, or `25 times` for a factor of at least ten.
 fn changed(change: f64) -> String {
     match change + 1.0 {
+        // It would round to -0.0.
+        _ if change.abs() < 0.0005 => "+0.0 %".to_owned(),
         factor if factor < 10.0 => format!("{:+.1} %", (change * 100.0).max(-99.9)),
         factor if factor < 1e9 => format!("{factor:.0} times"),
         _ => "more than any factor".to_owned(),

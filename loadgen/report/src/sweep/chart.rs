@@ -8,6 +8,8 @@ use super::{Axis, PERFECT_QUEUE, Point, Sweep};
 use crate::comparison::{Metric, ends};
 use crate::svg::{BAD, COLOURS, GRID, INK, MUTED, Scale, WIDTH, as_time};
 
+/// Three such names fit into a row of the legend.
+const SHORT_NAME_CHARS_MAX: usize = 30;
 const PLOT_HEIGHT: f64 = 330.0;
 /// The height of a line of text.
 const LINE: f64 = 22.0;
@@ -47,7 +49,7 @@ impl Sweep<'_> {
         }
         let points = || times.iter().flat_map(|line| line.points.iter().flatten());
         let fastest_us = points().map(|point| point.median).fold(fastest_us, f64::min);
-        let top = 124.0 + LINE * times.len().div_ceil(3) as f64;
+        let top = 124.0 + LINE * times.len().div_ceil(names_in_a_row(&times)) as f64;
         let bottom = top + PLOT_HEIGHT;
         let (low_us, high_us) =
             self.bound_us().map_or((fastest_us, slowest_us), |us| (fastest_us.min(us), slowest_us.max(us)));
@@ -219,13 +221,19 @@ fn finite_ends(lines: &[Line]) -> Option<(f64, f64)> {
     (!values.is_empty()).then(|| ends(&values))
 }
 
-/// Three names in a row, ordered by colour.
+/// How many names the legend has in a row.
+fn names_in_a_row(lines: &[Line]) -> usize {
+    if lines.iter().any(|line| line.name.chars().count() > SHORT_NAME_CHARS_MAX) { 2 } else { 3 }
+}
+
+/// The names, ordered by colour.
 fn legend(lines: &[Line]) -> Markup {
     let mut ordered: Vec<&Line> = lines.iter().collect();
     ordered.sort_by_key(|line| lines.iter().position(|first| first.colour == line.colour));
+    let in_a_row = names_in_a_row(lines);
     html! {
         @for (at, line) in ordered.into_iter().enumerate() {
-            @let (x, y) = (20.0 + 290.0 * (at % 3) as f64, 76.0 + LINE * (at / 3) as f64);
+            @let (x, y) = (20.0 + 870.0 / in_a_row as f64 * (at % in_a_row) as f64, 76.0 + LINE * (at / in_a_row) as f64);
             line x1=(x) x2=(x + 34.0) y1=(y) y2=(y) stroke=(line.colour) stroke-width="3" stroke-dasharray=(line.dashes) {}
             text x=(x + 42.0) y=(y + 5.0) font-weight="600" {
                 (line.name) @if line.is_unsafe { tspan fill=(BAD) { " ✗ not safe" } }

@@ -264,6 +264,7 @@ fn programs_read_the_same_figures() {
 fn a_large_change_is_told_as_a_factor() {
     let change = |b: f64| row(&runs(&[1_000.0]), &runs(&[b]), "acquire p99").unwrap().remove(2);
     assert_eq!(change(1_120.0), "+12.0 %, untested");
+    assert_eq!(change(999.9), "+0.0 %, untested");
     assert_eq!(change(310_070.0), "310 times, untested");
 }
 

@@ -173,6 +173,9 @@ fn by_format(start: &[u8], is_whole: bool, wanted: Wanted<'_>) -> Result<Found, 
 }
 
 fn by_pattern(pattern: &Pattern, start: &[u8], wanted: Wanted<'_>) -> Result<Found, String> {
+    if start.is_empty() {
+        return Err("it is empty".to_owned());
+    }
     let line_end = line_end(start);
     let mut layout = Layout::of_pattern(pattern, line_end, wanted)
         .ok_or_else(|| advice::no_groups(&pattern.header(), wanted))?;

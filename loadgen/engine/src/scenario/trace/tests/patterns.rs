@@ -88,6 +88,7 @@ fn an_error_says_what_is_wrong_with_the_pattern() {
         let error = replayed("1s a\u{1b} 2\n", &format!("pattern = '{pattern}'")).unwrap_err();
         assert!(error.contains(expected), "{pattern}: {error}");
     }
+    assert!(replayed("", LOCKED).unwrap_err().ends_with("it is empty"));
 }
 
 #[test]
