@@ -102,7 +102,8 @@ const PAUSES: Script = Script {
         DOUBLE,
         ("late writes refused", |run| whole(run.safety.refused_writes())),
         ("payments booked twice", |run| {
-            let by_token = if run.safety.refused_writes() > 0 { " (token check)" } else { "" };
+            // A lock with tokens relies on the check, even if chance brought no late write.
+            let by_token = if run.safety.token_regressions.is_some() { " (token check)" } else { "" };
             whole(booked_twice(run)) + by_token
         }),
         ("what that cost", |run| money(booked_twice(run) * PAYMENT_CENTS)),
@@ -110,7 +111,8 @@ const PAUSES: Script = Script {
     conclusion: |played| {
         let [plain, ours] = [REDIS_PLAIN, LEASEHOLD].map(|lock| played.run_of(lock));
         let because = match ours.safety.refused_writes() {
-            0 => String::new(),
+            0 => ". It had no late write this time, which only the ledger's check of tokens would stop"
+                .to_owned(),
             late => {
                 format!(", because the ledger checked tokens and refused {}", counted(late, "late write"))
             }
