@@ -103,7 +103,6 @@ fn a_command_that_ignores_sigterm_is_killed_when_its_lease_cannot_be_renewed() {
 
 #[test]
 #[ignore = "needs procps: make trials"]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs the tools of Linux")]
 fn a_command_that_was_stopped_for_longer_than_the_ttl_goes_on_if_its_lease_was_renewed() {
     let Some(_) = Tool::Pgrep.or_skip() else { return };
     let scene = Scene::new();

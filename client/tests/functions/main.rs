@@ -24,6 +24,7 @@ mod queue_limits;
 mod ready;
 mod replicas;
 mod single;
+#[cfg(target_os = "linux")]
 mod standbys;
 mod text;
 mod unfit_servers;

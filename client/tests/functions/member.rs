@@ -37,6 +37,7 @@ impl VotingServer {
     }
 
     /// A server whose clock moves only when it is stepped, so that its regular check is never due by itself.
+    #[cfg(target_os = "linux")]
     pub(crate) fn with_still_clock(options: ServerOptions) -> Self {
         let subject = Self::start_with(ServerOptions { own_clock: true, ..options });
         subject.server.set_clock_rate(-1_000_000).unwrap();
@@ -45,6 +46,7 @@ impl VotingServer {
     }
 
     /// The same, and it has always been allowed to evict keys.
+    #[cfg(target_os = "linux")]
     pub(crate) fn cache() -> Self {
         Self::with_still_clock(ServerOptions::default().cache())
     }
@@ -126,6 +128,7 @@ pub(crate) fn acquire(name: &str) -> Operation {
 }
 
 /// Another client's request for the lock.
+#[cfg(target_os = "linux")]
 pub(crate) fn rival(name: &str) -> Operation {
     Operation { owner: OwnerId::new(0xb0b << 64), ..acquire(name) }
 }

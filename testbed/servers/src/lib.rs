@@ -53,7 +53,6 @@
 //!   replicas, dumps, and an address that can lead to another server.
 //! * `resp`: sends a command and reads the reply. `error`: errors.
 
-#[cfg(target_os = "linux")]
 mod cache;
 #[cfg(target_os = "linux")]
 mod clock;
