@@ -317,7 +317,7 @@ impl Job {
 }
 
 impl Change {
-    /// `None` if the process goes on.
+    /// How the process ended or stopped. `None` if it still runs.
     pub(crate) fn of(status: WaitStatus) -> Option<Self> {
         // `nix` does not know real-time signals, which may end or stop a process too.
         let signal = |number| u8::try_from(128 + number).unwrap_or(u8::MAX);

@@ -50,7 +50,7 @@ impl Activity {
         lock(&self.state).replaced.is_none()
     }
 
-    /// No dial begins beside the connection before this moment.
+    /// The earliest time to open a second connection, if this one stays silent.
     pub(super) fn patience_ends(&self) -> Instant {
         let state = lock(&self.state);
         state.answered_at + Duration::from_nanos(patience_ns(state.replaced.unwrap_or_default()))

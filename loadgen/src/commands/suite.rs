@@ -41,7 +41,7 @@ length = "900ms"
 pick = "spread"
 "#;
 
-/// Two endpoints lose their data while a lease is held, which reveals the mutation without a quarantine.
+/// Two endpoints lose their data while a lease is held. This exposes the mutation that skips quarantines.
 const LOST_DATA: &str = r#"
 [load]
 nodes = 12

@@ -39,8 +39,9 @@ pub(crate) struct DemoArgs {
 struct Outcome {
     ledger: PathBuf,
     totals: Totals,
-    /// The number of orders that were charged more than once, and the money that customers lost.
+    /// How many orders were charged more than once.
     paid_twice: u64,
+    /// What the extra charges cost the customers.
     lost_cents: u64,
 }
 

@@ -94,7 +94,7 @@ impl RedisStreamRelay {
         Ok(Self { client, stream_len_max: 1_000_000, reconnected_at: Arc::default() })
     }
 
-    /// The minimum number of events that each stream keeps.
+    /// Trims each stream to about this many events, and never to fewer. The default is a million.
     #[must_use]
     pub const fn stream_len_max(mut self, events: u64) -> Self {
         self.stream_len_max = events;

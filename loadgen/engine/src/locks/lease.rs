@@ -45,7 +45,7 @@ pub(super) const LEASE: Driver = Driver {
 };
 
 const RETRY_STEP: Duration = Duration::from_millis(100);
-/// The pauses between attempts do not grow further after this one.
+/// The attempt from which the pauses stop growing.
 const LONGEST_PAUSE_AFTER: u32 = 3;
 const JITTER_MAX: Duration = Duration::from_millis(200);
 const TTL_MAX: Duration = Duration::from_secs(30);

@@ -217,8 +217,8 @@ impl WorkerRun {
         }))
     }
 
-    /// Sends reports and handles orders until the last task has finished. Returns the changes of votes that
-    /// remain to be reported, or `None` if the coordinator ended first.
+    /// Sends reports and handles orders until the last task has finished. Returns the unreported changes in
+    /// which endpoints vote, or `None` if the coordinator ended first.
     async fn wait(
         &self,
         tasks: &TaskTracker,

@@ -196,7 +196,7 @@ impl World<'_> {
         operation
     }
 
-    /// A renewal that directly follows a release.
+    /// The renewal that the mutation `RenewalAfterRelease` adds after a release.
     fn renewal_after(&self, host: usize, operation: &Operation) -> Option<Operation> {
         if operation.action != Action::Release || !self.has_won(host, operation) {
             return None;

@@ -31,7 +31,7 @@ pub(super) struct AdapterProcess {
     input: Option<Sender>,
     output: Receiver,
     errors: Option<Receiver>,
-    /// Requests that the pipe has not taken yet. A node has a limited number under way.
+    /// Requests that the pipe has not taken yet. This is bounded, because each node limits its open requests.
     unsent: Vec<u8>,
     /// What was read from standard output, and is not yet a whole line.
     printed: Vec<u8>,
