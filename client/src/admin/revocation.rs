@@ -1,8 +1,6 @@
 //! Revocation: an operator takes a lease away from its holder.
 
 use futures::future::join_all;
-use leasehold_proto::membership::join::JoinReply;
-use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::lock_record::{REVOCATION_MS, possible_holders};
 use leasehold_proto::{LeaseName, OwnerId};
 
@@ -13,8 +11,6 @@ use crate::config::ClientBuilder;
 use crate::endpoint::CallError;
 use crate::error::{EndpointReason, EndpointReasons};
 
-/// The first version of the function library that can refuse renewals.
-const LIBRARY_VERSION_MIN: u32 = 3;
 /// The longest reason, in characters.
 const REASON_LEN_MAX: usize = 200;
 
@@ -39,10 +35,9 @@ pub async fn revoke(builder: &ClientBuilder, name: &str, reason: &str) -> Result
     let Seen { servers, replies } = sets.route(&name);
     let members = member_count(replies);
     let majority = members / 2 + 1;
-    let replies: Vec<_> = replies.iter().cloned().map(check_version).collect();
-    let shown = servers.show(&replies, std::slice::from_ref(&name)).await;
+    let shown = servers.show(replies, std::slice::from_ref(&name)).await;
     servers.check_majority(majority, &shown)?;
-    let records = records_at(0, &replies, &shown);
+    let records = records_at(0, replies, &shown);
     let mut report = LeaseReport::new(&name, &records, members);
     // If an endpoint does not answer, there may be two possible holders. At most one holds the lease, and the
     // other's attempt is about to fail.
@@ -56,7 +51,7 @@ pub async fn revoke(builder: &ClientBuilder, name: &str, reason: &str) -> Result
     }
     for owner in owners {
         let key = servers.space.revoked_key(owner);
-        let calls = servers.endpoints.iter().zip(&replies).map(async |(endpoint, reply)| {
+        let calls = servers.endpoints.iter().zip(replies).map(async |(endpoint, reply)| {
             reply.as_ref().map_err(Clone::clone)?;
             endpoint.write(key.clone(), reason.clone(), REVOCATION_MS, servers.timeout_ms).await
         });
@@ -64,18 +59,6 @@ pub async fn revoke(builder: &ClientBuilder, name: &str, reason: &str) -> Result
     }
     report.revocation = Some(reason);
     Ok(report)
-}
-
-/// An older function library would still let the holder renew.
-fn check_version(reply: Result<JoinReply, CallError>) -> Result<JoinReply, CallError> {
-    let reply = reply?;
-    if reply.library_version < LIBRARY_VERSION_MIN {
-        return Err(CallError::Unfit(Trouble::new(
-            "its function library is too old to revoke, and was not replaced",
-            "allow this user +function|load",
-        )));
-    }
-    Ok(reply)
 }
 
 impl Servers {
