@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use url::{Host, Url};
 
+use super::redaction::redact;
 use super::url_options::{KNOWN, UrlOptions};
 use super::{Credentials, Destination, Lookup};
 use crate::error::ConfigError;
@@ -239,26 +240,4 @@ pub(super) fn decoded(part: &str) -> Result<String, String> {
     let text = percent_encoding::percent_decode_str(part).decode_utf8();
     text.map(std::borrow::Cow::into_owned)
         .map_err(|_| "user, password and path must be UTF-8, percent-encoded".to_owned())
-}
-
-/// Removes everything that may be a password: the text before an `@`; without an `@`, the text after a colon
-/// unless it is a port; and everything after a `?` or `#`.
-pub(super) fn redact(url: &str) -> String {
-    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
-    let end = rest.find(['?', '#']).unwrap_or(rest.len());
-    match rest.rfind('@') {
-        // The `@` may be inside an option, or the `?` inside a password.
-        Some(at) if end < at => format!("{scheme}…"),
-        Some(at) => format!("…@{}", &rest[at + 1..end]),
-        None => match rest[..end].split_once(':') {
-            Some((host, port)) if host.is_empty() || !is_port(port) => format!("{scheme}{host}:…"),
-            _ => format!("{scheme}{}", &rest[..end]),
-        },
-    }
-}
-
-/// Whether `text` is a port, optionally followed by a path.
-fn is_port(text: &str) -> bool {
-    let port = text.split('/').next().unwrap_or_default();
-    !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit())
 }

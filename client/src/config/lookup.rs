@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use leasehold_proto::membership::address::{SERVICE, SET, SLOT};
 
 use super::Credentials;
-use super::address::{Address, DEFAULT_PORT, Location, decoded, login, named, redact, tcp};
+use super::address::{Address, DEFAULT_PORT, Location, decoded, login, named, tcp};
+use super::redaction::redact;
 use crate::error::ConfigError;
 
 /// The last slot of each primary in a new cluster of three. Rebalancing moves the lowest slots first.

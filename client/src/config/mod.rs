@@ -6,6 +6,7 @@ mod credentials;
 mod deserialized;
 mod environment;
 mod lookup;
+mod redaction;
 pub mod settings;
 mod text;
 mod tls;

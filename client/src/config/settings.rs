@@ -5,6 +5,7 @@ use std::sync::Arc;
 use leasehold_proto::Space;
 use leasehold_proto::advice::Reader;
 
+pub use super::redaction::without_password;
 pub use super::text::{decode, odd_line, unquoted, urls, value_of};
 pub use super::tls::UNVERIFIED;
 use super::{Address, ClientBuilder, Location, Tls, environment};

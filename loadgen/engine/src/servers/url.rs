@@ -2,6 +2,7 @@
 
 use std::sync::Once;
 
+pub(crate) use leasehold::internal::settings::without_password;
 use leasehold::internal::settings::{self, Named, endpoint, space};
 use loadgen_record::Error;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -139,19 +140,6 @@ fn spelled(Named { label, is_socket, tls, database, login, tls_query }: &Named) 
     format!("{scheme}://{login}{place}{database}{tls_query}")
 }
 
-/// The URL without user, password and options.
-pub(crate) fn without_password(url: &str) -> String {
-    let (scheme, rest) = url.split_once("://").map_or(("", url), |(scheme, rest)| (scheme, rest));
-    // An option may contain a password, and a password may contain unescaped characters.
-    let options = rest.find(['?', '#']).unwrap_or(rest.len());
-    let host = match rest.rfind('@') {
-        Some(at) if at > options => "…",
-        Some(at) => &rest[at + 1..options],
-        None => &rest[..options],
-    };
-    if scheme.is_empty() { host.to_owned() } else { format!("{scheme}://{host}") }
-}
-
 /// A list of URLs without users, passwords and options.
 pub(crate) fn without_passwords(list: &str) -> String {
     // What is no URL may be the end of a password in an option.
@@ -211,17 +199,6 @@ mod tests {
 
     fn read(list: &str) -> Result<String, String> {
         redis(&[list.to_owned()], None).map(|urls| urls.join(" ")).map_err(|error| error.to_string())
-    }
-
-    #[test]
-    fn passwords_are_not_shown() {
-        assert_eq!(without_password("redis://:s3cret@host:6379/1"), "redis://host:6379/1");
-        assert_eq!(without_password("redis://user:p@ss@host"), "redis://host");
-        assert_eq!(without_password("redis://user:pa/ss@host"), "redis://host");
-        assert_eq!(without_password("redis://user:pa?ss@host"), "redis://…");
-        assert_eq!(without_password("user:pass@host"), "host");
-        assert_eq!(without_password("postgres://host/db?user=me&password=s3cret"), "postgres://host/db");
-        assert_eq!(without_password("redis://host:6379"), "redis://host:6379");
     }
 
     #[test]
