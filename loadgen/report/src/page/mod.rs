@@ -37,7 +37,15 @@ pub(crate) use top::key_figures;
 use top::origin;
 
 const STYLE: &str = concat!(include_str!("uplot.min.css"), include_str!("style.css"));
-const SCRIPTS: &str = concat!(include_str!("uplot.min.js"), "\n", include_str!("charts.js"));
+/// Each page is a copy of uPlot, so it must have uPlot's licence.
+const SCRIPTS: &str = concat!(
+    "/*! uPlot: ",
+    include_str!("uplot.LICENSE"),
+    " */\n",
+    include_str!("uplot.min.js"),
+    "\n",
+    include_str!("charts.js")
+);
 
 /// How many HDR files a headline names.
 const HEADLINE_SIDES_MAX: usize = 3;

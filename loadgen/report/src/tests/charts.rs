@@ -87,3 +87,9 @@ fn pages_without_refusals_chart_their_throughput_and_say_their_doubt_once() {
         assert_eq!(page.matches("may be off").count(), 1);
     }
 }
+
+#[test]
+fn a_page_has_the_licence_of_the_library_that_draws_its_charts() {
+    let page = run_page(&record("quorum", 0));
+    assert!(page.contains("Leon Sorokin") && page.contains(include_str!("../page/uplot.LICENSE")));
+}
