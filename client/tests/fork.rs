@@ -13,7 +13,7 @@ use std::{env, io};
 
 use leasehold::{
     AcquireError, AttemptReport, Client, ClientBuilder, ConnectError, EndpointState, Lease, LossReason,
-    Observer, ReleaseError, RenewError, ValidateError,
+    Observer, ReauthenticateError, ReleaseError, RenewError, ValidateError,
 };
 use leasehold_test_servers::{RedisServers, Server};
 use tracing_subscriber::filter::filter_fn;
@@ -153,11 +153,13 @@ fn a_client_made_before_the_fork_says_so_at_once() {
                 assert!(matches!(daily, Err(AcquireError::Forked)), "{daily:?}");
                 assert!(matches!(lease.renew().await, Err(RenewError::Forked { .. })));
                 assert!(matches!(lease.validate().await, Err(ValidateError::Forked { .. })));
-                assert!(client.wait_until_all_vote(Duration::from_secs(60)).await.is_err());
+                let voting = client.wait_until_all_vote(Duration::from_secs(60)).await;
+                assert!(matches!(voting, Err(ConnectError::Forked)), "{voting:?}");
                 let connected = client.connected(Duration::from_secs(60)).await;
                 assert!(matches!(connected, Err(ConnectError::Forked)), "{connected:?}");
                 assert!(matches!(client.holder("job").await, Err(leasehold::HolderError::Forked)));
-                assert!(client.reauthenticate().await.is_err());
+                let logged_in = client.reauthenticate().await;
+                assert!(matches!(logged_in, Err(ReauthenticateError::Forked)), "{logged_in:?}");
                 assert!(!lease.is_valid() && lease.valid_until() <= Instant::now());
                 assert!(lease.cancellation_token().is_cancelled());
                 assert_eq!(lease.lost().await, LossReason::Expired);

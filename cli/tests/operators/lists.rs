@@ -13,6 +13,14 @@ pub(crate) fn run(words: &str, endpoints: &str) -> (bool, String) {
     (output.status.success(), text(&output))
 }
 
+/// The output of a command that must succeed.
+#[track_caller]
+fn succeed(words: &str, endpoints: &str) -> String {
+    let (has_succeeded, told) = run(words, endpoints);
+    assert!(has_succeeded, "{words}: {told}");
+    told
+}
+
 /// The move that a message advises.
 fn advised(told: &str) -> &str {
     told.split('`')
@@ -110,7 +118,9 @@ fn a_member_that_was_replaced_only_in_the_list_is_named_in_the_advised_command()
     );
     assert_eq!(advised(&run("doctor", &new).1), advised(&shown));
     paste(advised(&shown), &[]);
-    assert!(!run("members show", &new).1.contains("members move"));
+    // The command fails, because the new set is in quarantine.
+    let (_, shown) = run("members show", &new);
+    assert!(shown.contains("of 3 members vote") && !shown.contains("members move"), "{shown}");
 }
 
 #[test]
@@ -137,10 +147,10 @@ fn commands_warn_if_they_leave_members_out() {
     let servers = RedisServers::start().unwrap();
     let list = servers.urls().join(",");
     let move_all = format!("members move --to {list}");
-    assert!(run(&move_all, &list).1.contains("warning: the old endpoints have no set"));
-    assert!(!run(&move_all, &list).1.contains("warning"));
-    assert!(run("members forget", &servers.urls()[0]).1.contains("warning: their set has more members"));
-    assert!(!run("members forget", &list).1.contains("warning"));
+    assert!(succeed(&move_all, &list).contains("warning: the old endpoints have no set"));
+    assert!(!succeed(&move_all, &list).contains("warning"));
+    assert!(succeed("members forget", &servers.urls()[0]).contains("warning: their set has more members"));
+    assert!(!succeed("members forget", &list).contains("warning"));
 }
 
 #[test]

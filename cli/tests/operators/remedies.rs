@@ -39,10 +39,12 @@ fn no_declaration_is_offered_for_a_server_that_has_voted() {
         server.evict_all().unwrap();
         for words in ["doctor", "status"] {
             let (_, told) = run(words, &url);
+            assert!(told.contains(&format!("127.0.0.1:{}", server.port())), "{words} after {step}: {told}");
             assert!(!told.contains("members new"), "{words} after {step}: {told}");
         }
     }
-    assert!(!run("members new", &url).1.contains("--force"));
+    let (is_declared, told) = run("members new", &url);
+    assert!(!is_declared && told.contains("is not new") && !told.contains("--force"), "{told}");
 }
 
 #[test]

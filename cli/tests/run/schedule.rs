@@ -52,7 +52,8 @@ fn a_job_outlasts_an_outage_at_its_start() {
 fn people_see_who_ran_a_job_last_and_how_it_ended() {
     let scene = Scene::new();
     let look = "leasehold status report";
-    assert!(!scene.run(look).1.contains("last run"));
+    let (status, before) = scene.run(look);
+    assert!(status == 0 && !before.contains("last run"), "{before}");
     let (status, text) =
         scene.run(&format!("leasehold run report --once-per 1h -- sh -c '{look}; exit 3' || {look}"));
     let (during, after) = text.split_once("nobody holds it").unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use leasehold::{Client, Credentials, EndpointState, LeaseHandle, admin};
+use leasehold::{Client, Credentials, EndpointState, LeaseHandle, RenewError, admin};
 use leasehold_test_servers::{RedisCluster, isolated};
 
 use crate::support::{Contest, await_state, await_successor, builder, command, start_cluster};
@@ -88,7 +88,8 @@ async fn commands_work_on_a_single_node_under_the_shipped_rights_and_warn_of_it(
         assert!(findings.iter().any(|found| found.remedy.contains(advice)), "{advice}: {findings:?}");
     }
     admin::revoke(&operator, "job", "a test").await.unwrap();
-    assert!(lease.renew().await.is_err());
+    let renewed = lease.renew().await;
+    assert!(matches!(renewed, Err(RenewError::Lost { .. })), "{renewed:?}");
 
     // A move changes the longest TTL, and one of the slots.
     let other_node = builder([url("leasehold-operator").replace("127.0.0.1", "localhost")]);

@@ -79,7 +79,8 @@ async fn waiting_set() -> (RedisServers, Client) {
     await_state(&client, 1, |state| state.to_string().contains(&gone)).await;
     let findings = format!("{:?}", admin::diagnose(&builder(servers.urls())).await.unwrap());
     assert!(findings.contains(&gone), "{findings}");
-    assert!(servers.servers()[1].command(&["FCALL", "lh_ready", "0"]).is_err());
+    let refusal = servers.servers()[1].command(&["FCALL", "lh_ready", "0"]).unwrap_err();
+    assert!(refusal.to_string().contains("NOTREADY"), "{refusal}");
     (servers, client)
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use leasehold::admin::{self, LeaseStanding};
-use leasehold::{AcquireError, Client, ClientBuilder, Lease, LeaseName, LossReason, OnUnknown};
+use leasehold::{AcquireError, Client, ClientBuilder, ConnectError, Lease, LeaseName, LossReason, OnUnknown};
 use leasehold_test_servers::{Data, RedisCluster};
 use tokio::time::{Instant, timeout};
 
@@ -164,7 +164,8 @@ async fn a_set_without_a_majority_stops_only_its_own_names() {
     let refusal = client.lease(stopped).try_acquire().await.unwrap_err();
     assert!(refusal.is_unavailable() && refusal.to_string().contains("/set1"), "{refusal}");
     assert!(client.metrics().to_string().contains("\nleasehold_endpoints_answering 1\n"));
-    assert!(client.wait_until_ready(Duration::from_secs(1)).await.is_err());
+    let ready = client.wait_until_ready(Duration::from_secs(1)).await;
+    assert!(matches!(ready, Err(ConnectError::NoQuorum { .. })), "{ready:?}");
     let findings = admin::diagnose(&builder).await.unwrap();
     let outage = findings.iter().find(|finding| finding.endpoint.as_deref() == Some("set 1"));
     assert!(outage.is_some_and(|outage| outage.remedy.contains("members spread")), "{findings:?}");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::time::Duration;
 
-use leasehold::{Client, Lease, admin};
+use leasehold::{Client, Lease, RenewError, admin};
 use leasehold_test_servers::{Delay, LinkDirection, LinkFault, Proxy, Reply, Server};
 
 use crate::common;
@@ -55,7 +55,8 @@ async fn one_that_answers_before_a_new_one_is_open_stays() {
     record(&server);
     let lease = client.lease("job").ttl(2 * TTL).acquire().await.unwrap();
     let (accepted, stall) = (link.accepted(), link.begin(LinkDirection::Both, LinkFault::Stall));
-    assert!(lease.renew().await.is_err());
+    let failed = lease.renew().await;
+    assert!(matches!(failed, Err(RenewError::NoQuorum { .. })), "{failed:?}");
     common::eventually("the client dials", || link.accepted() > accepted).await;
     link.end(stall);
     renewed(&lease).await;
@@ -71,7 +72,8 @@ async fn one_stays_while_new_ones_are_refused() {
     server.command(&["CONFIG", "SET", "requirepass", "changed"]).unwrap();
     let accepted = link.accepted();
     server.pause().unwrap();
-    assert!(lease.renew().await.is_err());
+    let failed = lease.renew().await;
+    assert!(matches!(failed, Err(RenewError::NoQuorum { .. })), "{failed:?}");
     common::eventually("the client dials", || link.accepted() > accepted).await;
     server.resume().unwrap();
     renewed(&lease).await;

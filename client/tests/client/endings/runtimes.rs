@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use leasehold::memory::MemoryEndpoints;
-use leasehold::{Client, Lease, LossReason};
+use leasehold::{AcquireError, Client, Lease, LossReason};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::common;
@@ -76,7 +76,7 @@ fn an_acquisition_on_another_runtime_comes_to_an_end() {
         let client = client;
         runtime().block_on(client.lease("job").wait(Duration::ZERO).acquire())
     });
-    assert!(refused.is_err(), "nobody is there to carry it out");
+    assert!(matches!(refused, Err(AcquireError::Shutdown)), "nobody is there to carry it out: {refused:?}");
 }
 
 #[test]

@@ -94,7 +94,8 @@ async fn an_upgraded_server_votes_when_the_old_process_has_stopped() {
             }
             paused.resume().unwrap();
         }
-        assert!(upgraded.command(&["FCALL", "lh_ready", "0"]).is_err(), "the old process still votes");
+        let refusal = upgraded.command(&["FCALL", "lh_ready", "0"]).expect_err("the old process still votes");
+        assert!(refusal.to_string().contains("NOTREADY"), "{refusal}");
     }
     drop(before);
     assert!(kept.is_valid(), "the old process was good for its clients");

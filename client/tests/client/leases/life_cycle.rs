@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use leasehold::memory::MemoryEndpoints;
-use leasehold::{AcquireError, Client, LeaseState, LossReason, Renewal, RunOutcome};
+use leasehold::{AcquireError, Client, LeaseState, LossReason, RenewError, Renewal, RunOutcome};
 
 const SHORT: Duration = Duration::from_millis(200);
 
@@ -82,7 +82,8 @@ async fn a_manual_lease_is_renewed_only_by_hand() {
     assert!(lease.valid_until() > before);
     assert_eq!(lease.lost().await, LossReason::Expired);
     assert_eq!(lease.state(), LeaseState::Over(LossReason::Expired));
-    assert!(lease.renew().await.is_err());
+    let renewed = lease.renew().await;
+    assert!(matches!(renewed, Err(RenewError::Lost { .. })), "{renewed:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -49,7 +49,8 @@ async fn a_set_that_nobody_declared_new_says_what_it_waits_for() {
     // Endpoints also say that they may have forgotten the last start of a job.
     let nightly =
         client.lease("nightly").once_per(Duration::from_secs(43_200)).wait(Duration::from_millis(100));
-    assert!(nightly.acquire().await.is_err());
+    let refused = nightly.acquire().await;
+    assert!(matches!(refused, Err(AcquireError::NoQuorum { .. })), "{refused:?}");
     assert!((0..3).all(|index| quarantined(&client, index)), "{client:?}");
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use leasehold::admin::{self, AdminError, LeaseStanding};
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
-use leasehold::{AcquireError, Client, ClientBuilder, LossReason};
+use leasehold::{AcquireError, Client, ClientBuilder, LossReason, RenewError};
 use leasehold_proto::server::library::LIBRARY_VERSION;
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{Action, JoinRequest, LeaseName, Operation, OwnerId, Reply};
@@ -52,7 +52,8 @@ async fn an_evicted_lease_is_listed_and_its_evicted_revocation_ends_it() {
     assert!(admin::status(&other_database, None, 10).await.unwrap().leases.is_empty());
     admin::revoke(&builder, "ü job", "stuck").await.unwrap();
     server.evict_all().unwrap();
-    assert!(lease.renew().await.is_err());
+    let renewed = lease.renew().await;
+    assert!(matches!(renewed, Err(RenewError::Lost { .. })), "{renewed:?}");
     assert_eq!(lease.lost().await, LossReason::Revoked);
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, ClientBuilder, Lease, admin};
+use leasehold::{AcquireError, Client, ClientBuilder, Lease, admin};
 use leasehold_proto::JoinRequest;
 use leasehold_proto::server::library::{LIBRARY_VERSION, Library};
 use leasehold_test_servers::{RedisServers, Server, ServerOptions};
@@ -50,7 +50,8 @@ async fn a_client_replaces_a_released_library_without_a_quarantine_or_a_lost_lea
         assert_all_vote_with(&servers, version);
         let new = common::client(&servers).await;
         assert_all_vote_with(&servers, LIBRARY_VERSION);
-        assert!(new.lease("kept").try_acquire().await.is_err());
+        let refused = new.lease("kept").try_acquire().await;
+        assert!(matches!(refused, Err(AcquireError::Held { .. })), "{refused:?}");
         kept.renew().await.unwrap();
         hand_over(&old, &new).await;
         hand_over(&new, &old).await;
@@ -71,7 +72,8 @@ async fn a_waiter_that_a_released_library_has_queued_joins_the_queue_of_the_new_
         let has_joined = |server| library::waiters(server, "kept") == 1;
         common::eventually("it has joined again", || servers.servers().iter().all(has_joined)).await;
         kept.release().await.unwrap();
-        assert!(new.lease("kept").try_acquire().await.is_err(), "the lock was never free");
+        let refused = new.lease("kept").try_acquire().await;
+        assert!(matches!(refused, Err(AcquireError::Held { .. })), "the lock was never free: {refused:?}");
         let _lease = common::soon("the hand-over", waiting).await.unwrap().unwrap();
     }
 }
@@ -84,7 +86,8 @@ async fn a_client_that_may_not_load_functions_works_with_a_released_library() {
             server.command(&["ACL", "SETUSER", "default", "-function"]).unwrap();
         }
         let new = common::client(&servers).await;
-        assert!(new.lease("kept").try_acquire().await.is_err());
+        let refused = new.lease("kept").try_acquire().await;
+        assert!(matches!(refused, Err(AcquireError::Held { .. })), "{refused:?}");
         kept.renew().await.unwrap();
         hand_over(&old, &new).await;
         hand_over(&new, &old).await;
