@@ -4,6 +4,9 @@ use std::time::{Duration, Instant};
 
 use crate::support::{Running, Scene};
 
+/// `su` does this. It passes signals on itself, and `setsid` does not.
+const LIKE_SU: &str = "trap : TERM; setsid --wait bash -c \"$0\"";
+
 /// Ways to run the shell text `$0` outside of the own process group.
 const WAYS: [&str; 7] = [
     "exec timeout 60 bash -c \"$0\"",
@@ -11,8 +14,7 @@ const WAYS: [&str; 7] = [
     "set -m; bash -c \"$0\" & wait",
     "timeout 60 env -i \"PATH=$PATH\" bash -c \"$0\"",
     "leasehold run inner --ttl 12s -- bash -c \"$0\"",
-    // `su` does this. It passes signals on itself, and `setsid` does not.
-    "trap : TERM; setsid --wait bash -c \"$0\"",
+    LIKE_SU,
     "exec setsid bash -c \"$0\"",
 ];
 
@@ -82,7 +84,8 @@ fn they_end_when_the_lease_is_lost() {
 fn they_get_signals_and_may_clean_up() {
     let scene = Scene::new();
     let polite = "trap 'sleep 0.3; echo cleaned >>log; exit' TERM; echo started; for _ in $(seq 400); do sleep 0.05; done";
-    let ways = [&WAYS[..5], &WAYS[6..]].concat();
+    // leasehold leaves it to `su` to pass the signal on, which its stand-in does not do.
+    let ways = Vec::from_iter(WAYS.into_iter().filter(|way| *way != LIKE_SU));
     let jobs = start_all(&scene, &ways, polite);
     jobs.iter().for_each(|(_, running)| running.signal("TERM"));
     for (name, mut running) in jobs {

@@ -19,7 +19,18 @@ const fn quiet<'a>(send_lag: &'a Histogram<u64>, acquire: &'a Histogram<u64>) ->
     Conditions { due: 1, sent: 1, send_lag, acquire, others_share: None, given_servers: false }
 }
 
-fn objections(due: u64, sent: u64, lag_ns: u64, acquire_ns: u64) -> Vec<String> {
+/// How many acquisitions were due and sent, how late each was sent, and how long each took.
+#[derive(Clone, Copy)]
+struct Load {
+    due: u64,
+    sent: u64,
+    lag_ns: u64,
+    acquire_ns: u64,
+}
+
+const PUNCTUAL: Load = Load { due: 1_000, sent: 1_000, lag_ns: 0, acquire_ns: 1_000_000 };
+
+fn objections(Load { due, sent, lag_ns, acquire_ns }: Load) -> Vec<String> {
     sentences(Conditions { due, sent, ..quiet(&all(lag_ns), &all(acquire_ns)) })
 }
 
@@ -34,21 +45,21 @@ fn unwrapped(run: &Run) -> String {
 
 #[test]
 fn a_punctual_sender_is_not_objected_to() {
-    assert!(objections(1_000, 1_000, 50_000, 800_000).is_empty());
-    assert!(objections(0, 0, 0, 0).is_empty());
+    assert!(objections(Load { lag_ns: 50_000, acquire_ns: 800_000, ..PUNCTUAL }).is_empty());
+    assert!(objections(Load { due: 0, sent: 0, lag_ns: 0, acquire_ns: 0 }).is_empty());
 }
 
 #[test]
 fn lateness_counts_over_half_a_millisecond_and_a_tenth_of_the_latency() {
     assert!(
-        objections(1_000, 1_000, 400_000, 800_000).is_empty(),
+        objections(Load { lag_ns: 400_000, acquire_ns: 800_000, ..PUNCTUAL }).is_empty(),
         "half the latency, and still the machine's noise"
     );
     assert!(
-        objections(1_000, 1_000, 900_000, 20_000_000).is_empty(),
+        objections(Load { lag_ns: 900_000, acquire_ns: 20_000_000, ..PUNCTUAL }).is_empty(),
         "over half a millisecond, and yet small"
     );
-    let late = objections(1_000, 1_000, 900_000, 5_000_000);
+    let late = objections(Load { lag_ns: 900_000, acquire_ns: 5_000_000, ..PUNCTUAL });
     assert_eq!(late.len(), 1);
     assert!(late[0].starts_with("acquisitions were sent late: p99 is 0.90"), "{late:?}");
 }
@@ -66,15 +77,19 @@ fn lateness_is_judged_at_the_99th_percentile() {
 
 #[test]
 fn a_hundredth_of_the_load_may_be_missing_and_no_more() {
-    assert!(objections(1_000, 990, 0, 1_000_000).is_empty());
-    let short = objections(1_000, 989, 0, 1_000_000);
+    assert!(objections(Load { sent: 990, ..PUNCTUAL }).is_empty());
+    let short = objections(Load { sent: 989, ..PUNCTUAL });
     assert_eq!(
         short,
         [
             "only 989 of 1000 due acquisitions were sent, less than 99 %; lower the rate, or use more processors"
         ]
     );
-    assert_eq!(objections(1_000, 0, 900_000, 0).len(), 2, "each objection is made");
+    assert_eq!(
+        objections(Load { sent: 0, lag_ns: 900_000, acquire_ns: 0, ..PUNCTUAL }).len(),
+        2,
+        "each objection is made"
+    );
 }
 
 #[test]
