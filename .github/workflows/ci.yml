@@ -17,7 +17,9 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: rustup toolchain install stable --profile default && rustup default stable
+      - run: rustup toolchain install stable --profile minimal --component clippy,rustfmt && rustup default stable
+      # For `make other-systems`. .ci/run installs the system's packages that it lacks.
+      - run: rustup target add x86_64-pc-windows-msvc aarch64-apple-darwin
       # Some tests start containers as an ordinary user, which Ubuntu forbids by default.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
