@@ -22,9 +22,13 @@ use super::ledger::Ledger;
 use super::{Bank, Order};
 use crate::Error;
 
+/// Deletes a lock only for its owner, because it may have expired and have another one by now.
+const RELEASE: &str =
+    "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
+
 pub(super) enum Lock {
     None,
-    /// `SET NX PX` with this TTL on one Redis server, as most tutorials show it.
+    /// `SET NX PX` with this TTL on one Redis server, as Redis's documentation shows it.
     SetNx(Client, Duration),
     /// A lease alone. Nothing rejects the writes of a stale holder.
     Lease(leasehold::Client),
@@ -69,12 +73,14 @@ impl<D: Ledger> Service<D> {
             Lock::None => self.pay(&order, None).await,
             Lock::SetNx(redis, ttl) => {
                 let (key, ttl_ms) = (format!("lock:{}", order.id), ttl.as_millis().to_string());
+                let owner = format!("{:032x}", rand::random::<u128>());
                 let set = CustomCommand::new_static("SET", ClusterHash::FirstKey, false);
-                let taken: Option<String> = redis.custom(set, vec![&*key, "1", "NX", "PX", &*ttl_ms]).await?;
+                let taken: Option<String> =
+                    redis.custom(set, vec![&*key, &*owner, "NX", "PX", &*ttl_ms]).await?;
                 taken.ok_or("somebody else pays this order")?;
                 let charge = self.pay(&order, None).await?;
-                let delete = CustomCommand::new_static("DEL", ClusterHash::FirstKey, false);
-                let _deleted: i64 = redis.custom(delete, vec![&*key]).await?;
+                let eval = CustomCommand::new_static("EVAL", ClusterHash::FirstKey, false);
+                let _deleted: i64 = redis.custom(eval, vec![RELEASE, "1", &*key, &*owner]).await?;
                 Ok(charge)
             }
             Lock::Lease(locks) => {
