@@ -132,7 +132,7 @@ lint: ## Run the linters, with warnings as errors; needs shellcheck and luacheck
 	@# Users build the crate without the features that other crates in this workspace enable.
 	@cargo check --locked -p leasehold --lib
 
-other-systems: ## Check that the crate compiles for Windows and macOS; needs micromamba, or rustup's two targets
+other-systems: ## Check that the crate compiles for Windows, and everything for macOS; needs micromamba, or rustup's two targets
 	@exec scripts/other-systems
 
 package: ## Pack the four crates for users, and build each from its .crate file; try the manual's install commands
