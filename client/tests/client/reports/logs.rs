@@ -11,9 +11,9 @@ async fn one_line_for_each_change_of_an_endpoints_state_with_its_reason() {
     let log = log_lines::record();
     let mut servers = common::lasting_servers_with_ttl(Duration::from_secs(2)).await;
     let client = common::client(&servers).await;
-    // The operator's client and this one each log that the endpoint is ready, slightly after the event.
+    // The client logs that the endpoint is ready slightly after the event. The operator's command has no client, and logs nothing.
     let ready = || log.about(&servers.servers()[0]).iter().filter(|line| line.contains("is ready")).count();
-    common::eventually("both have said that it is ready", || ready() == 2).await;
+    common::eventually("the client has said that it is ready", || ready() == 1).await;
     let before = log.about(&servers.servers()[0]).len();
     servers.server(0).restart(Data::Keep).unwrap();
     let lines = || log.about(&servers.servers()[0]).split_off(before);
