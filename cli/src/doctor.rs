@@ -4,7 +4,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use leasehold::admin::{self, AdminError, Finding};
+use leasehold::admin::{AdminError, Finding};
+use leasehold::internal::Diagnosis;
 use leasehold::internal::terminal::{log, print_json, say};
 use serde_json::json;
 
@@ -18,7 +19,9 @@ const LOOK: Duration = Duration::from_secs(1);
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     endpoints: Endpoints,
-    /// Return when every endpoint can vote, or after SECONDS (60 if omitted)
+    /// Return when every endpoint votes and no failover is in progress, or after SECONDS (60 if omitted)
+    ///
+    /// The status is 1 if any problem remains, also one that keeps no endpoint from voting.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "60")]
     wait: Option<u64>,
     /// Print JSON, for scripts
@@ -31,15 +34,15 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, AdminError> {
     let builder = args.endpoints.builder()?;
     let until = args.wait.map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let mut told = Vec::new();
-    let (findings, is_well) = loop {
-        let findings = admin::diagnose(&builder).await?;
-        let is_well = !findings.iter().any(|finding| finding.is_fault);
-        if is_well || until.is_none_or(|until| Instant::now() >= until) {
-            break (findings, is_well);
+    let findings = loop {
+        let diagnosis = Diagnosis::begin(&builder).await?;
+        if diagnosis.is_voting() || until.is_none_or(|until| Instant::now() >= until) {
+            break diagnosis.complete().await;
         }
-        tell(&findings, &mut told);
+        tell(diagnosis.findings(), &mut told);
         tokio::time::sleep(LOOK).await;
     };
+    let is_well = !findings.iter().any(|finding| finding.is_fault);
     if args.json {
         let finding = |Finding { endpoint, is_fault, finding, remedy, .. }: &Finding| json!({ "endpoint": endpoint, "is_fault": is_fault, "finding": finding, "remedy": remedy });
         let findings: Vec<_> = findings.iter().map(finding).collect();

@@ -38,6 +38,9 @@ pub(crate) struct Endpoints {
     /// The prefix of every key [default: lh]
     #[arg(long, env = "LEASEHOLD_NAMESPACE", hide_env_values = true, value_name = "NAME")]
     namespace: Option<String>,
+    /// Whether a job creates a set on empty servers; with off, it waits for `members create` [default: on]
+    #[arg(long, env = "LEASEHOLD_AUTO_CREATE", hide_env_values = true, value_name = "on|off")]
+    auto_create: Option<String>,
     /// For rediss:// endpoints: a PEM file with root certificates, replacing the system's
     #[arg(long, env = "LEASEHOLD_TLS_CA", hide_env_values = true, value_name = "FILE")]
     tls_ca: Option<String>,
@@ -61,6 +64,7 @@ impl Endpoints {
         let argument = |name: &str| match name {
             "LEASEHOLD_ENDPOINTS" => Some(self.endpoints.join(",")),
             "LEASEHOLD_NAMESPACE" => self.namespace.clone(),
+            "LEASEHOLD_AUTO_CREATE" => self.auto_create.clone(),
             "LEASEHOLD_TLS_CA" => self.tls_ca.clone(),
             "LEASEHOLD_TLS_CERT" => self.tls_cert.clone(),
             "LEASEHOLD_TLS_KEY" => self.tls_key.clone(),

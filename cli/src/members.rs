@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use leasehold::admin::{self, AdminError, EndpointReport};
 use leasehold::internal::advice::{Action, Check};
 use leasehold::internal::terminal::{log, say};
-use leasehold::internal::{Failure, LISTED_TTL_MS_MAX, Operator, remedy};
+use leasehold::internal::{Failure, LISTED_TTL_MS_MAX, Operator, remedy, settings};
 
 use crate::endpoints::{Endpoints, word};
 
@@ -20,30 +20,27 @@ const LISTED_TTL_MAX: Duration = Duration::from_millis(LISTED_TTL_MS_MAX as u64)
 pub(crate) enum MembersCommand {
     /// Show each endpoint's set, and whether it votes; exits with 1 unless a majority does
     Show(Endpoints),
-    /// Declare that these servers have never voted, so that the first lease needs no quarantine
+    /// Create a set, which grants leases after a quarantine of about 31 s; also after a loss of all data
+    ///
+    /// Run this by hand, with the list, namespace and database that the clients use at present. It is then safe to repeat. With a
+    /// list from before a move, or on a spare, it makes a second set, and two processes could then hold the same lease.
+    ///
+    /// It exits with 0 if the endpoints already have a set with these options, and with 1 if they have another one.
+    Create(FirstSet),
+    /// For laptops and tests: declare that these servers have never voted, so that the first lease needs no quarantine
     ///
     /// Run this by hand, once, after the first start. A start-up script would repeat it after a loss of data,
     /// and two processes could then hold the same lease. A server that was promoted from a replica is never new, so its set is
     /// made, but waits 31 s.
     New {
         #[command(flatten)]
-        endpoints: Endpoints,
-        #[command(flatten)]
-        ttl: MaxTtl,
+        set: FirstSet,
         /// Also if a client has connected first, and waits for the quarantine
         ///
         /// Servers that all lost their data look the same, and their leases may still be held. A set that a client has
         /// created keeps its longest TTL, whatever --max-ttl says.
-        #[arg(long)]
+        #[arg(long, conflicts_with_all = ["failovers", "sets"])]
         force: bool,
-        /// Make the set fit for failovers, so that its servers may have replicas
-        #[arg(long, conflicts_with = "force")]
-        failovers: bool,
-        /// Spread the names over so many sets in a Redis Cluster, each on three primaries of its own
-        ///
-        /// With several sets, TTLs longer than 20 s fail, and clients older than 0.1.7 are refused.
-        #[arg(long, value_name = "N", default_value_t = 1, conflicts_with = "force")]
-        sets: usize,
     },
     /// Spread the names over several sets in a Redis Cluster, or go back to one
     ///
@@ -93,9 +90,26 @@ pub(crate) enum MembersCommand {
     /// To do without members that are gone for good, use `members move --gone`, which checks the others.
     ///
     /// A single endpoint with a copy of another one's data gives up that endpoint's place, and clients restore its own.
-    /// Otherwise all leases end, the next client makes a new set, and a scheduled job may be repeated or skipped. If a member
+    /// Otherwise all leases end, the endpoints need a new set, and a scheduled job may be repeated or skipped. If a member
     /// that is not listed still runs, it keeps voting in the old set, and two processes could hold the same lease.
     Forget(Endpoints),
+}
+
+/// What a first set is to be like.
+#[derive(Debug, Args)]
+pub(crate) struct FirstSet {
+    #[command(flatten)]
+    endpoints: Endpoints,
+    #[command(flatten)]
+    ttl: MaxTtl,
+    /// Make the set fit for failovers, so that its servers may have replicas
+    #[arg(long)]
+    failovers: bool,
+    /// Spread the names over so many sets in a Redis Cluster, each on three primaries of its own
+    ///
+    /// With several sets, TTLs longer than 20 s fail, and clients older than 0.1.7 are refused.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    sets: usize,
 }
 
 /// The longest TTL of a set.
@@ -124,10 +138,9 @@ const OPERATOR: Operator = Operator { tell: |note| log!("{note}") };
 pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, Box<dyn Error>> {
     match command {
         MembersCommand::Show(args) => return Ok(show(&admin::members(&args.builder()?).await?)),
-        MembersCommand::New { endpoints, ttl, force: true, .. } => force_new(&endpoints, &ttl).await,
-        MembersCommand::New { endpoints, ttl, failovers, sets, .. } => {
-            declare_new(&endpoints, &ttl, failovers, sets).await
-        }
+        MembersCommand::Create(set) => create(set).await,
+        MembersCommand::New { set, force: true } => force_new(&set.endpoints, &set.ttl).await,
+        MembersCommand::New { set, force: false } => declare_new(set).await,
         MembersCommand::Spread { sets, endpoints, ttl } => spread(&endpoints, &ttl, sets).await,
         MembersCommand::Failovers { state, endpoints } => set_failovers(&endpoints, &state).await,
         MembersCommand::Move { old, ttl, to, gone } => move_set(&old, &ttl, &to, &gone).await,
@@ -136,12 +149,22 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, Box<dyn Err
     Ok(ExitCode::SUCCESS)
 }
 
-async fn declare_new(
-    endpoints: &Endpoints,
-    ttl: &MaxTtl,
-    failovers: bool,
-    sets: usize,
-) -> Result<(), Failure> {
+async fn create(FirstSet { endpoints, ttl, failovers, sets }: FirstSet) -> Result<(), Failure> {
+    let builder = endpoints.builder()?.max_ttl(ttl.get());
+    // Without the option, LEASEHOLD_FAILOVERS decides.
+    let builder = if failovers { builder.failovers(true) } else { builder };
+    let wait = word(&Check::Wait.into());
+    match OPERATOR.create(&builder, sets).await? {
+        Some(pause) => {
+            say!("the set is made, and grants leases in {} s; {wait} returns then", pause.as_secs() + 1)
+        }
+        None => say!("the endpoints have this set already"),
+    }
+    tell_sets(&admin::members(&builder).await?);
+    Ok(())
+}
+
+async fn declare_new(FirstSet { endpoints, ttl, failovers, sets }: FirstSet) -> Result<(), Failure> {
     let builder = endpoints.builder()?.max_ttl(ttl.get());
     let outcome = OPERATOR.declare_new(builder.clone(), failovers, sets).await;
     if !matches!(outcome, Ok(_) | Err(Failure { error: AdminError::NotNew { .. }, .. })) {
@@ -248,6 +271,12 @@ async fn forget(endpoints: &Endpoints) -> Result<(), Failure> {
              second set, which gives two holders",
             report.members.join(", ")
         );
+    }
+    if settings::reader(&builder).never_creates {
+        let failovers = reports.iter().any(|report| report.failovers);
+        say!("the endpoints forgot their set. If other members remain, a client restores these");
+        say!("if none remains, {}", word(&Action::CreateSet { failovers }.into()));
+        return Ok(());
     }
     say!("the endpoints forgot their set; the next client adds them to one");
     if let Some(sets) = reports.last().and_then(|report| report.set) {

@@ -149,6 +149,21 @@ def test_a_replica_names_what_allows_it(start: Start) -> None:
         pass
 
 
+def test_a_client_that_creates_no_set_says_what_to_check(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    server = start()
+    locks = Client(server.url, auto_create=False, connect_timeout=PATIENCE_S)
+    eventually(lambda: "its namespace and its database" in refusal(locks))
+    monkeypatch.setenv("LEASEHOLD_ENDPOINTS", server.url)
+    monkeypatch.setenv("LEASEHOLD_AUTO_CREATE", "off")
+    from_variables = Client()
+    eventually(lambda: "this client creates none" in refusal(from_variables))
+    assert "lh:member" not in server.ask("KEYS *")
+    declared(server)
+    assert_free(locks, "job")
+    monkeypatch.setenv("LEASEHOLD_AUTO_CREATE", "perhaps")
+    assert "must be on or off" in refusal(Client(), kind=ConfigError)
+
+
 def test_a_ttl_beyond_the_servers_limit_names_the_argument(start: Start) -> None:
     server = start()
     declared(server, max_ttl=5)

@@ -75,3 +75,37 @@ fn a_spread_compares_each_new_set_with_each_old_one() {
     step_first(25_000);
     assert!(is_refused("members spread --sets 1"));
 }
+
+#[test]
+fn a_move_is_refused_if_no_majority_would_vote_and_warns_of_a_minority() {
+    let servers = RedisServers::start_with(options()).unwrap();
+    let (first, urls) = (servers.urls()[0].clone(), servers.urls().join(","));
+    let words = format!("members move --max-ttl 1 --to {urls}");
+    assert!(run("members new", &first).0);
+    step(&servers.servers()[1..2], -3_000);
+    step(&servers.servers()[2..], 3_000);
+    let (has_moved, told) = run(&words, &first);
+    assert!(
+        !has_moved && told.contains("no majority of the new set") && told.contains("has changed nothing"),
+        "{told}"
+    );
+    assert!(run("run job --nonblock -- true", &first).0);
+
+    step(&servers.servers()[1..2], 3_000);
+    let (has_moved, told) = run(&words, &first);
+    assert!(has_moved && told.contains(&format!("{} will not vote", servers.servers()[2].port())), "{told}");
+}
+
+#[test]
+fn members_whose_clocks_keep_them_from_voting_are_shown_so() {
+    let servers = RedisServers::start_with(options()).unwrap();
+    let urls = servers.urls().join(",");
+    assert!(run("members new", &urls).0);
+    step(&servers.servers()[1..2], -3_000);
+    step(&servers.servers()[2..], 3_000);
+    let (has_majority, told) = run("members show", &urls);
+    assert!(
+        !has_majority && told.contains("1 of 3 members vote") && told.matches("its clock is").count() == 2,
+        "{told}"
+    );
+}

@@ -15,14 +15,22 @@ pub(crate) fn run(words: &str, endpoints: &str) -> (bool, String) {
 
 /// The output of a command that must succeed.
 #[track_caller]
-fn succeed(words: &str, endpoints: &str) -> String {
+pub(crate) fn succeed(words: &str, endpoints: &str) -> String {
     let (has_succeeded, told) = run(words, endpoints);
     assert!(has_succeeded, "{words}: {told}");
     told
 }
 
+/// The output of a command that must exit with 1.
+#[track_caller]
+pub(crate) fn fail(words: &str, endpoints: &str) -> String {
+    let output = leasehold(&Vec::from_iter(words.split_whitespace()), endpoints);
+    assert_eq!(output.status.code(), Some(1), "{words}: {}", text(&output));
+    text(&output)
+}
+
 /// The move that a message advises.
-fn advised(told: &str) -> &str {
+pub(crate) fn advised(told: &str) -> &str {
     told.split('`')
         .find(|part| part.starts_with("leasehold members move "))
         .unwrap_or_else(|| panic!("{told}"))

@@ -4,16 +4,20 @@
 mod access;
 #[cfg(target_os = "linux")]
 mod clocks;
+mod creation;
 mod halfway;
 mod jobs;
 mod leases;
 mod lists;
 mod members;
 mod names;
+mod neighbours;
 mod remedies;
 mod saves;
 mod sets;
 mod spares;
+mod unfinished;
+mod waiting;
 
 use std::process::Output;
 

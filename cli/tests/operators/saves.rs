@@ -69,3 +69,36 @@ fn members_that_share_a_node_save_in_turn() {
     let (has_moved, told) = run(MOVE, &url);
     assert!(has_moved && !told.contains("not saved"), "{told}");
 }
+
+#[test]
+fn the_sync_of_a_replica_is_no_sign_of_a_file() {
+    for rights in ["+@all", "-config -bgsave -bgrewriteaof"] {
+        let options = ServerOptions::default().setting("repl-diskless-sync-delay", "0");
+        let [server, replica] = [(); 2].map(|()| Server::start(options.clone()).unwrap());
+        assert!(run("members new --max-ttl 1", &server.url()).0);
+        replica.follow(&server).unwrap();
+        server.ask(&format!("ACL SETUSER default {rights}")).unwrap();
+        let (has_moved, told) = run("members failovers on", &server.url());
+        assert!(has_moved && !has_snapshot(&server), "{told}");
+        let note = format!("127.0.0.1:{} saved nothing", server.port());
+        assert!(
+            told.matches(&note).count() == 1 && told.contains("append-only file was switched off"),
+            "{told}"
+        );
+    }
+}
+
+#[test]
+fn a_server_that_has_a_file_and_forbids_saving_is_told_its_ways_out() {
+    let server = Server::start(ServerOptions::default()).unwrap();
+    assert!(run("members new --max-ttl 1", &server.url()).0);
+    server.ask("SAVE").unwrap();
+    server.ask("ACL SETUSER default -config -bgsave").unwrap();
+    let (has_moved, told) = run(MOVE, &server.url());
+    assert!(
+        !has_moved
+            && told.contains("detach it")
+            && told.contains(&format!("--gone 127.0.0.1:{}", server.port())),
+        "{told}"
+    );
+}

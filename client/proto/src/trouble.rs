@@ -30,6 +30,8 @@ pub enum Kind {
     Replica,
     /// The server has a replica.
     HasReplica,
+    /// A Sentinel is failing the server over.
+    FailingOver,
     /// The name service knows no address of the host.
     UnknownHost,
     /// The server refuses the user or the password.

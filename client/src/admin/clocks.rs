@@ -1,16 +1,18 @@
-//! Compares the clocks of a move's new members with those of the old ones. New members lack the token counters, so only their
+//! Compares the clocks of a move's new members with each other, and with those of the old ones. New members lack the token counters, so only their
 //! clocks keep tokens growing.
 
 use std::sync::Arc;
 
 use futures::future::join_all;
 use leasehold_proto::clocks::ClockOffset;
+use leasehold_proto::membership::MembershipError;
 use leasehold_proto::membership::join::{JoinRequest, SetId, SetRecord};
 use leasehold_proto::membership::set_move::SetMove;
 
 use super::AdminError;
 use super::servers::Servers;
 use crate::endpoint::AdminEndpoint;
+use crate::system::clock;
 
 /// An endpoint's clock.
 #[derive(Clone)]
@@ -36,13 +38,13 @@ fn median(mut set: Vec<Reading>) -> Option<Reading> {
 }
 
 impl Servers {
-    /// Checks that the quarantine of the set `new` covers the lag of its clocks. These endpoints are those of the move that
-    /// answer. Returns a warning if tokens may fall although the move can go on.
+    /// Checks that the set `new` can vote, and that its tokens grow. These endpoints are those of the move that answer. Returns
+    /// warnings if the move can go on.
     pub(super) async fn check_clocks(
         &self,
         command: &SetMove,
         new: &SetRecord,
-    ) -> Result<Option<String>, AdminError> {
+    ) -> Result<Vec<String>, AdminError> {
         let own = self.read_clocks().await;
         let mut old_sets = Vec::new();
         for set in command.old_sets() {
@@ -50,8 +52,43 @@ impl Servers {
         }
         let is_member =
             |reading: &Reading| new.members.iter().any(|member| *member.address == *reading.endpoint.label());
+        let members: Vec<Reading> = own.iter().filter(|reading| is_member(reading)).cloned().collect();
         let new_sets = self.granting_clocks(new, &own, is_member).await;
 
+        let mut warnings = Vec::from_iter(Self::check_lag(command, old_sets, new_sets.clone())?);
+        for set in new_sets.iter().chain([&members]) {
+            warnings.extend(self.check_agreement(set)?);
+        }
+        Ok(warnings)
+    }
+
+    /// Checks by a client's rule that clocks keep no majority of a set from voting. Returns a warning for each that will not vote.
+    fn check_agreement(&self, set: &[Reading]) -> Result<Vec<String>, AdminError> {
+        let own = ClockOffset::new(self.clock.now(), clock::wall_us(), 0);
+        let wrong = set.iter().filter_map(|one| {
+            let others = set.iter().filter(|other| !Arc::ptr_eq(&other.endpoint, &one.endpoint));
+            let ahead_s = one.clock.ahead_of_all_s(others.map(|other| other.clock).chain([own]))?;
+            Some((one.endpoint.label(), MembershipError::Clock { ahead_s }.trouble().problem))
+        });
+        let wrong = Vec::from_iter(wrong);
+        if set.is_empty() || set.len() - wrong.len() > set.len() / 2 {
+            let warning = |(label, problem)| format!("{label} will not vote, because {problem}; correct it");
+            return Ok(wrong.into_iter().map(warning).collect());
+        }
+        let others: String =
+            wrong[1..].iter().flat_map(|(label, problem)| ["; ", label, ": ", problem]).collect();
+        let reason =
+            format!("{}{others}. So no majority of the new set would vote: correct the clocks", wrong[0].1);
+        Err(AdminError::Endpoint { endpoint: wrong[0].0.to_owned(), reason })
+    }
+
+    /// Checks that the move's quarantine covers the lag of the new sets' clocks. Returns a warning if tokens may fall although the move
+    /// can go on.
+    fn check_lag(
+        command: &SetMove,
+        old_sets: Vec<Vec<Reading>>,
+        new_sets: Vec<Vec<Reading>>,
+    ) -> Result<Option<String>, AdminError> {
         let lag_s_max = i64::from(command.clock_lag_ms_max() / 1_000);
         let by_time = |reading: &Reading| reading.clock.us;
         let fastest = old_sets.iter().flatten().cloned().max_by_key(by_time);

@@ -112,7 +112,7 @@ impl Operator {
 
 impl Servers {
     /// The list of a new directory with this many sets. One set needs none.
-    async fn choose_list(&self, sets: usize) -> Result<Option<SetList>, AdminError> {
+    pub(super) async fn choose_list(&self, sets: usize) -> Result<Option<SetList>, AdminError> {
         let tags = if sets == 1 { Vec::new() } else { self.choose_sets(sets).await? };
         Ok(SetList::new(SetId::new(rand::random()), self.ttl_ms_max, tags))
     }

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
-use leasehold_proto::advice::{Action, Check, Setting};
+use leasehold_proto::advice::{Action, Setting};
 use leasehold_proto::membership::address::{SLOT, is_found, is_same};
-use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member};
-use leasehold_proto::membership::{Membership, MembershipError, NextStep};
+use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::server::library::LIBRARY_VERSION;
-use leasehold_proto::trouble::Trouble;
+use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation;
 use leasehold_proto::{ClientId, LeaseName, Operation, OwnerId, Reply, remedy};
@@ -16,6 +15,7 @@ use leasehold_proto::{ClientId, LeaseName, Operation, OwnerId, Reply, remedy};
 use super::finding::{Checkup, Finding, server};
 use super::memory::check_memory;
 use super::servers::Servers;
+use super::votes::check_votes;
 use super::{AdminError, DECLARED};
 use crate::config::{ClientBuilder, UNVERIFIED};
 use crate::endpoint::{AdminEndpoint, CallError, ClusterNode, ServerFacts, eviction_policy, field};
@@ -44,34 +44,84 @@ const TRIAL_MS: u32 = 1_000;
 /// # Errors
 /// [`AdminError::Config`]. Problems with endpoints are findings, not errors.
 pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminError> {
-    let servers = Servers::connect(builder)?;
-    let (checkups, mut findings) = servers.diagnose_set().await;
-    let listed = servers.listed(checkups.iter().map(|checkup| &checkup.reply));
-    let diagnosed = join_all(listed.iter().map(Servers::diagnose_set)).await;
-    let nodes = if listed.is_empty() { Vec::new() } else { servers.endpoints[0].survey().await };
-    if lacks_majority(&checkups) {
-        let (set, effect) = if listed.is_empty() {
-            ("the set", "it grants no lease")
-        } else {
-            ("the directory", "no name gets a lease")
-        };
-        // The advice keeps the number of sets and their longest TTL, if a member tells them.
-        let advising = listed.first().unwrap_or(&servers);
-        let lost_slots = advising.advise_on_lost_slots((!listed.is_empty()).then_some(listed.len())).await;
-        findings.extend(
-            lost_slots.map(|remedy| Finding::outage(set.to_owned(), effect, remedy, &servers.reader)),
-        );
-    } else {
-        for (set, _) in listed.iter().zip(&diagnosed).filter(|(_, (checkups, _))| lacks_majority(checkups)) {
-            let remedy = remedy!["make new sets: ", set.spread_within(&nodes, listed.len())];
-            let name = format!("set {}", set.number.unwrap_or_default());
-            findings.push(Finding::outage(name, "its names get no lease", remedy, &servers.reader));
+    Ok(Diagnosis::begin(builder).await?.complete().await)
+}
+
+/// The first part of a diagnosis, which reads no keys, and so may be repeated until all endpoints vote. No promise of stability.
+#[expect(missing_debug_implementations, reason = "its findings are all that it can show")]
+pub struct Diagnosis {
+    /// The URL's own set comes first, and then those that it lists.
+    sets: Vec<(Servers, Vec<Checkup>)>,
+    findings: Vec<Finding>,
+    is_voting: bool,
+}
+
+impl Diagnosis {
+    /// Asks every endpoint.
+    pub async fn begin(builder: &ClientBuilder) -> Result<Self, AdminError> {
+        let mut diagnosis = Servers::connect(builder)?.diagnose_set(builder).await;
+        let (root, checkups) = &diagnosis.sets[0];
+        let listed = root.listed(checkups.iter().map(|checkup| &checkup.reply));
+        for of_set in join_all(listed.into_iter().map(|set| set.diagnose_set(builder))).await {
+            diagnosis.sets.extend(of_set.sets);
+            diagnosis.findings.extend(of_set.findings);
+            diagnosis.is_voting &= of_set.is_voting;
         }
+        Ok(diagnosis)
     }
-    findings.extend(diagnosed.into_iter().flat_map(|(_, found)| found));
-    findings.extend(nodes.iter().filter_map(find_eviction));
-    findings.sort_by_key(|finding| !finding.is_fault);
-    Ok(findings)
+
+    /// Whether every endpoint votes, and no failover is in progress.
+    #[must_use]
+    pub const fn is_voting(&self) -> bool {
+        self.is_voting
+    }
+
+    /// The findings so far.
+    #[must_use]
+    pub fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    /// Does the rest, and returns all findings. The faults come first.
+    pub async fn complete(self) -> Vec<Finding> {
+        let mut findings = self.check_cluster().await;
+        findings.extend(self.findings);
+        findings.extend(
+            join_all(self.sets.iter().map(|(set, checkups)| set.check_keys(checkups))).await.concat(),
+        );
+        findings.extend(self.sets[0].0.find_neighbours(None).await.finding());
+        findings.sort_by_key(|finding| !finding.is_fault);
+        findings
+    }
+
+    /// Finds the sets of a cluster that lack a majority, and nodes that may evict their keys.
+    async fn check_cluster(&self) -> Vec<Finding> {
+        let ((root, checkups), listed) = (&self.sets[0], &self.sets[1..]);
+        let nodes = if listed.is_empty() { Vec::new() } else { root.endpoints[0].survey().await };
+        let mut findings = Vec::new();
+        if lacks_majority(checkups) {
+            let (set, effect) = if listed.is_empty() {
+                ("the set", "it grants no lease")
+            } else {
+                ("the directory", "no name gets a lease")
+            };
+            // The advice keeps the number of sets and their longest TTL, if a member tells them.
+            let advising = listed.first().map_or(root, |(set, _)| set);
+            let lost_slots =
+                advising.advise_on_lost_slots((!listed.is_empty()).then_some(listed.len())).await;
+            findings.extend(
+                lost_slots.map(|remedy| Finding::outage(set.to_owned(), effect, remedy, &root.reader)),
+            );
+        } else {
+            for (set, _) in listed.iter().filter(|(_, checkups)| lacks_majority(checkups)) {
+                let remedy = remedy!["make new sets: ", set.spread_within(&nodes, listed.len())];
+                let name = format!("set {}", set.number.unwrap_or_default());
+                findings.push(Finding::outage(name, "its names get no lease", remedy, &root.reader));
+            }
+        }
+        findings.extend(nodes.iter().filter_map(find_eviction));
+        findings
+    }
 }
 
 fn lacks_majority(checkups: &[Checkup]) -> bool {
@@ -79,10 +129,13 @@ fn lacks_majority(checkups: &[Checkup]) -> bool {
 }
 
 impl Servers {
-    async fn diagnose_set(&self) -> (Vec<Checkup>, Vec<Finding>) {
+    async fn diagnose_set(self, builder: &ClientBuilder) -> Diagnosis {
         self.restore_members().await;
         let checkups = join_all((0..self.endpoints.len()).map(|place| self.check_up(place))).await;
-        let mut findings = check_votes(&checkups, self.membership());
+        let mut findings = check_votes(&checkups, self.membership(), builder).await;
+        self.check_twins(&checkups, &mut findings).await;
+        let is_voting =
+            !findings.iter().any(|finding| finding.is_fault) && checkups.iter().all(Checkup::is_steady);
         for checkup in &checkups {
             check_server(checkup, &mut findings);
             findings.extend(find_standby(checkup));
@@ -97,9 +150,7 @@ impl Servers {
                 findings.push(Finding::advice(checkup, UNVERIFIED, remedy));
             }
         }
-        self.check_twins(&checkups, &mut findings).await;
-        self.check_keys(&checkups, &mut findings).await;
-        (checkups, findings)
+        Diagnosis { sets: vec![(self, checkups)], findings, is_voting }
     }
 
     async fn check_up(&self, place: usize) -> Checkup {
@@ -248,117 +299,6 @@ pub(super) fn find_eviction(node: &ClusterNode) -> Option<Finding> {
     })
 }
 
-/// Checks whether each endpoint votes, by the same rules as a client.
-fn check_votes(checkups: &[Checkup], mut membership: Membership) -> Vec<Finding> {
-    let ids: Vec<_> = membership.quorum().ids().collect();
-    for (&id, checkup) in ids.iter().zip(checkups) {
-        if let Ok(reply) = &checkup.reply {
-            membership.handle_wall_clock(checkup.received, clock::wall_us());
-            membership.handle_join(checkup.sent, checkup.received, id, JoinRequest::Look, reply.clone());
-        }
-    }
-    let mut findings: Vec<Finding> = find_unlisted(checkups, &membership).into_iter().collect();
-    for (&id, checkup) in ids.iter().zip(checkups) {
-        let reply = match &checkup.reply {
-            Ok(reply) => reply,
-            Err(error) => {
-                findings.push(Finding::of(checkup, &error.trouble()));
-                continue;
-            }
-        };
-        match membership.next_step(checkup.received, id) {
-            // Report only this: the remedy also ends the quarantine.
-            NextStep::Join(JoinRequest::Accept { .. })
-            | NextStep::Blocked(_, MembershipError::FirstSet { .. })
-                if reply.record.is_none() =>
-            {
-                let wait = if reply.is_declared {
-                    remedy![]
-                } else {
-                    remedy![", which then waits 31 s", membership.advice_if_new(id)]
-                };
-                let remedy = remedy![
-                    "check ",
-                    Setting::Namespace,
-                    ", the database, and that all servers are listed. The first client makes the set",
-                    wait
-                ];
-                findings.push(Finding::fault(checkup, "it belongs to no set yet", remedy));
-                continue;
-            }
-            // `check_twins` reports this, because it can tell a copy from one server with two addresses.
-            NextStep::Blocked(_, MembershipError::DuplicateServer { has_left: false, .. }) => {}
-            // A client gives a new roster a moment. This command has already tried to bring it about.
-            NextStep::Blocked(_, MembershipError::Unknown) => {
-                let error = membership.roster_error(id).unwrap_or(MembershipError::Unknown);
-                findings.push(Finding::of(checkup, &membership.remedy(&error)));
-            }
-            // Only the list's remedy helps, however long the endpoint's quarantine lasts.
-            NextStep::Blocked(_, error) if error.is_about_list() => {
-                findings.push(Finding::of(checkup, &membership.remedy(&error)));
-                continue;
-            }
-            NextStep::Blocked(_, error) => findings.push(Finding::of(checkup, &membership.remedy(&error))),
-            // A client would put it into quarantine.
-            NextStep::Join(JoinRequest::Hold { .. }) => {
-                let error = membership.copy_error(checkup.received, id);
-                findings.extend(error.map(|error| Finding::of(checkup, &error.trouble())));
-            }
-            NextStep::Join(_) if reply.voter.is_none() => {
-                findings.push(Finding::fault(
-                    checkup,
-                    "it has no place in its set, as after a loss of its data",
-                    remedy!["wait: the next client gives it one, and so does ", Check::Doctor],
-                ));
-                continue;
-            }
-            NextStep::Join(_) | NextStep::Votes(_) => {
-                findings.extend(
-                    membership.roster_error(id).map(|error| Finding::of(checkup, &membership.remedy(&error))),
-                );
-            }
-        }
-        if let Some(quarantine) = &reply.quarantine {
-            let left_s = quarantine.left_ms.div_ceil(1_000);
-            findings.push(Finding::fault(
-                checkup,
-                format!("it does not vote for {left_s} s: {}", quarantine.reason),
-                remedy![
-                    "wait: ",
-                    Check::Wait,
-                    " returns when all endpoints vote",
-                    membership.advice_if_new(id)
-                ],
-            ));
-        }
-    }
-    findings
-}
-
-/// Finds members of the set that are missing from the list of endpoints.
-fn find_unlisted(checkups: &[Checkup], membership: &Membership) -> Option<Finding> {
-    let members = &membership.set()?.members;
-    // An endpoint that does not answer may be a member at another address.
-    if members.len() <= checkups.len() {
-        return None;
-    }
-    let is_listed = |member: &&Member| {
-        let is_it = |checkup: &Checkup| {
-            checkup.reply.as_ref().is_ok_and(|reply| reply.id == member.id)
-                || is_same(&member.address, checkup.endpoint.label())
-        };
-        checkups.iter().any(is_it)
-    };
-    let missing: Vec<&str> =
-        members.iter().filter(|member| !is_listed(member)).map(|member| &*member.address).collect();
-    Some(Finding {
-        endpoint: None,
-        is_fault: false,
-        finding: format!("{} of the set's {} members are listed", checkups.len(), members.len()),
-        remedy: format!("add to the list, so that leases outlive the loss of others: {}", missing.join(", ")),
-    })
-}
-
 /// Finds a server that would skip its wait if it took another one's address.
 fn find_standby(checkup: &Checkup) -> Option<Finding> {
     let reply = checkup.reply.as_ref().ok()?;
@@ -417,7 +357,10 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
             .iter()
             // A full server refuses that check too, whatever the user may do.
             .chain(notifications.iter().filter(|_| !checkup.is_out_of_memory))
-            .map(|trouble| Finding { is_fault: false, ..Finding::of(checkup, trouble) }),
+            .map(|trouble| Finding {
+                is_fault: trouble.kind == Kind::FailingOver,
+                ..Finding::of(checkup, trouble)
+            }),
     );
     check_memory(checkup, info, findings);
     for (name, what) in

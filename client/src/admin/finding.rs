@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use leasehold_proto::advice::{Reader, RedisCli, Remedy};
 use leasehold_proto::remedy;
-use leasehold_proto::trouble::Trouble;
+use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::{JoinReply, Moment};
 
 use crate::endpoint::{self, AdminEndpoint, CallError, ServerFacts};
@@ -26,6 +26,16 @@ pub(super) struct Checkup {
     pub(super) redis_cli_tls: String,
     /// For whom its findings are worded.
     pub(super) reader: Arc<Reader>,
+}
+
+impl Checkup {
+    /// Whether the trial lease met no refusal, and no failover is in progress.
+    pub(super) fn is_steady(&self) -> bool {
+        let mut sentinels = self.facts.iter().flat_map(|facts| &facts.sentinels);
+        self.refusal.is_none()
+            && !self.is_out_of_memory
+            && sentinels.all(|trouble| trouble.kind != Kind::FailingOver)
+    }
 }
 
 /// A problem with a set, or a risk.

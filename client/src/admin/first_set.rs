@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use leasehold_proto::membership::first_set::{self, Answer, Cause, FirstSet, Goal, Step};
-use leasehold_proto::{EndpointId, QuorumError};
+use leasehold_proto::{EndpointId, QuorumError, SetRecord};
 
 use super::operator::Effect;
 use super::servers::{Servers, addresses};
@@ -23,11 +23,11 @@ impl Servers {
         let mut command = self.first_set(Goal::Join, failovers);
         self.drive(&mut command).await?;
         command.handle_checked(self.clock.now(), None);
-        self.drive(&mut command).await
+        self.drive(&mut command).await.map(drop)
     }
 
-    /// Carries out the steps of a command, up to its [check](Step::Check) or its end.
-    pub(super) async fn drive(&self, command: &mut FirstSet) -> Result<(), Failure> {
+    /// Carries out the steps of a command, up to its [check](Step::Check) or its end. Returns whether it has more to do.
+    pub(super) async fn drive(&self, command: &mut FirstSet) -> Result<bool, Failure> {
         loop {
             match command.poll_step(self.clock.now()) {
                 Step::Ask(calls) => {
@@ -40,8 +40,10 @@ impl Servers {
                     command.handle_answers(self.clock.now(), clock::wall_us(), answers);
                 }
                 Step::Wait(until) => self.clock.sleep_until(until).await,
-                Step::Check => return Ok(()),
-                Step::Done(outcome) => return outcome.map_err(|failure| self.explain(failure)),
+                Step::Check => return Ok(true),
+                Step::Done(outcome) => {
+                    return outcome.map(|()| false).map_err(|failure| self.explain(failure));
+                }
             }
         }
     }
@@ -72,6 +74,14 @@ impl Servers {
                 endpoint: self.label(endpoint),
                 members: addresses(Some(&record)).join(", "),
             },
+            Cause::OtherMembers(endpoint, record) => AdminError::ListDiffers {
+                problem: format!(
+                    "endpoint {} belongs to the set of {}; list exactly those members",
+                    self.label(endpoint),
+                    addresses(Some(&record)).join(", ")
+                ),
+            },
+            Cause::OtherOptions(record) => AdminError::OptionsDiffer { problem: self.other_options(&record) },
             Cause::HasVoted(endpoint, trace) => {
                 AdminError::HasVoted { endpoint: self.label(endpoint), trace: trace.to_string() }
             }
@@ -86,6 +96,16 @@ impl Servers {
                 ConnectError::NoQuorum { after: Duration::ZERO, endpoints }.into()
             }
         }
+    }
+
+    fn other_options(&self, record: &SetRecord) -> String {
+        let failovers = if record.failovers { " --failovers" } else { "" };
+        let sets = record.list.as_ref().map(|_| format!(" --sets {}", record.sets())).unwrap_or_default();
+        let ttl_s = record.lease_ttl_ms().div_ceil(1_000);
+        format!(
+            "the endpoints have a set with other options: --max-ttl {ttl_s}{failovers}{sets}. Name those; to change them, see \
+             \"Replace, add or remove endpoints\" in docs/maintain.md"
+        )
     }
 
     fn label(&self, endpoint: EndpointId) -> String {

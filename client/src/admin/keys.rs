@@ -38,7 +38,8 @@ struct BlockingKeys {
 
 impl Servers {
     /// Finds keys that keep a name from being locked, or a job from starting.
-    pub(super) async fn check_keys(&self, checkups: &[Checkup], findings: &mut Vec<Finding>) {
+    pub(super) async fn check_keys(&self, checkups: &[Checkup]) -> Vec<Finding> {
+        let mut findings = Vec::new();
         let found = join_all(checkups.iter().map(|checkup| async {
             let mut found = BlockingKeys::default();
             found.error = self.find_keys(checkup, &mut found).await.err();
@@ -83,6 +84,7 @@ impl Servers {
                 ));
             }
         }
+        findings
     }
 
     async fn find_keys(&self, checkup: &Checkup, found: &mut BlockingKeys) -> Result<(), CallError> {

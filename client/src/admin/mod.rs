@@ -5,9 +5,10 @@
 //! * [`diagnose`]: finds what keeps endpoints from voting, with remedies. [`members`]: shows which endpoints
 //!   vote together.
 //!
-//! Clients create a set from new endpoints by themselves. They wait 31 s before the first lease, because the
+//! By default, clients create a set from new endpoints by themselves. They wait 31 s before the first lease, because the
 //! endpoints may have forgotten votes. These functions rely on what an operator knows:
 //!
+//! * [`create_set`], [`create_sets`]: these are the clients' servers, and their set is nowhere else.
 //! * [`declare_new`]: these servers have never voted, so there is no need to wait. [`force_new`]: the same, after a
 //!   client has created their set.
 //! * [`move_set`]: other endpoints replace these.
@@ -15,25 +16,28 @@
 //! * [`spread`], [`declare_new_sets`]: several sets in a large cluster share the names.
 //! * [`forget`]: the other members of the set are gone for good.
 //!
-//! Never call them from a start-up script: it would repeat the declaration after a loss of data, when it is no
+//! Never call them from a start-up script: it would repeat them after a move or a loss of data, when that is no
 //! longer true.
 //!
 //! They log what an operator should know as warnings of `tracing`: what a change costs, and what a failure has left behind.
 
 mod clocks;
+mod creation;
 mod declaration;
-mod diagnosis;
+pub(crate) mod diagnosis;
 mod finding;
 mod first_set;
 mod keys;
 mod leases;
 mod memory;
 mod moves;
+mod neighbours;
 pub(crate) mod operator;
 mod revocation;
 mod runs;
 mod servers;
 mod spread;
+mod votes;
 
 use std::fmt;
 use std::sync::Arc;
@@ -45,6 +49,7 @@ use leasehold_proto::membership::join::JoinReply;
 use leasehold_proto::membership::set_move::MoveError;
 use leasehold_proto::{NameError, remedy};
 
+pub use self::creation::{create_set, create_sets};
 pub use self::declaration::{declare_new, declare_new_for_failovers, declare_new_sets, force_new};
 pub use self::diagnosis::diagnose;
 pub use self::finding::Finding;
@@ -53,7 +58,7 @@ pub use self::moves::{forget, move_set, set_failovers};
 use self::operator::{Failure, Operator};
 pub use self::revocation::revoke;
 pub use self::runs::JobRun;
-use self::servers::{Servers, Sets, addresses};
+use self::servers::{Seen, Servers, Sets, addresses};
 pub use self::spread::spread;
 use crate::config::ClientBuilder;
 use crate::endpoint::{AdminEndpoint, CallError};
@@ -129,6 +134,12 @@ pub enum AdminError {
     #[error("{problem}")]
     ListDiffers {
         /// The sets, and the command that makes one set of the endpoints.
+        problem: String,
+    },
+    /// The endpoints have a set that was made with other options. Nothing has been written.
+    #[error("{problem}")]
+    OptionsDiffer {
+        /// The set's options, and the command that changes them.
         problem: String,
     },
     /// The endpoints cannot have that many sets, or have several already. Nothing has been written.
@@ -275,36 +286,37 @@ pub async fn members(builder: &ClientBuilder) -> Result<Vec<EndpointReport>, Adm
 
 impl Sets {
     fn reports(&self) -> Vec<EndpointReport> {
-        [&self.root]
-            .into_iter()
-            .chain(&self.listed)
-            .flat_map(|set| set.servers.reports(&set.replies))
-            .collect()
+        [&self.root].into_iter().chain(&self.listed).flat_map(Seen::reports).collect()
+    }
+}
+
+impl Seen {
+    /// Describes each endpoint by its reply to a look.
+    fn reports(&self) -> Vec<EndpointReport> {
+        let Self { servers, replies, membership } = self;
+        let list_problem = membership.list_trouble().map(|trouble| trouble.worded(&servers.reader));
+        let report = |(id, (endpoint, reply))| {
+            let mut report = EndpointReport {
+                list_problem: list_problem.clone(),
+                set: servers.number,
+                ..EndpointReport::new(endpoint, reply, membership)
+            };
+            let advice = if report.members.is_empty() { remedy![] } else { membership.advice_if_new(id) };
+            report.reason = report.reason.map(|reason| reason + &servers.reader.word(&advice));
+            if report.votes && membership.is_stranger(id) {
+                report.votes = false;
+                report.reason = Some("another set is listed too".to_owned());
+            } else if let Some(error) = report.votes.then(|| membership.clock_error(id)).flatten() {
+                report.votes = false;
+                report.reason = Some(error.to_string());
+            }
+            report
+        };
+        membership.quorum().ids().zip(servers.endpoints.iter().zip(replies)).map(report).collect()
     }
 }
 
 impl Servers {
-    /// Describes each endpoint by its reply to a look.
-    fn reports(&self, replies: &[Result<JoinReply, CallError>]) -> Vec<EndpointReport> {
-        let membership = self.membership_after(replies.iter().map(|reply| reply.as_ref().ok()));
-        let list_problem = membership.list_trouble().map(|trouble| trouble.worded(&self.reader));
-        let report = |(id, (endpoint, reply))| {
-            let mut report = EndpointReport {
-                list_problem: list_problem.clone(),
-                set: self.number,
-                ..EndpointReport::new(endpoint, reply, &membership)
-            };
-            let advice = if report.members.is_empty() { remedy![] } else { membership.advice_if_new(id) };
-            report.reason = report.reason.map(|reason| reason + &self.reader.word(&advice));
-            if report.votes && membership.is_stranger(id) {
-                report.votes = false;
-                report.reason = Some("another set is listed too".to_owned());
-            }
-            report
-        };
-        membership.quorum().ids().zip(self.endpoints.iter().zip(replies)).map(report).collect()
-    }
-
     /// Checks that the endpoints with these replies have one set, or none.
     fn check_list(&self, replies: &[JoinReply]) -> Result<(), AdminError> {
         let trouble = self.membership_after(replies.iter().map(Some)).list_trouble();

@@ -11,6 +11,7 @@ use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member, SetId, S
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
 use tokio::time::timeout;
 
+use super::neighbours::Neighbours;
 use super::operator::Effect;
 use super::servers::{Servers, addresses};
 use super::{AdminError, Failure, Operator};
@@ -38,7 +39,8 @@ const MAY_SKIP: &str =
 /// # Errors
 /// [`AdminError::Move`] unless every new endpoint answers, and every old one that is not `gone`. After an
 /// error, endpoints may not vote until the command has been run again and succeeds. [`AdminError::Endpoint`] if the new
-/// members' clocks are so far behind that tokens would fall.
+/// members' clocks are so far behind that tokens would fall, or so far apart that no majority would vote. Also if a server is in both
+/// lists with different namespaces or databases.
 pub async fn move_set(
     from: &ClientBuilder,
     to: &ClientBuilder,
@@ -60,7 +62,7 @@ pub async fn set_failovers(builder: &ClientBuilder, failovers: bool) -> Result<O
     Operator::LOG.set_failovers(builder, failovers).await.map_err(Failure::logged)
 }
 
-/// Makes these endpoints leave their set, so that a client adds them to one. Use it only where [`diagnose`](super::diagnose)
+/// Makes these endpoints leave their set, so that they can join one. Use it only where [`diagnose`](super::diagnose)
 /// advises it; [`move_set`] does without members that are gone. A set that a client then creates waits 31 s, and the last
 /// start of a [scheduled job](crate::LeaseRequest::on_unknown) may become unknown.
 ///
@@ -87,11 +89,14 @@ impl Operator {
     ) -> Result<Duration, Failure> {
         let (old, new) = (Servers::connect(from)?, Servers::connect(to)?);
         check_same_nodes(&old, &new)?;
+        check_same_space(&old, &new)?;
+        let neighbours = old.find_neighbours(Some(&new)).await;
+        neighbours.warning().iter().for_each(|warning| (self.tell)(warning));
         let sets = new.choose_sets_like(&old, self.tell).await;
         let is_new = |label: &str| new.endpoints.iter().any(|other| is_same(other.label(), label));
         let left: Vec<_> = old.endpoints.into_iter().filter(|endpoint| !is_new(endpoint.label())).collect();
         let labels = left.iter().map(|endpoint| endpoint.label()).chain(gone.iter().map(String::as_str));
-        let removal = after_removal(&labels.filter(|label| !is_new(label)).collect());
+        let removal = after_removal(&labels.filter(|label| !is_new(label)).collect(), &neighbours);
 
         let members = new.endpoints.len();
         let servers = Servers { endpoints: new.endpoints.iter().cloned().chain(left).collect(), ..new };
@@ -187,14 +192,30 @@ fn check_same_nodes(old: &Servers, new: &Servers) -> Result<(), AdminError> {
     Err(AdminError::Endpoint { endpoint, reason: reason.to_owned() })
 }
 
+/// A server in both lists is asked only once. The old set would never hear of the move, and keep voting.
+fn check_same_space(old: &Servers, new: &Servers) -> Result<(), AdminError> {
+    let stays = |label: &&str| new.endpoints.iter().any(|other| is_same(other.label(), label));
+    let shared = old.endpoints.iter().map(|endpoint| endpoint.label()).find(stays);
+    let Some(endpoint) = shared.filter(|_| old.space != new.space) else { return Ok(()) };
+    let (old, new) = (&old.space, &new.space);
+    let reason = format!(
+        "the old list has it with namespace {} and database {}, and the new one with {} and {}. Give the new list the old namespace \
+         and database (/{} at the end of each URL), or only servers that the old list lacks",
+        old.namespace, old.database, new.namespace, new.database, old.database
+    );
+    Err(AdminError::Endpoint { endpoint: endpoint.to_owned(), reason })
+}
+
 /// What must follow a move that leaves these members out. A client that finds all endpoints of its list empty makes a second set.
-fn after_removal(labels: &BTreeSet<&str>) -> Option<String> {
+fn after_removal(labels: &BTreeSet<&str>, neighbours: &Neighbours) -> Option<String> {
     let all = Vec::from_iter(labels.iter().copied()).join(", ");
     Some(if labels.first()?.starts_with(SLOT) {
         format!(
             "every client needs the new URL before {all} lose their data or get other primaries, as in a repair of the cluster: \
              the old URL would then make a second set, which gives two holders"
         )
+    } else if neighbours.warning().is_some() {
+        format!("keep {all} running until the other sets there have moved too")
     } else {
         format!(
             "switch off {all} and any replicas, and delete their data. Keep them off until every client has the new list: the \
@@ -213,11 +234,20 @@ pub(super) struct Change<'a> {
     effect: Option<Effect>,
     /// The notes that were told, because a move saves several times, and may start over.
     told: BTreeSet<String>,
+    /// The servers of which it was told that they restart empty.
+    unsaved: BTreeSet<String>,
 }
 
 impl<'a> Change<'a> {
     pub(super) const fn new(operator: Operator, servers: &'a Servers) -> Self {
-        Self { tell: operator.tell, servers, must_save: true, effect: None, told: BTreeSet::new() }
+        Self {
+            tell: operator.tell,
+            servers,
+            must_save: true,
+            effect: None,
+            told: BTreeSet::new(),
+            unsaved: BTreeSet::new(),
+        }
     }
 
     pub(super) fn only_trying_to_save(self) -> Self {
@@ -270,11 +300,11 @@ impl<'a> Change<'a> {
         answering: impl Iterator<Item = usize>,
     ) -> Result<(), AdminError> {
         let endpoints = answering.map(|place| Arc::clone(&self.servers.endpoints[place])).collect();
-        let warning = Servers { endpoints, ..self.servers.clone() }.check_clocks(command, record).await?;
+        let warnings = Servers { endpoints, ..self.servers.clone() }.check_clocks(command, record).await?;
         if let Some(list) = &record.list {
             self.servers.create_listed(list).await?;
         }
-        warning.iter().for_each(|warning| self.tell_once(warning));
+        warnings.iter().for_each(|warning| self.tell_once(warning));
         let is_outvoted = |old: &SetRecord| {
             let stays = |new: &&Member| {
                 old.members.iter().any(|one| one.id == new.id || is_same(&one.address, &new.address))
@@ -320,8 +350,7 @@ impl<'a> Change<'a> {
             self.servers.restore_members().await;
         }
         // Data without the start would make clients wait for an operator, should all members restart from it.
-        self.must_save = false;
-        self.save(&Vec::from_iter(0..record.members.len())).await?;
+        self.try_to_save(record.members.len()).await;
 
         self.effect = Some(Effect::Overtaken);
         let is_replaced =
@@ -333,6 +362,12 @@ impl<'a> Change<'a> {
             }
             None => Ok(()),
         }
+    }
+
+    /// Makes so many of the first endpoints save their data, and only tells of a failure.
+    pub(super) async fn try_to_save(&mut self, endpoints: usize) {
+        self.must_save = false;
+        drop(self.save(&Vec::from_iter(0..endpoints)).await);
     }
 
     /// Makes these endpoints save their data, side by side: nothing is granted meanwhile.
@@ -347,11 +382,15 @@ impl<'a> Change<'a> {
             saving.await
         };
         let endpoints = places.iter().map(|&place| &servers.endpoints[place]);
-        let mut failure = None;
+        let (mut failure, mut unsaved) = (None, Vec::new());
         for (endpoint, outcome) in endpoints.clone().zip(join_all(endpoints.map(save)).await) {
             let label = endpoint.label();
             let note = match outcome {
                 Ok(Saved::AsConfigured) => continue,
+                Ok(Saved::Nothing) => {
+                    unsaved.push(label);
+                    continue;
+                }
                 Ok(Saved::InDoubt) => format!(
                     "{label} has saved a snapshot, because an older one may hold the old set. A restart loads it, with any keys \
                      that were deleted since; if the server is meant to restart empty, delete that file"
@@ -363,6 +402,14 @@ impl<'a> Change<'a> {
                 Err(error) => format!("the data of {label} was not saved: {error}"),
             };
             self.tell_once(&note);
+        }
+        unsaved.retain(|label| self.unsaved.insert((*label).to_owned()));
+        if !unsaved.is_empty() {
+            (self.tell)(&format!(
+                "{} saved nothing, and must restart empty. If an append-only file was switched off there at run time, delete it: a \
+                 restart would bring an earlier set back, which can give two holders",
+                unsaved.join(", ")
+            ));
         }
         failure.map_or(Ok(()), Err)
     }

@@ -46,7 +46,11 @@ impl Effect {
         match self {
             Self::NoSet => remedy!["No set was made: remove the cause, and run this command again"],
             Self::HasSet => {
-                remedy!["A set was made, so declare nothing again: ", Check::Doctor, " says what it lacks"]
+                remedy![
+                    "A set was made, so do not run this command again: ",
+                    Check::Doctor,
+                    " says what it lacks"
+                ]
             }
             Self::Halfway => remedy![
                 "The change is half done, so grants may have stopped, and do not resume by themselves: remove the cause, and run \

@@ -32,7 +32,7 @@ pub async fn revoke(builder: &ClientBuilder, name: &str, reason: &str) -> Result
         reason.chars().map(|c| if c.is_control() { ' ' } else { c }).take(REASON_LEN_MAX).collect();
     let reason = if reason.trim().is_empty() { "no reason was given".to_owned() } else { reason };
     let sets = Servers::connect(builder)?.look_at_sets().await;
-    let Seen { servers, replies } = sets.route(&name);
+    let Seen { servers, replies, .. } = sets.route(&name);
     let members = member_count(replies);
     let majority = members / 2 + 1;
     let shown = servers.show(replies, std::slice::from_ref(&name)).await;

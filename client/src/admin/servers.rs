@@ -48,6 +48,8 @@ pub(super) struct Servers {
 pub(super) struct Seen {
     pub(super) servers: Servers,
     pub(super) replies: Vec<Result<JoinReply, CallError>>,
+    /// What a client knows after those replies.
+    pub(super) membership: Membership,
 }
 
 /// A URL's set, and those that it lists.
@@ -107,9 +109,25 @@ impl Servers {
 
     /// Looks at these endpoints, and then at each set that they list.
     pub(super) async fn look_at_sets(self) -> Sets {
-        let look = async |servers: Self| Seen { replies: servers.ask_all(&JoinRequest::Look).await, servers };
-        let root = look(self).await;
-        Sets { listed: join_all(root.servers.listed(root.replies.iter()).into_iter().map(look)).await, root }
+        let root = self.look().await;
+        Sets {
+            listed: join_all(root.servers.listed(root.replies.iter()).into_iter().map(Self::look)).await,
+            root,
+        }
+    }
+
+    pub(super) async fn look(self) -> Seen {
+        let looks =
+            join_all(self.endpoints.iter().map(|endpoint| self.ask_timed(endpoint, &JoinRequest::Look)))
+                .await;
+        let mut membership = self.membership();
+        membership.handle_wall_clock(self.clock.now(), clock::wall_us());
+        for (id, (sent, reply, received)) in membership.quorum().ids().zip(&looks) {
+            if let Ok(reply) = reply {
+                membership.handle_join(*sent, *received, id, JoinRequest::Look, reply.clone());
+            }
+        }
+        Seen { replies: looks.into_iter().map(|(_, reply, _)| reply).collect(), membership, servers: self }
     }
 
     pub(super) async fn ask_all(&self, request: &JoinRequest) -> Vec<Result<JoinReply, CallError>> {
@@ -151,6 +169,7 @@ impl Servers {
     pub(super) fn membership(&self) -> Membership {
         let addresses = self.endpoints.iter().map(|endpoint| endpoint.label().into()).collect();
         Membership::new(addresses, self.ttl_ms_max)
+            .creating(!self.reader.never_creates)
             .for_failovers(self.failovers)
             .listed_in(self.list.clone())
             .with_reader(Arc::clone(&self.reader))

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use leasehold_proto::advice::Origin;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -11,7 +12,6 @@ use serde::{Deserialize, Deserializer};
 use super::tls::TlsParts;
 use super::{ClientBuilder, Credentials, text};
 use crate::error::ConfigError;
-use leasehold_proto::advice::Origin;
 
 /// A client's settings, as a part of your service's own. Needs the feature `serde`.
 ///
@@ -68,6 +68,8 @@ pub struct Settings {
     pub request_timeout_ms: Option<u64>,
     /// How long connecting may take, in milliseconds.
     pub connect_timeout_ms: Option<u64>,
+    /// Whether this client creates a set if it finds only empty servers.
+    pub auto_create: Option<bool>,
     /// Whether a set that this client creates is made for failovers.
     pub failovers: Option<bool>,
     /// The name that `leasehold status` shows.
@@ -111,6 +113,7 @@ impl Settings {
             wait: time(given.wait_ms).unwrap_or(builder.wait),
             request_timeout: time(given.request_timeout_ms).unwrap_or(builder.request_timeout),
             connect_timeout: time(given.connect_timeout_ms).unwrap_or(builder.connect_timeout),
+            auto_create: given.auto_create.unwrap_or(builder.auto_create),
             failovers: given.failovers.unwrap_or(builder.failovers),
             application: given.application.or(builder.application),
             ..builder

@@ -11,6 +11,7 @@ use crate::error::ConfigError;
 
 const ENDPOINTS: &str = "LEASEHOLD_ENDPOINTS";
 const NAMESPACE: &str = "LEASEHOLD_NAMESPACE";
+const AUTO_CREATE: &str = "LEASEHOLD_AUTO_CREATE";
 const FAILOVERS: &str = "LEASEHOLD_FAILOVERS";
 const USER: &str = "LEASEHOLD_USER";
 const PASSWORD: &str = "LEASEHOLD_PASSWORD";
@@ -21,9 +22,10 @@ const TLS_SERVER_NAME: &str = "LEASEHOLD_TLS_SERVER_NAME";
 const TLS_INSECURE: &str = "LEASEHOLD_TLS_INSECURE";
 const FILE: &str = "LEASEHOLD_CONFIG";
 /// The settings that a file may have.
-const IN_FILE: [&str; 10] = [
+const IN_FILE: [&str; 11] = [
     ENDPOINTS,
     NAMESPACE,
+    AUTO_CREATE,
     FAILOVERS,
     USER,
     PASSWORD,
@@ -42,6 +44,7 @@ impl ClientBuilder {
     /// |---|---|
     /// | `LEASEHOLD_ENDPOINTS` | URLs as for [`endpoints`](Self::endpoints), separated by commas or spaces |
     /// | `LEASEHOLD_NAMESPACE` | see [`namespace`](Self::namespace) |
+    /// | `LEASEHOLD_AUTO_CREATE` | `on` or `off`, see [`auto_create`](Self::auto_create) |
     /// | `LEASEHOLD_FAILOVERS` | `on` or `off`, see [`failovers`](Self::failovers). `true`, `yes`, `1` and their opposites work too |
     /// | `LEASEHOLD_USER`, `LEASEHOLD_PASSWORD` | for URLs without a password. Without a user, the password is the server's `requirepass` |
     /// | `LEASEHOLD_TLS_CA` | a file with root certificates for `rediss://` endpoints, replacing the system's: [`Tls::roots_file`] |
@@ -60,7 +63,8 @@ impl ClientBuilder {
     ///
     /// # Errors
     /// [`ConfigError::NoEndpoints`] if neither the environment nor the file lists endpoints.
-    /// [`ConfigError::File`] or [`ConfigError::Tls`] if a file cannot be read. No error contains a value.
+    /// [`ConfigError::File`] or [`ConfigError::Tls`] if a file cannot be read. [`ConfigError::Switch`] if
+    /// `LEASEHOLD_AUTO_CREATE` is neither on nor off. No error contains a value.
     pub fn from_env() -> Result<Self, ConfigError> {
         Self::from_env_and(|_| None)
     }
@@ -122,6 +126,10 @@ impl ClientBuilder {
         if let Some(namespace) = setting(NAMESPACE)? {
             builder = builder.namespace(namespace);
         }
+        if let Some(value) = setting(AUTO_CREATE)? {
+            builder =
+                builder.auto_create(switch(&value).ok_or(ConfigError::Switch { setting: AUTO_CREATE })?);
+        }
         builder = builder.failovers(is_on(FAILOVERS, setting(FAILOVERS)?, &warn));
         if let Some(password) = setting(PASSWORD)? {
             builder.login = Some(Credentials { username: setting(USER)?, password });
@@ -148,13 +156,19 @@ pub(super) fn tls(
     Ok(tls)
 }
 
-fn is_on(name: &str, value: Option<String>, warn: impl Fn(&str)) -> bool {
-    match value.map(|value| value.to_ascii_lowercase()).as_deref() {
-        Some("on" | "true" | "yes" | "1") => true,
-        Some("off" | "false" | "no" | "0") | None => false,
-        Some(_) => {
-            warn(&format!("{name} is neither on nor off, and counts as off"));
-            false
-        }
+/// Whether a value means on. `None` if it means neither on nor off.
+fn switch(value: &str) -> Option<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "on" | "true" | "yes" | "1" => Some(true),
+        "off" | "false" | "no" | "0" => Some(false),
+        _ => None,
     }
+}
+
+/// For the settings that are safe while they are off.
+fn is_on(name: &str, value: Option<String>, warn: impl Fn(&str)) -> bool {
+    value.map_or(Some(false), |value| switch(&value)).unwrap_or_else(|| {
+        warn(&format!("{name} is neither on nor off, and counts as off"));
+        false
+    })
 }

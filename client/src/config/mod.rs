@@ -55,6 +55,7 @@ pub struct ClientBuilder {
     ttl: Option<Duration>,
     ttl_min: Duration,
     ttl_max: Duration,
+    auto_create: bool,
     failovers: bool,
     wait: Duration,
     request_timeout: Duration,
@@ -103,6 +104,11 @@ impl Config {
     /// Whether the endpoints are in this process, for tests.
     pub(crate) const fn is_in_memory(&self) -> bool {
         self.addresses.is_empty()
+    }
+
+    /// Whether this client creates a set on endpoints that have none.
+    pub(crate) fn creates_sets(&self) -> bool {
+        !self.reader.never_creates
     }
 
     /// For each endpoint, the options for TLS that `redis-cli` needs.
@@ -159,6 +165,7 @@ impl Default for ClientBuilder {
             ttl: None,
             ttl_min: Duration::from_secs(10),
             ttl_max: Duration::from_millis(TTL_MS_MAX.into()),
+            auto_create: true,
             failovers: false,
             wait: Duration::from_secs(10),
             request_timeout: Duration::from_millis(500),
@@ -238,6 +245,17 @@ impl ClientBuilder {
     #[must_use]
     pub const fn max_ttl(mut self, ttl: Duration) -> Self {
         self.ttl_max = ttl;
+        self
+    }
+
+    /// Whether this client creates a set if it finds only empty servers. Default: `true`.
+    ///
+    /// Switch it off in production. A client with a wrong or outdated list then cannot make a second set, which would grant the same
+    /// leases. It waits as in an outage instead, until an operator [creates the set](crate::admin::create_set). It still restores
+    /// members that have lost their data. Endpoints in [memory](Self::memory) ignore this setting.
+    #[must_use]
+    pub const fn auto_create(mut self, creates: bool) -> Self {
+        self.auto_create = creates;
         self
     }
 
@@ -375,6 +393,12 @@ impl ClientBuilder {
         self.addresses().map(drop)
     }
 
+    /// The same settings for other servers, with the first endpoint's user and password.
+    pub(crate) fn beside<'a>(&self, urls: impl Iterator<Item = &'a str>) -> Self {
+        let in_url = self.addresses().ok().and_then(|addresses| addresses.into_iter().next()?.login);
+        Self { login: in_url.or_else(|| self.login.clone()), ..self.clone().endpoints(urls) }
+    }
+
     fn addresses(&self) -> Result<Vec<Address>, ConfigError> {
         let addresses = match &self.endpoints {
             Endpoints::Urls(urls) => Address::parse_all(urls)?,
@@ -458,6 +482,7 @@ impl ClientBuilder {
                 .iter()
                 .filter_map(|address| address.lookup.as_ref())
                 .any(Lookup::has_login),
+            never_creates: !self.auto_create && !addresses.is_empty(),
             origin: self.origin,
             is_python: self.is_python,
         }
@@ -526,6 +551,7 @@ impl fmt::Debug for ClientBuilder {
             .field("ttl", &self.ttl)
             .field("min_ttl", &self.ttl_min)
             .field("max_ttl", &self.ttl_max)
+            .field("auto_create", &self.auto_create)
             .field("failovers", &self.failovers)
             .field("wait", &self.wait)
             .field("request_timeout", &self.request_timeout)

@@ -2,6 +2,7 @@
 
 use futures::future::BoxFuture;
 use leasehold_proto::trouble::Trouble;
+use leasehold_proto::{SetRecord, Space};
 
 use super::{CallError, Endpoint};
 
@@ -33,6 +34,12 @@ pub(crate) trait AdminEndpoint: Endpoint {
         Box::pin(async { Vec::new() })
     }
 
+    /// The sets of which the server is a member, in any namespace and database, as far as this user can see. Empty for endpoints in
+    /// memory.
+    fn sets(&self) -> BoxFuture<'_, Vec<(Space, Option<SetRecord>)>> {
+        Box::pin(async { Vec::new() })
+    }
+
     /// Makes sure that neither a restart nor a failover brings back older data, and waits until that is so. Each call to the
     /// server ends within `timeout_ms`.
     fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Saved, CallError>>;
@@ -43,6 +50,8 @@ pub(crate) trait AdminEndpoint: Endpoint {
 pub(crate) enum Saved {
     /// Only what the server is set up to write.
     AsConfigured,
+    /// No file, because the server seems to restart empty.
+    Nothing,
     /// A snapshot that its settings may not ask for, because an older one may have been there.
     InDoubt,
 }

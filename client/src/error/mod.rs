@@ -97,6 +97,12 @@ pub enum ConfigError {
         /// The namespace.
         namespace: String,
     },
+    /// A setting that must be on or off is neither.
+    #[error("{setting} must be on or off")]
+    Switch {
+        /// The name of the setting.
+        setting: &'static str,
+    },
     /// A duration is out of range.
     #[error("{setting} is {value:?}; it must be {min_ms} ms to {max_ms} ms{}", if_long_ttl(setting, *value, *max_ms))]
     Range {

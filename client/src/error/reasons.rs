@@ -88,7 +88,9 @@ pub(super) fn no_quorum(name: &str, endpoints: &EndpointReasons) -> Remedy {
                without a schedule"
     } else if endpoints.with_gist(Gist::LostData).count() > endpoints.0.len() / 2 {
         // Test suites restart and empty their servers all the time.
-        problem + ". Wait for longer than the quarantine; " + Action::DeclareFreshNamespace
+        problem
+            + ". Wait for longer than the quarantine"
+            + remedy!["; ", Action::DeclareFreshNamespace].offered()
     } else {
         problem
     }

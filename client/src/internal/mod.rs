@@ -17,6 +17,7 @@ pub use leasehold_proto::membership::directory::LISTED_TTL_MS_MAX;
 pub use leasehold_proto::{advice, remedy};
 
 use crate::admin::AdminError;
+pub use crate::admin::diagnosis::Diagnosis;
 pub use crate::admin::operator::{Failure, Operator};
 pub use crate::config::settings;
 pub use crate::system::fork::PerProcess;

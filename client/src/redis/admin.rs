@@ -3,8 +3,11 @@
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
+use leasehold_proto::{SetRecord, Space};
+
 use super::finder::Finder;
 use super::library::NO_KEYS;
+use super::spaces;
 use super::{RedisEndpoint, deadline, notifications};
 use crate::endpoint::{AdminEndpoint, CallError, ClusterNode, Endpoint as _, KeySource, Saved, ServerFacts};
 
@@ -69,6 +72,15 @@ impl AdminEndpoint for RedisEndpoint {
             Some(cluster) => cluster.survey(&self.dialer, &self.namespace).boxed(),
             None => async { Vec::new() }.boxed(),
         }
+    }
+
+    fn sets(&self) -> BoxFuture<'_, Vec<(Space, Option<SetRecord>)>> {
+        let open = self.command_connection.borrow().clone();
+        async move {
+            let Some(open) = open else { return Vec::new() };
+            spaces::find(&self.dialer.to(open.location().clone())).await
+        }
+        .boxed()
     }
 
     fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Saved, CallError>> {

@@ -47,6 +47,7 @@ mod redial;
 mod reply;
 mod saving;
 mod side_connection;
+mod spaces;
 #[cfg_attr(not(any(feature = "tls", feature = "tls-aws-lc")), path = "no_tls.rs")]
 mod tls;
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use leasehold_proto::advice::Action;
+use leasehold_proto::remedy;
 use leasehold_proto::trouble::Trouble;
 use tokio::time::sleep;
 
@@ -35,7 +37,8 @@ impl Persistence {
     /// Whether the server has no append-only file, and has neither written nor loaded a snapshot since it started.
     ///
     /// `CONFIG RESETSTAT` clears the count of saves, but not the time of the last one, which begins as the time of the start.
-    /// That time has whole seconds, so only the count shows a `SAVE` in the server's first second.
+    /// That time has whole seconds, so only the count shows a `SAVE` in the server's first second. The duration of the last
+    /// save tells nothing: a replica's sync sets it too, without a file.
     fn restarts_empty(&self) -> bool {
         let number = |name| field(&self.0, name)?.parse::<u64>().ok();
         let is_unsaved = || {
@@ -43,13 +46,8 @@ impl Persistence {
                 (number("server_time_usec")? / 1_000_000).checked_sub(number("uptime_in_seconds")?)?;
             Some(number("rdb_last_save_time")? <= started_s)
         };
-        let none = [
-            "aof_enabled:0",
-            "rdb_saves:0",
-            "rdb_last_bgsave_time_sec:-1",
-            "rdb_last_load_keys_loaded:0",
-            "rdb_last_load_keys_expired:0",
-        ];
+        let none =
+            ["aof_enabled:0", "rdb_saves:0", "rdb_last_load_keys_loaded:0", "rdb_last_load_keys_expired:0"];
         none.iter().all(|field| self.has(field)) && is_unsaved() == Some(true)
     }
 }
@@ -67,7 +65,7 @@ impl RedisEndpoint {
             // A write that is already running may not contain the last change.
             let before = self.written(timeout_ms).await?;
             if before.restarts_empty() && !takes_snapshots {
-                return Ok(Saved::AsConfigured);
+                return Ok(Saved::Nothing);
             }
             let has_file = before.has("aof_enabled:1");
             let (command, status) = if has_file {
@@ -77,10 +75,7 @@ impl RedisEndpoint {
             };
             match self.call(&[command], timeout_ms).await {
                 Err(error) if error.trouble().problem.contains("in progress") => continue,
-                Err(error) => {
-                    self.check_own_writes(timeout_ms, command, has_file, error).await?;
-                    return Ok(Saved::AsConfigured);
-                }
+                Err(error) => return self.check_own_writes(timeout_ms, command, has_file, error).await,
                 Ok(_) => {}
             }
             if !self.written(timeout_ms).await?.has(status) {
@@ -128,27 +123,33 @@ impl RedisEndpoint {
         command: &str,
         has_file: bool,
         refusal: CallError,
-    ) -> Result<(), CallError> {
+    ) -> Result<Saved, CallError> {
         // Managed servers do not show this setting, and sync every second.
         if has_file && self.setting("appendfsync", timeout_ms).await.as_deref() != Some("no") {
             sleep(SYNCED_AFTER).await;
             for _ in 0..POLLS_MAX {
                 let now = self.persistence(timeout_ms).await?;
                 if now.has("aof_last_write_status:ok") && now.has("aof_pending_bio_fsync:0") {
-                    return Ok(());
+                    return Ok(Saved::AsConfigured);
                 }
                 sleep(POLL_INTERVAL).await;
             }
         }
         if self.persistence(timeout_ms).await?.restarts_empty() {
-            return Ok(());
+            return Ok(Saved::Nothing);
         }
         Err(CallError::Refused(Trouble::new(
             format!(
                 "a restart could bring back older data, and {command} did not run ({})",
                 refusal.trouble().problem
             ),
-            "allow it, as deploy/leasehold.acl does for its operator, or switch the append-only file on",
+            remedy![
+                "allow it, as deploy/leasehold.acl does for its operator, or switch the append-only file on. If you can do neither, \
+                 and a replica keeps the server from voting, ",
+                Action::DetachReplica,
+                ". Otherwise move the set to another server: switch this one off for good, and ",
+                Action::MoveWithout(self.label.as_str().into())
+            ],
         )))
     }
 

@@ -81,6 +81,7 @@ impl Set {
                 seed: random.bits(),
             },
         )
+        .creating(config.creates_sets())
         .with_reader(Arc::clone(&config.reader));
         let engine = list.into_iter().cloned().fold(engine, Engine::listed_in);
         let inbox = Arc::new(Inbox::default());

@@ -22,7 +22,7 @@ async fn with_consent_a_client_makes_a_set_of_an_empty_primary_that_waits_for_an
     replica.await_following(&primary).unwrap();
 
     let refused = builder([primary.url()]).connect().await.unwrap_err().to_string();
-    assert!(refused.contains("LEASEHOLD_FAILOVERS=on"), "{refused}");
+    assert!(refused.contains("ClientBuilder::failovers"), "{refused}");
     let consenting = builder([primary.url()]).failovers(true);
     let client = consenting.clone().connect().await.unwrap();
     // This client's own longest TTL would give five seconds.
@@ -44,7 +44,7 @@ async fn consent_is_not_advised_once_a_client_has_made_an_ordinary_set() {
     common::eventually("it has seen its replica", is_refused).await;
     let refused = consenting.connect().await.unwrap_err().to_string();
     assert!(refused.contains("`leasehold members failovers on --endpoints "), "{refused}");
-    assert!(!refused.contains("LEASEHOLD_FAILOVERS") && !refused.contains("members new"), "{refused}");
+    assert!(!refused.contains("ClientBuilder::failovers") && !refused.contains("members new"), "{refused}");
     admin::set_failovers(&builder, true).await.unwrap();
     let client = common::connect(builder).await;
     drop(client.lease("job").wait(support::PATIENCE).acquire().await.unwrap());

@@ -46,6 +46,8 @@ fn a_sentinel_may_pause_clients_for_a_coordinated_failover() {
     }
 }
 
+const MAY_NOT_ASK: &str = "may not ask its Sentinels whether a failover";
+
 /// Three Sentinels that know the password of their primary, which refuses everybody without one.
 struct GuardedPrimary {
     primary: Server,
@@ -88,7 +90,7 @@ impl GuardedPrimary {
     async fn findings(&self) -> Vec<Finding> {
         let mut findings = admin::diagnose(&self.builder()).await.unwrap();
         assert!(findings.iter().all(|found| !found.is_fault), "{findings:?}");
-        findings.retain(|found| found.finding.contains("Sentinel"));
+        findings.retain(|found| found.finding.contains("Sentinel") && !found.finding.contains(MAY_NOT_ASK));
         findings
     }
 
@@ -163,6 +165,20 @@ async fn with_the_rights_of_a_client_doctor_learns_from_the_primary_that_sentine
     tokio::select! {
         findings = set.findings() => assert_eq!(findings, []),
         () = health_check => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
+async fn doctor_says_if_it_may_not_ask_about_a_failover() {
+    for rights in ["", "+sentinel|master"] {
+        let set = GuardedPrimary::start(rights).await;
+        let findings = admin::diagnose(&set.builder()).await.unwrap();
+        assert_eq!(
+            findings.iter().any(|found| found.finding.contains(MAY_NOT_ASK)),
+            rights.is_empty(),
+            "{findings:?}"
+        );
     }
 }
 

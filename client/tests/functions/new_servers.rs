@@ -33,7 +33,10 @@ fn declared_new_it_votes_at_once_also_after_a_health_check_and_after_a_client() 
         let server = start();
         if step > 0 {
             let waiting = library::call(&server, "lh_ready", &[]).unwrap_err();
-            assert!(waiting.ends_with("FCALL lh_new 0 lh@0"), "it says how: {waiting}");
+            assert!(
+                waiting.ends_with("after a client has given it a set"),
+                "it offers no declaration: {waiting}"
+            );
         }
         if step > 1 {
             start_set(&server);

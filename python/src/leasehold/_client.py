@@ -48,6 +48,7 @@ class Client:
     `endpoints` is one URL, or an odd number of them. Without any, `LEASEHOLD_ENDPOINTS` and the other variables apply,
     and the arguments override them. Times are in seconds. An invalid URL raises `ConfigError` at once, and any other
     invalid setting at the first use. `tls_insecure=True` encrypts without verifying the server's certificate.
+    With `auto_create=False`, the client creates no set on empty servers, but waits for an operator's `members create`.
     """
 
     def __init__(
@@ -62,6 +63,7 @@ class Client:
         wait: Seconds | None = None,
         request_timeout: Seconds | None = None,
         connect_timeout: Seconds | None = None,
+        auto_create: bool | None = None,
         failovers: bool | None = None,
         application: str | None = None,
         tls_ca: str | os.PathLike[str] | None = None,
@@ -80,6 +82,7 @@ class Client:
             "wait_ms": to_optional_ms("wait", wait),
             "request_timeout_ms": to_optional_ms("request_timeout", request_timeout),
             "connect_timeout_ms": to_optional_ms("connect_timeout", connect_timeout),
+            "auto_create": auto_create,
             "failovers": failovers,
             "application": application,
             "tls_ca": tls_ca,

@@ -71,7 +71,9 @@
 //! `plans.jsonl` keeps a shrunk plan for each rare situation in which the client or the checker has been wrong
 //! (`src/saved_plan.rs`). A test asserts that the situation still occurs, and that no rule is broken.
 //!
-//! The test `first_sets` runs plans in which an operator declares servers new beside clients, and dies at any step.
+//! The test `first_sets` runs plans in which an operator declares servers new beside clients, and dies at any step. In
+//! others, no client creates a set, some lists are wrong or out of date, and an operator runs `members create` with the current list.
+//! Those are judged to their end.
 //!
 //! The test `overload` runs further simulations. In some, all processes share a few cores. In others, servers have a quota of
 //! processor time, of which the load takes at most 60 %. Then the quota is cut, callers burst, holds grow, connections break, or

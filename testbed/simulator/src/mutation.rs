@@ -145,11 +145,15 @@ pub enum SimMutation {
     NotWithdrawn,
     /// A promoted replica can be declared new, like one with a library before version 13.
     PromotedDeclared,
+    /// Clients create sets although only an operator should.
+    ClientsCreate,
+    /// `members create` leaves earlier declarations in place.
+    CreatedOnDeclared,
 }
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 66] = [
+    pub const ALL: [Self; 68] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -216,6 +220,8 @@ impl SimMutation {
         Self::NobodyFar,
         Self::NotWithdrawn,
         Self::PromotedDeclared,
+        Self::ClientsCreate,
+        Self::CreatedOnDeclared,
     ];
 
     /// The bias for this mutation's seeds, if it needs one.
@@ -243,6 +249,7 @@ impl SimMutation {
             Self::HistoryIgnored => Bias::CacheFailsBack,
             Self::PermitOfOtherList | Self::PermitIgnored | Self::PermitFromReply => Bias::NamesSpread,
             Self::NotWithdrawn | Self::PromotedDeclared => Bias::Declared,
+            Self::ClientsCreate | Self::CreatedOnDeclared => Bias::OperatorCreates,
             Self::NobodyFar => Bias::Overloaded,
             Self::RevocationIgnored => Bias::HoldersRevoked,
             Self::NoReset => Bias::NetworkAway,

@@ -60,6 +60,8 @@ pub enum Stream {
     Declarations = 25,
     /// The messages of the commands that make a first set.
     FirstSets = 26,
+    /// Plans in which only an operator creates sets.
+    Creations = 27,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

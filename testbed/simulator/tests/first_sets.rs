@@ -30,3 +30,9 @@ fn the_declarations_succeed_fail_withdraw_and_die() {
         assert!(traces.contains(event), "{event}");
     }
 }
+
+#[test]
+fn with_wrong_and_outdated_lists_every_grant_is_judged_if_only_an_operator_creates_sets() {
+    let counts = play(Bias::OperatorCreates).counts;
+    assert!(counts.grants > 1_000 && counts.judged_for_exclusion == counts.grants, "{counts:?}");
+}

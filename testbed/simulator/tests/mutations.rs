@@ -58,6 +58,8 @@ fn mutations_that_matter_in_few_histories_are_found_with_their_bias() {
         SimMutation::RefusedReleaseForgotten,
         SimMutation::NotWithdrawn,
         SimMutation::PromotedDeclared,
+        SimMutation::ClientsCreate,
+        SimMutation::CreatedOnDeclared,
     ] {
         let detection = detect(mutation, 0, 400, 2);
         assert!(detection.found.is_some() && detection.unsound.is_empty(), "{detection:?}");

@@ -148,6 +148,19 @@ fn one_of_the_waiters_that_tie_soon_gets_the_lock() {
 }
 
 #[test]
+fn a_client_that_has_seen_members_beyond_its_list_founds_no_second_set() {
+    for seed in 0..20 {
+        let mut plan = Plan::draw_from(Some(Bias::SharedServerEmptied), seed);
+        assert!(matches!(plan.faults.pop().unwrap().kind, FaultKind::CrashHost { .. }));
+        let outcome = simulate(&plan, Options::default());
+        assert!(
+            outcome.violations.is_empty() && outcome.counts.second_set_runs == 0,
+            "seed {seed}: {outcome:?}"
+        );
+    }
+}
+
+#[test]
 fn bounds_count_only_the_grants_that_are_judged() {
     let counts = simulate(&Plan::draw_from(Some(Bias::SharedServerEmptied), 0), Options::default()).counts;
     assert!(counts.second_set_runs == 1 && counts.judged_for_fencing < counts.grants, "{counts:?}");

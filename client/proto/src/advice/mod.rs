@@ -35,6 +35,11 @@ enum Part {
 /// A change of servers that somebody is advised to make.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
+    /// Make a first set with the full quarantine. Only with the clients' current settings.
+    CreateSet {
+        /// Whether its servers may have replicas.
+        failovers: bool,
+    },
     /// Skip the first quarantine. Only for servers that have never voted.
     DeclareNew(Declaration),
     /// Do that for a namespace that nobody has used. Only for tests.

@@ -35,6 +35,8 @@ pub struct Reader {
     pub has_secrets: bool,
     /// Whether their Sentinels need a password, which only a URL can give.
     pub has_sentinel_login: bool,
+    /// Whether the reader's clients never create a set.
+    pub never_creates: bool,
     /// Where the settings come from.
     pub origin: Origin,
     /// Whether the reader uses the Python package.
@@ -57,9 +59,14 @@ impl Reader {
         text.words + if self.is_python && text.has_command { NOT_IN_PACKAGE } else { "" }
     }
 
-    /// A server that has lost its data looks new, and a web service in Python meets that far more often than a new one.
+    /// A server that has lost its data looks new. A web service in Python meets that far more often than a new one, and so does
+    /// whoever lets only operators create sets.
     const fn should_take(&self, action: &Action) -> bool {
-        !(self.is_python && matches!(action, Action::DeclareNew(_)))
+        match action {
+            Action::DeclareNew(_) => !self.is_python && !self.never_creates,
+            Action::DeclareFreshNamespace => !self.never_creates,
+            _ => true,
+        }
     }
 
     const fn name(&self, setting: Setting) -> &'static str {
@@ -124,6 +131,11 @@ impl Text<'_> {
     /// An action as an imperative, with its conditions and its price.
     fn action(&mut self, action: &Action) -> String {
         match action {
+            Action::CreateSet { failovers } => format!(
+                "run {}, but only if the clients use exactly this list, namespace and database: with a list from before a move, or \
+                 on a spare, it makes a second set, which gives two holders",
+                self.command(if *failovers { "members create --failovers" } else { "members create" })
+            ),
             Action::DeclareNew(declaration) => {
                 let flag = match declaration {
                     Declaration::Blank => "",
@@ -214,12 +226,14 @@ impl Text<'_> {
     }
 
     fn command_for(&mut self, words: &str, urls: &[String], options: &[(&str, String)]) -> String {
-        let Reader { namespace, has_secrets, has_sentinel_login, .. } = self.reader;
+        let Reader { namespace, has_secrets, has_sentinel_login, never_creates, .. } = self.reader;
         self.has_command = true;
         let endpoints = [("--endpoints", join_urls(urls))];
-        let namespace = [("--namespace", namespace.clone().unwrap_or_default())];
-        let options =
-            endpoints.iter().chain(options).chain(&namespace).filter(|(_, value)| !value.is_empty());
+        // With --endpoints, the command reads no settings file.
+        let auto_create = if *never_creates { "off" } else { "" }.to_owned();
+        let settings =
+            [("--namespace", namespace.clone().unwrap_or_default()), ("--auto-create", auto_create)];
+        let options = endpoints.iter().chain(options).chain(&settings).filter(|(_, value)| !value.is_empty());
         let options: String = options.map(|(name, value)| format!(" {name} {}", quoted(value))).collect();
         let secrets =
             if *has_secrets { " (with your LEASEHOLD_USER, LEASEHOLD_PASSWORD or TLS settings)" } else { "" };

@@ -123,6 +123,13 @@ impl Engine {
         self
     }
 
+    /// Says whether the engine [creates a set](crate::membership::Membership::creating) on endpoints that have none.
+    #[must_use]
+    pub fn creating(mut self, creates: bool) -> Self {
+        self.cx.links = self.cx.links.creating(creates);
+        self
+    }
+
     /// For whom remedies are worded.
     #[must_use]
     pub fn reader(&self) -> &Reader {

@@ -47,6 +47,18 @@ pub enum MembershipError {
         /// The members of the others' set.
         members: Arc<str>,
     },
+    /// A move has left the endpoint out.
+    LeftOut {
+        /// The members of the set that the move made.
+        members: Arc<str>,
+    },
+    /// No endpoint that answers has a set, and this client creates none.
+    NoSet,
+    /// No endpoint has a set, and the last one had members that this client does not list. Those may still vote.
+    OutdatedList {
+        /// The members of that set.
+        members: Arc<str>,
+    },
     /// The endpoint lost its data. Another endpoint has a copy of that data, and has taken its place.
     PlaceTaken {
         /// The number of the other endpoint, from 1.
@@ -145,6 +157,20 @@ impl MembershipError {
                 format!("it does not belong to the other endpoints' set, whose members are {members}"),
                 list_or_move(),
             ),
+            Self::LeftOut { members } => (
+                format!("a move to the members {members} has left it out"),
+                "give every client the list of those members".into(),
+            ),
+            Self::NoSet => (
+                "it belongs to no set, and this client creates none".to_owned(),
+                "check the client's list of endpoints, its namespace and its database, and that all servers answer. If those are \
+                 right, see \"No set\" in docs/runbooks.md"
+                    .into(),
+            ),
+            Self::OutdatedList { members } => (
+                "it belongs to no set, and this client creates none, because its list lacks members of the last set".to_owned(),
+                format!("correct the list, to {members} unless the set has moved again").into(),
+            ),
             Self::PlaceTaken { place } => (
                 format!("it lost its data, and endpoint {place} took over its place with a copy"),
                 ask_doctor(),
@@ -212,7 +238,7 @@ impl MembershipError {
     /// Whether the client's list has an endpoint outside its set, or leads to several sets.
     #[must_use]
     pub const fn is_about_list(&self) -> bool {
-        matches!(self, Self::OtherSet { .. } | Self::NotAMember { .. })
+        matches!(self, Self::OtherSet { .. } | Self::NotAMember { .. } | Self::LeftOut { .. })
     }
 
     /// Whether the problem may resolve itself.
@@ -221,6 +247,7 @@ impl MembershipError {
         matches!(
             self,
             Self::Unknown
+                | Self::NoSet
                 | Self::FirstSet { .. }
                 | Self::DuplicateServer { has_left: true, .. }
                 | Self::MajorityLost { .. }

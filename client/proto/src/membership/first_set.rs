@@ -1,14 +1,16 @@
 //! Makes a first set, as an operator's command. Clients may run meanwhile, and may be faster.
 //!
 //! A declared server without a set would grant at once wherever it is used later. So a command that declares servers new checks
-//! everything first, and withdraws each declaration that has not led to a set.
+//! everything first, and withdraws each declaration that has not led to a set. A command that promises the full quarantine
+//! withdraws all declarations first.
 
 use std::sync::Arc;
 
 use super::address::is_same;
-use super::directory::SetList;
+use super::directory::{LISTED_TTL_MS_MAX, SetList};
 use super::join::{JoinReply, JoinRequest, SetRecord};
 use super::{Membership, NextStep};
+use crate::advice::Action;
 use crate::quorum::EndpointId;
 use crate::time::Moment;
 use crate::trouble::Trouble;
@@ -16,12 +18,19 @@ use crate::wire::call::CallError;
 
 /// The most rounds of requests to join. A set of seven for failovers needs about twenty.
 const ROUNDS_MAX: u32 = 200;
+/// The first version of the function library that can withdraw a declaration.
+const WITHDRAWS_SINCE: u32 = 13;
 /// The pause before an endpoint is asked again after an error.
 const RETRY_MS: u64 = 250;
 
 /// What the command is to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
+    /// Make a set with the full quarantine, or find that the endpoints have the set that is wanted.
+    Create {
+        /// Over how many sets the names are to be spread.
+        sets: usize,
+    },
     /// Declare servers without a set new, so that their set grants at once.
     Declare,
     /// The same, also if a client has already created their set.
@@ -76,6 +85,10 @@ pub enum Cause {
     Endpoint(EndpointId, Trouble),
     /// This endpoint has a set.
     NotNew(EndpointId, SetRecord),
+    /// This endpoint has a set with other members than the list's.
+    OtherMembers(EndpointId, SetRecord),
+    /// The list's set was made with other options.
+    OtherOptions(SetRecord),
     /// This endpoint has a trace of an earlier vote or set, which is described.
     HasVoted(EndpointId, Arc<str>),
     /// The endpoints have several sets, or only some belong to their set.
@@ -89,6 +102,8 @@ pub enum Cause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Look,
+    /// Withdraws the declarations of earlier commands.
+    Retract,
     Check,
     Declare,
     Join,
@@ -123,7 +138,7 @@ impl FirstSet {
         Self {
             goal,
             errors: vec![None; membership.addresses.len()],
-            membership,
+            membership: membership.creating(true),
             phase: Phase::Look,
             patience_ms,
             join_until: Moment::default(),
@@ -146,6 +161,7 @@ impl FirstSet {
         let all = Vec::from_iter(self.membership.quorum().ids());
         match self.phase {
             Phase::Check => Step::Check,
+            Phase::Retract => ask(&all, JoinRequest::Withdraw),
             Phase::Declare => ask(&all, JoinRequest::DeclareNew),
             Phase::Join => self.join(now).unwrap_or_else(|| {
                 self.advance(self.check_joined(now), Phase::Verify);
@@ -182,7 +198,13 @@ impl FirstSet {
             }
         }
         match self.phase {
-            Phase::Look => self.advance(self.check_before(asked_at), Phase::Check),
+            Phase::Look if matches!(self.goal, Goal::Create { .. }) => {
+                self.advance(self.check_libraries(), Phase::Retract)
+            }
+            Phase::Retract if self.membership.has_heard_majority() => {
+                self.advance(self.check_wanted(), Phase::Done)
+            }
+            Phase::Look | Phase::Retract => self.advance(self.check_before(asked_at), Phase::Check),
             Phase::Declare => {
                 self.join_until = now.plus_ms(self.patience_ms.into());
                 self.advance(self.check_answered(), Phase::Join);
@@ -219,6 +241,15 @@ impl FirstSet {
 
     /// The next step by a client's rules. `None` if all endpoints are members, or the time is up.
     fn join(&mut self, now: Moment) -> Option<Step> {
+        // A server may have restarted since, and been declared again by a script.
+        if matches!(self.goal, Goal::Create { .. }) && self.rounds < ROUNDS_MAX {
+            let declared = self.replies().filter(|(_, reply)| reply.is_declared);
+            let calls = Vec::from_iter(declared.map(|(endpoint, _)| (endpoint, JoinRequest::Withdraw)));
+            if !calls.is_empty() {
+                self.rounds += 1;
+                return Some(Step::Ask(calls));
+            }
+        }
         let (mut calls, mut wait_until) = (Vec::new(), None::<Moment>);
         for endpoint in self.membership.quorum().ids() {
             let retry_at = self.errors[endpoint.index()].as_ref().map(|(at, _)| at.plus_ms(RETRY_MS));
@@ -265,12 +296,13 @@ impl FirstSet {
     fn check_before(&self, asked_at: Moment) -> Result<(), Cause> {
         self.check_answered()?;
         match self.goal {
+            Goal::Create { .. } => self.check_wanted()?,
             Goal::Declare => self.check_records(|_| false)?,
             Goal::Force => self.check_unused()?,
             Goal::Join => {}
         }
         let endpoints = self.errors.len();
-        if endpoints.is_multiple_of(2) && self.goal == Goal::Declare {
+        if endpoints.is_multiple_of(2) && matches!(self.goal, Goal::Create { .. } | Goal::Declare) {
             return Err(Cause::Even(endpoints));
         }
         // By a client's rules: no replica, no wrong clock, and no second address.
@@ -284,6 +316,40 @@ impl FirstSet {
         Some(Vec::from_iter(unfit))
             .filter(|unfit| !unfit.is_empty())
             .map_or(Ok(()), |unfit| Err(Cause::Unfit(unfit)))
+    }
+
+    fn check_libraries(&self) -> Result<(), Cause> {
+        self.check_answered()?;
+        let old = self.replies().find(|(_, reply)| reply.library_version < WITHDRAWS_SINCE);
+        let problem = "it may be declared new, and its function library is too old to withdraw that";
+        old.map_or(Ok(()), |(endpoint, _)| {
+            Err(Cause::Endpoint(endpoint, Trouble::new(problem, Action::UpgradeLibrary)))
+        })
+    }
+
+    /// Checks that any set, begun or started, has exactly these endpoints and the wanted options.
+    fn check_wanted(&self) -> Result<(), Cause> {
+        let (membership, Goal::Create { sets }) = (&self.membership, self.goal) else { return Ok(()) };
+        self.check_answered()?;
+        let unfinished = membership.unfinished_move().map(|set| membership.finishing(set));
+        if let Some(trouble) = unfinished.or_else(|| membership.list_trouble()) {
+            return Err(Cause::ListDiffers(trouble));
+        }
+        let is_spread = sets > 1;
+        let ttl_ms =
+            if is_spread { membership.ttl_ms_max.min(LISTED_TTL_MS_MAX) } else { membership.ttl_ms_max };
+        for (endpoint, record) in self.replies().filter_map(|(id, reply)| Some((id, reply.record.as_ref()?)))
+        {
+            if record.members.len() != self.errors.len() || membership.unlisted(record).next().is_some() {
+                return Err(Cause::OtherMembers(endpoint, record.clone()));
+            }
+            if (record.sets(), record.lease_ttl_ms(), record.failovers)
+                != (sets, ttl_ms, membership.creates_for_failovers)
+            {
+                return Err(Cause::OtherOptions(record.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that no endpoint has a set, unless that `is_wanted`.
@@ -336,6 +402,7 @@ impl FirstSet {
         let Membership { creates_for_failovers, creates_list, .. } = &self.membership;
         match self.goal {
             // A client may have been faster, and made another kind of set.
+            Goal::Create { .. } => self.check_wanted(),
             Goal::Declare => self.check_records(|record| {
                 (record.failovers || !creates_for_failovers)
                     && record.list.as_deref() == creates_list.as_ref()

@@ -343,6 +343,18 @@ impl SetRecord {
         self.list.as_ref().map_or(self.ttl_ms, |list| list.ttl_ms())
     }
 
+    /// Over how many sets the names are spread.
+    #[must_use]
+    pub fn sets(&self) -> usize {
+        self.list.as_ref().map_or(1, |list| list.sets().len())
+    }
+
+    /// Whether the server with this id is a member.
+    #[must_use]
+    pub fn has_member(&self, id: MemberId) -> bool {
+        self.members.iter().any(|member| member.id == id)
+    }
+
     /// Whether the members of both sets have the same addresses.
     #[must_use]
     pub fn has_addresses_of(&self, other: &Self) -> bool {
@@ -364,6 +376,15 @@ impl SetRecord {
     pub fn from_text(&self) -> String {
         let from: Vec<String> = self.from.iter().map(ToString::to_string).collect();
         if from.is_empty() { "-".to_owned() } else { from.join(",") }
+    }
+
+    /// Parses the value of an endpoint's key `member`. `None` unless that endpoint is a member of a set.
+    #[must_use]
+    pub fn of_member(value: &str) -> Option<Self> {
+        let field = |name| value.strip_prefix("v=4 ")?.split(' ').find_map(|field| field.strip_prefix(name));
+        let record =
+            Self::parse(field("set=")?, field("ttl=")?.parse().ok()?, field("members=")?, field("from=")?)?;
+        record.has_member(MemberId::from_hex(field("id=")?)?).then_some(record)
     }
 
     /// Parses the fields of a record.

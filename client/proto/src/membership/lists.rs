@@ -1,8 +1,9 @@
 //! Compares a client's list with the sets that it leads to, and chooses the command that makes them agree.
 
-use super::join::{Member, SetRecord};
+use super::join::{JoinReply, Member, SetRecord};
 use super::set_move::UNKNOWN_SET;
 use super::{Membership, MembershipError, addresses, is_in};
+use crate::advice::{join_urls, quoted};
 use crate::quorum::EndpointId;
 use crate::remedy;
 use crate::trouble::Trouble;
@@ -31,6 +32,63 @@ impl Membership {
         set.members
             .iter()
             .filter(|member| !(0..self.addresses.len()).any(|place| self.leads_to(place, set, member)))
+    }
+
+    /// Remembers an endpoint's record, and the members to which the list leads while that exists.
+    pub(super) fn follow_records(&mut self, endpoint: EndpointId) {
+        let mut sightings = std::mem::take(&mut self.sightings);
+        if let Some(record) = self.reply(endpoint).and_then(|reply| reply.record.as_ref()) {
+            sightings.see(endpoint, record);
+        }
+        sightings.note_listed(|set, member| {
+            (0..self.addresses.len()).any(|place| self.leads_to(place, set, member))
+        });
+        self.sightings = sightings;
+    }
+
+    /// The set of a move that is running or was interrupted: a member of it answers, and has neither started in it nor gone on to
+    /// a later set.
+    #[must_use]
+    pub fn unfinished_move(&self) -> Option<&SetRecord> {
+        let is_waiting = |set: &SetRecord, reply: &JoinReply| {
+            let is_not_later = |own: &SetRecord| own.set == set.set || set.from.contains(&own.set);
+            set.has_member(reply.id) && reply.record.as_ref().is_none_or(is_not_later)
+        };
+        self.unstarted_moves().find(|set| self.replies().any(|(_, reply)| is_waiting(set, reply)))
+    }
+
+    /// The sets of moves in which no listed member has started, unless a later move has replaced them.
+    fn unstarted_moves(&self) -> impl Iterator<Item = &SetRecord> {
+        let is_replaced = |set: &SetRecord| self.records().any(|(_, later)| later.from.contains(&set.set));
+        let moves = self.records().map(|(_, set)| set).filter(|set| !set.from.is_empty());
+        moves.filter(move |set| self.started(set) == 0 && !is_replaced(set))
+    }
+
+    /// The set of a move that has left all listed endpoints out. Only its members can tell whether it has started.
+    #[must_use]
+    pub fn move_beyond_list(&self) -> Option<&SetRecord> {
+        self.unstarted_moves().find(|set| self.unlisted(set).count() == set.members.len())
+    }
+
+    /// The problem if a move has left a listed endpoint out. Moving back would take the set away from the clients with the new list.
+    fn left_out_trouble(&self) -> Option<Trouble> {
+        let is_left_out = |(place, record): &(usize, &SetRecord)| {
+            self.endpoints[*place].reply.as_ref().is_some_and(|reply| !record.has_member(reply.id))
+        };
+        let (place, record) = self.records().find(is_left_out)?;
+        if let Some(set) = self.unfinished_move() {
+            return Some(self.finishing(set));
+        }
+        let latest = self.set.as_ref().filter(|set| !record.from.contains(&set.set)).unwrap_or(record);
+        let problem = format!(
+            "a move to the members {} has left {} out",
+            addresses(&latest.members),
+            self.addresses[place]
+        );
+        Some(Trouble::new(
+            problem,
+            format!("give every client the new list, {}", quoted(&join_urls(&self.urls_of(latest)))),
+        ))
     }
 
     /// Whether a majority has answered of the set whose votes count.
@@ -64,6 +122,9 @@ impl Membership {
     /// The problem if the list leads to rival sets, or has endpoints that are no members.
     #[must_use]
     pub fn list_trouble(&self) -> Option<Trouble> {
+        if let Some(trouble) = self.left_out_trouble().filter(|_| !self.has_rival()) {
+            return Some(trouble);
+        }
         let (set, listed) = (self.set.as_ref()?, self.addresses.len());
         if self.has_rival() {
             let sets: Vec<String> =
@@ -120,7 +181,7 @@ impl Membership {
         let Some(mut trouble) = error.is_about_list().then(|| self.list_trouble()).flatten() else {
             return error.clone();
         };
-        if !self.has_rival() && !self.is_list_longer() {
+        if !self.has_rival() && !self.is_list_longer() && self.unfinished_move().is_none() {
             // That problem names only the first such endpoint.
             trouble.problem = error.trouble().problem;
         }

@@ -9,7 +9,7 @@
 //! set. [`set_move`]: an operator moves endpoints to another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
 //! for failovers, it uses a [`roster`]. `lists`: whether the client's list fits its set. [`address`]: compares
 //! addresses. `remedies`: what to do about a problem. `ids`: random ids. [`directory`]: a set that lists other sets.
-//! `known`: what is remembered of each endpoint.
+//! `known`, `sightings`: what is remembered of each endpoint, and of its records.
 //!
 //! # Rules
 //!
@@ -19,6 +19,7 @@
 //!
 //! * Votes count only within one recorded set, and each member counts once, whatever its addresses. Owner ids are
 //!   unique, even after a fork.
+//! * A client creates no set if the last one that it saw had members beyond its list (`sightings.rs`).
 //! * A client that reaches majorities of two sets uses neither. So that it cannot miss one, it does not trust a small
 //!   set before it has heard the rest of its list (`engine/links/roll_call.rs`).
 //! * A new set starts to vote when all its members have accepted it, and the longest of their quarantines is over.
@@ -73,6 +74,7 @@ mod places;
 mod remedies;
 pub mod roster;
 pub mod set_move;
+mod sightings;
 mod succession;
 
 use std::mem::discriminant;
@@ -82,6 +84,7 @@ use self::directory::SetList;
 pub use self::error::MembershipError;
 use self::join::{JoinReply, JoinRequest, Member, MemberId, ProcessId, SetId, SetRecord};
 use self::known::{KnownEndpoint, QUARANTINE_NEWS_NS, Voter};
+use self::sightings::Sightings;
 use self::succession::Succession;
 use crate::advice::Reader;
 use crate::clocks::ClockOffset;
@@ -113,7 +116,9 @@ pub struct Membership {
     reader: Arc<Reader>,
     /// The list that has this set, if any. The reader's URLs are then those of its directory.
     listed_in: Option<SetList>,
-    /// The longest TTL of a set that this client creates.
+    /// Whether this client creates a set on endpoints that have none.
+    creates: bool,
+    /// The longest TTL of such a set.
     ttl_ms_max: u32,
     /// Whether such a set is made for failovers.
     creates_for_failovers: bool,
@@ -121,6 +126,7 @@ pub struct Membership {
     creates_list: Option<SetList>,
     succession: Succession,
     endpoints: Vec<KnownEndpoint>,
+    sightings: Sightings,
     /// Servers that vote as an endpoint, or did until recently.
     voters: Vec<Voter>,
     /// This machine's wall clock.
@@ -147,8 +153,10 @@ impl Membership {
             addresses,
             reader: Arc::default(),
             listed_in: None,
+            creates: true,
             ttl_ms_max,
             endpoints,
+            sightings: Sightings::default(),
             voters: Vec::new(),
             clock: ClockOffset::default(),
             set: None,
@@ -162,6 +170,13 @@ impl Membership {
     pub const fn for_failovers(mut self, has_consent: bool) -> Self {
         self.creates_for_failovers |= has_consent;
         self
+    }
+
+    /// Says whether this client creates a set on endpoints that have none. It always finishes a set that somebody has begun, and
+    /// creates one that a directory lists.
+    #[must_use]
+    pub fn creating(self, creates: bool) -> Self {
+        Self { creates, ..self }
     }
 
     /// Says which directory lists this set, if any. No remedy then offers to declare it new.
@@ -282,6 +297,7 @@ impl Membership {
         let id = reply.id;
         let process = reply.process;
         known.reply = Some(reply);
+        self.follow_records(endpoint);
         self.follow_majority();
         self.follow_succession(received, endpoint);
         self.recount_voters(received, endpoint, id, process);
@@ -362,7 +378,8 @@ impl Membership {
     }
 
     /// Reports a clock that is far from all others. Such an endpoint does not vote.
-    fn clock_error(&self, endpoint: EndpointId) -> Option<MembershipError> {
+    #[must_use]
+    pub fn clock_error(&self, endpoint: EndpointId) -> Option<MembershipError> {
         let others = self.replies().filter(|(place, _)| *place != endpoint.index());
         let others = others.map(|(place, _)| self.endpoints[place].clock).chain([self.clock]);
         let ahead_s = self.known(endpoint).clock.ahead_of_all_s(others)?;
@@ -446,6 +463,12 @@ impl Membership {
         let Some(reply) = self.reply(endpoint) else {
             return Ok(Next::Join(JoinRequest::Look));
         };
+        if !self.creates
+            && self.listed_in.is_none()
+            && self.replies().all(|(_, reply)| reply.record.is_none())
+        {
+            return Err(MembershipError::NoSet);
+        }
         // First, because the obstacle may be that its set was not made for failovers yet.
         if let Some(leave) = self.outdated(endpoint, reply) {
             return Ok(Next::Join(leave));
@@ -464,10 +487,9 @@ impl Membership {
             return Err(error);
         }
         if let Some(record) = &reply.record
-            && record.members.iter().all(|member| member.id != reply.id)
+            && !record.has_member(reply.id)
         {
-            // The set was moved, and this endpoint was left out.
-            return Err(MembershipError::NotAMember { members: addresses(&record.members) });
+            return Err(MembershipError::LeftOut { members: addresses(&record.members) });
         }
         let rival = reply.record.as_ref().and_then(|record| self.rival_of(record));
         if let Some(union) = self.pending_union().filter(|_| reply.voter.is_some() && rival.is_none()) {

@@ -191,6 +191,9 @@ impl Membership {
             }
             members.push(Member { id: reply.id, address: Arc::clone(address) });
         }
+        if let Some(last) = self.sightings.beyond_list() {
+            return Err(MembershipError::OutdatedList { members: addresses(&last.members) });
+        }
         let record =
             SetRecord { failovers, ..SetRecord::first(SetId::of(&members), self.ttl_ms_max, members) };
         self.accept(id, record.with_list(self.creates_list.clone()))

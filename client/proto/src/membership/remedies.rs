@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use super::address::{SERVICE, SLOT};
 use super::join::{JoinReply, Member, SetRecord};
-use super::{Membership, MembershipError, address};
+use super::{Membership, MembershipError, address, addresses};
 use crate::advice::{Action, Declaration, Remedy, Setting};
 use crate::quorum::EndpointId;
 use crate::remedy;
 use crate::trouble::{Kind, Trouble};
 use crate::validity::TTL_MS_MAX;
+
+const REPEAT: &str = "if no move is running, repeat the interrupted command, or ";
 
 impl Membership {
     /// Whether the servers may all be new, as far as their replies show.
@@ -53,7 +55,7 @@ impl Membership {
         if !failovers && address::is_found(&self.addresses[endpoint.index()]) {
             let problem =
                 "its set is not made for failovers, which a cluster or a Sentinel may begin at any time";
-            return Some(Trouble::new(problem, remedy![Action::AllowFailovers, self.advice_without_set()]));
+            return Some(Trouble::new(problem, self.allow_failovers()));
         }
         reply.obstacle(failovers).map(|trouble| self.with_all_remedies(trouble))
     }
@@ -61,16 +63,24 @@ impl Membership {
     /// Adds the remedies that depend on the other servers to a server's own.
     #[must_use]
     pub fn with_all_remedies(&self, trouble: Trouble) -> Trouble {
-        let others = if trouble.kind == Kind::HasReplica { self.advice_without_set() } else { remedy![] };
-        Trouble { remedy: trouble.remedy.map(|own| own + others), ..trouble }
+        match trouble.kind {
+            Kind::HasReplica => {
+                trouble.with_advice(remedy![Action::DetachReplica, ", or ", self.allow_failovers()])
+            }
+            _ => trouble,
+        }
     }
 
-    /// The other ways to a set for failovers, if the servers may be new. A client's consent changes no set that exists.
-    fn advice_without_set(&self) -> Remedy {
-        if !self.may_be_new() || self.records().next().is_some() {
-            return remedy![];
+    /// The ways to a set for failovers. A client's consent changes no set that exists.
+    fn allow_failovers(&self) -> Remedy {
+        let has_set = self.records().next().is_some();
+        if !has_set && self.reader.never_creates {
+            return Action::CreateSet { failovers: true }.into();
+        } else if has_set || !self.may_be_new() {
+            return Action::AllowFailovers.into();
         }
         remedy![
+            Action::AllowFailovers,
             remedy![", or on new servers ", Action::DeclareNew(Declaration::ForFailovers)].offered(),
             ". While no server has a set, a client with ",
             Setting::Failovers,
@@ -82,7 +92,9 @@ impl Membership {
     /// most of these states pass by themselves.
     #[must_use]
     pub fn remedy(&self, error: &MembershipError) -> Trouble {
-        use MembershipError::{MajorityLost, NeverStarted, PlaceTaken, TwoRecords, Unconfirmed, Unfinished};
+        use MembershipError::{
+            MajorityLost, NeverStarted, NoSet, PlaceTaken, TwoRecords, Unconfirmed, Unfinished,
+        };
 
         let trouble = self.explain(error).trouble();
         let is_cluster = self.addresses[0].starts_with(SLOT);
@@ -93,11 +105,20 @@ impl Membership {
             // Only the silent member can tell whether it has a later set.
             MajorityLost { .. } if !self.has_heard_all() && self.listed_in.is_none() => return trouble,
             PlaceTaken { place } if !is_cluster => Action::Forget(self.url(place - 1)).into(),
-            Unfinished { .. } => {
-                remedy![
-                    "if no move is running, repeat the interrupted command, or ",
-                    self.finishing_command()
-                ]
+            Unfinished { .. } => match self.unfinished_move() {
+                Some(set) => return self.finishing(set),
+                None => remedy![REPEAT, self.move_command()],
+            },
+            // A silent endpoint may have the set.
+            NoSet if self.has_heard_all() => {
+                let failovers = self.replies().any(|(_, reply)| reply.trouble.is_some())
+                    || self.addresses.iter().any(|address| address::is_found(address));
+                let checks = remedy![
+                    "check the list of endpoints, ",
+                    Setting::Namespace,
+                    " and the database. If the clients have had another list, run this command with that one too. If no set is found, "
+                ];
+                return Trouble::new("it belongs to no set", checks + Action::CreateSet { failovers });
             }
             MajorityLost { .. } | NeverStarted { .. } | PlaceTaken { .. } | TwoRecords => {
                 remedy!["if this lasts, ", self.move_command()]
@@ -119,13 +140,18 @@ impl Membership {
         remedy![self.move_to(new, longest), even]
     }
 
-    /// The command that does what an interrupted move was to do.
-    fn finishing_command(&self) -> Remedy {
-        let unfinished =
-            self.records().find(|(_, record)| !record.from.is_empty() && self.started(record) == 0);
-        let Some((place, record)) = unfinished else { return self.move_command() };
-        let new: Vec<String> = record.members.iter().map(|member| self.url_of(member, place)).collect();
-        self.move_to(new, Some(record)).into()
+    /// Says that the move to this set has not ended, with the command that does what it was to do.
+    #[must_use]
+    pub fn finishing(&self, set: &SetRecord) -> Trouble {
+        let trouble = MembershipError::Unfinished { members: addresses(&set.members) }.trouble();
+        trouble.with_advice(remedy![REPEAT, self.move_to(self.urls_of(set), Some(set))])
+    }
+
+    /// The URL of each member of a set of which an endpoint has the record.
+    #[must_use]
+    pub fn urls_of(&self, set: &SetRecord) -> Vec<String> {
+        let place = self.records().find(|(_, record)| record.set == set.set).map_or(0, |(place, _)| place);
+        set.members.iter().map(|member| self.url_of(member, place)).collect()
     }
 
     /// The command that moves all sets to these URLs. The new set gets the longest TTL and the number of sets of `model`.
@@ -154,7 +180,7 @@ impl Membership {
     }
 
     /// The record of each endpoint that has one, with the endpoint's index.
-    fn records(&self) -> impl Iterator<Item = (usize, &SetRecord)> {
+    pub(super) fn records(&self) -> impl Iterator<Item = (usize, &SetRecord)> {
         self.replies().filter_map(|(place, reply)| Some((place, reply.record.as_ref()?)))
     }
 

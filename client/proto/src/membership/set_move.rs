@@ -84,7 +84,11 @@ impl fmt::Display for MoveError {
                 write!(f, "endpoint {endpoint} cannot vote: {reason}")
             }
             Self::Duplicate { endpoint, other } => {
-                write!(f, "{endpoint} and {other} are the same server; each vote needs a server of its own")
+                write!(
+                    f,
+                    "{endpoint} and {other} are the same server; each vote needs a server of its own. If {endpoint} is only the old \
+                     list's name for it, write {other} in both lists"
+                )
             }
             Self::Silent { endpoint } => {
                 let without = Action::MoveWithout(Arc::clone(endpoint));

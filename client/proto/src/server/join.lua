@@ -204,21 +204,23 @@ local function ready(arguments, is_new)
   if is_new and space.is_promoted and not space.voter then
     return redis.error_reply('NOTREADY ' .. PROMOTED .. '; it is not new, and votes up to 32 s after a client has given it a set')
   end
-  if replication and not space.failovers then return redis.error_reply('NOTREADY ' .. replication_text()) end
+  if replication and not space.failovers then
+    -- On a server without a set, each command that allows replicas would create one.
+    local blank = space.set == '-' and match(replication, '^(.*), or run `')
+    return redis.error_reply('NOTREADY ' .. (blank and blank .. ', or see `leasehold doctor`' or replication))
+  end
   if space.failovers and not (is_new or space.roster and space.roster.is_confirmed) then
     return redis.error_reply('NOTREADY the other members do not count this process yet; the next client that reaches all of them, or `leasehold doctor`, sees to it')
   end
   local left_ms = quarantine_left_ms()
   if left_ms == 0 and not (space.voter or is_new) then
-    return redis.error_reply('NOTREADY it belongs to no set; the next client gives it a place, or `leasehold doctor` says what is missing')
+    return redis.error_reply('NOTREADY it belongs to no set; the next client gives it a place if the other servers have one, or `leasehold doctor` says what is missing')
   end
   if left_ms == 0 then return redis.status_reply('ready') end
-  local remedy = space.is_unknown and not (has_voted[name] or space.is_promoted)
-    and ', or at once if you know that no member of its set has ever voted and say so: FCALL lh_new 0 ' .. name or ''
   -- A blank server waits again when it gets a set.
   local when = space.set == '-' and not space.is_declared and 'up to 32 s after a client has given it a set'
     or format('in %d s', math.ceil(left_ms / 1000))
-  return redis.error_reply(format('NOTREADY %s; it votes %s%s', space.quarantine_reason, when, remedy))
+  return redis.error_reply(format('NOTREADY %s; it votes %s', space.quarantine_reason, when))
 end
 
 function functions.lh_join(arguments)

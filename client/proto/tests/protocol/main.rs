@@ -5,6 +5,7 @@ mod advice;
 mod attempt;
 mod attempt_orders;
 mod clock_watch;
+mod creation;
 mod degraded;
 mod directories;
 mod engine;

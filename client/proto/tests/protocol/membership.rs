@@ -12,13 +12,13 @@ use crate::support::{at_ms, id};
 
 /// Servers by address. They follow the library's rules for joining, but without quarantines.
 #[derive(Default)]
-struct Servers {
-    servers: BTreeMap<&'static str, JoinReply>,
+pub(crate) struct Servers {
+    pub(crate) servers: BTreeMap<&'static str, JoinReply>,
     blank: u64,
 }
 
 impl Servers {
-    fn start(addresses: &[&'static str]) -> Self {
+    pub(crate) fn start(addresses: &[&'static str]) -> Self {
         let mut servers = Self::default();
         for address in addresses {
             servers.lose_data(address);
@@ -26,13 +26,13 @@ impl Servers {
         servers
     }
 
-    fn lose_data(&mut self, address: &'static str) {
+    pub(crate) fn lose_data(&mut self, address: &'static str) {
         self.blank += 1;
         let reply = JoinReply { library_version: 4, ..JoinReply::blank(MemberId::new(self.blank)) };
         self.servers.insert(address, reply);
     }
 
-    fn join(&mut self, address: &str, request: &JoinRequest) -> JoinReply {
+    pub(crate) fn join(&mut self, address: &str, request: &JoinRequest) -> JoinReply {
         let server = self.servers.get_mut(address).expect("a server at this address");
         let votes =
             |server: &JoinReply, record: &SetRecord| Some(format!("{}:{}", record.set, server.id).into());
@@ -65,19 +65,19 @@ impl Servers {
 }
 
 /// A client with this list.
-struct Client {
-    membership: Membership,
+pub(crate) struct Client {
+    pub(crate) membership: Membership,
     list: Vec<&'static str>,
 }
 
 impl Client {
-    fn new(list: &[&'static str]) -> Self {
+    pub(crate) fn new(list: &[&'static str]) -> Self {
         let addresses = list.iter().map(|&address| Arc::from(address)).collect();
         Self { membership: Membership::new(addresses, 10_000), list: list.to_vec() }
     }
 
     /// Makes all calls that are due. Returns which endpoints vote, and why the others do not.
-    fn settle(&mut self, servers: &mut Servers, ms: u64) -> Vec<Result<(), MembershipError>> {
+    pub(crate) fn settle(&mut self, servers: &mut Servers, ms: u64) -> Vec<Result<(), MembershipError>> {
         for _ in 0..20 {
             for (place, address) in self.list.iter().enumerate() {
                 if let NextStep::Join(request) = self.membership.next_step(at_ms(ms), id(place)) {

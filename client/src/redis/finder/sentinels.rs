@@ -10,9 +10,12 @@
 //! | fewer answer within half of the connect timeout, and agree | does the same. **With one primary, this can give two holders:** a client may reach only a stale Sentinel, whose old primary still runs |
 //! | none answers, or they disagree | keeps its connection, or reconnects to the same process. It does not let a new or restarted server vote. So a new client, or a primary that has restarted, waits for the Sentinels |
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use leasehold_proto::advice::Check;
+use leasehold_proto::remedy;
 use leasehold_proto::trouble::{Kind, Trouble};
 use tokio::time::sleep;
 
@@ -91,8 +94,8 @@ impl Sentinels {
         }
     }
 
-    /// What an operator should know: Sentinels that are too few, do not answer, name another server than this one, or
-    /// cannot log in to it.
+    /// What an operator should know: Sentinels that are too few, do not answer, name another server than this one,
+    /// cannot log in to it, or are failing it over.
     pub(super) async fn check(&mut self, primary: &CommandConnection) -> Vec<Trouble> {
         let Self { dialer, service, sentinels, .. } = self;
         let mut troubles = Vec::new();
@@ -102,23 +105,30 @@ impl Sentinels {
                 "list all of them with &node=HOST:PORT",
             ));
         }
-        let check = async |sentinel: &mut Sentinel| match sentinel.ask(dialer, service).await {
-            Ok(named) if named == *primary.location() => None,
-            Ok(named) => {
-                let problem = format!("it names another primary, {}", named.label());
-                let advice = "during a failover, wait; otherwise let it reach the other Sentinels";
-                Some(at("Sentinel", &sentinel.location, Trouble::new(problem, advice)))
-            }
-            Err(trouble) => Some(trouble),
-        };
-        let outcomes = join_all(sentinels.iter_mut().map(check)).await;
+        let named = join_all(sentinels.iter_mut().map(|sentinel| sentinel.ask(dialer, service))).await;
+        // A failover may have ended since this connection was opened.
+        let is_replaced =
+            named.iter().flatten().filter(|named| *named != primary.location()).count() > named.len() / 2;
         let mut agreeing = Vec::new();
-        for (sentinel, outcome) in sentinels.iter().zip(outcomes) {
-            match outcome {
-                Some(trouble) => troubles.push(trouble),
-                None => agreeing.extend(sentinel.connection.as_ref().map(|open| (&sentinel.location, open))),
+        for (sentinel, named) in sentinels.iter().zip(named) {
+            match named {
+                Ok(named) if named == *primary.location() => {
+                    agreeing.extend(sentinel.connection.as_ref().map(|open| (&sentinel.location, open)));
+                }
+                Ok(named) => {
+                    let problem = format!("it names another primary, {}", named.label());
+                    let advice = "during a failover, wait; otherwise let it reach the other Sentinels";
+                    let kind = if is_replaced { Kind::FailingOver } else { Kind::Other };
+                    troubles.push(at(
+                        "Sentinel",
+                        &sentinel.location,
+                        Trouble::new(problem, advice).of_kind(kind),
+                    ));
+                }
+                Err(trouble) => troubles.push(trouble),
             }
         }
+        troubles.extend(find_failover(sentinels, service).await);
         troubles.extend(logins::check(&agreeing, service, primary).await);
         troubles
     }
@@ -168,6 +178,35 @@ impl Sentinel {
             at("Sentinel", &self.location, trouble)
         })
     }
+}
+
+/// Sentinels name the old primary until its replica is promoted, and only the one that leads a failover knows of it.
+async fn find_failover(sentinels: &[Sentinel], service: &str) -> Option<Trouble> {
+    let ask = async |sentinel: &Sentinel| {
+        let state = sentinel.connection.as_ref()?.call("SENTINEL", &["master", service]).await;
+        let flags = state.map(|state| state.convert::<HashMap<String, String>>().ok()?.remove("flags"));
+        Some(
+            flags
+                .map(|flags| flags.unwrap_or_default().split(',').any(|flag| flag == "failover_in_progress")),
+        )
+    };
+    let answers = join_all(sentinels.iter().map(ask)).await;
+    if let Some((leader, _)) =
+        sentinels.iter().zip(&answers).find(|(_, answer)| matches!(answer, Some(Ok(true))))
+    {
+        let trouble = Trouble::new(
+            "a failover is in progress",
+            remedy!["wait: ", Check::Wait, " returns when it is over"],
+        );
+        return Some(at("Sentinel", &leader.location, trouble.of_kind(Kind::FailingOver)));
+    }
+    answers.iter().flatten().filter_map(|answer| answer.as_ref().err()).any(|error| trouble(error).kind.is_denial()).then(|| {
+        Trouble::new(
+            "this user may not ask its Sentinels whether a failover is in progress",
+            "allow sentinelUsername +sentinel|master. Without that, wait until every Sentinel names the new primary before you rely on \
+             this command",
+        )
+    })
 }
 
 async fn primary(

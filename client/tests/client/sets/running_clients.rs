@@ -82,3 +82,26 @@ async fn a_declaration_for_failovers_fails_if_a_client_has_made_an_ordinary_set(
     let is_refused = matches!(outcome, Err(AdminError::NotNew { .. }));
     assert!(if failovers { outcome.is_ok() } else { is_refused }, "{outcome:?}, failovers: {failovers}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_with_the_list_from_before_a_move_founds_no_rival_on_its_emptied_server() {
+    let mut servers = RedisServers::start().unwrap();
+    let (all, first) =
+        (common::builder(&servers), common::builder(&servers).endpoints([servers.servers()[0].url()]));
+    admin::declare_new(first.clone()).await.unwrap();
+    let earlier = first.clone().connect().await.unwrap();
+    admin::move_set(&first, &all, &[]).await.unwrap();
+    let later = first.connect_lazy().unwrap();
+    let until_refused = async |client: &Client, words: &str| {
+        while !client.lease("job").try_acquire().await.unwrap_err().to_string().contains(words) {}
+    };
+    for client in [&earlier, &later] {
+        common::soon("it sees the new set", until_refused(client, "leads to no majority")).await;
+    }
+
+    servers.server(0).restart(Data::Discard).unwrap();
+    for client in [&earlier, &later] {
+        common::soon("it is told to correct its list", until_refused(client, "correct the list")).await;
+    }
+    assert_eq!(look(&servers.servers()[0]).record, None);
+}

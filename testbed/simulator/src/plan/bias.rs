@@ -102,6 +102,8 @@ pub enum Bias {
     LongQueues,
     /// An operator declares servers new beside clients, and may die: new servers, a spare that later takes over, or a promoted replica.
     Declared,
+    /// Only an operator creates sets. Some lists are wrong or out of date, the set moves, and servers lose their data.
+    OperatorCreates,
 }
 
 impl Plan {
@@ -150,6 +152,7 @@ impl Plan {
             Bias::Overloaded => *self = Self::draw_overload(self.seed),
             Bias::LongQueues => waiters::long_queues(self, &mut dice),
             Bias::Declared => self.draw_declarations(),
+            Bias::OperatorCreates => self.draw_creations(),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => waiters::network_away(self, &mut dice),

@@ -75,6 +75,7 @@ impl Plan {
             names,
             length,
             declared_new: dice.percent(95),
+            needs_operator: false,
             sets: Vec::new(),
             listed_servers: 0,
             keeps_leases: false,

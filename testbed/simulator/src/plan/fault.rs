@@ -92,6 +92,8 @@ pub enum FaultKind {
 /// An operator's command that makes a first set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SetCommand {
+    /// `members create`. The operator uses the list of the last move, if there was one, and never runs it during a move.
+    Create,
     /// `members new`.
     New,
     /// `members new --force`.

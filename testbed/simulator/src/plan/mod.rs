@@ -3,6 +3,7 @@
 
 mod bias;
 mod caches;
+mod creations;
 mod crowds;
 mod declarations;
 mod draw;
@@ -55,6 +56,9 @@ pub struct Plan {
     pub length: At,
     /// Whether an operator declared the servers new. If not, they begin in quarantine.
     pub declared_new: bool,
+    /// Whether no client creates a set. Any second set is then a violation.
+    #[serde(default)]
+    pub needs_operator: bool,
     /// The sets that exist before any host starts, each as bits of servers. All other servers are blank.
     #[serde(default)]
     pub sets: Vec<u32>,

@@ -98,12 +98,13 @@ impl Plan {
         self.add_fault(FaultKind::CrashHost { host: 1 }, 0, dice.between(S, 5 * S));
     }
 
-    /// The second host then finds all of its servers empty.
+    /// The second host then finds all of its servers empty. It restarts meanwhile, and so has forgotten the set.
     pub(super) fn draw_shared_server_emptied(&mut self, dice: &mut Dice) {
         self.draw_lists_apart(dice);
         self.length = At::from_ms(60_000);
         let at_us = dice.between(6 * S, 10 * S);
         self.cut(0b01, 0b100, Direction::Both, at_us, dice.between(2 * S, 10 * S));
         self.lose_data(dice, 0b100, at_us);
+        self.add_fault(FaultKind::CrashHost { host: 1 }, at_us, S);
     }
 }

@@ -72,6 +72,7 @@ impl Workload {
             names: self.names,
             length: self.length,
             declared_new: true,
+            needs_operator: false,
             sets: Vec::new(),
             listed_servers: 0,
             keeps_leases: false,

@@ -100,9 +100,9 @@ impl Server {
         }
     }
 
-    /// Declares the server new before the run begins.
-    pub(crate) fn declare_new(&mut self) {
-        self.execute(At(0), &Ask::Join(JoinRequest::DeclareNew));
+    /// Declares the server new, as `lh_new` does.
+    pub(crate) fn declare_new(&mut self, now: At) {
+        self.execute(now, &Ask::Join(JoinRequest::DeclareNew));
     }
 
     pub(crate) fn is_well(&self) -> bool {

@@ -61,7 +61,9 @@ impl Server {
                 *wait_ms = Some(wait_ms.unwrap_or(u64::MAX).min(ttl_ms * 101 / 100 + 1_000));
             }
             (SimMutation::OutdatedStays, JoinRequest::Leave { .. })
-            | (SimMutation::NotWithdrawn, JoinRequest::Withdraw) => return JoinRequest::Look,
+            | (SimMutation::NotWithdrawn | SimMutation::CreatedOnDeclared, JoinRequest::Withdraw) => {
+                return JoinRequest::Look;
+            }
             _ => {}
         }
         request

@@ -140,6 +140,10 @@ impl World<'_> {
                 self.servers[endpoint].down -= 1;
                 if self.servers[endpoint].down == 0 {
                     self.servers[endpoint].start(now, data);
+                    // A start-up script is left over, which `members create` must undo.
+                    if self.plan.needs_operator && self.plan.declared_new {
+                        self.servers[endpoint].declare_new(now);
+                    }
                 }
             }
             FaultKind::Split { endpoint, returns, .. } => {

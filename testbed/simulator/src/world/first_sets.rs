@@ -11,6 +11,7 @@ use leasehold_proto::wire::call::CallError;
 use leasehold_proto::{JoinRequest, Moment};
 
 use super::host::address;
+use super::operator::LastMove;
 use super::{Event, World};
 use crate::plan::{Data, SetCommand};
 use crate::random::{Dice, Stream};
@@ -58,11 +59,17 @@ impl FirstSets {
 
 impl World<'_> {
     pub(super) fn begin_first_set(&mut self, command: SetCommand, members: u32, steps: u32) {
+        let members = match (command, self.operator.last_move) {
+            (SetCommand::Create, Some(LastMove { is_done: false, .. })) => return,
+            (SetCommand::Create, Some(last)) => last.members,
+            _ => members,
+        };
         let list = Vec::from_iter((0..self.servers.len()).filter(|server| members & (1 << server) != 0));
         let addresses = list.iter().map(|&server| Arc::from(address(self.plan, server))).collect();
         let membership =
             Membership::new(addresses, self.plan.terms.ttl_ms_max).for_failovers(self.plan.failovers);
         let goal = match command {
+            SetCommand::Create => Goal::Create { sets: 1 },
             SetCommand::New => Goal::Declare,
             SetCommand::ForcedNew => Goal::Force,
         };

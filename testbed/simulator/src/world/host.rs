@@ -171,7 +171,8 @@ impl World<'_> {
         if self.options.mutation == Some(SimMutation::SmallSetTrusted) {
             params.connect_timeout_ms = 0;
         }
-        this.engines = Engines::new(Engine::new(now, BEGIN_US, params), this.list.clone());
+        let creates = !self.plan.needs_operator || self.options.mutation == Some(SimMutation::ClientsCreate);
+        this.engines = Engines::new(Engine::new(now, BEGIN_US, params).creating(creates), this.list.clone());
         this.told = now;
         this.timer = None;
         for endpoint in this.list.clone() {

@@ -271,7 +271,7 @@ impl<'a> World<'a> {
 
     fn begin(&mut self) {
         if self.plan.declared_new {
-            self.servers.iter_mut().for_each(Server::declare_new);
+            self.servers.iter_mut().for_each(|server| server.declare_new(At(0)));
         }
         self.plan.sets.iter().for_each(|&servers| self.make_set(servers));
         for first in (self.plan.named_servers()..self.servers.len()).step_by(3) {

@@ -10,7 +10,7 @@ use leasehold_proto::{JoinReply, JoinRequest, SetId};
 
 use super::host::address;
 use super::{Event, World};
-use crate::plan::first_endpoints;
+use crate::plan::{SetCommand, first_endpoints};
 use crate::random::{Dice, Stream};
 use crate::situation::Situation;
 use crate::time::At;
@@ -55,6 +55,13 @@ pub(super) enum OperatorEvent {
     Repeat { target: Target, tries: u32 },
 }
 
+/// The move that an operator has begun last.
+#[derive(Clone, Copy)]
+pub(super) struct LastMove {
+    pub(super) members: u32,
+    pub(super) is_done: bool,
+}
+
 pub(super) struct Operator {
     dice: Dice,
     /// Running commands, by number.
@@ -63,6 +70,7 @@ pub(super) struct Operator {
     stuck_since: Option<At>,
     /// When an operator last asked a server for a change.
     pub(super) changed_at: At,
+    pub(super) last_move: Option<LastMove>,
 }
 
 struct Run {
@@ -78,7 +86,7 @@ struct Run {
 impl Operator {
     pub(super) fn new(seed: u64) -> Self {
         let dice = Dice::new(seed, Stream::Operator, 0);
-        Self { dice, runs: BTreeMap::new(), stuck_since: None, changed_at: At(0) }
+        Self { dice, runs: BTreeMap::new(), stuck_since: None, changed_at: At(0), last_move: None }
     }
 
     /// A random message delay with the mean `most_us`.
@@ -101,6 +109,7 @@ impl World<'_> {
         let command = command.with_sets(tags.as_chunks().0.to_vec());
         let run = self.next_serial();
         self.note(|_| format!("operator: command {run} moves to endpoints {members:b}"));
+        self.operator.last_move = Some(LastMove { members, is_done: false });
         let replies = Vec::new();
         self.operator.runs.insert(run, Run { command, target, steps_left: steps, tries, step: 0, replies });
         self.make_step(run);
@@ -158,6 +167,7 @@ impl World<'_> {
                 }
             }
             Step::Done(record) => {
+                operator.last_move = Some(LastMove { members: run.target.members, is_done: true });
                 operator.runs.remove(&number);
                 self.note(|_| format!("operator: command {number} is done: set {}", record.set));
             }
@@ -232,12 +242,28 @@ impl World<'_> {
             return;
         }
         self.operator.stuck_since = None;
+        if self.plan.needs_operator {
+            return self.follow_runbook();
+        }
         match undecidable {
             Some(situation) => self.meet(situation),
             None => self.forget_sets(),
         }
         if !is_lost || self.operator.dice.percent(50) {
             self.move_set(Target::set(self.plan.hosts[0].endpoints), u32::MAX, 0);
+        }
+    }
+
+    /// Creates a set if the current servers are empty. Otherwise moves it, as `doctor` says.
+    fn follow_runbook(&mut self) {
+        let first = LastMove { members: self.plan.hosts[0].endpoints, is_done: true };
+        let LastMove { members, is_done } = self.operator.last_move.unwrap_or(first);
+        let is_empty =
+            |server: usize| members & (1 << server) == 0 || self.servers[server].membership().is_none();
+        if is_done && (0..self.servers.len()).all(is_empty) {
+            self.begin_first_set(SetCommand::Create, members, u32::MAX);
+        } else {
+            self.move_set(Target::set(members), u32::MAX, 0);
         }
     }
 

@@ -193,9 +193,13 @@ impl World<'_> {
             names.len() == founded.members.len()
                 && founded.members.iter().all(|member| names.contains(&member.address))
         };
-        if !(0..self.hosts.len()).any(is_list) || self.sets.poaching.contains(&set) {
-            let what =
-                format!("set {set} votes beside another, and is not made of one client's empty servers");
+        if !(0..self.hosts.len()).any(is_list)
+            || self.sets.poaching.contains(&set)
+            || self.plan.needs_operator
+        {
+            let what = format!(
+                "set {set} votes beside another, and is not made by a client that may create one of its empty servers"
+            );
             self.checker.violation(Rule::SecondSet, self.now, what);
         } else if self.sets.second.is_none() {
             self.meet(Situation::SecondSet);

@@ -271,6 +271,11 @@ impl Links {
         self
     }
 
+    pub(super) fn creating(mut self, creates: bool) -> Self {
+        self.common.membership = self.common.membership.creating(creates);
+        self
+    }
+
     pub(super) fn reader(&self) -> &Reader {
         self.common.membership.reader()
     }

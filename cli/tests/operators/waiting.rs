@@ -1,0 +1,48 @@
+//! What `doctor --wait` waits for.
+
+use std::time::{Duration, Instant};
+
+use leasehold_test_servers::{RedisServers, Sentinel, Server, ServerOptions, wait_until};
+
+use crate::lists::{fail, run, succeed};
+
+#[test]
+fn a_problem_that_keeps_nobody_from_voting_is_reported_at_once() {
+    let servers = RedisServers::start().unwrap();
+    let urls = servers.urls().join(",");
+    succeed("members new", &urls);
+    servers.servers()[0].ask("HSET lh:lock:invoice total 990").unwrap();
+    let begun = Instant::now();
+    let told = fail("doctor --wait 600", &urls);
+    assert!(told.contains("is not a lock") && begun.elapsed() < Duration::from_secs(300), "{told}");
+}
+
+#[test]
+fn declared_servers_without_a_set_are_said_to_be_expected() {
+    let server = Server::start(ServerOptions::default()).unwrap();
+    assert!(!fail("doctor", &server.url()).contains("expected"));
+    server.ask("FCALL lh_new 0").unwrap();
+    let told = fail("doctor", &server.url());
+    assert!(
+        told.contains("expected until the first client connects") && told.contains("if it is a spare"),
+        "{told}"
+    );
+}
+
+#[test]
+#[ignore = "slow: make trials"]
+fn it_does_not_approve_a_primary_that_a_sentinel_is_replacing() {
+    let options = ServerOptions::default().setting("repl-diskless-sync-delay", "0");
+    let [primary, replica] = [(); 2].map(|()| Server::start(options.clone()).unwrap());
+    replica.follow(&primary).unwrap();
+    let sentinel = Sentinel::start(&[("a", &primary)], Duration::from_secs(60)).unwrap();
+    let url = sentinel.url("a");
+    succeed("members new --failovers", &url);
+    succeed("doctor --wait", &url);
+
+    // The replica does not obey, so the failover lasts.
+    replica.ask("ACL SETUSER default -slaveof -replicaof").unwrap();
+    wait_until("the failover begins", || sentinel.command(&["SENTINEL", "FAILOVER", "a"]).is_ok()).unwrap();
+    let (is_well, told) = run("doctor --wait 2", &url);
+    assert!(!is_well && told.matches("a failover is in progress").count() == 2, "{told}");
+}

@@ -1,0 +1,59 @@
+//! Creates a set with the full quarantine. The rules are in [`leasehold_proto::membership::first_set`].
+
+use std::time::Duration;
+
+use leasehold_proto::membership::first_set::Goal;
+
+use super::moves::Change;
+use super::operator::Effect;
+use super::servers::Servers;
+use super::{AdminError, Failure, Operator};
+use crate::config::ClientBuilder;
+
+/// Creates a set of the builder's endpoints, with its [longest TTL](ClientBuilder::max_ttl), and for
+/// [failovers](ClientBuilder::failovers) if it says so. Clients that [create none](ClientBuilder::auto_create) wait for this.
+///
+/// The set begins with the full quarantine, also on servers that were declared new. So this is safe after a loss of all data. It
+/// returns how long that quarantine lasts, without waiting for it, or `None` if the endpoints already have such a set.
+///
+/// **Call it only with the clients' current list, namespace and database.** With a list from before a move, or on a spare, it
+/// makes a second set, which grants the same leases. So never call it from a start-up script.
+///
+/// # Errors
+/// [`AdminError`] unless every endpoint answers. [`AdminError::ListDiffers`] if they have separate sets, a set with other members,
+/// or an unfinished move. [`AdminError::OptionsDiffer`] if their set has other options.
+pub async fn create_set(builder: &ClientBuilder) -> Result<Option<Duration>, AdminError> {
+    create_sets(builder, 1).await
+}
+
+/// Like [`create_set`], but [spreads](super::spread()) the names over this many sets from the start.
+///
+/// # Errors
+/// [`AdminError`], as from both.
+pub async fn create_sets(builder: &ClientBuilder, sets: usize) -> Result<Option<Duration>, AdminError> {
+    Operator::LOG.create(builder, sets).await.map_err(Failure::logged)
+}
+
+impl Operator {
+    /// See [`create_sets`].
+    pub async fn create(self, builder: &ClientBuilder, sets: usize) -> Result<Option<Duration>, Failure> {
+        let servers = Servers::connect(builder)?;
+        let mut command = servers.first_set(Goal::Create { sets }, sets != 1);
+        let is_needed = servers.drive(&mut command).await?;
+        if is_needed {
+            command.handle_checked(servers.clock.now(), servers.choose_list(sets).await?);
+            servers.drive(&mut command).await?;
+            if let Some(list) = command.membership().set().and_then(|set| set.list.as_deref()) {
+                let created = servers.create_listed(list).await;
+                created.map_err(|error| Failure { error, effect: Some(Effect::HasSet) })?;
+            }
+        }
+        // A snapshot from before may hold an earlier set. A command that was killed may not have saved.
+        Change::new(self, &servers).try_to_save(servers.endpoints.len()).await;
+
+        let (membership, now) = (command.membership(), servers.clock.now());
+        let left_ns =
+            membership.quorum().ids().map(|id| membership.quarantined_until(id).ns_since(now)).max();
+        Ok(left_ns.filter(|_| is_needed).map(Duration::from_nanos))
+    }
+}
