@@ -19,7 +19,9 @@
 #   echo LEASEHOLD_IMAGE=valkey/valkey:9 >>.env
 #
 # With passwords: create the users ("Passwords" in docs/deploy.md, with LEASEHOLD_ENDPOINTS as above; ACL SAVE fails here, which is fine). Then save them, also after each change:
-#   users=$(REDISCLI_AUTH=$(sed -n 's/^ACL SETUSER admin .*>//p' ~/leasehold-users) redis-cli -p 7001 --user admin -e ACL LIST) && echo "$users" >deploy/users.acl && chmod a+r deploy/users.acl
+#   users=$(REDISCLI_AUTH=$(sed -n 's/^ACL SETUSER admin .*>//p' ~/leasehold-users) redis-cli -p 7001 --user admin -e ACL LIST) && echo "$users" >deploy/users.acl
+# The servers run as another user, who must reach that file. It contains only hashes. On a host with SELinux, also run `chcon -R -t container_file_t deploy`:
+#   chmod a+x deploy && chmod a+r deploy/users.acl
 # Name that file and the user of the health checks, and start again. This restarts all three, which pauses grants for 31 s:
 #   printf '%s\n' LEASEHOLD_USERS=/etc/leasehold/users.acl LEASEHOLD_USER=leasehold-operator >>.env && chmod 600 .env
 #   sed -n 's/^ACL SETUSER leasehold-operator .*>/LEASEHOLD_PASSWORD=/p' ~/leasehold-users >>.env
