@@ -10,7 +10,7 @@
 # Mount it from a ConfigMap, and give the StatefulSet these settings:
 #
 #   spec:
-#     podManagementPolicy: Parallel # new pods become ready only together: a client must reach a majority first
+#     podManagementPolicy: Parallel # new pods become ready only together, once they have a set
 #     template:
 #       spec:
 #         containers:
@@ -21,7 +21,8 @@
 #                 command: [sh, /probe/ready.sh] # options of redis-cli may follow
 #
 # The Service needs `publishNotReadyAddresses: true`. With passwords, the probe needs `--user leasehold-operator` and
-# `REDISCLI_AUTH`. Until a client has restored a server that lost its data, the probe says "Function not found".
+# `REDISCLI_AUTH`. Until a client has restored a server that lost its data, the probe says "Function not found". If no
+# server has a set and the clients create none, no pod becomes ready until a person has followed "No set" in docs/runbooks.md.
 set -eu
 space="${SPACE:-lh@0}" limit=
 

@@ -27,6 +27,24 @@ tests:
       - { eval_time: 60s, alertname: LeaseholdEndpointLost, exp_alerts: [] }
       - { eval_time: 60s, alertname: LeaseholdLeasesLost, exp_alerts: [] }
 
+  - name: all servers lose their data, and the clients wait for an operator to create a set
+    interval: 5s
+    input_series:
+      - { series: 'leasehold_endpoints_voting{job="shop", instance="a"}', values: "3x3 0x60" }
+      - { series: 'leasehold_endpoints_answering{job="shop", instance="a"}', values: "3x64" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a"}', values: "2x64" }
+      - { series: 'leasehold_endpoint_state{job="shop", instance="a", endpoint="r1", state="waiting"}', values: "0x3 1x60" }
+      - { series: 'leasehold_endpoint_state{job="shop", instance="a", endpoint="r2", state="waiting"}', values: "0x3 1x60" }
+      - { series: 'leasehold_endpoint_state{job="shop", instance="a", endpoint="r3", state="waiting"}', values: "0x3 1x60" }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: LeaseholdNoQuorum
+        exp_alerts:
+          - exp_labels: { job: shop, severity: page }
+            exp_annotations:
+              summary: "shop: too few endpoints vote for 100% of the clients, so these get no leases"
+              runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdnoquorum
+
   - name: a server that restarts, and does not vote for 11 s, causes no alert
     interval: 5s
     input_series:

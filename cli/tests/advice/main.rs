@@ -1,13 +1,14 @@
 //! Plays the commands that `leasehold` advises, and the manual's recipes, while a lease is held.
 //!
 //! * `scene`: the holder, its rival and a daily job, and the verdict on them.
-//! * `printed`, `cluster`, `upkeep`: advice in messages. `manual`: recipes, and the cases that break their conditions.
+//! * `printed`, `cluster`, `upkeep`: advice in messages. `manual`, `production`: recipes, and the cases that break their conditions.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cluster;
 mod manual;
 mod printed;
+mod production;
 mod scene;
 mod upkeep;
 
@@ -57,6 +58,12 @@ cases! {
     cluster::the_directory_moves_to_other_slots,
     cluster::the_directory_forgets_its_list,
     cluster::two_members_share_a_node [Action::MoveSlot { .. }],
+    production::doctor_offers_to_create_a_lost_set [Action::CreateSet { .. }],
+    production::the_runbook_creates_a_lost_set,
+    production::the_set_is_created_once_more,
+    production::a_forgotten_client_with_the_setting_founds_no_rival,
+    production::a_forgotten_client_without_the_setting_founds_no_rival,
+    production::the_original_takes_over_from_its_standby,
     manual::servers_restart_one_after_the_other,
     manual::an_empty_server_replaces_a_member [Action::RestartEmpty],
     manual::a_set_moves,

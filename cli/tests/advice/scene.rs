@@ -20,6 +20,8 @@ pub(crate) type Verdict = Result<(), String>;
 /// The longest TTL of each set that a scene begins with, and the option for it.
 const TTL: Duration = Duration::from_secs(10);
 pub(crate) const NEW: &str = "members new --max-ttl 10";
+/// The same for production. The scene's clients then create no set.
+pub(crate) const CREATE: &str = "members create --max-ttl 10 --auto-create off";
 
 const NAME: &str = "account";
 const JOB: &str = "run report --once-per 24h --wait 90s -- echo ran";
@@ -33,6 +35,7 @@ pub(crate) struct Scene {
     runtime: Runtime,
     /// The endpoints of the holder and the rival.
     pub(crate) urls: String,
+    auto_create: bool,
     /// What commands have printed, and the sections of the manual that were read.
     read: String,
     history: Arc<Mutex<History>>,
@@ -48,7 +51,8 @@ impl Scene {
         assert!(runs_job(urls), "the job's first start");
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let (urls, read, is_over) = (urls.to_owned(), String::new(), watch::Sender::new(false));
-        let mut scene = Self { runtime, urls, read, history: Arc::default(), is_over, callers: Vec::new() };
+        let (auto_create, history) = (declaration != CREATE, Arc::default());
+        let mut scene = Self { runtime, urls, auto_create, read, history, is_over, callers: Vec::new() };
 
         let holder = scene.connect(&scene.urls);
         let lease = scene.runtime.block_on(holder.lease(NAME).ttl(TTL).wait(PATIENCE).acquire()).unwrap();
@@ -153,7 +157,7 @@ impl Scene {
 
     fn connect(&self, urls: &str) -> Client {
         let _runtime = self.runtime.enter();
-        let builder = Client::builder().endpoints(urls.split(',')).max_ttl(TTL);
+        let builder = Client::builder().endpoints(urls.split(',')).max_ttl(TTL).auto_create(self.auto_create);
         // Dozens of servers share the machine.
         builder
             .request_timeout(Duration::from_secs(2))

@@ -1,0 +1,98 @@
+//! The recipes for production, in which only an operator creates a set.
+
+use leasehold_test_servers::{Data, RedisServers, Server};
+
+use crate::printed::{Only, lasting, start};
+use crate::scene::{CREATE, NEW, Scene, Verdict};
+
+const RUNBOOKS: &str = "docs/runbooks.md";
+const NO_SET: &str = "## No set";
+const MAINTAIN: &str = "docs/maintain.md";
+
+/// Three servers whose set was in use, and that have all restarted empty.
+fn emptied() -> (RedisServers, Scene) {
+    let mut servers = RedisServers::start_with(lasting()).unwrap();
+    let mut scene = Scene::begin(&servers.urls().join(","), CREATE);
+    restart_empty(&mut servers);
+    scene.read(RUNBOOKS, NO_SET);
+    (servers, scene)
+}
+
+fn restart_empty(servers: &mut RedisServers) {
+    (0..3).for_each(|index| servers.server(index).kill().unwrap());
+    (0..3).for_each(|index| servers.server(index).restart(Data::Discard).unwrap());
+}
+
+pub(crate) fn doctor_offers_to_create_a_lost_set() -> Verdict {
+    let (servers, mut scene) = emptied();
+    let urls = servers.urls().join(",");
+    let told = scene.ask("doctor --auto-create off", &urls);
+    assert!(!told.contains("members new"), "{told}");
+    let told = scene.paste(&told, "members create");
+    assert!(told.contains("the set is made"), "{told}");
+    scene.end(&urls)
+}
+
+pub(crate) fn the_runbook_creates_a_lost_set() -> Verdict {
+    let (servers, mut scene) = emptied();
+    let told = scene.follow(RUNBOOKS, NO_SET, &[], &[("LEASEHOLD_AUTO_CREATE", "off")]);
+    assert!(told.contains("the set is made"), "{told}");
+    scene.end(&servers.urls().join(","))
+}
+
+pub(crate) fn the_set_is_created_once_more() -> Verdict {
+    let servers = RedisServers::start_with(lasting()).unwrap();
+    let urls = servers.urls().join(",");
+    let mut scene = Scene::begin(&urls, CREATE);
+    scene.shell(&format!("leasehold {CREATE} --endpoints {urls}"), &[]);
+    assert!(scene.is_held());
+    scene.end(&urls)
+}
+
+/// Another namespace moves first, and the scene's holder and rival never get the new list.
+fn two_namespaces_move_beside_a_forgotten_client(declaration: &str) -> Verdict {
+    const MOVE: &str = "## Replace, add or remove endpoints";
+    let (mut old, new) =
+        (RedisServers::start_with(lasting()).unwrap(), RedisServers::start_with(lasting()).unwrap());
+    let (from, to) = (old.urls().join(","), new.urls().join(","));
+    let mut scene = Scene::begin(&from, declaration);
+    scene.ask("members create --namespace lh:shop", &from);
+    scene.read(MAINTAIN, MOVE);
+
+    // The recipe moves to the first, second and fourth of its servers.
+    let [first, second, third] = new.servers().each_ref().map(Server::port);
+    let ports = [first, second, 0, third];
+    let told = scene.follow(MAINTAIN, MOVE, &ports, &[("LEASEHOLD_NAMESPACE", "lh:shop")]);
+    assert!(told.contains("namespace lh in database 0") && !told.contains("switch off"), "{told}");
+    let told = scene.follow(MAINTAIN, MOVE, &ports, &[]);
+    assert!(told.contains("switch off"), "{told}");
+
+    scene.shell(&format!("leasehold doctor --wait --endpoints {to}"), &[]);
+    restart_empty(&mut old);
+    // The rival asks all the while.
+    scene.shell(&format!("leasehold members create --namespace later --endpoints {to}"), &[]);
+    scene.shell(&format!("leasehold doctor --wait --namespace later --endpoints {to}"), &[]);
+    let told = scene.ask("doctor", &from);
+    assert!(told.contains("it belongs to no set"), "{told}");
+    scene.end(&to)
+}
+
+pub(crate) fn a_forgotten_client_with_the_setting_founds_no_rival() -> Verdict {
+    two_namespaces_move_beside_a_forgotten_client(CREATE)
+}
+
+pub(crate) fn a_forgotten_client_without_the_setting_founds_no_rival() -> Verdict {
+    two_namespaces_move_beside_a_forgotten_client(NEW)
+}
+
+/// The scene begins on the standby. The original has a set of its own, with a shorter quarantine than the scene's leases last.
+pub(crate) fn the_original_takes_over_from_its_standby() -> Verdict {
+    let mut original = start(lasting());
+    let (mut standby, mut scene) = Only::begin(start(lasting()), CREATE);
+    scene.ask("members new --max-ttl 1", &original.url());
+    scene.read(MAINTAIN, "## A standby for your only server");
+    original.restart(Data::Discard).unwrap();
+    standby.give_way(original.port(), || {});
+    scene.shell(&format!("leasehold {CREATE} --endpoints {}", standby.url()), &[]);
+    scene.end(&standby.url())
+}
