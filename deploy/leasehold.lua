@@ -12,6 +12,7 @@
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
 --   lh_batch   runs a batch, in less server time if it acquires, extends or releases locks (fast_batch.lua)
 --   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
+--   lh_carry   reads the records of scheduled jobs, and adds those of other members, for operators (carry.lua)
 --   lh_show, lh_copies, lh_spaces   show who holds which lock, and which spaces are in use, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)
 --
@@ -19,7 +20,7 @@
 --   lh:lock:NAME      OWNER:TOKEN. Expires with the lease
 --   lh:fence:STRIPE   the largest token drawn for any name in the stripe. Never expires
 --   lh:grace:NAME     the owner. Keeps a lease alive while its renewals fail. Expires
---   lh:started:NAME   the owner that last started the scheduled job. Expires when the job may start again
+--   lh:started:NAME   the owner that last started the scheduled job, and then that job's period. Expires when the job may start again
 --   lh:member         this server's admission record, see record.lua. Expires after 100,000 years
 --   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock, or reaches the front of a queue
 --   lh:revoked:OWNER  why an operator revoked this owner's lease, which can no longer be renewed. Expires
@@ -1358,7 +1359,7 @@ function release(name, owner)
 end
 end
 
-local copy_job, last_start, last_start_before_set, record_start
+local has_room_for_jobs, copy_job, job_left_ms, lost_jobs_us, last_start, last_start_before_set, record_start
 do -- schedule.lua
 -- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
 --
@@ -1367,11 +1368,15 @@ do -- schedule.lua
 
 local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
 
+-- They last for weeks, so the budget applies even where the server does not count them.
+function has_room_for_jobs()
+  return job_copies.len < JOB_COPIES_MAX and job_copies.bytes < budget_bytes / 2
+end
+
 -- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist. Returns whether there was room.
 function copy_job(key, value, ttl)
   drop_note(job_copies, key)
-  -- They last for weeks, so the budget applies even where the server does not count them.
-  if job_copies.len < JOB_COPIES_MAX and job_copies.bytes < budget_bytes / 2 then
+  if has_room_for_jobs() then
     add_note(job_copies, key, value, ttl)
     return true
   end
@@ -1380,18 +1385,29 @@ function copy_job(key, value, ttl)
   return false
 end
 
--- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
-function last_start(name, _, period)
-  local key = space.last_start .. name
+-- Puts an evicted record back. Returns its PTTL and its copy.
+function job_left_ms(key)
   local left_ms, copy = call('PTTL', key), note_on(job_copies, key)
   if copy and copy[2] and left_ms <= 0 and now_us < copy[1] then
     left_ms = (copy[1] - now_us) / 1000
     call('SET', key, copy[2], 'PX', format('%.0f', left_ms))
   end
-  if left_ms > 0 then return HELD, left_ms end
+  return left_ms, copy
+end
+
+-- Returns the time after which this server has forgotten no record. With a key, it first checks whether a migration has taken that.
+function lost_jobs_us(key)
   if space.lost_job_us < space.uncopied_job_us and has_evicted() then handle_loss(space, EVICTED) end
-  check_key(key)
-  local lost_us = max(space.quarantine_until_us, space.lost_job_us)
+  if key then check_key(key) end
+  return max(space.quarantine_until_us, space.lost_job_us)
+end
+
+-- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
+function last_start(name, _, period)
+  local key = space.last_start .. name
+  local left_ms, copy = job_left_ms(key)
+  if left_ms > 0 then return HELD, left_ms end
+  local lost_us = lost_jobs_us(key)
   if copy and not copy[2] or now_us - lost_us < tonumber(period) * 1000 then return QUARANTINED, 0 end
   return GRANTED, 0
 end
@@ -1772,6 +1788,44 @@ function functions.lh_write(arguments)
 end
 end
 
+do -- carry.lua
+-- luacheck: globals functions has_voted space
+-- luacheck: read globals begin call read_text find max now_us is_copying job_copies note_on
+-- luacheck: read globals copy_job has_room_for_jobs job_left_ms lost_jobs_us
+--
+-- lh_carry SPACE, followed by KEY TEXT UNTIL_MS for some records of jobs. An operator's command copies them from other members.
+--
+-- It writes each key that is missing, to expire at that time of this server's clock. So a time of 0 only reads the key. A server that keeps
+-- copies also copies each record that it has loaded or inherited. Returns {clock in us, the time after which this server has forgotten no
+-- record, ...} with the PTTL and the text of each key.
+
+local function copy_once(key, text, left_ms)
+  local copy = note_on(job_copies, key)
+  if copy and copy[2] then return end
+  if has_room_for_jobs() then return copy_job(key, text, left_ms) end
+  -- The quarantine already accounts for its loss, so this adds no doubt.
+  space.uncopied_until_us = max(space.uncopied_until_us, now_us + left_ms * 1000)
+end
+
+function functions.lh_carry(arguments)
+  begin(arguments[1]) -- it is no vote, so a member that a move has left out may run it too
+  local reply = {now_us, lost_jobs_us()}
+  for at = 2, #arguments - 2, 3 do
+    local key, text, until_ms = unpack(arguments, at, at + 2)
+    if job_left_ms(key) <= 0 and until_ms * 1000 > now_us then
+      call('SET', key, text, 'NX', 'PXAT', until_ms)
+      has_voted[arguments[1]] = true -- as in lh_write
+    end
+    local left_ms, found = call('PTTL', key), read_text(key)
+    if not found then left_ms = 0 end
+    if is_copying and left_ms > 0 and find(key, space.last_start, 1, true) == 1 then copy_once(key, found, left_ms) end
+    reply[#reply + 1] = max(left_ms, 0)
+    reply[#reply + 1] = left_ms > 0 and found or ''
+  end
+  return reply
+end
+end
+
 local propose, votes_left_ms, confirm, roster_text
 do -- roster.lua
 -- In a set that is made for failovers, a member's old primary may keep serving some clients after its replica was promoted. So each
@@ -2102,7 +2156,7 @@ local function show(arguments)
   return reply
 end
 
--- lh_copies SPACE CURSOR PREFIX: like SCAN, for the copies of this space's locks and grace locks. Their keys may have been evicted.
+-- lh_copies SPACE CURSOR PREFIX: like SCAN, for the copies of this space's locks, grace locks or jobs. Their keys may have been evicted.
 
 local SCAN_LEN = 4096 -- a call ends with the shard in which it has read this many
 
@@ -2110,8 +2164,9 @@ local function scan_copies(arguments)
   read_clock()
   space = spaces[arguments[1]] or new_space(arguments[1])
   local cursor, prefix, keys, read = tonumber(arguments[2]), note_name(arguments[3]), {}, 0
+  local notes = arguments[3] == space.last_start and job_copies or copies
   repeat
-    for name, copy in pairs(copies.shards[format('%02x', cursor)] or {}) do
+    for name, copy in pairs(notes.shards[format('%02x', cursor)] or {}) do
       local key = now_us <= copy[1] and find(name, prefix, 1, true) == 1 and sub(name, #note_name('') + 1)
       if key and redis.acl_check_cmd('GET', key) then keys[#keys + 1] = key end
       read = read + 1
@@ -2252,6 +2307,7 @@ register('lh_acquire', {})
 register('lh_run_oom', {'allow-oom'})
 register('lh_release', {'allow-oom'})
 register('lh_write', {'allow-oom'})
+register('lh_carry', {'allow-oom'})
 register('lh_join', {'allow-oom'})
 register('lh_ready', {'allow-oom'})
 register('lh_new', {'allow-oom'})

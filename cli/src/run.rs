@@ -7,8 +7,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use leasehold::internal::check_start;
 use leasehold::internal::terminal::{log, print_error};
-use leasehold::{AcquireError, Client, LeaseRequest, OnUnknown, admin};
+use leasehold::{AcquireError, Client, LeaseName, LeaseRequest, OnUnknown, admin};
+use tokio::time::{sleep, timeout};
 
 use crate::endpoints::Endpoints;
 use crate::job::{OUTAGE_MAX, Output, Plan, Signals, Task, connect, own_lease, status_of, work};
@@ -17,6 +19,10 @@ use crate::{duration, exit, other_lease, status, textfile};
 /// How long a scheduled job waits for endpoints: it should outlast an outage, and somebody must hear of a wrong
 /// address the same night.
 const JOB_OUTAGE_MAX: Duration = Duration::from_secs(3_600);
+
+/// How long, and how often, a scheduled job that finds its lease held looks for the holder's start.
+const REREAD_MAX: Duration = Duration::from_secs(1);
+const REREAD_EVERY: Duration = Duration::from_millis(20);
 
 /// Arguments of `leasehold run`.
 #[derive(Debug, Args)]
@@ -106,7 +112,13 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
         is_scheduled: args.once_per.is_some(),
         pause: Duration::ZERO,
     };
-    let status = match work(&client, args.request(&client), &plan, &mut signals).await {
+    let outcome = match (work(&client, args.request(&client), &plan, &mut signals).await, args.once_per) {
+        (Err(held @ AcquireError::Held { .. }), Some(period)) => {
+            Err(find_start(&client, &args.name, period).await.unwrap_or(held))
+        }
+        (outcome, _) => outcome,
+    };
+    let status = match outcome {
         Ok(work) => {
             if work.status != 0 {
                 output.show();
@@ -129,7 +141,11 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
             }
             0
         }
-        Err(error @ (AcquireError::Held { .. } | AcquireError::StartUnknown { .. })) => {
+        Err(error @ AcquireError::StartUnknown { .. }) => {
+            log!("{error}, which means without --once-per");
+            args.conflict_exit_code
+        }
+        Err(error @ AcquireError::Held { .. }) => {
             log!("{error}{}", own_lease(&args.name));
             args.conflict_exit_code
         }
@@ -137,6 +153,20 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
     };
     client.shutdown(Duration::ZERO).await;
     Ok(status)
+}
+
+/// The machine that has won the race for the lease records its start a moment later. Returns the error that says so.
+async fn find_start(client: &Client, name: &str, period: Duration) -> Option<AcquireError> {
+    let name = LeaseName::from_text(name).ok()?;
+    let look = async {
+        loop {
+            match check_start(client, &name, period).await {
+                Ok(()) => sleep(REREAD_EVERY).await,
+                Err(error) => return error,
+            }
+        }
+    };
+    timeout(REREAD_MAX, look).await.ok()
 }
 
 impl RunArgs {

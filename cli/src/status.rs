@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use leasehold::ClientBuilder;
 use leasehold::admin::{self, AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Status};
+use leasehold::internal::hours_and_minutes;
 use leasehold::internal::terminal::{print_json, print_line, print_table, say, span};
 use serde_json::{Value, json};
 
@@ -155,6 +156,11 @@ pub(crate) fn print_run(lease: &LeaseReport, print: fn(Arguments<'_>)) {
         None => "unknown: it may still be running, and only `leasehold run` records an end".to_owned(),
     };
     print(format_args!("  ended        {end}"));
+    match lease.next_start {
+        Some(Duration::ZERO) => print(format_args!("  next start   at the next call")),
+        Some(left) => print(format_args!("  next start   in {} at the earliest", hours_and_minutes(left))),
+        None => {}
+    }
     print(format_args!("  not shown    runs without --once-per, such as a rerun by hand"));
     print(format_args!(
         "  once more    first check that the work is not done yet, then leave out --once-per"
@@ -221,6 +227,7 @@ fn in_json(status: &Status) -> Value {
         let EndpointReport { endpoint, members, votes, reason, set, .. } = report;
         json!({ "endpoint": endpoint, "votes": votes, "reason": reason, "members": members, "set": set })
     };
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let lease = |lease: &LeaseReport| {
         json!({
             "name": lease.name,
@@ -241,9 +248,10 @@ fn in_json(status: &Status) -> Value {
             "since": lease.since.map(timestamp),
             "votes": lease.votes,
             "members": lease.members,
-            "free_within_ms": lease.left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
+            "free_within_ms": lease.left.map(millis),
             "waiting": lease.waiters,
             "revoked": lease.revocation,
+            "next_start_in_ms": lease.next_start.map(millis),
             "last_run": lease.last_run.as_ref().map(|run| json!({
                 "host": run.runner.host,
                 "process_id": run.runner.process_id,

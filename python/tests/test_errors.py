@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from conftest import PATIENCE_S, Launch, Server, Start, assert_free, assert_held, eventually, finish, free_port
 
-from leasehold import AccessDenied, AlreadyStarted, Client, ConfigError, Error, Lost, NoQuorum
+from leasehold import AccessDenied, AlreadyStarted, Client, ConfigError, Error, Lost, NoQuorum, StartUnknown
 
 
 def refusal(locks: Client, wait: float = 0, kind: type[Error] = NoQuorum, ttl: float | None = None) -> str:
@@ -177,7 +177,7 @@ def test_no_url_says_to_pass_one(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
     assert "pass its URL" in refusal(Client(), kind=ConfigError)
 
 
-def test_a_job_may_be_skipped_if_its_last_start_is_forgotten(start: Start) -> None:
+def test_a_job_may_be_skipped_if_its_last_start_is_forgotten(start: Start, caplog: pytest.LogCaptureFixture) -> None:
     server = start()
     locks = declared(server, max_ttl=1)
     with locks.lease("job", once_per=3600, on_unknown="skip"):
@@ -185,8 +185,10 @@ def test_a_job_may_be_skipped_if_its_last_start_is_forgotten(start: Start) -> No
     server.restart()
     # An empty server has forgotten its longest TTL too, and so stays in quarantine for up to 32 s.
     skipping = locks.lease("job", once_per=3600, on_unknown="skip", wait=32 + PATIENCE_S)
-    with pytest.raises(AlreadyStarted, match="may have started"), skipping:
+    with pytest.raises(AlreadyStarted, match="may have started") as skipped, skipping:
         pass
+    assert isinstance(skipped.value, StartUnknown)
+    eventually(lambda: "stays unknown for up to 54 min" in caplog.text)
     with locks.lease("job", once_per=3600) as lease:
         assert lease.is_valid()
     with pytest.raises(ConfigError, match='"run" or "skip"'):

@@ -65,6 +65,7 @@ cases! {
     production::a_forgotten_client_without_the_setting_founds_no_rival,
     production::the_original_takes_over_from_its_standby,
     manual::servers_restart_one_after_the_other,
+    manual::servers_without_persistence_restart_one_after_the_other,
     manual::an_empty_server_replaces_a_member [Action::RestartEmpty],
     manual::a_set_moves,
     manual::a_set_moves_without_a_member,

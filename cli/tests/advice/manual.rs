@@ -9,37 +9,48 @@ const PAGE: &str = "docs/maintain.md";
 const RESTART: &str = "## Restart one server after the other";
 const STANDBY: &str = "## A standby for your only server";
 
+fn restart_in_turn(options: ServerOptions, data: Data, servers_len: usize) -> Verdict {
+    let (mut servers, scene) = three(options);
+    scene.keeping_jobs(|scene| {
+        for index in 0..servers_len {
+            servers.server(index).restart(data).unwrap();
+            scene.follow(PAGE, RESTART, &[], &[]);
+        }
+        servers.urls().join(",")
+    })
+}
+
 pub(crate) fn servers_restart_one_after_the_other() -> Verdict {
-    let (mut servers, mut scene) = three(lasting());
-    for index in 0..3 {
-        servers.server(index).restart(Data::Keep).unwrap();
-        scene.follow(PAGE, RESTART, &[], &[]);
-    }
-    scene.end(&servers.urls().join(","))
+    restart_in_turn(lasting(), Data::Keep, 3)
+}
+
+pub(crate) fn servers_without_persistence_restart_one_after_the_other() -> Verdict {
+    restart_in_turn(options(), Data::Discard, 3)
 }
 
 pub(crate) fn an_empty_server_replaces_a_member() -> Verdict {
-    let (mut servers, mut scene) = three(lasting());
-    servers.server(1).restart(Data::Discard).unwrap();
-    scene.follow(PAGE, RESTART, &[], &[]);
-    scene.end(&servers.urls().join(","))
+    restart_in_turn(lasting(), Data::Discard, 1)
 }
 
 pub(crate) fn a_set_moves() -> Verdict {
-    let (servers, mut scene) = three(lasting());
+    let (servers, scene) = three(lasting());
     let ([first, second, third], fourth) = (servers.servers(), start(lasting()));
     let ports = [first, second, third, &fourth].map(Server::port);
-    scene.follow(PAGE, "## Replace, add or remove endpoints", &ports, &[]);
-    scene.end(&[first, second, &fourth].map(Server::url).join(","))
+    scene.keeping_jobs(|scene| {
+        scene.follow(PAGE, "## Replace, add or remove endpoints", &ports, &[]);
+        [first, second, &fourth].map(Server::url).join(",")
+    })
 }
 
 pub(crate) fn a_set_moves_without_a_member() -> Verdict {
-    let (mut servers, mut scene) = three(lasting());
+    let (mut servers, scene) = three(lasting());
     servers.server(2).kill().unwrap();
     let ([first, second, gone], spare) = (servers.servers(), start(lasting()));
     let ports = [first, second, &spare, gone].map(Server::port);
-    scene.follow(PAGE, "## If an old server never answers again", &ports, &[]);
-    scene.end(&[first, second, &spare].map(Server::url).join(","))
+    scene.keeping_jobs(|scene| {
+        scene.follow(PAGE, "## If an old server never answers again", &ports, &[]);
+        [first, second, &spare].map(Server::url).join(",")
+    })
 }
 
 pub(crate) fn an_empty_standby_takes_over() -> Verdict {

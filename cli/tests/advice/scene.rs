@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leasehold::{Client, Lease};
 use leasehold_splits::history::{History, now_ns};
@@ -25,6 +25,9 @@ pub(crate) const CREATE: &str = "members create --max-ttl 10 --auto-create off";
 
 const NAME: &str = "account";
 const JOB: &str = "run report --once-per 24h --wait 90s -- echo ran";
+/// A job that may start again after 90 s, half of its period. The recipes for servers that stay in their set end well before that.
+const DUE_JOB: &str = "run payout --once-per 3m --on-unknown skip --wait 90s -- echo ran";
+const DUE_AFTER: Duration = Duration::from_secs(91);
 /// Longer than two full quarantines.
 const PATIENCE: Duration = Duration::from_secs(90);
 /// How often a holder looks at its lease.
@@ -123,6 +126,22 @@ impl Scene {
     /// Whether the holder still has the lease that it began with.
     pub(crate) fn is_held(&self) -> bool {
         !self.callers[0].is_finished()
+    }
+
+    /// Follows a recipe after which the servers must remember every job, and ends the scene. The recipe returns the endpoints.
+    pub(crate) fn keeping_jobs(mut self, recipe: impl FnOnce(&mut Self) -> String) -> Verdict {
+        assert_eq!(leasehold(DUE_JOB, &self.urls), (true, "ran\n".to_owned()));
+        let due = Instant::now() + DUE_AFTER;
+        let urls = recipe(&mut self);
+        if runs_job(&urls) {
+            return Err(format!("the job ran twice\n{}", self.read));
+        }
+        std::thread::sleep(due.saturating_duration_since(Instant::now()));
+        let calls = [(); 2].map(|()| leasehold(DUE_JOB, &urls));
+        if calls != [(true, "ran\n".to_owned()), (true, String::new())] {
+            return Err(format!("the due job did not run once: {calls:?}\n{}", self.read));
+        }
+        self.end(&urls)
     }
 
     /// Demands grants for a client with these endpoints, and judges all leases and the job.

@@ -12,6 +12,7 @@ mod lists;
 mod members;
 mod names;
 mod neighbours;
+mod patch_day;
 mod remedies;
 mod saves;
 mod sets;

@@ -6,7 +6,7 @@ use crate::lists::{advised, fail, paste, run, succeed};
 
 fn field(server: &Server, name: &str) -> String {
     let record = server.ask("GET lh:member").unwrap();
-    record.text().unwrap().split(' ').find_map(|field| field.strip_prefix(name)).unwrap().to_owned()
+    record.split(' ').find_map(|field| field.strip_prefix(name)).unwrap().to_owned()
 }
 
 fn list(servers: &[&Server]) -> String {

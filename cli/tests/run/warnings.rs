@@ -3,12 +3,19 @@
 use crate::support::Scene;
 
 #[test]
-fn a_server_that_may_evict_keys_is_named_with_the_remedy() {
+fn a_server_that_may_evict_keys_is_named_with_the_remedy_unless_its_library_keeps_copies() {
     let scene = Scene::new();
     for server in scene.servers.servers() {
         server.command(&["CONFIG", "SET", "maxmemory", "64mb", "maxmemory-policy", "allkeys-lru"]).unwrap();
     }
-    let (status, said) = scene.run("leasehold run job -- true");
+    assert_eq!(scene.run("leasehold run job -- true"), (0, String::new()));
+
+    let old = include_str!("../../../verify/released/d557f4f2/data/library.lua");
+    let server = &scene.servers.servers()[0];
+    server.command(&["FUNCTION", "LOAD", "REPLACE", old]).unwrap();
+    server.ask("ACL SETUSER default -function|load").unwrap();
+    // The second lease is granted when that server has long been asked.
+    let (status, said) = scene.run("leasehold run job -- sleep 2 & leasehold run job -- sleep 2; wait");
     assert!(status == 0 && said.contains("allkeys-lru") && said.contains("noeviction"), "{said}");
 }
 

@@ -19,6 +19,7 @@
 //! * [`engine`]: the state machine of a client for one set. It combines the others. [`sets`]: connects the engines of several.
 //! * [`attempt`]: one attempt to acquire a lease, and when a waiter asks again. [`lease`]: renewal, grace locks,
 //!   loss and release. [`validation`]: asks all endpoints one question.
+//! * [`job`]: when a scheduled job may start, and which of its records operators copy.
 //! * [`membership`]: which endpoints vote, how they join a set, and how they move to another one.
 //! * [`server`]: what an endpoint does with a request, in Lua and in Rust.
 //! * [`time`], [`validity`]: moments, clock drift and deadlines, in integers rounded against the holder.
@@ -35,6 +36,7 @@ pub mod engine;
 mod error_text;
 pub mod fence;
 mod hash;
+pub mod job;
 pub mod lease;
 pub mod limiter;
 pub mod membership;

@@ -20,6 +20,11 @@ pub enum Question {
         /// How long a start blocks the job.
         period_ms: u32,
     },
+    /// Which endpoints may have lost data. No reply counts as a yes, so the outcome has every reply.
+    Doubts {
+        /// How far back a loss matters.
+        window_ms: u32,
+    },
     /// Whether the start of the scheduled job is recorded, which this question does.
     RecordStart {
         /// How long the job may not start again.
@@ -47,6 +52,7 @@ impl Validation {
             Question::IsHeld | Question::IsFree => Action::Validate,
             Question::IsVoting => Action::LastStart { period_ms: 1 },
             Question::MayStart { period_ms } => Action::LastStart { period_ms },
+            Question::Doubts { window_ms } => Action::LastStart { period_ms: window_ms },
             Question::RecordStart { period_ms } => Action::RecordStart { period_ms },
         };
         Self {
@@ -92,10 +98,14 @@ impl Validation {
 
     /// Handles a reply from an endpoint.
     pub fn handle_reply(&mut self, endpoint: EndpointId, reply: Reply) {
-        let is_free = self.question == Question::IsFree && reply == Reply::Missing;
-        let vote = if is_free { Vote::Yes } else { reply.vote() };
+        let vote = match self.question {
+            Question::IsFree if reply == Reply::Missing => Vote::Yes,
+            Question::Doubts { .. } => Vote::No,
+            _ => reply.vote(),
+        };
         // One endpoint may remember a start that the others have forgotten. Each may tell when its quarantine ends.
-        let waits_for_all = matches!(self.question, Question::MayStart { .. } | Question::IsVoting);
+        let waits_for_all =
+            matches!(self.question, Question::MayStart { .. } | Question::Doubts { .. } | Question::IsVoting);
         if self.outcome.is_none() && self.tally.cast(endpoint, vote) {
             self.replies[endpoint.index()] = Some(reply);
             if self.tally.has_majority() {

@@ -41,6 +41,8 @@ const TRIAL_MS: u32 = 1_000;
 /// the membership of a server that lost its data. To see whether a lease can be granted, it
 /// takes and releases one. It changes nothing else, and never creates a set.
 ///
+/// It also gives each member the records of scheduled jobs that it lacks, for which it reads all keys of each server once.
+///
 /// # Errors
 /// [`AdminError::Config`]. Problems with endpoints are findings, not errors.
 pub async fn diagnose(builder: &ClientBuilder) -> Result<Vec<Finding>, AdminError> {

@@ -1,23 +1,25 @@
 //! Finds keys that block a name on an endpoint: those that leasehold did not write, and those that stay too long because
 //! the endpoint's clock was stepped.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use leasehold_proto::name::marked;
+use leasehold_proto::job::records::Kind;
 use leasehold_proto::validity::VOTE_MS_MAX;
 use leasehold_proto::wire::lock_record::Lock;
 use leasehold_proto::wire::{BATCH_LEN_MAX, BatchReply};
 use leasehold_proto::{Action, ClientId, LeaseName, Operation, OwnerId, Reply, advice, remedy};
 
 use super::finding::{Checkup, Finding, redis_cli};
+use super::scan::{NAMES_MAX, Names};
 use super::servers::Servers;
 use crate::endpoint::{CallError, NAMES_LEN_MAX};
-use crate::recipes::schedule::{PERIOD_MS_MAX, TICK};
+use crate::recipes::schedule::PERIOD_MS_MAX;
 
-/// How many keys of each kind are checked.
-const KEYS_LEN_MAX: usize = 4_096;
+/// The remedy for a user who may not list keys.
+pub(super) const AS_OPERATOR: &str = "run this command as the operator of deploy/leasehold.acl";
 /// How many keys are read at once. A connection refuses more than 64 pending calls.
 const READS_MAX: usize = 32;
 /// How far a token may be ahead of the endpoint's clock, which may have been corrected by a little.
@@ -34,26 +36,39 @@ struct BlockingKeys {
     token_ahead: Option<Duration>,
     /// What ended the search early.
     error: Option<CallError>,
+    /// Whether all names were found before that.
+    is_scanned: bool,
 }
 
 impl Servers {
-    /// Finds keys that keep a name from being locked, or a job from starting.
+    /// Finds keys that keep a name from being locked, or a job from starting. Also gives each member the records of jobs that it
+    /// lacks, so that each server is scanned only once.
     pub(super) async fn check_keys(&self, checkups: &[Checkup]) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        let found = join_all(checkups.iter().map(|checkup| async {
+        let scans = join_all(checkups.iter().map(async |checkup| match checkup.reply {
+            Ok(_) => self.scan(&checkup.endpoint).await,
+            Err(_) => Ok(Names::default()),
+        }));
+        let scans = scans.await;
+        let mut findings = Vec::from_iter(self.share_jobs(checkups, &scans).await);
+        let found = join_all(checkups.iter().zip(&scans).map(async |(checkup, names)| {
             let mut found = BlockingKeys::default();
-            found.error = self.find_keys(checkup, &mut found).await.err();
+            found.error = match names {
+                Ok(names) => self.find_keys(checkup, names, &mut found).await.err(),
+                Err(error) => Some(error.clone()),
+            };
+            found.is_scanned = names.is_ok();
             found
         }));
-        for (checkup, BlockingKeys { foreign, late, token_ahead, error }) in checkups.iter().zip(found.await)
+        for (checkup, BlockingKeys { foreign, late, token_ahead, error, is_scanned }) in
+            checkups.iter().zip(found.await)
         {
             if let Some(error) = error {
-                let remedy = match error {
-                    CallError::Forbidden(_) => "run this command as the operator of deploy/leasehold.acl",
-                    _ => "run this command again",
-                };
-                let finding = format!("not all of its keys were checked: {}", error.trouble().problem);
-                findings.push(Finding::advice(checkup, finding, remedy));
+                let is_forbidden = matches!(error, CallError::Forbidden(_));
+                let remedy = if is_forbidden { AS_OPERATOR } else { "run this command again" };
+                let jobs = if is_scanned { "" } else { ", nor its scheduled jobs carried over" };
+                let finding = format!("not all of its keys were checked{jobs}: {}", error.trouble().problem);
+                let is_fault = !is_forbidden && !is_scanned;
+                findings.push(Finding { is_fault, ..Finding::advice(checkup, finding, remedy) });
             }
             if let Some((first, others)) = first_of(&foreign) {
                 let database = match self.space.database {
@@ -87,15 +102,17 @@ impl Servers {
         findings
     }
 
-    async fn find_keys(&self, checkup: &Checkup, found: &mut BlockingKeys) -> Result<(), CallError> {
+    async fn find_keys(
+        &self,
+        checkup: &Checkup,
+        names: &Names,
+        found: &mut BlockingKeys,
+    ) -> Result<(), CallError> {
         let (Ok(reply), endpoint, space) = (&checkup.reply, &checkup.endpoint, &self.space) else {
             return Ok(());
         };
-        let names = async |prefixes: &[String]| {
-            let (names, _) = self.names_on(endpoint, prefixes, KEYS_LEN_MAX).await?;
-            Ok::<Vec<LeaseName>, CallError>(names.into_iter().collect())
-        };
-        for names in names(&[space.lock_prefix(), space.grace_prefix()]).await?.chunks(NAMES_LEN_MAX) {
+        let some = |names: &BTreeSet<LeaseName>| Vec::from_iter(names.iter().take(NAMES_MAX).cloned());
+        for names in some(&names.locks).chunks(NAMES_LEN_MAX) {
             for (name, record) in names.iter().zip(endpoint.show(names, self.timeout_ms).await?) {
                 match record.lock {
                     Some(Lock::Foreign { left_ms: None }) => {
@@ -109,8 +126,8 @@ impl Servers {
                 }
             }
         }
-        let stripes = names(&[space.fence_prefix()]).await?;
-        let tokens = stripes
+        let tokens = names
+            .stripes
             .iter()
             .map(|stripe| endpoint.read([&space.fence_prefix(), stripe.key()].concat(), self.timeout_ms));
         let reads: Vec<_> = tokens.collect();
@@ -120,13 +137,14 @@ impl Servers {
         let ahead_us = newest.saturating_sub(reply.server_time_us);
         found.token_ahead = (ahead_us > TOKEN_AHEAD_US_MAX).then(|| Duration::from_micros(ahead_us));
         let Some(voter) = &reply.voter else { return Ok(()) };
-        for jobs in names(&[space.started_prefix()]).await?.chunks(BATCH_LEN_MAX / 2) {
+        for jobs in some(&names.jobs).chunks(BATCH_LEN_MAX / 2) {
             let operation = |name| Operation {
                 name,
                 owner: OwnerId::of(ClientId::new(0), 0),
                 action: Action::LastStart { period_ms: 0 },
             };
-            let operations = jobs.iter().flat_map(|job| [job.clone(), marked(job, TICK)].map(operation));
+            let operations =
+                jobs.iter().flat_map(|job| [Kind::Start, Kind::Tick].map(|kind| operation(kind.name(job))));
             let operations: Vec<Operation> = operations.collect();
             let BatchReply::Done { replies, .. } = endpoint.run(voter, &operations, self.timeout_ms).await?
             else {

@@ -58,6 +58,8 @@ pub struct LeaseReport {
     pub revocation: Option<String>,
     /// The last run, if this is a scheduled job and was requested by name.
     pub last_run: Option<JobRun>,
+    /// How long until that job may start again. `None` if a version before 0.1.9 has started it last, or its records have ended.
+    pub next_start: Option<Duration>,
 }
 
 /// Whether a lease is held.
@@ -96,7 +98,9 @@ pub async fn status(
     if let Some(name) = name {
         let set = sets.route(&name);
         let last_run = set.servers.last_run(&name).await;
-        status.leases.extend(set.leases(&[name]).await.pop().map(|lease| LeaseReport { last_run, ..lease }));
+        let next_start = if last_run.is_some() { set.servers.next_start(&name).await } else { None };
+        let lease = set.leases(&[name]).await.pop();
+        status.leases.extend(lease.map(|lease| LeaseReport { last_run, next_start, ..lease }));
         return Ok(status);
     }
     for set in sets.granting() {
@@ -266,6 +270,7 @@ impl LeaseReport {
                 .filter(owned)
                 .find_map(|record| Some(record.revocation.as_ref()?.to_string())),
             last_run: None,
+            next_start: None,
         }
     }
 }

@@ -22,9 +22,8 @@ use crate::endpoint::{AdminEndpoint, Saved};
 const LONG_SAVE: Duration = Duration::from_secs(3);
 
 /// What a command costs.
-const MAY_REPEAT: &str = "all leases end, and a scheduled job may be repeated or skipped in its next period";
-const MAY_SKIP: &str =
-    "all leases end, and a scheduled job with --on-unknown skip may be skipped in its next period";
+const MAY_REPEAT: &str = "all leases end, and a scheduled job may be repeated or skipped in its next period, because its records are not carried over";
+const MAY_SKIP: &str = "all leases end, and a scheduled job with --on-unknown skip may be skipped in its next period, if it has never run or is nearly due";
 
 /// Moves a set from the endpoints of one builder to those of another. This replaces, adds or removes
 /// endpoints, or changes the longest TTL. Endpoints may be in both lists. `gone` names members of the old set
@@ -32,7 +31,8 @@ const MAY_SKIP: &str =
 ///
 /// All leases end. No lease is granted until the longest TTL of both sets has passed, or 30 s unless a majority of the old
 /// set answers. This function returns that time. Clients need the new list only if their old one does not contain a majority of the new
-/// members. The last start of a [scheduled job](crate::LeaseRequest::on_unknown) may become unknown.
+/// members. The records of scheduled jobs are carried over, except with several sets. The last start of a job without a record, or
+/// of one that is nearly due, becomes [unknown](crate::LeaseRequest::on_unknown).
 ///
 /// Names stay [spread](super::spread()) over as many sets, with TTLs of up to 20 s, as far as the new endpoints' cluster has fit primaries.
 ///
@@ -93,6 +93,7 @@ impl Operator {
         let neighbours = old.find_neighbours(Some(&new)).await;
         neighbours.warning().iter().for_each(|warning| (self.tell)(warning));
         let sets = new.choose_sets_like(&old, self.tell).await;
+        let (origins, targets) = (old.origins().await, new.clone());
         let is_new = |label: &str| new.endpoints.iter().any(|other| is_same(other.label(), label));
         let left: Vec<_> = old.endpoints.into_iter().filter(|endpoint| !is_new(endpoint.label())).collect();
         let labels = left.iter().map(|endpoint| endpoint.label()).chain(gone.iter().map(String::as_str));
@@ -104,7 +105,11 @@ impl Operator {
         let listed = listed.map(|(place, endpoint)| (endpoint.label().into(), place < members)).collect();
         let gone = gone.iter().map(|address| address.as_str().into()).collect();
         let command = SetMove::new(SetId::new(rand::random()), servers.ttl_ms_max, listed, gone)?;
-        let pause = Change::new(self, &servers).run(command.with_sets(sets)).await?;
+        let change = Change { carries_jobs: origins.are_complete(), ..Change::new(self, &servers) };
+        let pause = change.run(command.with_sets(sets)).await?;
+        if let Err(note) = origins.carry_to(&targets).await {
+            (self.tell)(&note);
+        }
         removal.iter().for_each(|note| (self.tell)(note));
         Ok(pause)
     }
@@ -230,6 +235,8 @@ pub(super) struct Change<'a> {
     servers: &'a Servers,
     /// Whether the command fails if a server cannot save its data. Otherwise it only tries.
     must_save: bool,
+    /// Whether the command goes on to copy every job's last start.
+    carries_jobs: bool,
     /// What a failure would leave behind by now.
     effect: Option<Effect>,
     /// The notes that were told, because a move saves several times, and may start over.
@@ -244,6 +251,7 @@ impl<'a> Change<'a> {
             tell: operator.tell,
             servers,
             must_save: true,
+            carries_jobs: false,
             effect: None,
             told: BTreeSet::new(),
             unsaved: BTreeSet::new(),
@@ -316,7 +324,7 @@ impl<'a> Change<'a> {
                 "clients get no leases until they have the new list, because the old members are no majority of the new set",
             );
         }
-        let price = if command.keeps_starts() { MAY_SKIP } else { MAY_REPEAT };
+        let price = if command.keeps_starts() || self.carries_jobs { MAY_SKIP } else { MAY_REPEAT };
         self.tell_once(&format!("{price}; if this command is interrupted, run it again"));
         self.effect = Some(Effect::Halfway);
         Ok(())

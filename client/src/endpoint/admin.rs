@@ -1,6 +1,7 @@
 //! What operators' commands require of an endpoint, beyond what clients do.
 
 use futures::future::BoxFuture;
+use leasehold_proto::job::carry::{Inventory, Item};
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::{SetRecord, Space};
 
@@ -23,8 +24,9 @@ pub(crate) trait AdminEndpoint: Endpoint {
         timeout_ms: u32,
     ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>>;
 
-    /// Reads a text written by [`write`](Endpoint::write), unless it has expired.
-    fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>>;
+    /// Reads records of jobs, and writes those that are missing. Fails with [`CallError::NoLibrary`] if the library is too old.
+    fn carry<'a>(&'a self, items: &'a [Item], timeout_ms: u32)
+    -> BoxFuture<'a, Result<Inventory, CallError>>;
 
     /// What the server reports about itself. `None` for endpoints in memory.
     fn facts(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Option<ServerFacts>, CallError>>;
@@ -60,7 +62,7 @@ pub(crate) enum Saved {
 #[derive(Clone, Copy)]
 pub(crate) enum KeySource {
     Data,
-    /// The function library's copies of locks and grace locks, whose keys may have been evicted.
+    /// The function library's copies of locks, grace locks and the records of jobs, whose keys may have been evicted.
     Copies,
 }
 

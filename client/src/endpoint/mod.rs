@@ -89,6 +89,9 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
         timeout_ms: u32,
     ) -> BoxFuture<'_, Result<(), CallError>>;
 
+    /// Reads a text written by [`write`](Self::write), unless it has expired.
+    fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>>;
+
     /// Whether the server's function library keeps copies of votes where keys may be evicted.
     fn can_copy(&self) -> bool {
         true

@@ -2,6 +2,7 @@
 
 mod gist;
 mod reasons;
+mod time;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,6 +17,7 @@ pub(crate) use self::reasons::describe;
 use self::reasons::{Causes, held, no_quorum, too_late, ttl_too_long};
 pub use self::reasons::{EndpointReason, EndpointReasons};
 use crate::loss_text::explain;
+pub use time::hours_and_minutes;
 
 /// An invalid setting. Nothing has been sent.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
@@ -267,7 +269,7 @@ pub enum AcquireError {
     },
     /// The job has already started in this period ([`once_per`](crate::LeaseRequest::once_per)). There is
     /// nothing to do.
-    #[error("job {name:?} has started already, and may start again in {left:?}")]
+    #[error("job {name:?} has started already, and may start again in {}", hours_and_minutes(*left))]
     AlreadyStarted {
         /// The name.
         name: String,
@@ -277,7 +279,8 @@ pub enum AcquireError {
     /// Endpoints may have forgotten whether the job has started in this period, and the request says to
     /// [skip](crate::OnUnknown::Skip) it then.
     #[error(
-        "job {name:?} is skipped: it may have started already, but a majority of endpoints is down, or has restarted, lost data or been replaced since"
+        "job {name:?} is skipped: it may have started already, but a majority of endpoints is down, or has restarted, lost data or been replaced since. \
+         The client's warning says how long that lasts. To start the job once, check that it has not run, and request it without a schedule"
     )]
     StartUnknown {
         /// The name.

@@ -8,6 +8,7 @@ mod released;
 pub mod terminal;
 
 use std::error::Error;
+use std::time::Duration;
 
 use leasehold_proto::LeaseName;
 use leasehold_proto::advice::Reader;
@@ -20,8 +21,10 @@ use crate::admin::AdminError;
 pub use crate::admin::diagnosis::Diagnosis;
 pub use crate::admin::operator::{Failure, Operator};
 pub use crate::config::settings;
+pub use crate::error::hours_and_minutes;
+use crate::recipes::schedule::{self, Schedule};
 pub use crate::system::fork::PerProcess;
-use crate::{AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, LeaseHandle};
+use crate::{AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, LeaseHandle, OnUnknown};
 
 /// The parsers of servers' replies, and a bare connection.
 #[cfg(feature = "fuzzing")]
@@ -80,10 +83,16 @@ pub fn endpoints_in_trouble(client: &Client, names: &[LeaseName]) -> Vec<Endpoin
     client.router.sets_in_trouble(names).iter().flat_map(|set| set.status()).collect()
 }
 
-/// For a program without a log: the warnings about servers that may evict keys, or are no members.
+/// For a program without a log: the warnings about servers that may forget locks or jobs, or are no members, and about an unknown start.
 #[must_use]
 pub fn warnings(client: &Client) -> Vec<String> {
-    client.router.sets().iter().flat_map(|set| set.warnings()).collect()
+    let of_job = client.router.common.job_warning.get().cloned();
+    client.router.sets().iter().flat_map(|set| set.warnings()).chain(of_job).collect()
+}
+
+/// Fails with [`AcquireError::AlreadyStarted`] if a scheduled job has started in this period. It takes no lease.
+pub async fn check_start(client: &Client, name: &LeaseName, period: Duration) -> Result<(), AcquireError> {
+    schedule::check(&client.router, name, Schedule { period, on_unknown: OnUnknown::Run }).await
 }
 
 /// Whether [`Client::shutdown`] was called.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
 use leasehold_proto::engine::Notification;
+use leasehold_proto::job::carry::{Inventory, Item};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::server::store::Value;
 use leasehold_proto::trouble::Trouble;
@@ -199,6 +200,16 @@ impl Endpoint for MemoryEndpoint {
         })
     }
 
+    fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>> {
+        self.call(timeout_ms, move |process| {
+            let found = process.store.iter(process.now_us()).find(|(found, _, _)| *found == key);
+            Ok(found.and_then(|(_, value, _)| match value {
+                Value::Text(text) => Some(text.clone()),
+                _ => None,
+            }))
+        })
+    }
+
     fn reauthenticate(&self) -> BoxFuture<'_, Result<(), Arc<str>>> {
         future::ready(Ok(())).boxed()
     }
@@ -216,19 +227,24 @@ impl AdminEndpoint for MemoryEndpoint {
         self.call(timeout_ms, move |process| {
             let keys: Vec<&str> = match source {
                 KeySource::Data => process.store.iter(process.now_us()).map(|(key, _, _)| key).collect(),
-                KeySource::Copies => process.store.copied_keys(process.now_us()).collect(),
+                KeySource::Copies => {
+                    let (store, now_us) = (&process.store, process.now_us());
+                    store.copied_keys(now_us).chain(store.copied_jobs(now_us)).collect()
+                }
             };
             Ok((0, keys.into_iter().filter(|key| key.starts_with(&prefix)).map(str::to_owned).collect()))
         })
     }
 
-    fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>> {
+    fn carry<'a>(
+        &'a self,
+        items: &'a [Item],
+        timeout_ms: u32,
+    ) -> BoxFuture<'a, Result<Inventory, CallError>> {
+        let (space, items) = (self.space.clone(), items.to_vec());
         self.call(timeout_ms, move |process| {
-            let found = process.store.iter(process.now_us()).find(|(found, _, _)| *found == key);
-            Ok(found.and_then(|(_, value, _)| match value {
-                Value::Text(text) => Some(text.clone()),
-                _ => None,
-            }))
+            let now_us = process.now_us();
+            process.store.carry(&space, &items, now_us)
         })
     }
 

@@ -1,8 +1,10 @@
 //! Inspects a real server for operators' commands.
 
+use fred::types::Value;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-
+use leasehold_proto::job::carry::{self, Inventory, Item};
+use leasehold_proto::job::records::Entry;
 use leasehold_proto::{SetRecord, Space};
 
 use super::finder::Finder;
@@ -45,9 +47,26 @@ impl AdminEndpoint for RedisEndpoint {
         .boxed()
     }
 
-    fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>> {
-        let key = self.stored_key(&key);
-        async move { Ok(self.call(&["GET", &key], timeout_ms).await?.into_string()) }.boxed()
+    fn carry<'a>(
+        &'a self,
+        items: &'a [Item],
+        timeout_ms: u32,
+    ) -> BoxFuture<'a, Result<Inventory, CallError>> {
+        async move {
+            if self.library_version() < carry::SINCE {
+                return Err(CallError::NoLibrary);
+            }
+            let words =
+                |item: &Item| [self.stored_key(&item.key), item.text.clone(), item.until_ms.to_string()];
+            let arguments: Vec<String> = items.iter().flat_map(words).collect();
+            let mut words = vec!["FCALL", "lh_carry", NO_KEYS, &self.space_text];
+            words.extend(arguments.iter().map(String::as_str));
+            let fields = self.call(&words, timeout_ms).await?.into_array();
+            inventory(&fields)
+                .filter(|inventory| inventory.entries.len() == items.len())
+                .ok_or_else(|| CallError::Unknown("unexpected reply to lh_carry".into()))
+        }
+        .boxed()
     }
 
     fn facts(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Option<ServerFacts>, CallError>> {
@@ -86,4 +105,14 @@ impl AdminEndpoint for RedisEndpoint {
     fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Saved, CallError>> {
         self.save_data(timeout_ms).boxed()
     }
+}
+
+fn inventory(fields: &[Value]) -> Option<Inventory> {
+    let [now_us, lost_us, entries @ ..] = fields else { return None };
+    let entry = |pair: &[Value]| {
+        let (left_ms, text) = (pair[0].as_u64().filter(|&ms| ms > 0)?, pair[1].as_string()?);
+        Some(Entry { left_ms, text })
+    };
+    let entries = entries.chunks_exact(2).map(entry).collect();
+    Some(Inventory { now_us: now_us.as_u64()?, lost_us: lost_us.as_u64()?, entries })
 }

@@ -378,6 +378,11 @@ impl Endpoint for RedisEndpoint {
         async move { self.write_key(&self.stored_key(&key), &text, ttl_ms, timeout_ms).await }.boxed()
     }
 
+    fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>> {
+        let key = self.stored_key(&key);
+        async move { Ok(self.call(&["GET", &key], timeout_ms).await?.into_string()) }.boxed()
+    }
+
     fn can_copy(&self) -> bool {
         self.library_version() >= COPIES_SINCE
     }

@@ -1,8 +1,8 @@
 //! What belongs to a whole client, whichever sets it has.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use leasehold_proto::Moment;
 use tokio::runtime::Handle;
@@ -42,6 +42,8 @@ pub(crate) struct Common {
     /// The process in which the client's thread runs.
     process: Process,
     is_closed: AtomicBool,
+    /// The first warning about a job whose last start was unknown, for a program without a log.
+    pub(crate) job_warning: OnceLock<String>,
 }
 
 impl Common {
@@ -53,6 +55,7 @@ impl Common {
             tasks: runtimes.tasks,
             process: Process::current(),
             is_closed: AtomicBool::new(false),
+            job_warning: OnceLock::new(),
         }
     }
 

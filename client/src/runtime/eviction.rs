@@ -11,7 +11,8 @@ use tokio::sync::watch;
 use crate::endpoint::{Endpoint, eviction_policy};
 use crate::status::{MORE_ROOM_FOR_JOBS, cost_of_cache};
 
-/// Asks an endpoint once, when it is first admitted. Logs the warning, and keeps it in `warning`.
+/// Asks an endpoint once, when it is first admitted. Logs the warning. If the library keeps no copies, it also keeps the text in
+/// `warning`, for the command. Otherwise cron would mail it after every job.
 pub(super) async fn check(
     server: Weak<dyn Endpoint>,
     mut session: watch::Receiver<SessionState>,
@@ -23,9 +24,11 @@ pub(super) async fn check(
     let info = server.memory_info(timeout_ms).await?;
     let (label, policy) = (server.label(), eviction_policy(&info)?);
     let cost = cost_of_cache(policy, server.can_copy(), label);
-    let warning = warning
-        .get_or_init(|| format!("{label}: {cost}; if you can, {}", remedy![advice::Action::StopEvicting]));
-    tracing::warn!("{warning}");
+    let text = format!("{label}: {cost}; if you can, {}", remedy![advice::Action::StopEvicting]);
+    tracing::warn!("{text}");
+    if !server.can_copy() {
+        warning.get_or_init(|| text);
+    }
     Some(())
 }
 

@@ -51,7 +51,7 @@ pub(crate) struct Set {
 struct EndpointHandle {
     server: Arc<dyn Endpoint>,
     session: watch::Receiver<SessionState>,
-    /// The warning, if the server may evict keys.
+    /// The warning, if the server may evict keys and its library keeps no copies.
     eviction: Arc<OnceLock<String>>,
 }
 
@@ -192,15 +192,39 @@ impl Set {
     /// Writes a text that expires to every endpoint, in the background. The handle resolves when all have replied.
     /// Failures do not matter, because readers ask a majority.
     pub(crate) fn write(&self, key: String, text: &str, ttl_ms: u64) -> JoinHandle<()> {
+        self.write_to(None, key, text, ttl_ms)
+    }
+
+    /// The same for the endpoint with this index, or for all.
+    pub(crate) fn write_to(
+        &self,
+        only: Option<usize>,
+        key: String,
+        text: &str,
+        ttl_ms: u64,
+    ) -> JoinHandle<()> {
         let text = text.to_owned();
         let timeout_ms = self.common.config.limits.request_timeout_ms;
-        let endpoints: Vec<_> = self.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.server)).collect();
+        let chosen = only.map_or(&self.endpoints[..], |index| &self.endpoints[index..=index]);
+        let endpoints: Vec<_> = chosen.iter().map(|endpoint| Arc::clone(&endpoint.server)).collect();
         let writes = endpoints.into_iter().map(move |endpoint| {
             let key = key.clone();
             let text = text.clone();
             async move { endpoint.write(key, text, ttl_ms, timeout_ms).await }
         });
         self.common.tasks.spawn(join_all(writes).map(drop))
+    }
+
+    /// Reads a text from the endpoints with these indices. Returns an entry for every endpoint.
+    pub(crate) async fn read_from(&self, indices: &[usize], key: &str) -> Vec<Option<String>> {
+        let timeout_ms = self.common.config.limits.request_timeout_ms;
+        let read = async |(index, endpoint): (usize, &EndpointHandle)| {
+            let (server, key) =
+                indices.contains(&index).then(|| (Arc::clone(&endpoint.server), key.to_owned()))?;
+            // In a task, because a call must run to its end even if nobody waits for it.
+            self.common.tasks.spawn(async move { server.read(key, timeout_ms).await }).await.ok()?.ok()?
+        };
+        join_all(self.endpoints.iter().enumerate().map(read)).await
     }
 
     /// Reads each endpoint's record of a name. Yields the endpoint's place, and its record or why it cannot tell, in

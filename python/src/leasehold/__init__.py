@@ -6,7 +6,7 @@ with locks.lease("account:7") as lease:
 """
 
 from ._client import Client, Holder
-from ._errors import AccessDenied, AlreadyStarted, ConfigError, Error, Held, Lost, NoQuorum
+from ._errors import AccessDenied, AlreadyStarted, ConfigError, Error, Held, Lost, NoQuorum, StartUnknown
 from ._lease import Lease, LeaseRequest
 from ._testing import MemoryServers, fresh_namespace, in_memory
 
@@ -23,6 +23,7 @@ __all__ = [
     "Lost",
     "MemoryServers",
     "NoQuorum",
+    "StartUnknown",
     "fresh_namespace",
     "in_memory",
 ]

@@ -126,7 +126,7 @@ class Client:
         once_per: for a job that a schedule starts on many machines. It can grant again after half of this period, or
             after a loss of data, so it is no limit of the kind "at most once a day".
         on_unknown: with `once_per`, what to do if the servers may have forgotten the last start. "skip" raises
-            `AlreadyStarted`, although the job may not have run.
+            `StartUnknown`, a kind of `AlreadyStarted`, and logs a warning.
         max_hold: stops renewals after this time, so that a stuck holder loses the lease.
         heartbeat: renews it only after a call of `Lease.heartbeat`.
 

@@ -21,7 +21,11 @@ class AccessDenied(NoQuorum):
 
 
 class AlreadyStarted(Error):
-    """The job has already started in this period of `once_per`, or may have, with `on_unknown="skip"`."""
+    """The job has already started in this period of `once_per`, unless this is a `StartUnknown`."""
+
+
+class StartUnknown(AlreadyStarted):
+    """With `on_unknown="skip"`: the servers cannot tell whether the job has started, so it may not have run at all."""
 
 
 class Lost(Error):

@@ -87,12 +87,14 @@
 //! * [`checker`]: independent records, and the rules that must hold.
 //! * [`mutation`]: deliberately broken rules that the checker must find. [`detection`]: how many seeds each
 //!   one needs.
+//! * [`jobs`]: a scheduled job under maintenance and faults, with its own plans, rules and mutations.
 //! * [`swarm`]: runs many seeds in parallel. [`shrink`]: reduces a failing plan.
 //! * [`situation`]: rare situations. [`saved_plan`]: the plans in which they occur.
 //! * [`time`], [`random`], [`queue`]: clocks, random numbers, and the event queue.
 
 pub mod checker;
 pub mod detection;
+pub mod jobs;
 pub mod mutation;
 pub mod plan;
 pub mod queue;

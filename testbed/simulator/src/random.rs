@@ -62,6 +62,8 @@ pub enum Stream {
     FirstSets = 26,
     /// Plans in which only an operator creates sets.
     Creations = 27,
+    /// Plans with a scheduled job, and their messages.
+    Jobs = 28,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

@@ -129,6 +129,8 @@ pub enum Command {
     /// Ask the endpoints whether a scheduled job has started within this many milliseconds.
     /// [`Event::Validated`] follows; it is a success if the job may start.
     LastStart(LeaseName, ValidationId, u32),
+    /// The same question, for a name that no job has. [`Event::Validated`] follows, always with each endpoint's reply.
+    Doubts(LeaseName, ValidationId, u32),
     /// Record that the lease's scheduled job starts now, and may not start again for this many milliseconds.
     /// [`Event::Validated`] follows.
     RecordStart(LeaseId, ValidationId, u32),

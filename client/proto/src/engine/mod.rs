@@ -285,6 +285,9 @@ impl Engine {
                     Question::MayStart { period_ms },
                 );
             }
+            Command::Doubts(name, id, window_ms) => {
+                validations.ask_about_name(cx, name, QuestionId::Caller(id), Question::Doubts { window_ms });
+            }
             Command::Close => acquisitions.close(cx),
             Command::ReleaseAll(at_work) => leases.release_all(cx, &at_work),
             Command::Permit(permit) => {

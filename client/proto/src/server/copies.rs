@@ -124,6 +124,15 @@ impl Copies {
         Some((text.as_deref(), until_ms.checked_sub(now_ms)?))
     }
 
+    pub(super) fn job_keys(&self, now_ms: u64) -> impl Iterator<Item = &str> {
+        self.jobs.iter().filter(move |(_, (until_ms, _))| now_ms <= *until_ms).map(|(key, _)| &**key)
+    }
+
+    pub(super) fn has_room_for_jobs(&self) -> bool {
+        let fits = |limit: MemoryLimit| 2 * bytes_of(&self.jobs) < limit.budget_bytes();
+        self.jobs.len() < JOB_COPIES_MAX && self.limit.is_none_or(fits)
+    }
+
     /// Copies a start or a mark, or tells its space that there was no room. Returns whether there was.
     pub(super) fn add_job(
         &mut self,
@@ -134,8 +143,7 @@ impl Copies {
         now_ms: u64,
     ) -> bool {
         self.jobs.remove(&key);
-        let fits = |limit: MemoryLimit| 2 * bytes_of(&self.jobs) < limit.budget_bytes();
-        let has_room = self.jobs.len() < JOB_COPIES_MAX && self.limit.is_none_or(fits);
+        let has_room = self.has_room_for_jobs();
         if has_room {
             self.jobs.insert(key, (now_ms + ttl_ms, text));
         } else {

@@ -49,7 +49,8 @@ pub const LIBRARY: &str = concat!(
     block!("queue.lua":
         restore_or_claim, place_of, tend_queue, enqueue, keep_place, hand_over, leave_queue),
     block!("acquire_release.lua": acquire, release),
-    block!("schedule.lua": copy_job, last_start, last_start_before_set, record_start),
+    block!("schedule.lua":
+        has_room_for_jobs, copy_job, job_left_ms, lost_jobs_us, last_start, last_start_before_set, record_start),
     block!("batch.lua": LENGTHS, run_operation, at, begin),
     block!("fast_path.lua":
         space_of, begin_for, has_queue_or_copy, acquire_fast, acquire_by_keys, extend_by_keys,
@@ -57,6 +58,7 @@ pub const LIBRARY: &str = concat!(
     block!("single.lua"),
     block!("fast_batch.lua"),
     block!("write.lua"),
+    block!("carry.lua"),
     block!("roster.lua": propose, votes_left_ms, confirm, roster_text),
     block!("join.lua"),
     block!("show.lua"),

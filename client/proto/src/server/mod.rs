@@ -55,6 +55,7 @@
 
 mod acquire_release;
 mod batch;
+mod carry;
 mod copies;
 mod counters;
 mod inspection;

@@ -169,8 +169,12 @@ impl AdmissionRecord {
 
     /// Whether data may have been lost within the last `period_ms`.
     pub(super) fn may_have_forgotten(&self, now_us: u64, period_ms: u32) -> bool {
-        let lost_us = self.quarantine_until_us.max(self.uncopied.lost_job_us);
-        now_us < lost_us.saturating_add(u64::from(period_ms) * 1_000)
+        now_us < self.lost_jobs_us().saturating_add(u64::from(period_ms) * 1_000)
+    }
+
+    /// The time after which the server has forgotten no record of a job.
+    pub(super) fn lost_jobs_us(&self) -> u64 {
+        self.quarantine_until_us.max(self.uncopied.lost_job_us)
     }
 
     pub(super) const fn quarantine_left_ms(&self, now_us: u64) -> u64 {

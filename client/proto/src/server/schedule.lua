@@ -5,11 +5,15 @@
 
 local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
 
+-- They last for weeks, so the budget applies even where the server does not count them.
+function has_room_for_jobs()
+  return job_copies.len < JOB_COPIES_MAX and job_copies.bytes < budget_bytes / 2
+end
+
 -- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist. Returns whether there was room.
 function copy_job(key, value, ttl)
   drop_note(job_copies, key)
-  -- They last for weeks, so the budget applies even where the server does not count them.
-  if job_copies.len < JOB_COPIES_MAX and job_copies.bytes < budget_bytes / 2 then
+  if has_room_for_jobs() then
     add_note(job_copies, key, value, ttl)
     return true
   end
@@ -18,18 +22,29 @@ function copy_job(key, value, ttl)
   return false
 end
 
--- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
-function last_start(name, _, period)
-  local key = space.last_start .. name
+-- Puts an evicted record back. Returns its PTTL and its copy.
+function job_left_ms(key)
   local left_ms, copy = call('PTTL', key), note_on(job_copies, key)
   if copy and copy[2] and left_ms <= 0 and now_us < copy[1] then
     left_ms = (copy[1] - now_us) / 1000
     call('SET', key, copy[2], 'PX', format('%.0f', left_ms))
   end
-  if left_ms > 0 then return HELD, left_ms end
+  return left_ms, copy
+end
+
+-- Returns the time after which this server has forgotten no record. With a key, it first checks whether a migration has taken that.
+function lost_jobs_us(key)
   if space.lost_job_us < space.uncopied_job_us and has_evicted() then handle_loss(space, EVICTED) end
-  check_key(key)
-  local lost_us = max(space.quarantine_until_us, space.lost_job_us)
+  if key then check_key(key) end
+  return max(space.quarantine_until_us, space.lost_job_us)
+end
+
+-- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
+function last_start(name, _, period)
+  local key = space.last_start .. name
+  local left_ms, copy = job_left_ms(key)
+  if left_ms > 0 then return HELD, left_ms end
+  local lost_us = lost_jobs_us(key)
   if copy and not copy[2] or now_us - lost_us < tonumber(period) * 1000 then return QUARANTINED, 0 end
   return GRANTED, 0
 end

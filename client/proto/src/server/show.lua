@@ -30,7 +30,7 @@ local function show(arguments)
   return reply
 end
 
--- lh_copies SPACE CURSOR PREFIX: like SCAN, for the copies of this space's locks and grace locks. Their keys may have been evicted.
+-- lh_copies SPACE CURSOR PREFIX: like SCAN, for the copies of this space's locks, grace locks or jobs. Their keys may have been evicted.
 
 local SCAN_LEN = 4096 -- a call ends with the shard in which it has read this many
 
@@ -38,8 +38,9 @@ local function scan_copies(arguments)
   read_clock()
   space = spaces[arguments[1]] or new_space(arguments[1])
   local cursor, prefix, keys, read = tonumber(arguments[2]), note_name(arguments[3]), {}, 0
+  local notes = arguments[3] == space.last_start and job_copies or copies
   repeat
-    for name, copy in pairs(copies.shards[format('%02x', cursor)] or {}) do
+    for name, copy in pairs(notes.shards[format('%02x', cursor)] or {}) do
       local key = now_us <= copy[1] and find(name, prefix, 1, true) == 1 and sub(name, #note_name('') + 1)
       if key and redis.acl_check_cmd('GET', key) then keys[#keys + 1] = key end
       read = read + 1

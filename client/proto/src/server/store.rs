@@ -15,6 +15,7 @@ use super::keyspace::Keyspace;
 pub use super::keyspace::{Left, Value};
 use super::record::AdmissionRecord;
 pub use super::waiters::Waiter;
+use crate::job::carry::{Inventory, Item};
 use crate::membership::join::{JoinReply, JoinRequest, SetRecord};
 use crate::wire::BatchReply;
 use crate::wire::operation::{Action, Notification, Operation, Reply};
@@ -129,13 +130,38 @@ impl Store {
         ttl_ms: u64,
         server_time_us: u64,
     ) -> Result<(), Arc<str>> {
+        let now_us = self.begin(space, server_time_us)?;
+        self.library.write(&mut self.keys, space, key, text, ttl_ms, now_us / 1_000);
+        Ok(())
+    }
+
+    /// Reads records of jobs, and writes those that are missing, as `lh_carry` does.
+    ///
+    /// # Errors
+    /// Returns the server's error if it refuses the whole call.
+    pub fn carry(
+        &mut self,
+        space: &Space,
+        items: &[Item],
+        server_time_us: u64,
+    ) -> Result<Inventory, Arc<str>> {
+        let now_us = self.begin(space, server_time_us)?;
+        Ok(self.library.carry(&mut self.keys, self.server, space, items, now_us))
+    }
+
+    /// The keys of the jobs' records that have a copy.
+    pub fn copied_jobs(&self, server_time_us: u64) -> impl Iterator<Item = &str> {
+        self.library.copies.iter().flat_map(move |copies| copies.job_keys(server_time_us / 1_000))
+    }
+
+    /// Prepares a call that is no vote. Returns the time that the library reads.
+    fn begin(&mut self, space: &Space, server_time_us: u64) -> Result<u64, Arc<str>> {
         self.check_role()?;
         let now_us = whole_ms(server_time_us);
         if !self.library.is_settled(&self.keys, self.server, space, now_us) {
             self.library.settle(&mut self.keys, self.server, space, now_us);
         }
-        self.library.write(&mut self.keys, space, key, text, ttl_ms, now_us / 1_000);
-        Ok(())
+        Ok(now_us)
     }
 
     /// A replica refuses all functions that write.

@@ -4,6 +4,7 @@
 mod advice;
 mod attempt;
 mod attempt_orders;
+mod carried_jobs;
 mod clock_watch;
 mod creation;
 mod degraded;

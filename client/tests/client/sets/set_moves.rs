@@ -86,8 +86,14 @@ async fn a_set_grows_and_shrinks_and_no_minority_lives_on() {
     let moved = builder(&urls[2..5]).connect().await.unwrap();
     let next = moved.lease("job").wait(Duration::from_secs(20)).acquire().await.unwrap();
     assert!(next.fencing_token() > token);
-    let stale = three.lease("job").wait(Duration::ZERO).acquire().await.unwrap_err();
-    assert!(stale.to_string().contains("members are"), "{stale}");
+    // If the idle client last looked during the move, it says that the move has not ended, until it looks again.
+    let refusal = async || three.lease("job").wait(Duration::ZERO).acquire().await.unwrap_err().to_string();
+    common::soon("the old list is called outdated", async {
+        while !refusal().await.contains("members are") {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

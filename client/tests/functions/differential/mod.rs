@@ -13,6 +13,7 @@ use std::cell::RefCell;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
+use leasehold_proto::job::carry::Item;
 use leasehold_proto::server::store::{Data, Left, Role, Store, Value};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{
@@ -163,6 +164,7 @@ impl Pair {
                 self.other_data = Data::default();
             }
             Step::Revoke { owner } => self.revoke(*owner),
+            Step::Carry { name, left_ms } => self.carry(name, *left_ms),
             Step::Swap => {
                 self.command(&["SWAPDB", "0", "1"]);
                 self.store.swap_data(&mut self.other_data);
@@ -275,6 +277,22 @@ impl Pair {
         let key = space().revoked_key(owner);
         library::call(&self.server, "lh_write", &[library::SPACE, &key, "why", "9000"]).unwrap();
         self.store.write(&space(), &key, "why", 9_000, self.now_us()).unwrap();
+    }
+
+    fn carry(&mut self, name: &LeaseName, left_ms: u64) {
+        let now_us = self.now_us();
+        let item = Item {
+            key: space().started_key(name),
+            text: "carried".to_owned(),
+            until_ms: now_us / 1_000 + left_ms,
+        };
+        let arguments = [library::SPACE, &item.key, &item.text, &item.until_ms.to_string()];
+        let reply = self.command(&[&["FCALL", "lh_carry", "0"][..], &arguments].concat());
+        let servers::Reply::Array(reply) = reply else { panic!("{reply}") };
+        let mut ours = self.store.carry(&space(), &[item], now_us).unwrap();
+        let (left_ms, text) =
+            ours.entries.remove(0).map(|entry| (entry.left_ms, entry.text)).unwrap_or_default();
+        assert_eq!([reply[2].to_string(), reply[3].to_string()], [left_ms.to_string(), text]);
     }
 
     fn restart(&mut self, files: Files) {

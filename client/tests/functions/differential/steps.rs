@@ -25,6 +25,11 @@ pub(super) enum Step {
     Revoke {
         owner: OwnerId,
     },
+    /// An operator's command copies a job's last start, which is to last this long. Zero only reads it.
+    Carry {
+        name: LeaseName,
+        left_ms: u64,
+    },
     /// Replaces the data with another data set, which returns with the next swap.
     Swap,
     Restart {
@@ -273,6 +278,8 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Flush),
         2 => Just(Step::Evict),
         1 => prop::sample::select(owners()).prop_map(|owner| Step::Revoke { owner }),
+        3 => (operation(), prop::sample::select(vec![0, 5_000, 90_000]))
+            .prop_map(|(Operation { name, .. }, left_ms)| Step::Carry { name, left_ms }),
         2 => Just(Step::Swap),
         1 => any::<bool>().prop_map(|keep| Step::Restart { files: if keep { Files::Keep } else { Files::Discard } }),
         1 => operations().prop_map(|operations| Step::Demote { operations }),

@@ -1,0 +1,108 @@
+//! What `doctor` and `members move` do for the records of scheduled jobs.
+
+use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions};
+
+use crate::{leasehold, text};
+
+/// Runs a command that must succeed. Returns its output.
+fn run(words: &str, urls: &str) -> String {
+    let output = leasehold(&Vec::from_iter(words.split(' ')), urls);
+    assert!(output.status.success(), "{words}: {}", text(&output));
+    text(&output)
+}
+
+const JOB: &str = "run payout --once-per 1d --ttl 2s --wait 1m -- echo ran";
+
+/// Three servers on which the job has run.
+fn started(options: ServerOptions) -> (RedisServers, String) {
+    let servers = RedisServers::start_with(options).unwrap();
+    let urls = servers.urls().join(",");
+    run("members new --max-ttl 2", &urls);
+    assert_eq!(run(JOB, &urls), "ran\n");
+    (servers, urls)
+}
+
+fn left_ms(server: &Server, key: &str) -> i64 {
+    server.ask(&format!("PTTL lh:{key}")).unwrap().trim().parse().unwrap()
+}
+
+#[test]
+fn a_start_reaches_every_server_and_outlasts_restarts_without_persistence() {
+    let (mut servers, urls) = started(ServerOptions::default());
+    assert!(servers.servers().iter().all(|server| left_ms(server, "started:payout") > 0));
+    for index in 0..3 {
+        servers.server(index).restart(Data::Discard).unwrap();
+        run("doctor --wait", &urls);
+    }
+    assert_eq!(run(JOB, &urls), "");
+    let status = run("status payout", &urls);
+    assert!(status.contains("with status 0") && status.contains("next start   in 1"), "{status}");
+    assert!(left_ms(&servers.servers()[0], "started:payout") < 77_760_000 - 15_000);
+}
+
+#[test]
+fn restarted_caches_copy_what_they_have_loaded_and_a_job_prints_no_warning() {
+    let persistence = Persistence::AppendOnly(Fsync::Never);
+    let (mut servers, urls) = started(ServerOptions { persistence, ..ServerOptions::default().cache() });
+    for index in 0..3 {
+        servers.server(index).restart(Data::Keep).unwrap();
+    }
+    assert!(run("doctor --wait", &urls).contains("may evict"));
+    servers.servers().iter().for_each(|server| server.evict_all().unwrap());
+    assert_eq!(run(JOB, &urls), "");
+}
+
+#[test]
+fn a_move_takes_the_records_along_even_those_that_were_evicted() {
+    let ((old, from), new) = (started(ServerOptions::default().cache()), RedisServers::start().unwrap());
+    old.servers().iter().for_each(|server| server.evict_all().unwrap());
+    let to = new.urls().join(",");
+    let told = run(&format!("members move --max-ttl 2 --to {to}"), &from);
+    assert!(!told.contains("may be repeated"), "{told}");
+    assert!(new.servers().iter().all(|server| left_ms(server, "started:payout@tick") > 0));
+    assert_eq!(run(JOB, &to), "");
+}
+
+#[test]
+fn a_user_who_may_not_scan_gets_advice_and_another_mends_a_missing_record() {
+    let (servers, urls) = started(ServerOptions::default());
+    let [first, ..] = servers.servers();
+    first.ask("ACL SETUSER default -scan").unwrap();
+    assert!(run("doctor", &urls).contains("nor its scheduled jobs carried over"));
+
+    first.ask("ACL SETUSER default +scan").unwrap();
+    first.ask("DEL lh:started:payout").unwrap();
+    run("doctor", &urls);
+    assert!(left_ms(first, "started:payout") > 0);
+}
+
+#[test]
+fn an_unknown_last_start_is_told_on_standard_error_with_its_end() {
+    let (servers, urls) = started(ServerOptions::default());
+    for server in servers.servers() {
+        server.ask("DEL lh:started:payout lh:started:payout@tick lh:started:payout@open").unwrap();
+        server.ask("FUNCTION FLUSH").unwrap();
+    }
+    let skipping = JOB.replace(" -- ", " --on-unknown skip -- ");
+    let skipped = leasehold(&Vec::from_iter(skipping.split(' ')), &urls);
+    let told = text(&skipped);
+    assert_eq!(skipped.status.code(), Some(122), "{told}");
+    assert!(told.contains("unknown for up to 21 h 36 min") && told.contains("without --once-per"), "{told}");
+    let told = run(JOB, &urls);
+    assert!(told.starts_with("ran\n") && told.contains("may have started in this period already"), "{told}");
+}
+
+#[test]
+fn machines_that_lose_the_race_with_nonblock_exit_with_0_but_not_beside_a_plain_holder() {
+    let (_servers, urls) = started(ServerOptions::default());
+    for job in 0..5 {
+        let words = format!("run job-{job} --once-per 1d --nonblock -- echo ran");
+        let outputs = std::thread::scope(|scope| {
+            [(); 3].map(|()| scope.spawn(|| run(&words, &urls))).map(|call| call.join().unwrap())
+        });
+        assert_eq!(outputs.concat(), "ran\n");
+    }
+    let program = env!("CARGO_BIN_EXE_leasehold");
+    let beside = format!("run other -- {program} run other --once-per 1d --nonblock -- true");
+    assert_eq!(leasehold(&Vec::from_iter(beside.split(' ')), &urls).status.code(), Some(122));
+}

@@ -1,0 +1,135 @@
+//! Which records of jobs an operator's command copies to a member that lacks them.
+//!
+//! The command first reads the member that is to get them, and then the members that may have them. So the first member's clock
+//! plus a record's remaining TTL is never later than the original's end, however long the command is paused.
+//!
+//! A copy ends no doubt: a member that has lost data may still lack a later start.
+
+use super::records::{Entry, FIRST_OPEN_TENTHS, Kind, Period, TICK_TENTHS};
+use crate::{LeaseName, Space};
+
+/// The first library with `lh_carry`.
+pub const SINCE: u32 = 14;
+/// How many keys a job has: its three records, and its last run.
+pub const KEYS_LEN: usize = 4;
+/// A copy is older than its original by the time between the two reads. That must be this much shorter than the job's period.
+const GAP_FACTOR: u64 = 200;
+
+/// The keys of a job.
+#[must_use]
+pub fn keys_of(space: &Space, job: &LeaseName) -> [String; KEYS_LEN] {
+    let [start, tick, open] = Kind::ALL.map(|kind| space.started_key(&kind.name(job)));
+    [start, tick, open, space.run_key(job)]
+}
+
+/// One key in a call of `lh_carry`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Item {
+    /// The key.
+    pub key: String,
+    /// Its text, should it be missing.
+    pub text: String,
+    /// When it then ends, in milliseconds of the endpoint's clock.
+    pub until_ms: u64,
+}
+
+impl Item {
+    /// An item that only reads its key.
+    #[must_use]
+    pub const fn read(key: String) -> Self {
+        Self { key, text: String::new(), until_ms: 0 }
+    }
+}
+
+/// An endpoint's reply to `lh_carry`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inventory {
+    /// Its clock.
+    pub now_us: u64,
+    /// By that clock, it has forgotten no record that was written after this time.
+    pub lost_us: u64,
+    /// What it has of each key.
+    pub entries: Vec<Option<Entry>>,
+}
+
+/// What a set's members have of some jobs.
+#[derive(Clone, Copy, Debug)]
+pub struct Sources<'a> {
+    /// The [keys](keys_of) of these jobs, one job after the other.
+    pub keys: &'a [String],
+    /// The replies of the members that answer.
+    pub inventories: &'a [Inventory],
+    /// How many members the set has.
+    pub members: usize,
+    /// The time from the request to the targets until the last of these replies.
+    pub gap_ms: u64,
+}
+
+impl Sources<'_> {
+    /// What to write to a member that has given this reply earlier.
+    #[must_use]
+    pub fn items_for(&self, target: &Inventory) -> Vec<Item> {
+        let lacking = target.entries.iter().zip(self.keys).enumerate().filter(|(_, (own, _))| own.is_none());
+        let item = |(at, (_, key)): (usize, (_, &String))| {
+            let Entry { left_ms, text } = self.carried(at)?.clone();
+            Some(Item { key: key.clone(), text, until_ms: target.now_us / 1_000 + left_ms })
+        };
+        lacking.filter_map(item).collect()
+    }
+
+    fn entries(&self, at: usize) -> impl Iterator<Item = &Entry> + Clone {
+        self.inventories.iter().filter_map(move |inventory| inventory.entries.get(at)?.as_ref())
+    }
+
+    /// The entry to copy for a key, if any.
+    fn carried(&self, at: usize) -> Option<&Entry> {
+        let first = at - at % KEYS_LEN;
+        let (kind, window_ms) = (Kind::ALL.get(at % KEYS_LEN), self.window_ms(first));
+        let is_missing_for_sure = |inventory: &&Inventory| {
+            inventory.entries.get(at).is_some_and(Option::is_none)
+                && inventory.now_us >= inventory.lost_us + window_ms * 1_000
+        };
+        let missing = self.inventories.iter().filter(is_missing_for_sure).count();
+        let entry = self.newest(at).filter(|_| missing <= self.members / 2)?;
+        let may_spread = match kind {
+            None => return Some(entry),
+            Some(Kind::Start) => self.is_confirmed(first, entry),
+            Some(Kind::Tick) => true,
+            // Its deletion reaches only the members that are up.
+            Some(Kind::Open) => missing == 0,
+        };
+        (may_spread && self.gap_ms.saturating_mul(GAP_FACTOR) <= window_ms).then_some(entry)
+    }
+
+    fn newest(&self, at: usize) -> Option<&Entry> {
+        // One that outlasts its mark's lifetime was prolonged by a step of the clock.
+        let entries = self.entries(at).filter(|entry| entry.mark().is_none() || entry.marked_age().is_some());
+        if entries.clone().all(|entry| entry.mark().is_some()) {
+            return entries.min_by_key(|entry| entry.marked_age().map(|aged| aged.age_ms));
+        }
+        entries.max_by_key(|entry| entry.left_ms)
+    }
+
+    /// A client writes a mark and `@tick` only after a majority has confirmed the start.
+    fn is_confirmed(&self, first: usize, start: &Entry) -> bool {
+        start.mark().is_some()
+            || self.entries(first + 1).any(|tick| tick.left_ms > start.left_ms)
+            || self.entries(first).filter(|other| other.text == start.text).count() > self.members / 2
+    }
+
+    /// The window of doubt of the job's clients. Without a mark, the least that its records allow.
+    fn window_ms(&self, first: usize) -> u64 {
+        let newest = |offset| self.newest(first + offset);
+        let marks = (0..2).filter_map(|offset| newest(offset)?.mark());
+        let period = marks.map(|mark| mark.period).find(|&period| period != Period::UNKNOWN);
+        period.map_or_else(
+            || {
+                let lifetimes = (0..).zip([9, TICK_TENTHS, FIRST_OPEN_TENTHS]);
+                let least =
+                    lifetimes.filter_map(|(offset, tenths)| Some(newest(offset)?.left_ms / tenths * 9));
+                least.max().unwrap_or_default()
+            },
+            |period| period.start_ms().into(),
+        )
+    }
+}

@@ -1,0 +1,181 @@
+//! Carries the records of scheduled jobs over to members that lack them. The rules are in [`leasehold_proto::job::carry`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{join_all, try_join_all};
+use leasehold_proto::advice::Action;
+use leasehold_proto::job::carry::{Inventory, Item, Sources, keys_of};
+use leasehold_proto::job::records::Records;
+use leasehold_proto::trouble::Trouble;
+use leasehold_proto::{JoinReply, JoinRequest, LeaseName, SetId, remedy};
+
+use super::finding::{Checkup, Finding};
+use super::scan::Names;
+use super::servers::Servers;
+use crate::endpoint::{AdminEndpoint, CallError};
+
+/// How many jobs one call reads or writes.
+const JOBS_LEN: usize = 64;
+/// Copies are as much older than their originals as the reads take. Slower reads are repeated, in case the command was paused.
+const GAP_MS_MAX: u64 = 1_000;
+const TRIES_MAX: u32 = 3;
+
+/// An endpoint's label, and why its call failed.
+type Failed = (String, CallError);
+
+/// The members of one set that answer.
+struct Members {
+    servers: Servers,
+    /// How many the set has.
+    len: usize,
+    /// Each one's [`Inventory::lost_us`] from before a move, whose quarantine would put all of them in doubt.
+    lost_us: Option<Vec<u64>>,
+}
+
+/// The sets that a move is about to replace.
+pub(super) struct Origins(Vec<Members>);
+
+impl Servers {
+    /// How long until a job may start again, if its records have a mark.
+    pub(super) async fn next_start(&self, job: &LeaseName) -> Option<Duration> {
+        let items = keys_of(&self.space, job).map(Item::read);
+        let replies = join_all(self.endpoints.iter().map(async |endpoint| {
+            self.wait_for(endpoint).await?;
+            endpoint.carry(&items, self.timeout_ms).await
+        }));
+        let replies = replies.await;
+        let found =
+            |at| replies.iter().flatten().filter_map(|reply| reply.entries.get(at).cloned()?).collect();
+        Records { start: found(0), tick: found(1), open: found(2) }.next_start_ms().map(Duration::from_millis)
+    }
+
+    /// Gives each member the records that it lacks. `scans` has each endpoint's names.
+    pub(super) async fn share_jobs(
+        &self,
+        checkups: &[Checkup],
+        scans: &[Result<Names, CallError>],
+    ) -> Option<Finding> {
+        let replies = Vec::from_iter(checkups.iter().map(|checkup| checkup.reply.as_ref().ok()));
+        let members = self.members_of(self.membership_after(replies.iter().copied()).set()?.set, &replies);
+        let jobs = scans.iter().flatten().flat_map(|names| &names.jobs).cloned().collect();
+        let (label, error) = members.carry(&jobs, &members.servers).await.err()?;
+        let checkup = checkups.iter().find(|checkup| checkup.endpoint.label() == label)?;
+        let finding =
+            format!("the records of scheduled jobs were not carried over: {}", error.trouble().problem);
+        Some(match error {
+            CallError::NoLibrary => Finding::advice(
+                checkup,
+                "its function library cannot carry the records of scheduled jobs over",
+                Action::UpgradeLibrary,
+            ),
+            CallError::Forbidden(_) => Finding::advice(checkup, finding, super::keys::AS_OPERATOR),
+            _ => Finding::fault(checkup, finding, "run this command again before you restart another server"),
+        })
+    }
+
+    /// Notes what the members have forgotten so far. Call this before a move. A directory has no jobs of its own.
+    pub(super) async fn origins(&self) -> Origins {
+        let replies = self.ask_all(&JoinRequest::Look).await;
+        let replies = Vec::from_iter(replies.iter().map(|reply| reply.as_ref().ok()));
+        let records = replies.iter().flatten().filter_map(|reply| reply.record.as_ref());
+        let sets =
+            BTreeSet::from_iter(records.filter(|record| record.list.is_none()).map(|record| record.set));
+        let note = async |set| {
+            let members = self.members_of(set, &replies);
+            let inventories = members.servers.carry_all(&[]).await.ok();
+            let lost_us = inventories.map(|all| all.iter().map(|one| one.lost_us).collect());
+            Members { lost_us, ..members }
+        };
+        Origins(join_all(sets.into_iter().map(note)).await)
+    }
+
+    fn members_of(&self, set: SetId, replies: &[Option<&JoinReply>]) -> Members {
+        let mut members =
+            Members { servers: Self { endpoints: Vec::new(), ..self.clone() }, len: 0, lost_us: None };
+        for (endpoint, reply) in self.endpoints.iter().zip(replies) {
+            if let Some(record) = reply.and_then(|reply| reply.record.as_ref()).filter(|own| own.set == set) {
+                members.servers.endpoints.push(Arc::clone(endpoint));
+                members.len = record.members.len();
+            }
+        }
+        members
+    }
+
+    async fn carry_all(&self, items: &[Item]) -> Result<Vec<Inventory>, Failed> {
+        try_join_all(self.endpoints.iter().map(|endpoint| self.carry(endpoint, items))).await
+    }
+
+    async fn carry(&self, endpoint: &Arc<dyn AdminEndpoint>, items: &[Item]) -> Result<Inventory, Failed> {
+        endpoint.carry(items, self.timeout_ms).await.map_err(|error| (endpoint.label().to_owned(), error))
+    }
+
+    fn reads_of(&self, jobs: &[&LeaseName]) -> Vec<Item> {
+        jobs.iter().flat_map(|job| keys_of(&self.space, job)).map(Item::read).collect()
+    }
+}
+
+impl Origins {
+    /// Whether a majority of each set answers. Every confirmed start is then among their records.
+    pub(super) fn are_complete(&self) -> bool {
+        let is_complete = |set: &Members| set.lost_us.is_some() && set.servers.endpoints.len() > set.len / 2;
+        !self.0.is_empty() && self.0.iter().all(is_complete)
+    }
+
+    /// Copies their records to the members of the new set. `Err` is a note for the operator.
+    pub(super) async fn carry_to(&self, new: &Servers) -> Result<(), String> {
+        let carry = async |old: &Members| {
+            let scan = async |endpoint: &Arc<dyn AdminEndpoint>| {
+                old.servers.scan(endpoint).await.map_err(|error| (endpoint.label().to_owned(), error))
+            };
+            let scans = try_join_all(old.servers.endpoints.iter().map(scan)).await?;
+            old.carry(&scans.into_iter().flat_map(|names| names.jobs).collect(), new).await
+        };
+        try_join_all(self.0.iter().map(carry)).await.map(drop).map_err(|(label, error)| {
+            let cause = match error {
+                CallError::NoLibrary => Trouble::new("its function library is too old", remedy![Action::UpgradeLibrary]),
+                error => error.trouble(),
+            };
+            format!(
+                "a scheduled job may be repeated in its next period, because not all records were carried over: {label}: {}",
+                cause.worded(&new.reader)
+            )
+        })
+    }
+}
+
+impl Members {
+    async fn carry(&self, jobs: &BTreeSet<LeaseName>, targets: &Servers) -> Result<(), Failed> {
+        for jobs in Vec::from_iter(jobs).chunks(JOBS_LEN) {
+            self.carry_some(jobs, targets).await?;
+        }
+        Ok(())
+    }
+
+    async fn carry_some(&self, jobs: &[&LeaseName], targets: &Servers) -> Result<(), Failed> {
+        // A move may change the namespace.
+        let (own, theirs) = (self.servers.reads_of(jobs), targets.reads_of(jobs));
+        let keys = Vec::from_iter(theirs.iter().map(|item| item.key.clone()));
+        let mut tries = 1;
+        loop {
+            let begun = targets.clock.now();
+            let earlier = targets.carry_all(&theirs).await?;
+            let mut inventories = self.servers.carry_all(&own).await?;
+            let gap_ms = targets.clock.now().ns_since(begun).div_ceil(1_000_000);
+            if gap_ms > GAP_MS_MAX && tries < TRIES_MAX {
+                tries += 1;
+                continue;
+            }
+            for (inventory, &lost_us) in inventories.iter_mut().zip(self.lost_us.iter().flatten()) {
+                inventory.lost_us = lost_us;
+            }
+            let sources = Sources { keys: &keys, inventories: &inventories, members: self.len, gap_ms };
+            let writes = targets.endpoints.iter().zip(&earlier).map(async |(endpoint, inventory)| {
+                let items = sources.items_for(inventory);
+                if items.is_empty() { Ok(()) } else { targets.carry(endpoint, &items).await.map(drop) }
+            });
+            return try_join_all(writes).await.map(drop);
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! A machine that asks for the job, as `leasehold run --once-per --wait 1m` does.
+
+use leasehold_proto::engine::{Command, Event as Told, LeaseId, LeaseTerms, ValidationId};
+use leasehold_proto::job::records::{Kind, Period, probe_of};
+use leasehold_proto::job::start::{Answers, Call, JobStart, Outcome, Query, Reading, Step, Write};
+use leasehold_proto::round_times::Ttl;
+use leasehold_proto::server::store::Value;
+use leasehold_proto::{FencingToken, Renewal, Reply};
+
+use super::JobMutation;
+use super::checker::JobRule;
+use super::plan::PlannedCall;
+use super::world::{Event, Message, SERVERS, World};
+use crate::time::At;
+
+const WAIT_MS: u64 = 60_000;
+const RETRY_MS: u64 = 500;
+/// The validations of one read: the three records, and the doubts. Their ids follow each other.
+const QUESTIONS: u64 = 4;
+
+pub(super) struct Caller {
+    pub(super) planned: PlannedCall,
+    call: Call,
+    machine: JobStart,
+    lease: Option<LeaseId>,
+    /// The id of the current read's first validation, how many are missing, and the answers so far.
+    first_question: u64,
+    awaited: u64,
+    reading: Reading,
+}
+
+impl World<'_> {
+    pub(super) fn begin_call(&mut self, planned: PlannedCall) {
+        let begun = self.moment();
+        let call =
+            Call { period: Period(self.plan.period_ms), skips_unknown: self.plan.skips_unknown, begun };
+        let (machine, reading) = (JobStart::check(begun, call), Reading::default());
+        let caller = Caller { planned, call, machine, lease: None, first_question: 0, awaited: 0, reading };
+        let process = self.start_process(Some(caller));
+        self.step(process);
+    }
+
+    fn caller(&mut self, process: u64) -> Option<&mut Caller> {
+        self.processes.get_mut(&process)?.caller.as_mut()
+    }
+
+    fn command(&mut self, process: u64, command: Command) {
+        self.drive(process, |engine, now| engine.handle_command(now, command));
+    }
+
+    pub(super) fn resume_call(&mut self, process: u64) {
+        let now = self.moment();
+        let Some(caller) = self.caller(process) else { return };
+        if now > caller.call.begun.plus_ms(WAIT_MS) {
+            return drop(self.processes.remove(&process));
+        }
+        caller.machine = JobStart::check(now, caller.call);
+        self.step(process);
+    }
+
+    /// Releases the lease, and then tries again or exits.
+    fn end_attempt(&mut self, process: u64, tries_again: bool) {
+        if let Some(lease) = self.caller(process).and_then(|caller| caller.lease.take()) {
+            self.command(process, Command::Cancel(lease));
+        }
+        let next = if tries_again { Event::Resume { process } } else { Event::Exit { process } };
+        self.queue.plan(self.now.plus_ms(RETRY_MS), next);
+    }
+
+    fn step(&mut self, process: u64) {
+        let Some(caller) = self.caller(process) else { return };
+        let (planned, lease) = (caller.planned, caller.lease);
+        match caller.machine.poll_step() {
+            None => {}
+            Some(Step::Read(query)) => self.read(process, query),
+            Some(Step::Record { ttl_ms }) => {
+                if self.is_mutated(JobMutation::SpreadUnconfirmed) {
+                    let write = Write {
+                        kind: Kind::Start,
+                        text: String::new(),
+                        ttl_ms: ttl_ms.into(),
+                        endpoint: None,
+                    };
+                    self.write(process, write);
+                }
+                let id = ValidationId(self.next_serial());
+                lease
+                    .into_iter()
+                    .for_each(|lease| self.command(process, Command::RecordStart(lease, id, ttl_ms)));
+            }
+            Some(Step::Write(write)) => {
+                let is_start = write.kind == Kind::Start;
+                if !is_start && planned.is_released {
+                    self.write(process, Write { text: "1".to_owned(), ..write });
+                } else if !(is_start && (planned.is_released || self.is_mutated(JobMutation::NotSpread))) {
+                    self.write(process, write);
+                }
+                self.step(process);
+            }
+            Some(Step::Done(outcome)) => self.end(process, planned, &outcome),
+        }
+    }
+
+    fn end(&mut self, process: u64, planned: PlannedCall, outcome: &Outcome) {
+        if matches!(outcome, Outcome::Unknown | Outcome::Started { was_unknown: true }) {
+            let running = self.servers.iter().filter(|server| server.up_since.is_some());
+            let ends = running.map(|server| {
+                let until_us = server.store.quarantined_until_us(&self.space);
+                self.now.minus_ms(server.time_us(self.now).saturating_sub(until_us) / 1_000)
+            });
+            self.checker.doubted(self.now, planned, &Vec::from_iter(ends));
+        }
+        if let Outcome::Started { was_unknown } = *outcome {
+            self.checker.started(self.now, planned, was_unknown);
+            if self.plan.is_maintenance && !planned.is_released {
+                self.queue.plan(self.now.plus_ms(100), Event::CheckSpread { since: self.now });
+            }
+        }
+        match outcome {
+            Outcome::MayStart => self.acquire(process),
+            _ => self.end_attempt(process, matches!(outcome, Outcome::NoQuorum { .. })),
+        }
+    }
+
+    pub(super) fn check_spread(&mut self, since: At) {
+        let key = self.space.started_key(&self.job);
+        for server in self.servers.iter().filter(|server| server.up_since.is_some_and(|up| up < since)) {
+            let time_us = server.time_us(self.now);
+            let has_it = server.store.get(&key, time_us).is_some()
+                || server.store.copied_jobs(time_us).any(|own| own == key);
+            self.checker.demand(has_it, JobRule::NotSpread, self.now);
+        }
+    }
+
+    fn acquire(&mut self, process: u64) {
+        let terms = LeaseTerms {
+            name: self.job.clone(),
+            ttl: Ttl::Fixed { ms: 2_000 },
+            wait_ns: 1_000_000_000,
+            waited_ns: 0,
+            renewal: Renewal::Auto,
+            hold_ns_min: 0,
+            hold_ns_max: None,
+            outlives_revocation: false,
+        };
+        let lease = LeaseId(self.next_serial());
+        self.command(process, Command::Acquire(lease, Box::new(terms)));
+    }
+
+    fn write(&mut self, process: u64, Write { kind, text, ttl_ms, endpoint }: Write) {
+        if kind == Kind::Start {
+            self.checker.spreads(self.now);
+        }
+        let key = self.space.started_key(&kind.name(&self.job));
+        for server in (0..SERVERS).filter(|&server| endpoint.is_none_or(|only| only == server)) {
+            self.send(process, server, Message::Write { key: key.clone(), text: text.clone(), ttl_ms });
+        }
+    }
+
+    fn read(&mut self, process: u64, Query { mut window_ms, needs_doubts, .. }: Query) {
+        if self.is_mutated(JobMutation::AlwaysInDoubt) {
+            window_ms = Period(self.plan.period_ms).start_ms();
+        }
+        let first = self.next_serial() * QUESTIONS + (1 << 32);
+        let Some(caller) = self.caller(process) else { return };
+        (caller.first_question, caller.awaited) = (first, QUESTIONS - u64::from(!needs_doubts));
+        caller.reading = Reading { majority: SERVERS / 2 + 1, ..Reading::default() };
+        for (id, kind) in (first..).zip(Kind::ALL) {
+            self.command(process, Command::LastStart(kind.name(&self.job), ValidationId(id), window_ms));
+        }
+        if needs_doubts {
+            let id = ValidationId(first + QUESTIONS - 1);
+            self.command(process, Command::Doubts(probe_of(&self.job), id, window_ms));
+        }
+    }
+
+    /// Passes an event of a process's engine to its caller.
+    pub(super) fn tell_caller(&mut self, process: u64, event: Told) {
+        let now = self.moment();
+        let Some(caller) = self.caller(process) else { return };
+        match event {
+            Told::Granted { lease, .. } => {
+                (caller.lease, caller.machine) = (Some(lease), JobStart::under_lease(now, caller.call));
+                self.step(process);
+            }
+            Told::Validated { validation, outcome } if caller.awaited > 0 => {
+                let question = validation.0 - caller.first_question;
+                self.take_answers(process, question, Answers::new(outcome));
+            }
+            Told::Validated { outcome: Ok(()), .. } => {
+                caller.machine.handle_recorded(now);
+                self.step(process);
+            }
+            // A start that may count ends the call.
+            Told::Validated { .. } => self.end_attempt(process, false),
+            Told::NotGranted { .. } => self.end_attempt(process, true),
+            _ => {}
+        }
+    }
+
+    fn take_answers(&mut self, process: u64, question: u64, mut answers: Answers) {
+        let kind = usize::try_from(question).ok().and_then(|index| Kind::ALL.get(index).copied());
+        if let Some(kind) = kind {
+            answers.texts = self.texts(kind);
+        } else if self.is_mutated(JobMutation::OneRecordSuffices) {
+            answers.replies = vec![Some(Reply::Granted { fence: FencingToken::new(0) }); SERVERS];
+        }
+        let now = self.moment();
+        let Some(caller) = self.caller(process) else { return };
+        match kind {
+            Some(Kind::Start) => caller.reading.start = answers,
+            Some(Kind::Tick) => caller.reading.tick = answers,
+            Some(Kind::Open) => caller.reading.open = answers,
+            None => caller.reading.doubts = answers.replies,
+        }
+        caller.awaited -= 1;
+        if caller.awaited == 0 {
+            caller.machine.handle_reading(now, &caller.reading);
+            self.step(process);
+        }
+    }
+
+    fn texts(&self, kind: Kind) -> Vec<Option<String>> {
+        let key = self.space.started_key(&kind.name(&self.job));
+        let first = if self.is_mutated(JobMutation::FirstStartForgotten) { "first=0" } else { "first=1" };
+        let texts =
+            self.servers.iter().map(|server| match server.store.get(&key, server.time_us(self.now)) {
+                Some((Value::Text(text), _)) => Some(text.replace("first=1", first)),
+                _ => None,
+            });
+        texts.collect()
+    }
+}
