@@ -156,7 +156,7 @@ async fn create(FirstSet { endpoints, ttl, failovers, sets }: FirstSet) -> Resul
     let wait = word(&Check::Wait.into());
     match OPERATOR.create(&builder, sets).await? {
         Some(pause) => {
-            say!("the set is made, and grants leases in {} s; {wait} returns then", pause.as_secs() + 1)
+            say!("the set is made, and grants leases in {} s; {wait} returns then", pause.as_secs() + 1);
         }
         None => say!("the endpoints have this set already"),
     }

@@ -128,9 +128,8 @@ fn a_set_that_was_begun_is_finished() {
     let servers = RedisServers::start().unwrap();
     let urls = servers.urls().join(",");
     run("doctor", &urls);
-    let id = |server: &Server| {
-        server.ask("GET lh:member").unwrap().to_string().split(" id=").nth(1).unwrap()[..16].to_owned()
-    };
+    let id =
+        |server: &Server| server.ask("GET lh:member").unwrap().split(" id=").nth(1).unwrap()[..16].to_owned();
     let members = servers
         .servers()
         .each_ref()

@@ -110,10 +110,11 @@ impl Sources<'_> {
         entries.max_by_key(|entry| entry.left_ms)
     }
 
-    /// A client writes a mark and `@tick` only after a majority has confirmed the start.
+    /// A client writes a mark and `@tick` only after a majority has confirmed the start. A `@tick` with a mark belongs to a start with
+    /// one, so it tells nothing of another.
     fn is_confirmed(&self, first: usize, start: &Entry) -> bool {
         start.mark().is_some()
-            || self.entries(first + 1).any(|tick| tick.left_ms > start.left_ms)
+            || self.entries(first + 1).any(|tick| tick.mark().is_none() && tick.left_ms > start.left_ms)
             || self.entries(first).filter(|other| other.text == start.text).count() > self.members / 2
     }
 

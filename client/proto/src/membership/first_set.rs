@@ -199,10 +199,10 @@ impl FirstSet {
         }
         match self.phase {
             Phase::Look if matches!(self.goal, Goal::Create { .. }) => {
-                self.advance(self.check_libraries(), Phase::Retract)
+                self.advance(self.check_libraries(), Phase::Retract);
             }
             Phase::Retract if self.membership.has_heard_majority() => {
-                self.advance(self.check_wanted(), Phase::Done)
+                self.advance(self.check_wanted(), Phase::Done);
             }
             Phase::Look | Phase::Retract => self.advance(self.check_before(asked_at), Phase::Check),
             Phase::Declare => {

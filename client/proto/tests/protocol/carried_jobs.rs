@@ -46,6 +46,8 @@ fn a_start_spreads_only_with_a_sign_of_its_confirmation() {
     let start = |text| member([500_000, 0, 0, 0], text);
     assert!(carried(&[start("owner"), restarted(), restarted()], 0).is_empty());
     assert!(carried(&[member([500_000, 200_000, 0, 0], "owner"), restarted()], 0) == ["tick 200000"]);
+    let after_first_start = member([0, 550_000, 0, 0], "period=1000000 lifetime=1500000 first=1");
+    assert_eq!(carried(&[start("owner"), after_first_start, restarted()], 0), ["tick 550000"]);
     assert_eq!(carried(&[start(MARK), restarted(), sure()], 0), ["start 500000"]);
     assert_eq!(carried(&[start("owner"), start("owner"), restarted()], 0), ["start 500000"]);
 }

@@ -292,10 +292,11 @@ impl<'a> World<'a> {
             Ask::Run { voter, operations } => {
                 let reply = is_open.then(|| store.run(space, &voter, &operations, time_us).ok()).flatten();
                 if let Some(BatchReply::Done { replies, .. }) = &reply {
+                    // A server in quarantine stores a start too. Nobody can tell that from a confirmed one.
                     for (operation, reply) in operations.iter().zip(replies) {
                         if matches!(
                             (operation.action, reply),
-                            (Action::RecordStart { .. }, Reply::Granted { .. })
+                            (Action::RecordStart { .. }, Reply::Granted { .. } | Reply::Quarantined { .. })
                         ) {
                             self.checker.recorded(self.now, operation.owner, index);
                         }

@@ -163,7 +163,7 @@ impl World<'_> {
                 self.note(|_| format!("host {host} hears from {endpoint}: {notification:?}"));
             }
             Notification::Reminder(_) => {
-                self.note(|_| format!("host {host} hears from {endpoint}: {notification:?}"))
+                self.note(|_| format!("host {host} hears from {endpoint}: {notification:?}"));
             }
             _ if self.subscription(host, endpoint).number != number => return,
             Notification::Disconnected => {

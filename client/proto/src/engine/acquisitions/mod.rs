@@ -176,7 +176,7 @@ impl Acquisitions {
                 self.common.attempts.note_answer(cx.now, id, true);
             }
             self.drive_attempt(cx, leases, id, |machine, now| {
-                machine.handle_reply(now, endpoint, round, reply)
+                machine.handle_reply(now, endpoint, round, reply);
             });
         }
         if is_last {

@@ -501,7 +501,7 @@ impl Link {
                 }
                 // An overloaded endpoint has run it twice, only late. Repeats without end would keep it overloaded.
                 _ if request.is_repeated => {
-                    common.deliveries.push_back(request.answer(self.id, reply.clone()))
+                    common.deliveries.push_back(request.answer(self.id, reply.clone()));
                 }
                 _ => {
                     let request = QueuedRequest { is_repeated: is_release, ..request };
