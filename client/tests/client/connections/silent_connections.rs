@@ -30,6 +30,8 @@ async fn renewed(lease: &Lease) {
 /// From here on, the server remembers every command.
 fn record(server: &Server) {
     server.command(&["CONFIG", "SET", "slowlog-log-slower-than", "0", "slowlog-max-len", "100000"]).unwrap();
+    // On a busy machine, an earlier call may have been slow enough to be there already.
+    server.command(&["SLOWLOG", "RESET"]).unwrap();
 }
 
 /// The functions that each connection has called since, in order.
