@@ -141,8 +141,12 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
             }
             0
         }
-        Err(error @ AcquireError::StartUnknown { .. }) => {
-            log!("{error}, which means without --once-per");
+        // The client's warning has said for how long.
+        Err(AcquireError::StartUnknown { name }) => {
+            log!(
+                "job {name:?} may have started already: the set is new, or endpoints have restarted, lost data or are down. To start \
+                 it once, check that it has not run, and then run it without --once-per"
+            );
             args.conflict_exit_code
         }
         Err(error @ AcquireError::Held { .. }) => {

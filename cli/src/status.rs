@@ -157,7 +157,7 @@ pub(crate) fn print_run(lease: &LeaseReport, print: fn(Arguments<'_>)) {
     };
     print(format_args!("  ended        {end}"));
     match lease.next_start {
-        Some(Duration::ZERO) => print(format_args!("  next start   at the next call")),
+        Some(Duration::ZERO) => print(format_args!("  next start   that run no longer blocks one")),
         Some(left) => print(format_args!("  next start   in {} at the earliest", hours_and_minutes(left))),
         None => {}
     }

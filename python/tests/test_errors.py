@@ -157,7 +157,7 @@ def test_a_client_that_creates_no_set_says_what_to_check(start: Start, monkeypat
     monkeypatch.setenv("LEASEHOLD_AUTO_CREATE", "off")
     from_variables = Client()
     eventually(lambda: "this client creates none" in refusal(from_variables))
-    assert "lh:member" not in server.ask("KEYS *")
+    assert " set=- " in server.ask("GET lh:member")
     declared(server)
     assert_free(locks, "job")
     monkeypatch.setenv("LEASEHOLD_AUTO_CREATE", "perhaps")

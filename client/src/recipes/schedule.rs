@@ -167,7 +167,7 @@ impl StartRequest {
         match outcome {
             Outcome::MayStart | Outcome::Started { was_unknown: false } => Ok(()),
             Outcome::Started { was_unknown: true } => {
-                self.warn("starts, but may have started in this period already: endpoints have restarted, lost data or are down");
+                self.warn("starts, but may have started in this period already: the set is new, or endpoints have restarted, lost data or are down");
                 Ok(())
             }
             Outcome::AlreadyStarted { left_ms } => {

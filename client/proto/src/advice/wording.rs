@@ -132,8 +132,8 @@ impl Text<'_> {
     fn action(&mut self, action: &Action) -> String {
         match action {
             Action::CreateSet { failovers } => format!(
-                "run {}, but only if the clients use exactly this list, namespace and database: with a list from before a move, or \
-                 on a spare, it makes a second set, which gives two holders",
+                "make sure that the clients use exactly this list, namespace and database: with a list from before a move, or on a \
+                 spare, a second set would give two holders. Only then run {}",
                 self.command(if *failovers { "members create --failovers" } else { "members create" })
             ),
             Action::DeclareNew(declaration) => {
@@ -187,7 +187,9 @@ impl Text<'_> {
             Action::LoadLibrary(RedisCli(server)) => {
                 format!("load it: `redis-cli{server} -x FUNCTION LOAD < deploy/leasehold.lua`")
             }
-            Action::DetachReplica => "detach it (REPLICAOF NO ONE on the replica)".to_owned(),
+            Action::DetachReplica => {
+                "detach it (REPLICAOF NO ONE on the replica) and delete the replica's data, which could grant the same leases".to_owned()
+            }
             Action::PromoteReplica => {
                 "REPLICAOF NO ONE makes it a server of its own, but gives two holders if that primary still runs, and is the only \
                  server of its set"

@@ -38,6 +38,12 @@ pub fn trouble(text: &str) -> Trouble {
     Trouble::new(problem, remedy).of_kind(kind)
 }
 
+/// Translates the refusal of one operation, if it advises a command. The others stay as they are.
+#[must_use]
+pub fn advising_refusal(text: &str) -> Option<Trouble> {
+    (text.starts_with(REPLICA) || text.contains("`leasehold ")).then(|| trouble(text))
+}
+
 /// Translates the reason for a quarantine. `None` if no time is left. Libraries before version 9 do not say whether it
 /// `is_precaution`.
 #[must_use]

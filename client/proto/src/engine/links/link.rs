@@ -28,7 +28,7 @@ use crate::quorum::EndpointId;
 use crate::time::Moment;
 use crate::wire::call::{CallError, Connection};
 use crate::wire::operation::{Action, Reply};
-use crate::wire::{BATCH_LEN_MAX, BatchReply};
+use crate::wire::{BATCH_LEN_MAX, BatchReply, library_texts};
 
 /// How many times to send a request to an endpoint whose voter text keeps changing.
 const REFUSALS_MAX: u8 = 2;
@@ -436,7 +436,7 @@ impl Link {
                 for (request, reply) in requests.into_iter().zip(replies) {
                     let is_denied = |text| CallError::refusal(text).trouble().kind.is_denial();
                     let lacks_right = matches!(&reply, Reply::Refused(text) if is_denied(text));
-                    let reply = if counts { reply } else { uncounted(reply) };
+                    let reply = reworded(if counts { reply } else { uncounted(reply) }, &common.membership);
                     self.deliver(now, common, requesters, request, (reply, lacks_right));
                 }
                 return None;
@@ -595,6 +595,13 @@ const fn quarantine_left_ms(reply: &Reply) -> Option<u64> {
         Reply::Quarantined { left_ms } if *left_ms > 0 => Some(*left_ms),
         _ => None,
     }
+}
+
+/// Puts a library's advice into the words of this client's reader.
+fn reworded(reply: Reply, membership: &Membership) -> Reply {
+    let Reply::Refused(text) = &reply else { return reply };
+    let trouble = library_texts::advising_refusal(text).map(|trouble| membership.with_all_remedies(trouble));
+    trouble.map_or(reply, |trouble| Reply::Refused(trouble.worded(membership.reader()).into()))
 }
 
 /// Turns a yes that does not count into an unknown vote. The lock may still exist, so it must be released.
