@@ -83,7 +83,7 @@ bench: ## Measure, side by side with the peers, and write a table of each into r
 	@$(WITH) redis postgresql etcd -- scripts/bench
 
 results: ## Record the figures of results/README.md again (about two hours on a quiet machine)
-	@cargo build --release --locked -p loadgen
+	@cargo build --release --locked -p loadgen -p leasehold-cli
 	@$(WITH) redis -- scripts/results "$(TARGET)/release/loadgen"
 
 # How many payments `make payments` makes.
