@@ -13,6 +13,7 @@ mod cached_jobs;
 mod differential;
 #[cfg(target_os = "linux")]
 mod eviction;
+#[cfg(target_os = "linux")]
 mod far_waiters;
 #[cfg(target_os = "linux")]
 mod fast_batches;
@@ -20,6 +21,7 @@ mod listeners;
 mod member;
 mod memory_limit;
 mod new_servers;
+#[cfg(target_os = "linux")]
 mod queue_limits;
 mod ready;
 mod replicas;

@@ -11,7 +11,8 @@ const MAY_BE_INVALID: &str = "|| test $? = 4";
 pub(crate) fn check(scene: &Scene) {
     let rows = r#"seq -f '{"at":%g,"method":"POST","url":"/orders/7?retry=1"}' 0 40 4000"#;
     scene.run(&format!(r#"({rows}; echo '{{"method":"POST"}}') >log.jsonl"#), 0);
-    let log = "--trace log.jsonl --columns time=at:ms,name=url:path --where method=POST --hold 2ms --speed 2";
+    // The holds overlap, because only a contended name is in `trace_names`.
+    let log = "--trace log.jsonl --columns time=at:ms,name=url:path --where method=POST --hold 30ms --speed 2";
     let replayed = format!("{RUN} --endpoints $(cat urls) --nodes 2 {log} --out replayed {MAY_BE_INVALID}");
     assert_fields(&scene.json(&replayed), "loadgen-run.json");
     scene.run("loadgen compare --verbose --help && loadgen suite --verbose --help", 0);
