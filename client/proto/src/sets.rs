@@ -29,7 +29,7 @@ impl<S: Clone> Sets<S> {
 
     /// Handles an event of the directory's engine. Returns what to [tell](crate::engine::Command::Permit) which set.
     ///
-    /// If the list has changed, `start` must make a new [listed](crate::Engine::listed) engine for each set of the new one. It
+    /// If the list has changed, `start` must make a new [listed](crate::Engine::listed_in) engine for each set of the new one. It
     /// runs before the old sets are retired, so that the callers whom they send away find the new sets.
     #[must_use]
     pub fn handle(

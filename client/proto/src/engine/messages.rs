@@ -139,7 +139,7 @@ pub enum Command {
     /// Release every held lease except these. They are no longer renewed, because work that cannot be stopped
     /// still runs under them.
     ReleaseAll(BTreeSet<LeaseId>),
-    /// For the engine of a [listed](super::Engine::listed) set: what its directory has said.
+    /// For the engine of a [listed](super::Engine::listed_in) set: what its directory has said.
     Permit(Permit),
 }
 
