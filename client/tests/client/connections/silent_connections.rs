@@ -117,7 +117,9 @@ async fn a_new_connection_is_admitted_before_it_carries_a_vote() {
     let (server, link, client) = connect().await;
     for turn in 0..3 {
         link.begin(LinkDirection::Both, LinkFault::HalfOpen);
-        record(&server);
+        if turn == 0 {
+            record(&server);
+        }
         let request = |number| client.lease(format!("job:{turn}:{number}")).wait(5 * TTL).acquire();
         futures::future::try_join_all((0..200).map(request)).await.unwrap();
     }

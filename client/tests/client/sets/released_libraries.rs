@@ -69,6 +69,10 @@ async fn a_waiter_that_a_released_library_has_queued_joins_the_queue_of_the_new_
         common::eventually("it is queued everywhere", || servers.servers().iter().all(is_queued)).await;
         let new = common::client(&servers).await;
         assert_all_vote_with(&servers, LIBRARY_VERSION);
+        // Its place in the old queue would count as well.
+        for server in servers.servers() {
+            server.command(&["DEL", "lh:queue:kept"]).unwrap();
+        }
         let has_joined = |server| library::waiters(server, "kept") == 1;
         common::eventually("it has joined again", || servers.servers().iter().all(has_joined)).await;
         kept.release().await.unwrap();
