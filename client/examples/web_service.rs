@@ -8,6 +8,8 @@
 
 use std::error::Error;
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -19,6 +21,7 @@ use leasehold::{
 };
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// The longest step of the leader. It fits into the drain, and into a quarter of the TTL.
@@ -45,20 +48,39 @@ async fn serve(
         .route("/accounts/{id}/close", post(close))
         .route("/ready", get(ready))
         .route("/metrics", get(async |State(locks): State<Client>| locks.metrics().to_string()));
-    let routes = routes.with_state(locks.clone());
+    let relay = Arc::new(Relay::default());
+    let of_relay = Router::new().route("/leader", get(leader)).with_state(Arc::clone(&relay));
+    let routes = routes.with_state(locks.clone()).merge(of_relay);
 
-    let leader = tokio::spawn(lead(locks.clone())); // in a task, so that it runs during the shutdown
+    let leading = tokio::spawn(lead(locks.clone(), relay)); // in a task, so that it runs during the shutdown
     let served = axum::serve(listener, routes).with_graceful_shutdown(stop).await; // requests still get leases
     locks.shutdown(Duration::from_secs(5)).await; // the leader ends its step, and the next one begins
-    leader.await?;
+    leading.await?;
     Ok(served?)
 }
 
+/// What the leader keeps from one term to the next, and shares with the health check.
+#[derive(Default)]
+struct Relay {
+    term: watch::Sender<Option<LeaseHandle>>,
+    steps: AtomicU64,
+}
+
+/// GET /leader
+async fn leader(State(relay): State<Arc<Relay>>) -> (StatusCode, String) {
+    let is_leading = relay.term.borrow().as_ref().is_some_and(LeaseHandle::is_valid);
+    let status = if is_leading { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, format!("{} steps", relay.steps.load(Ordering::Relaxed)))
+}
+
 /// Leads whenever this instance is elected, until the client shuts down.
-async fn lead(locks: Client) {
+async fn lead(locks: Client, relay: Arc<Relay>) {
     loop {
+        let shared = Arc::clone(&relay);
         // In a task, so that a panic ends only this term.
-        match tokio::spawn(locks.elect("relay").run(relay)).await {
+        let end = tokio::spawn(locks.elect("relay").run(move |term| work(Arc::clone(&shared), term))).await;
+        relay.term.send_replace(None);
+        match end {
             Ok(Ok(Ok(())) | Err(AcquireError::Shutdown)) => return,
             failure => tracing::error!(?failure, "the relay has failed"),
         }
@@ -66,11 +88,13 @@ async fn lead(locks: Client) {
     }
 }
 
-async fn relay(term: LeaseHandle) -> io::Result<()> {
+async fn work(relay: Arc<Relay>, term: LeaseHandle) -> io::Result<()> {
+    relay.term.send_replace(Some(term.clone()));
     while !term.is_shutting_down() {
         // While renewals fail, begin no step that could outlast the lease.
         if term.remaining() > STEP_MAX {
             timeout(STEP_MAX, step(&term)).await??;
+            relay.steps.fetch_add(1, Ordering::Relaxed);
         }
         let _ = timeout(Duration::from_secs(1), term.shutting_down()).await; // a pause that a shutdown ends
     }
@@ -127,12 +151,36 @@ fn some_set_grants(locks: &Client) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use leasehold::memory::MemoryEndpoints;
     use leasehold_test_servers::{ClusterShape, RedisCluster, RedisServers, ServerOptions};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
     use tokio::sync::oneshot;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_health_check_follows_the_terms_and_the_state_outlasts_them() {
+        let memory = MemoryEndpoints::with_seed(3, 1).unwrap();
+        let locks = Client::builder().memory(&memory).connect().await.unwrap();
+        let relay = Arc::new(Relay::default());
+        let leading = tokio::spawn(lead(locks.clone(), Arc::clone(&relay)));
+        let after = async |seconds| {
+            sleep(Duration::from_secs(seconds)).await;
+            (leader(State(Arc::clone(&relay))).await.0, relay.steps.load(Ordering::Relaxed))
+        };
+
+        assert_eq!(after(60).await.0, StatusCode::OK);
+        memory.servers().iter().for_each(|server| server.hang());
+        let (status, steps) = after(60).await;
+        assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+        memory.servers().iter().for_each(|server| server.resume());
+        let (status, more_steps) = after(45).await;
+        assert!(status == StatusCode::OK && more_steps > steps, "{status}: {steps}, then {more_steps}");
+        locks.shutdown(Duration::from_secs(5)).await;
+        leading.await.unwrap();
+        assert_eq!(after(0).await.0, StatusCode::SERVICE_UNAVAILABLE);
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_statuses_tell_held_from_down_and_a_stop_lets_the_work_end() {
@@ -168,6 +216,8 @@ mod tests {
         let granted = "leasehold_acquisitions_total{outcome=\"granted\"} 3";
         let is_granted = async { while !ask(address, "GET /metrics").await.contains(granted) {} };
         timeout(Duration::from_secs(60), is_granted).await.unwrap();
+        let leads = async { while !ask(address, "GET /leader").await.starts_with("200") {} };
+        timeout(Duration::from_secs(60), leads).await.unwrap();
         drop(hangs_up);
         stop.send(()).unwrap();
         served.await.unwrap().unwrap();

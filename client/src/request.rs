@@ -244,11 +244,14 @@ impl LeaseRequest {
     }
 
     /// Acquires the lease, runs `work` under it, and releases the lease. The client checks the lease each
-    /// time before it polls the work, and drops the work once the lease is lost.
+    /// time before it polls the work, and drops the work once the lease is lost. So the work never sees
+    /// [`lost`](LeaseHandle::lost) resolve.
     ///
     /// Dropping the future drops the work. Nobody knows how far the work got, so the lease is not renewed any
     /// more, and expires, unless a [shutdown](crate::Client::shutdown) releases it. If your callers may disconnect, as in a web server, use
     /// [`run_in_task`](Self::run_in_task).
+    ///
+    /// A panic in the work has the same effect: the name stays blocked for the rest of the TTL.
     ///
     /// Work that blocks its thread cannot be dropped. It should check [`LeaseHandle::is_valid`] before each
     /// step.

@@ -52,9 +52,18 @@ def test_the_first_program_needs_no_declaration(server: Server, capsys: pytest.C
 def test_interest_is_added_once(page: dict[str, Any]) -> None:
     db = Database()
     db.execute("CREATE TABLE accounts AS SELECT 7 AS id, 1000 AS cents, 2025 AS paid_year, 0 AS fence")
-    for _ in range(2):
-        page["add_interest"](db, 7, 2026)
-    assert db.execute("SELECT cents FROM accounts").fetchone() == (1010,)
+    with pytest.raises(ValueError, match="earlier years"):
+        page["add_interest"](db, 7, 2027)
+    for year in [2026, 2026, 2027, 2026]:
+        page["add_interest"](db, 7, year)
+    assert db.execute("SELECT cents FROM accounts").fetchone() == (1020,)
+
+
+def test_the_program_of_the_front_page_gets_a_token(server: Server, capsys: pytest.CaptureFixture[str]) -> None:
+    (code,) = re.findall(r"```python\n(.*?)```", (Path(__file__).parents[2] / "README.md").read_text(), re.DOTALL)
+    Client(server.url).declare_new()
+    exec(re.sub(r"Client\(\[.*\]\)", f"Client([{server.url!r}])", code), {})
+    assert re.fullmatch(r"fencing token \d+\n", capsys.readouterr().out)
 
 
 def test_the_digest_goes_out_once_a_day(page: dict[str, Any], capsys: pytest.CaptureFixture[str]) -> None:

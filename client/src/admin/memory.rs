@@ -30,7 +30,7 @@ pub(super) fn check_memory(checkup: &Checkup, info: &str, findings: &mut Vec<Fin
         findings.push(Finding::advice(
             checkup,
             format!("{cost}; {holds}, {limit} its maxmemory of {}", megabytes(most)),
-            remedy!["if you can, ", Action::StopEvicting, "; see \"Caches\" in docs/hosted.md"],
+            remedy!["if you can, ", Action::StopEvicting, "; see docs/caches.md"],
         ));
     }
     if let Ok(left_ms @ 1..) = checkup.reply.as_ref().map(|reply| reply.uncopied_start_ms) {

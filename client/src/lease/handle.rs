@@ -316,6 +316,11 @@ impl LeaseHandle {
     ///
     /// That leaves no time to finish a step: [`expiring_soon`](Self::expiring_soon) warns earlier.
     /// A process that was paused or suspended learns of the loss when it next polls this future.
+    ///
+    /// **In the work of [`run`](crate::LeaseRequest::run), [`run_in_task`](crate::LeaseRequest::run_in_task) or an
+    /// [election](crate::Election::run), code after `lost().await` never runs,** because the client drops the work first.
+    /// Clean up in a `Drop` implementation, or await this future in another task. To tell others whether the lease is
+    /// held, give them a clone of this handle instead of a flag.
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
         let handle = self.clone();
         async move {

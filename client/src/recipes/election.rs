@@ -41,7 +41,8 @@ impl Election {
     /// and the result returned.
     ///
     /// The work can watch its term through the handle. [`expiring_soon`](LeaseHandle::expiring_soon) leaves
-    /// it time to finish.
+    /// it time to finish. Code after [`lost`](LeaseHandle::lost) never runs, because the work is dropped first. So
+    /// give a health check a clone of the handle, not a flag that the work must clear.
     ///
     /// To stop, call [`Client::shutdown`](crate::Client::shutdown) while this future is still polled, as in a task of its own. The work
     /// [learns of that](LeaseHandle::is_shutting_down), finishes its step and returns, and the next leader begins at once.

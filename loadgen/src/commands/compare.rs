@@ -53,6 +53,18 @@ pub(crate) struct CompareArgs {
     csv: bool,
     /// Exit with 2 if this is true of any group but the first, which is the baseline. 'p99 > +10%' compares with the
     /// baseline, 'p99 > 12ms' with a value. A value also judges a single group
+    ///
+    /// A run has failed if it granted too few requests, was not safe, or did not finish its load. An unfinished run is ignored if
+    /// its group has five complete runs. A rule about a count looks only at that count.
+    ///
+    /// A group with a failed run cannot pass a rule that compares its times, rate or retries with the baseline. The status is 2
+    /// if the difference exceeds both the bound and the noise, and otherwise 4. If the baseline has a failed run, a difference
+    /// within the noise is undecided, even if the figure did not rise at all.
+    ///
+    /// On a busy machine, five runs in each group can decide a percentile even if all have a *. The groups must have
+    /// alternated, other programs must have been equally busy for both, and no run may have failed. The difference must still be
+    /// significant without the send lag. If the send lag could explain it, the rule is undecided: add five more runs to each
+    /// group. A slowdown that is smaller than the machine's variation can count as noise, and pass.
     #[arg(long, value_name = "RULE")]
     pub(super) fail_if: Vec<Threshold>,
     /// Compare runs that differ in these options of the load, such as nodes or rate

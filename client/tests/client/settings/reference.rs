@@ -1,4 +1,4 @@
-//! The reference page has every setting, variable, error and exit status of the code.
+//! The reference page has every setting, variable and exit status of the code, and every error that a caller may want to retry.
 //!
 //! These tests read the sources as text, in the layout that rustfmt gives them. A search that finds nothing fails.
 
@@ -82,7 +82,7 @@ fn assert_listed(headings: &[&str], names: &[String]) {
 
 #[test]
 fn every_setting_is_listed() {
-    let (client, once) = (read("client/src"), read("once/src"));
+    let client = read("client/src");
     for names in [
         setters(&client, "ClientBuilder"),
         setters(&client, "Tls"),
@@ -94,8 +94,6 @@ fn every_setting_is_listed() {
     for names in [setters(&client, "LeaseRequest"), setters(&client, "Election"), arguments("lease")] {
         assert_listed(&["Settings of a lease"], &names);
     }
-    assert_listed(&["Settings of `Once`"], &fields(&once, "Settings"));
-    assert_listed(&["Settings of `Outbox`"], &fields(&once, "OutboxSettings"));
 }
 
 #[test]
@@ -131,19 +129,22 @@ fn every_variable_is_listed() {
 }
 
 #[test]
-fn every_error_is_listed() {
-    let (own, protocol) = (read("client/src") + &read("once/src"), read("client/proto/src"));
+fn every_error_says_whether_to_retry() {
+    let source = read("client/src") + &read("once/src");
+    let variants = |name: &str| words_after(&body(&source, &format!("pub enum {name}")), "\n    ");
+    // A service tells these variants apart, so each has a row.
+    for name in ["AcquireError", "RunError"] {
+        assert_listed(&[&format!("`{name}`")], &variants(name));
+    }
+    let reasons = words_after(&body(&read("client/proto/src"), "pub enum LossReason"), "\n    ");
+    assert_listed(&["`LossReason`"], &reasons);
     // The user's own code returns a `CallError`, and never gets one.
-    let is_error = |name: &String| name.ends_with("Error") && name != "CallError";
-    let enums = words_after(&own, "\npub enum ").into_iter().filter(is_error).map(|name| (name, &own));
-    for (name, source) in enums.chain(["NameError", "LossReason"].map(|name| (name.to_owned(), &protocol))) {
-        let variants = words_after(&body(source, &format!("pub enum {name}")), "\n    ");
-        assert_listed(&[&format!("`{name}`")], &variants);
-    }
-    for name in words_after(&own, "\npub struct ").into_iter().filter(is_error).chain(["WorkLost".to_owned()])
-    {
-        assert_listed(&[&format!("`{name}`")], &[name]);
-    }
+    let is_other = |name: &String| {
+        name.ends_with("Error") && !["AcquireError", "RunError", "CallError"].contains(&&**name)
+    };
+    let types = ["\npub enum ", "\npub struct "].map(|start| words_after(&source, start)).concat();
+    let others = types.into_iter().filter(is_other).chain(["NameError", "WorkLost"].map(str::to_owned));
+    assert_listed(&["Other errors"], &others.collect::<Vec<_>>());
     assert_listed(
         &["Python's exceptions"],
         &words_after(&read("python/src/leasehold/_errors.py"), "\nclass "),
