@@ -61,7 +61,7 @@ python: ## Build the Python package's wheel, and run pytest on real servers, ruf
 	@$(WITH) redis -- scripts/python
 
 # The released commit that `make rollout` and `make semver` compare with: a folder in verify/released.
-RELEASE ?= 5b1510a7
+RELEASE ?= a5cff275
 
 rollout: ## Replace running instances of a released version (RELEASE) by this one, and back again; needs git history
 	@old="$$(scripts/released restore "$(RELEASE)")" && new="$$(scripts/released build "$(RELEASE)")" && \

@@ -27,7 +27,8 @@ type Outcome = Result<(), Box<dyn Error>>;
 /// The access control list that old instances were set up with.
 const RULES: &str = include_str!("../e3ac7e3/data/leasehold.acl");
 /// The releases that are also tried on a cluster, and whether they can use several sets there.
-const SPREAD: [(&str, bool); 3] = [("d557f4f2", false), ("833402f3", true), ("5b1510a7", true)];
+const SPREAD: [(&str, bool); 4] =
+    [("d557f4f2", false), ("833402f3", true), ("5b1510a7", true), ("a5cff275", true)];
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

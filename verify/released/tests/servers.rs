@@ -193,3 +193,21 @@ async fn a_released_directory_leads_to_its_sets_and_their_tokens() {
         locks.lease("free").wait(Duration::from_millis(2 * FAILOVERS_LEFT_MS)).acquire().await.unwrap();
     assert_eq!((locks.metrics().sets(), free.fencing_token().get()), (2, TOKEN_OF_FREE + 1));
 }
+
+/// Each line of the file has a key of a daily job that has just started, its TTL, and its value.
+#[tokio::test]
+async fn the_released_marks_of_a_job_tell_when_it_may_start_again() {
+    let set = start(Discovery::Addresses);
+    let builder = Client::builder().endpoints(&set.urls);
+    admin::declare_new(builder.clone()).await.unwrap();
+    for line in include_str!("../a5cff275/data/job.txt").lines() {
+        let [key, ttl_ms, value] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
+        set.nodes.iter().for_each(|node| _ = node.command(&["SET", key, value, "PX", ttl_ms]).unwrap());
+    }
+    let hours = |time: Duration| time.as_secs().div_ceil(3_600);
+    assert_eq!(lease(&builder, "nightly").await.next_start.map(hours), Some(12));
+
+    let locks = builder.connect().await.unwrap();
+    let refused = locks.lease("nightly").once_per(Duration::from_secs(24 * 3_600)).acquire().await;
+    assert!(matches!(refused, Err(AcquireError::AlreadyStarted { left, .. }) if hours(left) == 12));
+}
