@@ -64,8 +64,10 @@ async fn a_waiter_that_a_released_library_has_queued_joins_the_queue_of_the_new_
         let (servers, old, kept) = released_set(version).await;
         common::eventually("all three hold it", || kept.votes() == 3).await;
         let waiting = tokio::spawn(old.lease("kept").wait(Duration::from_secs(60)).acquire());
-        let is_queued =
-            |server: &Server| server.command(&["ZCARD", "lh:queue:kept"]).unwrap().integer() == Some(1);
+        let is_queued = |server: &Server| match version {
+            ..14 => server.command(&["ZCARD", "lh:queue:kept"]).unwrap().integer() == Some(1),
+            _ => library::waiters(server, "kept") == 1,
+        };
         common::eventually("it is queued everywhere", || servers.servers().iter().all(is_queued)).await;
         let new = common::client(&servers).await;
         assert_all_vote_with(&servers, LIBRARY_VERSION);
