@@ -1,7 +1,7 @@
 # What there is to do here. The work is in scripts/, so that it can be run without make as well.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo payments crashes check test test-docs test-failovers test-once test-simulator test-suites trials long released providers python rollout semver prove fuzz bench results alerts renewals chaos splits doc fmt lint package other-systems
+.PHONY: help demo payments crashes check lua test test-docs test-failovers test-once test-simulator test-suites trials long released providers python rollout semver prove fuzz bench results alerts renewals chaos splits doc fmt lint package other-systems
 
 # With it, `cd` prints the folder into the output of scripts.
 unexport CDPATH
@@ -24,8 +24,11 @@ demo: ## Redis's plain lock and leasehold under pauses and on a hot name, in 80 
 	@cargo build --profile demo --locked -p loadgen --no-default-features
 	@$(WITH) --optional redis -- "$(TARGET)/demo/loadgen" demo
 
-check: ## Run what a change to the client needs: its tests, and the simulator's seeds
-	@$(WITH) redis redis-cli -- scripts/test $@
+check: ## Run what a change to the client needs: its tests, and the simulator's seeds; TOPIC=NAME runs only the tests in NAME.rs
+	@$(WITH) redis redis-cli -- scripts/test $@ "$(TOPIC)"
+
+lua: ## Write deploy/leasehold.lua after an edit of the function library
+	@cargo run --locked --quiet -p leasehold-proto --example write_library -- deploy/leasehold.lua
 
 test: ## Test the client, loadgen, the command and the README's steps; needs only Redis
 	@$(WITH) redis redis-cli -- scripts/test $@
@@ -126,9 +129,10 @@ fmt: ## Format the code
 	@cargo fmt --all
 
 lint: ## Run the linters, with warnings as errors; needs shellcheck and luacheck
-	@cargo clippy --locked --workspace --all-targets -- -D warnings
+	@cargo fmt --all --check
 	@scripts/check-shell
 	@scripts/check-lua
+	@cargo clippy --locked --workspace --all-targets -- -D warnings
 	@# Users build the crate without the features that other crates in this workspace enable.
 	@cargo check --locked -p leasehold --lib
 

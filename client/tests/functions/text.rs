@@ -10,14 +10,10 @@ fn the_text_says_its_version() {
     assert!(LIBRARY.contains(&version));
 }
 
-/// Run it with `UPDATE_DEPLOYED=1` to write the file.
 #[test]
 fn what_operators_load_is_what_clients_load() {
-    if std::env::var_os("UPDATE_DEPLOYED").is_some() {
-        std::fs::write(DEPLOYED, LIBRARY).unwrap();
-    }
     let deployed = std::fs::read_to_string(DEPLOYED).unwrap_or_default();
-    assert!(deployed == LIBRARY, "deploy/leasehold.lua is out of date: run this test with UPDATE_DEPLOYED=1");
+    assert!(deployed == LIBRARY, "deploy/leasehold.lua is out of date: run `make lua`");
 }
 
 /// Servers that have a version never load it again, so a change without a new number would not reach them.
