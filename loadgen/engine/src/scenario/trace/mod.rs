@@ -88,9 +88,11 @@ pub struct Trace {
     hints: Hints,
 }
 
-/// What the reader knows about options that the user may have missed.
+/// What the reader tells only the user: how it has read the log, and options that the user may have missed.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Hints {
+    /// The first and the last time, in words.
+    times: String,
     /// A warning that the rows are of several kinds.
     kinds: Option<String>,
     /// The value of `--columns` that would leave the names' queries out, unless they are left out already.

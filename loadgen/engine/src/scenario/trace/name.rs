@@ -15,6 +15,10 @@ const SHOWN_CHARS: usize = 60;
 /// The path in a URL or in a request line, such as `GET https://shop:443/cart?id=7 HTTP/1.1`. Other text stays as it is.
 pub(super) fn path(text: &str) -> &str {
     let request = text.split_once(' ').filter(|(method, _)| is_method(method));
+    // For a request that they could not read, AWS's load balancers write `- http://host:80- -`.
+    if text.starts_with("- ") && text.trim_end().ends_with("- -") {
+        return "-";
+    }
     let target =
         request.map_or(text, |(_, rest)| rest.rsplit_once(" HTTP/").map_or(rest, |(target, _)| target));
     let has_query =
@@ -40,6 +44,14 @@ pub(super) fn is_url(text: &str) -> bool {
     let has_path =
         before_query.split_once('/').is_some_and(|(first, _)| first.is_empty() || is_origin(first));
     (has_path || query.contains('=')) && !before_query.contains([' ', '"', '{'])
+}
+
+/// Whether the text is what servers write in place of a missing URL: dashes, or HAProxy's `<BADREQ>`.
+pub(super) fn is_placeholder(text: &str) -> bool {
+    let request = text.split_once(' ').filter(|(method, _)| is_method(method));
+    let target =
+        request.map_or(text, |(_, rest)| rest.rsplit_once(" HTTP/").map_or(rest, |(target, _)| target));
+    target.trim_matches(['-', ' ', '"']).is_empty() || target == "<BADREQ>"
 }
 
 fn is_method(word: &str) -> bool {

@@ -29,11 +29,12 @@ fn rate(per_s: f64) -> String {
 }
 
 impl Trace {
-    /// Sentences on the rows, the skipped lines, the rate and the most wanted names, and then any warnings.
+    /// Sentences on the rows, the skipped lines, the times, the rate and the most wanted names, and then any warnings.
     pub(super) fn preview(&self, demand: &Demand) -> Vec<String> {
         let replay = &self.replay;
         let mut lines = vec![format!("trace: {} read ({})", self.about, replay.shown_columns())];
         lines.extend(replay.skipped.iter().map(|skipped| format!("trace: skipped {skipped}")));
+        lines.push(format!("trace: its times go {}", self.hints.times));
         let (rows, length_s) = (replay.rows_in_window, demand.length.as_secs_f64());
         lines.push(format!(
             "trace: replaying {} in {length_s} s, which is {}, held for {} on average",

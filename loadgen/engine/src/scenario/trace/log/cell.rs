@@ -15,8 +15,14 @@ const HALF_A_DAY_NS: u64 = 12 * 60 * 60 * 1_000_000_000;
 const UNIX_NS_MIN: i64 = 100_000_000_000_000_000;
 /// The ticks of 100 ns from Windows' epoch, 1601, to 1970.
 const TICKS_UNTIL_1970: f64 = 116_444_736e9;
+/// Stands for the year of a log that has none. It has a 29 February.
+pub(super) const ANY_YEAR: i16 = 1972;
 const NO_TIME: &str =
     "is no time such as 2026-12-30 14:05:09.250; --columns time=COLUMN names another column";
+const OTHER_ZONE: &str = "has the name of a zone, which may stand for several offsets; only UTC and GMT are read. Leave the \
+    zone out of --columns or --pattern";
+const OTHER_DAY: &str = "may be of another day than the row above; add the dates, with a group (?<date>...) in --pattern, \
+    or with --columns time=DATE+TIME. If the log has none, put each day in a file of its own";
 pub(super) const NO_LENGTH: &str =
     "is no length such as 20ms; select rows of one kind with --where, or give all rows one --hold";
 pub(super) const NO_UNIT: &str = "has no unit";
@@ -33,11 +39,28 @@ pub(super) struct Stamp {
     pub(super) is_of_clock: bool,
     /// That of its time zone, if the cell states one.
     pub(super) offset: Option<Offset>,
+    /// The most important part that the cell leaves out.
+    pub(super) lacks: Option<Part>,
+}
+
+/// A part of a time that logs may leave out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Part {
+    Date,
+    Year,
+    Century,
+    Zone,
 }
 
 impl Stamp {
     fn of_clock((time, offset): (DateTime, Option<Offset>)) -> Result<Self, Complaint> {
-        Ok(Self { ns: civil_ns(time, offset.unwrap_or(Offset::UTC))?, is_of_clock: true, offset })
+        let lacks = offset.is_none().then_some(Part::Zone);
+        Ok(Self { ns: civil_ns(time, offset.unwrap_or(Offset::UTC))?, is_of_clock: true, offset, lacks })
+    }
+
+    /// The same time, whose cell lacks this part, if any.
+    fn without(self, part: Option<Part>) -> Self {
+        Self { lacks: part.or(self.lacks), ..self }
     }
 
     fn of_number(number: f64, unit_ns: Option<f64>) -> Result<Self, Complaint> {
@@ -52,7 +75,7 @@ impl Stamp {
     }
 
     const fn of_ns(ns: i64) -> Self {
-        Self { ns, is_of_clock: ns >= UNIX_NS_MIN, offset: None }
+        Self { ns, is_of_clock: ns >= UNIX_NS_MIN, offset: None, lacks: None }
     }
 }
 
@@ -109,26 +132,49 @@ impl Spelling {
         }
         if !cell.contains(':') {
             if let Some(time) = cell.split_once(' ').and_then(|(date, time)| compact_time(date, time)) {
-                return Stamp::of_clock((time, None));
+                let is_short = cell.find(' ') == Some("yymmdd".len());
+                return Ok(Stamp::of_clock((time, None))?.without(is_short.then_some(Part::Century)));
             }
             let ns = duration(cell).ok().and_then(|since| since.as_nanos().try_into().ok());
             return ns.map(Stamp::of_ns).ok_or(NO_TIME);
         }
+        match self.clock_time(cell, None) {
+            Err(NO_TIME) => self.time_beside_zone(cell),
+            read => read,
+        }
+    }
+
+    /// A time whose zone is a word of its own, as PostgreSQL, Go, Ruby and `date` write it.
+    fn time_beside_zone(&mut self, cell: &str) -> Result<Stamp, Complaint> {
+        let is_zone = |word: &&str| zone_offset(word).is_some() || is_zone_name(word);
+        let (zones, words): (Vec<&str>, Vec<&str>) = cell.split(' ').partition(is_zone);
+        let offset = zone_offset(zones.first().ok_or(NO_TIME)?);
+        let stamp = self.clock_time(&words.join(" "), offset)?;
+        offset.map(|_| stamp).ok_or(OTHER_ZONE)
+    }
+
+    /// A time with colons. `zone` applies unless the cell has an offset of its own.
+    fn clock_time(&mut self, cell: &str, zone: Option<Offset>) -> Result<Stamp, Complaint> {
         let named = match cell.bytes().position(|byte| byte.is_ascii_alphabetic()) {
             Some(0..=3) => access_time(cell).or_else(|| worded_time(cell)),
             _ => zoned_time(cell),
         };
-        if let Some(time) = named {
-            return Stamp::of_clock(time);
+        if let Some((time, offset)) = named {
+            return Stamp::of_clock((time, offset.or(zone)));
         }
-        let cell = cell.trim_end_matches(" UTC");
+        if let Some(time) = time_after_plain_date(cell) {
+            return Stamp::of_clock((time, zone));
+        }
+        if let Some(time) = syslog_time(cell) {
+            return Ok(Stamp::of_clock((time, zone))?.without(Some(Part::Year)));
+        }
         if let Some(time) = time_of_day(cell) {
-            let stamp = Stamp::of_clock((Date::constant(1970, 1, 1).to_datetime(time), None))?;
+            let stamp = Stamp::of_clock((Date::constant(1970, 1, 1).to_datetime(time), zone))?;
             let last_ns = self.undated_ns.replace(stamp.ns);
             return if last_ns.is_some_and(|last_ns| last_ns.abs_diff(stamp.ns) > HALF_A_DAY_NS) {
-                Err("may be of another day than the row above; add the dates")
+                Err(OTHER_DAY)
             } else {
-                Ok(stamp)
+                Ok(stamp.without(Some(Part::Date)))
             };
         }
         let (date, time) =
@@ -140,7 +186,9 @@ impl Spelling {
                 NO_TIME
             }
         })?;
-        Stamp::of_clock((self.date(date)?.to_datetime(time), None))
+        let is_short = date_fields(date).is_some_and(|fields| fields.iter().all(|field| *field < 100));
+        Ok(Stamp::of_clock((self.date(date)?.to_datetime(time), zone))?
+            .without(is_short.then_some(Part::Century)))
     }
 
     /// Whether the cell is meant as a time, even if it is ambiguous.
@@ -247,7 +295,7 @@ fn zoned_time(text: &str) -> Option<(DateTime, Option<Offset>)> {
     Some((pieces.date().to_datetime(pieces.time()?), Some(pieces.to_numeric_offset()?)))
 }
 
-/// A time as mail, C, Redis, Kibana and syslog write it. Syslog omits the year.
+/// A time as mail, C, Redis and Kibana write it.
 fn worded_time(text: &str) -> Option<(DateTime, Option<Offset>)> {
     let of_mail = rfc2822::parse(text).ok().map(|time| (time.datetime(), Some(time.offset())));
     let with_year = || {
@@ -255,8 +303,46 @@ fn worded_time(text: &str) -> Option<(DateTime, Option<Offset>)> {
             .into_iter()
             .find_map(|format| DateTime::strptime(format, text).ok())
     };
-    let of_syslog = || DateTime::strptime("%Y %b %d %H:%M:%S%.f", format!("1972 {text}")).ok();
-    of_mail.or_else(|| Some((with_year().or_else(of_syslog)?, None)))
+    of_mail.or_else(|| Some((with_year()?, None)))
+}
+
+/// Any time of day after a date that has only one meaning, as in `May 18, 2018 1:58:08 PM` or `20180518 13:58:08`.
+fn time_after_plain_date(text: &str) -> Option<DateTime> {
+    let (date, time) = text.split_at(text[..text.find(':')?].rfind(' ')?);
+    let is_compact = date.len() == "yyyymmdd".len() && date.bytes().all(|byte| byte.is_ascii_digit());
+    let formats: &[&str] = match is_compact {
+        true => &["%Y%m%d"],
+        false if date.contains(char::is_alphabetic) => &["%b %d %Y", "%B %d %Y", "%d %b %Y", "%d %B %Y"],
+        false => return None,
+    };
+    let date = date.replace(['-', '/', ','], " ");
+    let date = formats.iter().find_map(|format| Date::strptime(format, date.trim_end()).ok())?;
+    Some(date.to_datetime(time_of_day(time.trim_start())?))
+}
+
+/// A time such as `Dec 13 14:05:01`.
+fn syslog_time(text: &str) -> Option<DateTime> {
+    let text = text.starts_with(char::is_alphabetic).then(|| format!("{ANY_YEAR} {text}"))?;
+    DateTime::strptime("%Y %b %d %H:%M:%S%.f", text).ok()
+}
+
+/// The offset that a word such as `UTC`, `+03` or `-0700` stands for.
+fn zone_offset(word: &str) -> Option<Offset> {
+    match word {
+        "UTC" | "GMT" => Some(Offset::UTC),
+        _ if word.starts_with(['+', '-']) => zoned_time(&format!("2000-01-01T00:00:00{word}"))?.1,
+        _ => None,
+    }
+}
+
+/// Whether the word looks like `CET` or `AEDT`. `IST` and `CST` each stand for three offsets, and PostgreSQL's
+/// `GMT+3` is three hours behind UTC.
+fn is_zone_name(word: &str) -> bool {
+    let is_capitals = (3..=5).contains(&word.len()) && word.bytes().all(|byte| byte.is_ascii_uppercase());
+    (is_capitals && word.ends_with('T') && !matches!(word, "SAT" | "OCT" | "GET" | "PUT" | "POST"))
+        || word == "MSK"
+        || word.starts_with("GMT+")
+        || word.starts_with("GMT-")
 }
 
 pub(super) fn civil_ns(time: DateTime, offset: Offset) -> Result<i64, Complaint> {

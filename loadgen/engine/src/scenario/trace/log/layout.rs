@@ -7,11 +7,11 @@ use std::time::Duration;
 use loadgen_record::SkipReason;
 
 use super::cell::{NO_UNIT, Spelling, Stamp, compact_time};
-use super::column::{Column, position};
+use super::column::{Column, TITLES, position};
 use super::dialect::{Dialect, Format, MONITOR_COMMAND, Record};
 use super::pattern::{OR_A_PATTERN, Pattern};
 use crate::scenario::trace::columns::{Columns, ROLES};
-use crate::scenario::trace::name::{NAME_BYTES_MAX, fitted};
+use crate::scenario::trace::name::{NAME_BYTES_MAX, fitted, is_placeholder};
 use crate::scenario::trace::selection::{Condition, Selection};
 
 /// JMeter's header begins with these, and its times are in milliseconds.
@@ -39,6 +39,10 @@ pub(super) struct Layout {
     pub(super) time: Column,
     pub(super) name: Column,
     pub(super) hold: Option<Column>,
+    /// A pattern's other groups for the hold. A row without a cell in `hold` has its hold in one of these.
+    other_holds: Vec<Column>,
+    /// The positions of a pattern's groups that have no effect.
+    unused: Vec<usize>,
     /// Whether its times are those of a clock, so that a small number among them is no time.
     has_clock: bool,
     /// Each with the position of its cell.
@@ -76,6 +80,8 @@ impl Layout {
             time,
             name,
             hold,
+            other_holds: Vec::new(),
+            unused: Vec::new(),
             has_clock: false,
             conditions,
         })
@@ -84,7 +90,42 @@ impl Layout {
     /// `None` if the pattern lacks a group.
     pub(super) fn of_pattern(pattern: &Pattern, line_end: u8, wanted: Wanted<'_>) -> Option<Self> {
         let layout = Self::new(Dialect { format: Format::Lines, line_end }, 0, &pattern.header(), wanted)?;
-        Some(Self { pattern: Some(pattern.clone()), ..layout })
+        let as_hold =
+            |at: usize| Some(Column { parts: vec![at], ..Column::find(&layout.header[at..=at], TITLES[2])? });
+        let is_used = |at: &usize| {
+            [Some(&layout.time), Some(&layout.name), layout.hold.as_ref()]
+                .iter()
+                .flatten()
+                .any(|column| column.parts.contains(at))
+                || layout.date == Some(*at)
+                || layout.conditions.iter().any(|(position, _)| position == at)
+        };
+        let spare = || (0..layout.header.len()).filter(|at| !is_used(at));
+        let other_holds = spare().filter_map(as_hold).collect();
+        let unused = spare().filter(|at| as_hold(*at).is_none()).collect();
+        Some(Self { pattern: Some(pattern.clone()), other_holds, unused, ..layout })
+    }
+
+    /// Reads no holds, because the user gives all rows the same one.
+    pub(super) fn drop_holds(&mut self) {
+        (self.hold, self.other_holds) = (None, Vec::new());
+    }
+
+    /// The columns for the hold in which this row has a cell. The first one counts.
+    fn holds_of<'a>(&'a self, cells: &'a [String]) -> impl Iterator<Item = &'a Column> {
+        self.hold.iter().chain(&self.other_holds).filter(|hold| !hold.of(cells).is_empty())
+    }
+
+    /// The column that has this row's hold. `None` if the log has no holds.
+    fn hold_of<'a>(&'a self, cells: &'a [String]) -> Option<&'a Column> {
+        self.holds_of(cells).next().or(self.hold.as_ref())
+    }
+
+    /// The positions of a pattern's groups that have captured something in this row, which is not read.
+    pub(super) fn ignored<'a>(&'a self, cells: &'a [String]) -> impl Iterator<Item = usize> {
+        let unused =
+            self.unused.iter().copied().filter(|at| cells.get(*at).is_some_and(|cell| !cell.is_empty()));
+        unused.chain(self.holds_of(cells).skip(1).map(|hold| hold.parts[0]))
     }
 
     pub(super) fn records<'a>(
@@ -103,7 +144,9 @@ impl Layout {
         for Record { cells, .. } in &*records {
             let time = self.time_cell(cells);
             self.spelling.learn(&time);
-            self.hold.iter().for_each(|hold| self.spelling.learn(&hold.of(cells)));
+            if let Some(hold) = self.hold_of(cells).map(|hold| hold.of(cells)) {
+                self.spelling.learn(&hold);
+            }
         }
         let on_clock =
             records.iter().filter(|record| Spelling::is_clock_time(&self.time_cell(&record.cells)));
@@ -184,9 +227,10 @@ impl Layout {
         if self.rejected_cell(cells).is_some() {
             return Ok(Err(SkipReason::NotSelected));
         }
-        // In a table, a missing name rather means a wrong column.
-        let lacks_name = !self.is_table() && self.name.of(cells).is_empty();
-        let lacks_hold = self.hold.as_ref().is_some_and(|hold| Spelling::is_no_hold(&hold.of(cells)));
+        // In a table, an empty name rather means a wrong column.
+        let name = self.name.of(cells);
+        let lacks_name = if name.is_empty() { !self.is_table() } else { is_placeholder(&name) };
+        let lacks_hold = self.hold_of(cells).is_some_and(|hold| Spelling::is_no_hold(&hold.of(cells)));
         let cell = self.time_cell(cells);
         Ok(match self.spelling.time(&cell, self.time.unit_ns) {
             Err(_) if !Spelling::is_time(&cell) => Err(SkipReason::NoTime),
@@ -214,7 +258,7 @@ impl Layout {
             let why = format!("has over {NAME_BYTES_MAX} bytes; look for a quote that is not closed");
             return Err(self.name.complaint(&self.header, "name", &name, &why));
         }
-        let Some(column) = &self.hold else { return Ok((fitted(name), Duration::ZERO)) };
+        let Some(column) = self.hold_of(cells) else { return Ok((fitted(name), Duration::ZERO)) };
         let cell = column.of(cells);
         let hold = self.spelling.hold(&cell, column.unit_ns);
         Ok((fitted(name), hold.map_err(|why| column.complaint(&self.header, "hold", &cell, why))?))

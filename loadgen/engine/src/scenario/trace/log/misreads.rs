@@ -23,6 +23,8 @@ pub(super) struct Misreads {
     /// How many rows have no URL although only its path counts, with the line and the cell of the first.
     without_url: Option<(u64, u64, String)>,
     by_length: BTreeMap<usize, Rows>,
+    /// The first line in which each group of a pattern captured something that was not read.
+    ignored: BTreeMap<usize, u64>,
 }
 
 /// The rows with one number of cells.
@@ -40,6 +42,9 @@ impl Misreads {
     /// Takes note of a row that is replayed.
     pub(super) fn note(&mut self, layout: &Layout, Record { line, cells, .. }: &Record) {
         self.rows += 1;
+        for at in layout.ignored(cells) {
+            self.ignored.entry(at).or_insert(*line);
+        }
         if layout.name.takes_path {
             let mut parts = layout.name.parts.iter().filter_map(|at| cells.get(*at));
             // Servers write dashes for a request that they could not read.
@@ -72,7 +77,15 @@ impl Misreads {
             )
         });
         let mut columns = layout.name.parts.iter().chain(layout.hold.iter().flat_map(|hold| &hold.parts));
-        without_url.into_iter().chain(columns.find_map(|at| self.shift(*at, &layout.header))).collect()
+        let ignored = self.ignored.iter().map(|(at, line)| {
+            format!(
+                "the group {} is ignored (first: line {line}). A row has one time, name and hold; join groups as in \
+                 --columns time=day+clock, or capture a hold together with its units, as in (?<hold>\\d+s \\d+ms)",
+                title(&layout.header, *at)
+            )
+        });
+        let shift = columns.find_map(|at| self.shift(*at, &layout.header));
+        without_url.into_iter().chain(shift).chain(ignored).collect()
     }
 
     /// Says if rows of another length than the usual one have this column at another position.

@@ -2,7 +2,8 @@
 //!
 //! - `source`: its text. `dialect`, `objects`, `logfmt`, `pattern`: its records. `cell`: its times and lengths.
 //! - `column`, `layout`: where it has what. `sample`, `well_known`: find that out.
-//! - `advice`: tells the user what would help. `misreads`: warns of wrong cells. `window`: the part to replay.
+//! - `advice`: tells the user what would help. `misreads`, `span`: warn of wrong cells, and of wrong times.
+//! - `window`: the part to replay.
 
 mod advice;
 mod cell;
@@ -15,6 +16,7 @@ mod objects;
 mod pattern;
 mod sample;
 mod source;
+mod span;
 mod well_known;
 mod window;
 
@@ -44,7 +46,8 @@ use objects::OBJECT_BYTES_MAX;
 use pattern::{OR_A_PATTERN, Pattern};
 use sample::Sample;
 use source::Source;
-use window::{shown, window};
+use span::Span;
+use window::window;
 
 /// How much of a file decides about its format, its header and its spelling.
 const SAMPLE_BYTES: u64 = 256 << 10;
@@ -57,7 +60,7 @@ const LENGTH_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// How many cells of skipped lines an error shows.
 const EXAMPLES_MAX: usize = 5;
 const LINE_CHARS_SHOWN: usize = 300;
-const TIME_GROUP: &str = "the time must look like 2026-12-30 14:05:09.250, 14:05:09 or a Unix time";
+const TIME_GROUP: &str = "the time must look like 2026-12-30 14:05:09.250, 14:05:09 or a Unix time, and a group (?<date>...) may have its date";
 const A_PART: &str = "replay a part with --from and --duration";
 
 /// Errors name the file and the line.
@@ -68,7 +71,7 @@ pub(super) fn read(path: &Path, load: &Load, choices: Choices) -> Result<Trace, 
     let log = Log { path, source, pattern, load, choices };
     // A window depends on the earliest row, which is usually the first.
     let mut pass = log.pass(None)?;
-    if let Some([earliest, _]) = pass.ends
+    if let Some(Span { earliest, .. }) = pass.all
         && pass.window_ns != Some(log.window(earliest, &pass.layout)?)
     {
         drop(pass);
@@ -118,12 +121,12 @@ impl Log<'_> {
             way_out,
             misreads: Misreads::default(),
             examples: Vec::new(),
-            ends: None,
+            all: None,
             has_fractions: false,
             replay: Replay::default(),
             spool: SpoolWriter::new()?,
             keys: HashMap::new(),
-            kept_ns: (i64::MAX, i64::MIN),
+            kept: None,
             longest_hold: Duration::ZERO,
         };
         for record in pass.layout.records(Box::new(start.chain(text))) {
@@ -140,7 +143,9 @@ impl Log<'_> {
             Some(pattern) => by_pattern(pattern, start, wanted)?,
             None => by_format(start, is_whole, wanted).map_err(|error| format!("{error}. {OR_A_PATTERN}"))?,
         };
-        layout.hold.take_if(|_| self.choices.replaces_holds);
+        if self.choices.replaces_holds {
+            layout.drop_holds();
+        }
         if layout.hold.is_none() && self.choices.hold.is_none() {
             let group = if self.pattern.is_some() { "or" } else { "or use --pattern with" };
             return Err(format!(
@@ -150,7 +155,7 @@ impl Log<'_> {
         }
         let (kinds, columns_for_paths) =
             (advice::kinds(&layout, &records), advice::columns_for_paths(&layout, wanted));
-        Ok((layout, Hints { kinds, columns_for_paths, misreads: Vec::new() }, way_out))
+        Ok((layout, Hints { kinds, columns_for_paths, ..Hints::default() }, way_out))
     }
 
     fn window(&self, earliest: Stamp, layout: &Layout) -> Result<Range<i64>, String> {
@@ -196,8 +201,8 @@ struct Pass<'a> {
     /// For an error: what the user can do if no line is a row, and some cells for which lines were skipped.
     way_out: String,
     examples: Vec<(SkipReason, String)>,
-    /// The earliest and the latest of all rows.
-    ends: Option<[Stamp; 2]>,
+    /// The times of all rows.
+    all: Option<Span>,
     /// Whether any time is no whole second.
     has_fractions: bool,
     replay: Replay,
@@ -205,8 +210,7 @@ struct Pass<'a> {
     window_ns: Option<Range<i64>>,
     spool: SpoolWriter,
     keys: HashMap<String, u32>,
-    /// The earliest and the latest time.
-    kept_ns: (i64, i64),
+    kept: Option<Span>,
     longest_hold: Duration,
 }
 
@@ -225,11 +229,7 @@ impl Pass<'_> {
         };
         self.replay.rows_read += 1;
         self.has_fractions |= stamp.ns % SECOND_NS != 0;
-        match self.ends.get_or_insert([stamp; 2]) {
-            [earliest, _] if stamp.ns < earliest.ns => *earliest = stamp,
-            [_, latest] if stamp.ns > latest.ns => *latest = stamp,
-            _ => {}
-        }
+        self.all.get_or_insert_with(|| Span::new(stamp, record.line)).add(stamp, record.line);
         let window_ns = match &self.window_ns {
             Some(window_ns) => window_ns,
             None => self.window_ns.insert(self.log.window(stamp, &self.layout)?),
@@ -239,12 +239,12 @@ impl Pass<'_> {
         }
         let (name, hold) = self.layout.name_and_hold(record)?;
         self.misreads.note(&self.layout, record);
-        self.keep(stamp.ns, &name, hold)
+        self.keep(stamp, record.line, &name, hold)
     }
 
     fn skip(&mut self, reason: SkipReason, Record { line, cells, .. }: &Record) {
         self.replay.skip(reason, *line);
-        if self.ends.is_some() || self.examples.len() == EXAMPLES_MAX {
+        if self.all.is_some() || self.examples.len() == EXAMPLES_MAX {
             return;
         }
         let cell = match reason {
@@ -275,26 +275,29 @@ impl Pass<'_> {
         format!("{file} has no rows with {columns}: skipped {skipped}. {}", self.way_out)
     }
 
-    fn keep(&mut self, time_ns: i64, name: &str, hold: Duration) -> Result<(), Error> {
+    fn keep(&mut self, stamp: Stamp, line: u64, name: &str, hold: Duration) -> Result<(), Error> {
         let next = u32::try_from(self.keys.len())?;
         let key =
             self.keys.get(name).copied().unwrap_or_else(|| *self.keys.entry(name.to_owned()).or_insert(next));
         self.replay.rows_in_window += 1;
-        self.kept_ns = (self.kept_ns.0.min(time_ns), self.kept_ns.1.max(time_ns));
+        let kept = self.kept.get_or_insert_with(|| Span::new(stamp, line));
+        kept.add(stamp, line);
+        let kept = *kept;
         self.longest_hold = self.longest_hold.max(hold);
         if self.replay.rows_in_window > ROWS_MAX || key >= NAMES_MAX {
             return Err(format!("the limits are {ROWS_MAX} rows and {NAMES_MAX} names; {A_PART}").into());
         }
-        if self.until(self.kept_ns.0, self.kept_ns.1) >= LENGTH_MAX {
-            return Err(format!(
-                "with this time, the replay would take over 24 hours; raise --speed, or {A_PART}"
-            )
-            .into());
+        if self.until(kept.earliest.ns, kept.latest.ns) >= LENGTH_MAX {
+            let way_out = kept.doubt().unwrap_or_else(|| format!("raise --speed, or {A_PART}"));
+            let times = kept.in_words();
+            return Err(
+                format!("with this time, the replay would take over 24 hours, {times}; {way_out}").into()
+            );
         }
         if hold > HOLD_MAX {
             return Err("the hold is over 15 minutes; check its unit, or give all rows one --hold".into());
         }
-        Ok(self.spool.push(Row { time_ns, key, hold_ns: duration_ns(hold) })?)
+        Ok(self.spool.push(Row { time_ns: stamp.ns, key, hold_ns: duration_ns(hold) })?)
     }
 
     /// How long the replay takes from one time of the log to another.
@@ -304,13 +307,19 @@ impl Pass<'_> {
 
     fn finish(self) -> Result<Trace, Error> {
         let Log { path, load, .. } = self.log;
-        let (Some([earliest, latest]), Some(window_ns)) = (self.ends, &self.window_ns) else {
+        let (Some(all), Some(window_ns)) = (self.all, &self.window_ns) else {
             return Err(self.no_rows().into());
         };
-        if self.replay.rows_in_window == 0 {
-            let (file, from, to) = (path.display(), shown(earliest), shown(latest));
-            return Err(format!("{file} has no row in that window; its times go from {from} to {to}").into());
+        let (Span { earliest, latest, .. }, mut times) = (all, all.in_words());
+        let Some(kept) = self.kept else {
+            let (file, doubt) =
+                (path.display(), all.doubt().map(|doubt| format!("; {doubt}")).unwrap_or_default());
+            return Err(format!("{file} has no row in that window; its times go {times}{doubt}").into());
+        };
+        if self.replay.rows_in_window < self.replay.rows_read {
+            times = format!("{times}, and those of the replay {}", kept.in_words());
         }
+        let misreads = all.doubt().into_iter().chain(self.misreads.warnings(&self.layout)).collect();
         let spread =
             !self.has_fractions && load.times.map_or(earliest.is_of_clock, |times| times == Times::Spread);
         let start_ns = window_ns.start.max(earliest.ns);
@@ -333,7 +342,7 @@ impl Pass<'_> {
                 own_holds: self.layout.hold.is_some(),
                 ..self.replay
             },
-            hints: Hints { misreads: self.misreads.warnings(&self.layout), ..self.hints },
+            hints: Hints { times, misreads, ..self.hints },
             keys: Arc::new(self.keys),
             spool: self.spool.finish()?,
         })

@@ -72,8 +72,20 @@ impl Source {
 }
 
 /// Some bytes of the text. Excel saves in the system's code page, unless told otherwise.
+///
+/// Only the bytes that are no UTF-8 are read in that code page, so that a stray one changes no name in its line. Joined
+/// files leave byte order marks at the start of a line, and rotated ones leave zeros.
 pub(super) fn decoded(bytes: &[u8]) -> Cow<'_, str> {
-    str::from_utf8(bytes).map_or_else(|_| WINDOWS_1252.decode_without_bom_handling(bytes).0, Cow::from)
+    let bytes = &bytes[bytes.iter().take_while(|byte| **byte == 0).count()..];
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    let mixed = |_| {
+        let parts = bytes.utf8_chunks();
+        let parts = parts.flat_map(|part| {
+            [part.valid().into(), WINDOWS_1252.decode_without_bom_handling(part.invalid()).0]
+        });
+        Cow::from(parts.collect::<String>())
+    };
+    str::from_utf8(bytes).map_or_else(mixed, Cow::from)
 }
 
 struct Progress<'a> {

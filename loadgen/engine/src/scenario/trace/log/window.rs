@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
-use super::cell::{Stamp, civil_ns, time_of_day};
+use super::cell::{Part, Stamp, civil_ns, time_of_day};
 use super::layout::Layout;
 use crate::scenario::duration;
 
@@ -44,7 +44,7 @@ fn start_ns(from: &str, first: Stamp, layout: &Layout) -> Option<i64> {
         return ns.checked_add(if time.hour() < begins.hour() { DAY_NS } else { 0 });
     }
     let start = layout.spelling.clone().time(&from, layout.time.unit_ns).ok()?;
-    let is_local = start.offset.is_none() && from.contains(':') && !from.ends_with("UTC");
+    let is_local = start.offset.is_none() && from.contains(':');
     start.ns.checked_sub(if is_local { i64::from(offset.seconds()) * 1_000_000_000 } else { 0 })
 }
 
@@ -52,14 +52,20 @@ fn after(ns: i64, distance: Duration) -> i64 {
     ns.saturating_add(distance.as_nanos().try_into().unwrap_or(i64::MAX))
 }
 
-fn local(stamp: Stamp) -> Option<DateTime> {
+/// The date and the time on the clock of the log.
+pub(super) fn local(stamp: Stamp) -> Option<DateTime> {
     Some(stamp.offset.unwrap_or(Offset::UTC).to_datetime(Timestamp::from_nanosecond(stamp.ns.into()).ok()?))
 }
 
 /// A time of the log, for people.
 pub(super) fn shown(stamp: Stamp) -> String {
-    match local(stamp).filter(|_| stamp.is_of_clock) {
-        Some(time) => time.strftime(if stamp.ns < DAY_NS { "%T" } else { "%F %T" }).to_string(),
+    // A Unix time with a fraction is read as a float, whose last digits are noise.
+    match local(Stamp { ns: stamp.ns.saturating_add(500) / 1_000 * 1_000, ..stamp })
+        .filter(|_| stamp.is_of_clock)
+    {
+        Some(time) if stamp.lacks == Some(Part::Date) => time.strftime("%T%.f").to_string(),
+        Some(time) if stamp.lacks == Some(Part::Year) => time.strftime("%b %-d %T%.f").to_string(),
+        Some(time) => time.strftime("%F %T%.f").to_string(),
         None => format!("{}s", stamp.ns as f64 / 1e9),
     }
 }

@@ -112,11 +112,11 @@ fn columns_are_named_by_title_or_number() {
 #[test]
 fn an_access_log_has_paths_as_names_and_its_other_lines_are_counted() {
     let rows = replayed(ACCESS_LOG, "times = 'written', columns = 'hold=10:s'");
-    assert_eq!(rows.unwrap(), ["0 /a 2.0", "1000 - 3.0", "3000 /a 4.0"]);
+    assert_eq!(rows.unwrap(), ["0 /a 2.0", "3000 /a 4.0"]);
     let rows = replayed(ACCESS_LOG, "times = 'written', hold = '0s', columns = 'name=client'");
     assert_eq!(rows.unwrap()[1], "1000 10.0.0.2 0.0");
     let replay = read(ACCESS_LOG, "hold = '0s'").unwrap().replay;
-    assert_eq!((replay.rows_read, replay.lines_skipped, replay.first_skipped_line), (3, 1, Some(3)));
+    assert_eq!((replay.rows_read, replay.lines_skipped, replay.first_skipped_line), (2, 2, Some(2)));
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn a_window_begins_at_a_distance_or_at_a_time_in_the_zone_of_the_log() {
     {
         assert_eq!(window(from).unwrap(), ["1000 /a 0.0"], "{from}");
     }
-    assert!(window("1h").unwrap_err().ends_with("from 2026-12-30 23:59:58 to 2026-12-31 00:00:01"));
+    assert!(window("1h").unwrap_err().ends_with("from 2026-12-30 23:59:58 to 2026-12-31 00:00:01 -07"));
     assert!(window("noon").unwrap_err().contains("such as 90m"));
 }
 

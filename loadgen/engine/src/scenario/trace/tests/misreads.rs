@@ -98,3 +98,36 @@ fn durations_that_cannot_be_the_usual_seconds_need_a_unit() {
         assert_eq!(replayed(caddy(durations), "").unwrap()[0], format!("0 /a {first}"));
     }
 }
+
+#[test]
+fn a_missing_url_is_no_name() {
+    let access = |request| format!("::1 - - [30/Dec/2026:14:00:00 +0000] \"{request}\" 400 0\n");
+    for (text, columns) in [
+        (["GET /a HTTP/1.1", "-", ""].map(access).concat(), ""),
+        ("time_s,url\n0,/a\n1,-\n2,-\n".to_owned(), ""),
+        (["/a", "-", "-"].map(|uri| format!("{{\"time\":\"0s\",\"uri\":\"{uri}\"}}\n")).concat(), ""),
+        (
+            "0s \"GET http://lb:80/a HTTP/1.1\"\n1s \"- http://lb:80- -\"\n2s \"- - - \"\n".to_owned(),
+            "time=1,name=2:path",
+        ),
+        ("0s \"GET /a HTTP/1.1\"\n1s \"<BADREQ>\"\n2s \"GET - HTTP/1.1\"\n".to_owned(), "time=1,name=2:path"),
+    ] {
+        let told = preview(&text, &format!("hold = '0s', columns = '{columns}'"));
+        assert!(
+            told.contains("skipped 2 lines without a name") && told.ends_with("\"/a\" (100 %)"),
+            "{text}{told}"
+        );
+    }
+}
+
+#[test]
+fn a_stray_byte_splits_no_name() {
+    for (rows, columns) in [
+        (&b"0s /caf\xc3\xa9 curl\n1s /caf\xc3\xa9 bot\xff\n2s /caf\xe9 excel\n"[..], "time=1,name=2"),
+        (b"{\"t\":\"0s\",\"n\":\"/caf\xc3\xa9\"}\n{\"t\":\"1s\",\"n\":\"/caf\xc3\xa9\",\"by\":\"\xc3\"}\n{\"t\":\"2s\",\"n\":\"/caf\xc3\xa9\"}", "time=t,name=n"),
+        (b"/caf\xc3\xa9,0s\n\xef\xbb\xbf/caf\xc3\xa9,1s\n\0\0/caf\xc3\xa9,2s\n", "time=2,name=1"),
+    ] {
+        let rows = replayed(rows, &format!("hold = '0s', columns = '{columns}'")).unwrap();
+        assert_eq!(rows, ["0 /café 0.0", "1000 /café 0.0", "2000 /café 0.0"], "{columns}");
+    }
+}

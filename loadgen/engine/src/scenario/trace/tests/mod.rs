@@ -6,6 +6,7 @@ mod misreads;
 mod objects;
 mod patterns;
 mod preview;
+mod times;
 
 use std::time::Duration;
 

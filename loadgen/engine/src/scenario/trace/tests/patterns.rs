@@ -106,3 +106,31 @@ fn a_log_that_cannot_be_read_gets_the_advice_to_use_a_pattern() {
         assert!(error.contains("--pattern"), "{text}: {error}");
     }
 }
+
+#[test]
+fn each_row_has_its_hold_in_the_group_that_matched() {
+    let keys =
+        r"pattern = '^(?<time>\S+) (?<name>\S+) (?:(?<hold_ms>\d+) msecs|(?<hold_us>\d+) micros|none)'";
+    let text = "0s a 12 msecs\n1s b 700 micros\n2s c none\n";
+    assert_eq!(replayed(text, keys).unwrap(), ["0 a 12.0", "1000 b 0.7"]);
+    for keys in [keys, &format!("{keys}, hold = '0s'")] {
+        assert!(!preview(text, keys).contains("warning"), "{keys}");
+    }
+}
+
+#[test]
+fn a_group_without_effect_gets_a_warning_whose_advice_works() {
+    let text = "0s a 1s 250ms\n";
+    let keys = |holds: &str| format!(r"pattern = '^(?<time>\S+) (?<name>\S+) {holds}'");
+    for (holds, ignored) in
+        [(r"(?<hold_s>\d+)s (?<hold_ms>\d+)", "hold_ms"), (r"(?<hold_s>\d+)s (?<rest>\d+)", "rest")]
+    {
+        let told = preview(text, &keys(holds));
+        assert!(told.contains(&format!("warning: the group {ignored} is ignored (first: line 1)")), "{told}");
+        let (_, advice) = told.rsplit_once("as in ").unwrap();
+        assert_eq!(replayed(text, &keys(advice)).unwrap(), ["0 a 1250.0"]);
+    }
+    assert!(
+        !preview("1s ann locked a for 2\n", &format!("{LOCKED}, where = 'user=ann'")).contains("warning")
+    );
+}

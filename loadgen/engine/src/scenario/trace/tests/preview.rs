@@ -19,6 +19,7 @@ fn it_tells_the_rows_the_skipped_lines_the_rate_and_three_names() {
         [
             "trace: skipped 1 line without a time (first: line 10)",
             "trace: skipped 1 line with a hold of -1 or none (first: line 11)",
+            "trace: its times go from 1.5s to 99s, and those of the replay from 1.5s to 5s",
             "trace: replaying 9 rows in 3 s, which is 3.0/s, held for 20 ms on average",
             r#"trace: 5 names; most wanted: "d" (44.44 %), "b\u{1b}[2J" (22.22 %), "a" (11.11 %)"#,
         ]
@@ -59,7 +60,7 @@ fn a_path_has_no_method_host_query_or_fragment() {
         ("cart?id=7", "cart"),
         ("ready?", "ready?"),
         ("Get cart", "Get cart"),
-        ("- - -", "- - -"),
+        ("- - -", "-"),
     ] {
         assert_eq!(path(text), expected);
     }
