@@ -62,8 +62,17 @@ pub fn wrapped(text: &str, indent: usize) -> String {
     textwrap::fill(text, options.subsequent_indent(&indent)) + "\n"
 }
 
-pub fn per_second(rate: f64) -> String {
-    format!("{rate:.1}/s")
+/// A rate with its unit.
+pub fn per_second(per_s: f64) -> String {
+    rate(per_s) + "/s"
+}
+
+/// A rate with one decimal, or with more where three significant digits need them.
+pub fn rate(per_s: f64) -> String {
+    let decimals = (1..9).find(|&decimals| per_s * 10_f64.powi(decimals) >= 100.0).unwrap_or(9);
+    let text = format!("{per_s:.*}", decimals.unsigned_abs() as usize);
+    let text = text.trim_end_matches('0');
+    if text.ends_with('.') { format!("{text}0") } else { text.to_owned() }
 }
 
 /// Microseconds as milliseconds. An infinite time is that of an acquisition that was not granted.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use loadgen_record::hdr::{HdrFile, read_percentiles};
 use loadgen_record::text::Layout;
-use loadgen_record::{Error, Exit, Run, is_run, read_run, search};
+use loadgen_record::{Error, Exit, Run, is_peer, is_run, read_run, search};
 use loadgen_report::comparison::{
     FileGroup, Group, Metric, Missed, Passed, Side, Threshold, Varied, answers, baseline, brief,
     check_same_workload, compare, csv, disturbed_files, doubt, estimate_note, file_notes, json, notes,
@@ -52,7 +52,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, conflicts_with = "json")]
     csv: bool,
     /// Exit with 2 if this is true of any group but the first, which is the baseline. 'p99 > +10%' compares with the
-    /// baseline, 'p99 > 12ms' with a value. A value also judges a single group
+    /// baseline, 'p99 > 12ms' with a value. A value also judges a single group, and each tag of a single file
     ///
     /// A run has failed if it granted too few requests, was not safe, or did not finish its load. An unfinished run is ignored if
     /// its group has five complete runs. A rule about a count looks only at that count.
@@ -123,7 +123,7 @@ fn compare_runs(
     let groups = match runs.split_at(split) {
         ([first, second], []) => Group::sides([first], [second], None)?,
         (all, []) => Group::by_lock_and_load(all),
-        (a, b) => Group::sides(a, b, names)?,
+        (a, b) => Group::sides(args.with_partners(a, b), b, names)?,
     };
     let is_only_group = groups.len() < 2;
     let unmerged = runs.iter().any(|run| run.shard.is_some()).then(|| {
@@ -131,10 +131,7 @@ fn compare_runs(
             "a shard sees only its own holders; run `loadgen merge`, and compare its result".to_owned(),
         )
     });
-    if is_only_group
-        && unmerged.is_none()
-        && (args.fail_if.is_empty() || args.fail_if.iter().any(Threshold::needs_baseline))
-    {
+    if is_only_group && unmerged.is_none() && args.needs_baseline() {
         return Err("there is only one group of runs; name the runs to compare it with after --".into());
     }
     // The first group of a lock that has several is their baseline.
@@ -165,10 +162,10 @@ fn compare_files(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<
     let [a, b] = args.files.read(paths, split)?;
     let sides: Vec<&[HdrFile]> = if b.is_empty() { a.chunks(1).collect() } else { vec![&a, &b] };
     let groups = FileGroup::by_tag(&sides, !args.json && !args.csv);
-    if groups.len() < 2 {
-        return Err(
-            "there is only one histogram; name another to compare it with, or use `loadgen report`".into()
-        );
+    if groups.len() < 2 && args.needs_baseline() {
+        return Err("there is only one histogram; name another to compare it with, give a rule with a fixed bound, or \
+                    use `loadgen report`"
+            .into());
     }
     let alone: Vec<&str> = groups.iter().filter(|group| is_alone(&groups, *group)).map(Side::name).collect();
     // Otherwise, a tag of the baseline would be judged against another one of it.
@@ -177,7 +174,8 @@ fn compare_files(args: &CompareArgs, paths: &[PathBuf], split: usize) -> Result<
             format!("no tag is on both sides: {}; choose with --tag ONE,OTHER", alone.join(", ")).into()
         );
     }
-    let checks = answerable(args.checks(&groups, |at| groups[at].is_baseline))?;
+    // A single side is no baseline, so a fixed bound judges each of its tags.
+    let checks = answerable(args.checks(&groups, |at| sides.len() > 1 && groups[at].is_baseline))?;
     let unmatched = (1..groups.len())
         .contains(&alone.len())
         .then(|| format!("Not compared, because no other side has the tag: {}.", alone.join(", ")));
@@ -259,6 +257,24 @@ impl Findings {
 }
 
 impl CompareArgs {
+    /// Whether there is nothing to do with a single group.
+    fn needs_baseline(&self) -> bool {
+        self.fail_if.is_empty() || self.fail_if.iter().any(Threshold::needs_baseline)
+    }
+
+    /// The baseline's runs, without those of a peer that the other side no longer runs, as in the demo of an older
+    /// version. It says which those are.
+    fn with_partners<'a>(&self, baseline: &'a [Run], other: &[Run]) -> Vec<&'a Run> {
+        let has_partner = |run: &Run| other.iter().any(|other| other.lock == run.lock);
+        let is_left_out =
+            |run: &Run| is_peer(&run.lock) && !has_partner(run) && baseline.iter().any(has_partner);
+        let (left_out, kept): (Vec<&Run>, _) = baseline.iter().partition(|run| is_left_out(run));
+        for group in Group::by_lock(left_out) {
+            self.tell(&format!("not compared: only the baseline has runs of {}", group.name()));
+        }
+        kept
+    }
+
     /// The percentiles in the rules that a comparison does not show anyway.
     fn further_percentiles(&self) -> Vec<Metric> {
         let mut further: Vec<Metric> = Vec::new();
@@ -312,6 +328,17 @@ impl CompareArgs {
         let is_unused = |rule: &&Threshold| checks.iter().all(|check| !std::ptr::eq(check.rule, *rule));
         for rule in self.fail_if.iter().filter(is_unused) {
             self.tell(&format!("not checked: {rule}: it applies to no side"));
+        }
+        // Who names a single folder has chosen no baseline, and may expect a fixed bound to judge all that is in it.
+        let is_unchecked = |side: &&S| checks.iter().all(|check| !std::ptr::eq(check.side, *side));
+        let spared = sides.first().filter(is_unchecked).filter(|_| self.runs.len() + self.against.len() == 1);
+        for (rule, side) in
+            self.fail_if.iter().filter(|rule| !rule.needs_baseline()).zip(spared.into_iter().cycle())
+        {
+            self.tell(&format!(
+                "not checked: {rule}: {} is the baseline; name it alone to check it",
+                side.name()
+            ));
         }
         findings
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use loadgen_record::text::rate;
 use loadgen_record::{Error, Shard};
 
 use crate::locks::Needs;
@@ -135,9 +136,10 @@ fn check_think(load: &Load) -> Result<(), Error> {
         return Ok(());
     }
     let (think, hold, nodes) = (load.think, load.hold.mean(), load.nodes);
+    let [most, asked] = [most_per_s, rate_per_s].map(rate);
     Err(format!(
-        "with --think {think:?} and --hold {hold:?}, {nodes} nodes can make {most_per_s:.1} acquisitions a second, and \
-         {rate_per_s:.1} are asked for; lower the rate, shorten --think, or use more --nodes"
+        "with --think {think:?} and --hold {hold:?}, {nodes} nodes can make {most} acquisitions a second, and \
+         {asked} are asked for; lower the rate, shorten --think, or use more --nodes"
     )
     .into())
 }

@@ -75,10 +75,8 @@ impl fmt::Display for RenewalRate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { peak_per_s, needed_per_s, delayed: Delays { count, total_us } } = *self;
         let ratio = peak_per_s as f64 / needed_per_s;
-        write!(
-            f,
-            "Renewals peaked at {peak_per_s}/s, {ratio:.2} times the {needed_per_s:.1}/s that the leases need."
-        )?;
+        let needed = crate::text::per_second(needed_per_s);
+        write!(f, "Renewals peaked at {peak_per_s}/s, {ratio:.2} times the {needed} that the leases need.")?;
         if count > 0 {
             let mean_ms = total_us as f64 / 1e3 / count as f64;
             write!(f, " The token bucket delayed {count} of them, by {mean_ms:.1} ms on average.")?;

@@ -72,6 +72,7 @@ pub fn verdicts(run: &Run) -> [Verdict; 3] {
 pub fn conclusion(run: &Run) -> String {
     let lock = title(&run.lock);
     let undecided = |why: &str| format!("The run is {UNDECIDED}: {why}.");
+    let missed = if run.was_served() { "missed the bound on p99" } else { "granted too little" };
     match Exit::of(run) {
         Exit::Unsafe => format!("{lock} was not safe."),
         Exit::NotShown | Exit::Usage => format!("The run could not show whether {lock} is safe."),
@@ -84,9 +85,9 @@ pub fn conclusion(run: &Run) -> String {
         }
         // A busy machine delays the servers' answers too, so an outage need not be a server that was down.
         Exit::Undecided if run.servers_with_outages().next().is_some() => undecided(&format!(
-            "{lock} missed a bound while a server did not answer or vote in time, but the machine may be the cause"
+            "{lock} {missed} while a server did not answer or vote in time, but the machine may be the cause"
         )),
-        Exit::Undecided => undecided(&format!("{lock} missed a bound, but the machine may be the cause")),
+        Exit::Undecided => undecided(&format!("{lock} {missed}, but the machine may be the cause")),
         Exit::Missed if run.was_served() => format!("{lock} missed the bound on p99."),
         Exit::Missed if run.were_servers_down() => {
             format!("{lock} granted too little, because its servers did not answer or vote.")
@@ -122,7 +123,9 @@ pub fn advice_on_bound(run: &Run) -> Option<String> {
             lengthening(run)
         )),
         // No bound passes a p99 that falls on refusals, or on the longest time that is recorded.
-        Some(us) => (us < LONGEST_US).then(|| "With --max-p99, a run within that bound passes.".to_owned()),
+        Some(us) => {
+            (us < LONGEST_US).then(|| "Set --max-p99: a run that meets it passes on any machine.".to_owned())
+        }
     }
 }
 

@@ -10,6 +10,8 @@
 //! | `not_sent` | Less than 99 % of the due acquisitions were sent. | all |
 //! | `trouble` | A worker or a fault failed. | all |
 //!
+//! All percentiles of an interrupted run are marked too, because its slowest acquisitions may be missing.
+//!
 //! With `--endpoints`, other programs make no run invalid, and fail none without a bound. loadgen reads your Redis
 //! servers' processor time from `INFO cpu`, which includes the work for their other clients. It subtracts the time
 //! of local servers from the time of other programs. If the rest is over 25 %, the machine counts as busy: the
@@ -175,10 +177,10 @@ impl Run {
             && (self.valid || self.lag_us(quantile.max(0.99)).is_some_and(is_small))
     }
 
-    /// Whether this percentile of the acquisitions may be the machine's doing, and not the lock's.
+    /// Whether this percentile of the acquisitions may be the doing of the machine or of an interruption, and not the lock's.
     pub fn may_be_off_at(&self, quantile: f64) -> bool {
         let has_time = self.acquire_us(quantile).is_some_and(f64::is_finite);
-        has_time && self.complete && (!self.is_valid_at(quantile) || self.crowding().is_some())
+        has_time && (!self.is_valid_at(quantile) || self.crowding().is_some())
     }
 
     /// Says if the machine or its host was busy, beyond what the objections say.

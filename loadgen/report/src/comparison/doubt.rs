@@ -1,6 +1,6 @@
 //! All that a comparison leaves open, in one sentence that ends with the next step.
 
-use loadgen_record::text::{DOUBT, MAY_BE_OFF, UNDECIDED, listed};
+use loadgen_record::text::{DOUBT, MAY_BE_OFF, listed};
 
 use super::failure::Kind;
 use super::{Certainty, Metric, RUNS_MIN, Side, certainty, failure, median, pairs};
@@ -63,12 +63,13 @@ impl Open {
         }
     }
 
-    /// What follows the word "the".
-    fn claim(self) -> String {
+    /// What follows the word "the". It avoids "undecided", which stands for status 4: a rule may pass all the same.
+    const fn claim(self) -> &'static str {
         match self {
-            Self::TooShort => "runs are too short for a p99".to_owned(),
-            Self::FewRuns => "difference in p99 may be noise".to_owned(),
-            _ => format!("difference in p99 is {UNDECIDED}"),
+            Self::TooShort => "runs are too short for a p99",
+            Self::FewRuns => "difference in p99 may be noise",
+            Self::SendLag | Self::Disturbed => "runs cannot tell whether p99 differs",
+            Self::Refusals | Self::Incomplete | Self::Failed => "difference in p99 rests on a failed run",
         }
     }
 
@@ -103,7 +104,7 @@ pub fn doubt<S: Side>(sides: &[S], is_marked: bool) -> Option<String> {
     let alike = open.iter().filter(|(open, _)| open.is_some_and(|open| open.claim() == first.claim()));
     let names: Vec<String> = alike.map(|(_, side)| side.name().to_owned()).collect();
     let whose = if names.len() < open.len() { format!(" for {}", listed(&names)) } else { String::new() };
-    let (claim, next_step) = (first.claim() + &whose, first.next_step(side));
+    let (claim, next_step) = (first.claim().to_owned() + &whose, first.next_step(side));
     Some(match marks {
         Some(marks) => format!("{}, and the {claim}; {next_step}.", marks.claim()),
         None => format!("The {claim}; {next_step}."),

@@ -120,7 +120,7 @@ impl<'a> Group<'a> {
     /// if any other remains, and those with a mark if enough others do.
     pub(crate) fn shown_runs(&self, metric: &Metric) -> (Vec<&'a Run>, bool) {
         let has_mark = |run: &&Run| match metric.figure {
-            Figure::Percentile(quantile) => !run.complete || run.may_be_off_at(quantile),
+            Figure::Percentile(quantile) => run.may_be_off_at(quantile),
             Figure::Measured(_) => run.unusable_because().is_some() || run.was_busy(),
             Figure::Computed(_) | Figure::Counted(_) => false,
         };

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use loadgen_record::text::{decimal, ms, per_second, percent, time, whole};
+use loadgen_record::text::{decimal, ms, per_second, percent, rate, time, whole};
 use loadgen_record::{Count, LONGEST_US, Run};
 
 /// A metric of a run.
@@ -238,7 +238,7 @@ impl Metric {
     pub fn number(&self, value: f64) -> String {
         match self.unit {
             Unit::Time => ms(Some(value)),
-            Unit::PerSecond => format!("{value:.1}"),
+            Unit::PerSecond => rate(value),
             Unit::Share => percent(Some(value)),
             #[expect(
                 clippy::cast_possible_truncation,

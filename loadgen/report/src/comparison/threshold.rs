@@ -188,18 +188,25 @@ impl Threshold {
             changed(change),
             self.basis(first, side, change)
         );
+        let is_in_doubt =
+            self.metric.is_measured() && certainty(&self.metric, first, side) == Certainty::Undecided;
         match self.is_beyond(change, bound).then(|| self.certainty(first, side, bound)) {
-            None => Ok(Passed::Within(text)),
+            None if !is_in_doubt => Ok(Passed::Within(text)),
+            // A rule such as `p99 > -20%` asks for a difference, so it cannot pass on one that is in doubt.
+            None if self.is_beyond(0.0, bound) => Err(self.undecided(first, &text)),
+            None => Ok(Passed::Within(format!("{text}; the rule holds whether or not that change is real"))),
             Some(Certainty::Noise) => Ok(Passed::AsNoise(format!(
                 "{text}, but the runs vary too much to be sure; more runs can tell"
             ))),
-            Some(Certainty::Undecided) => {
-                let because =
-                    self.failed(first).unwrap_or_else(|| "the send lag may be the cause".to_owned());
-                Err(Missed::Unknown(format!("{text}, but {because}")))
-            }
+            Some(Certainty::Undecided) => Err(self.undecided(first, &text)),
             Some(_) => Err(Missed::Failed(text)),
         }
+    }
+
+    /// Says why the change that `text` describes decides nothing.
+    fn undecided(&self, first: &impl Side, text: &str) -> Missed {
+        let because = self.failed(first).unwrap_or_else(|| "the send lag may be the cause".to_owned());
+        Missed::Unknown(format!("{text}, but {because}"))
     }
 
     /// The two values of the table, if they give this change. Otherwise they would seem to contradict it.

@@ -1,6 +1,6 @@
 //! The top of a page, for somebody who decides: the main figures, and where they were measured.
 
-use loadgen_record::text::{DOUBT, NOTHING, counted, percent, time, whole};
+use loadgen_record::text::{self, DOUBT, NOTHING, counted, percent, time, whole};
 use loadgen_record::{Environment, LONGEST_US, Run};
 use maud::{Markup, html};
 
@@ -13,7 +13,7 @@ pub(crate) fn key_figures(group: &Group<'_>, all: &[Group<'_>]) -> Markup {
     let granted = group.value(&Metric::GRANTED);
     let rate = median(&group.reading(&Metric::RATE).values).unwrap_or_default();
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "saturates; never negative")]
-    let rate = if rate < 100.0 { format!("{rate:.1}") } else { whole(rate.round() as u64) };
+    let rate = if rate < 100.0 { text::rate(rate) } else { whole(rate.round() as u64) };
     let latency = |metric: Metric| {
         let Reading { values, may_be_off } = group.reading(&metric);
         let (value, note) = match median(&values) {

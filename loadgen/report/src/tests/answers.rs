@@ -51,7 +51,7 @@ fn the_sentence_the_table_and_the_rule_make_one_decision() {
             vec![sent_late(); 5],
             "undecided",
             "undecided",
-            "is undecided; repeat the runs by turns, or on a quiet machine.",
+            "cannot tell whether p99 differs; repeat the runs by turns, or on a quiet machine.",
         ),
     ] {
         let before = runs(&BEFORE_US);
@@ -69,11 +69,14 @@ fn the_sentence_the_table_and_the_rule_make_one_decision() {
 fn a_side_that_was_not_served_gets_no_ratio_and_a_lower_rate_unless_faults_explain_it() {
     let (mut before, mut after) = (runs(&[1_000.0]), runs(&[2_000.0]));
     before[0].granted = 45_000;
-    assert_eq!(open(&before, &after), "The difference in p99 is undecided; compare the counts instead.");
+    assert_eq!(
+        open(&before, &after),
+        "The difference in p99 rests on a failed run; compare the counts instead."
+    );
     before.iter_mut().chain(&mut after).for_each(|run| run.parameters.faults.clear());
     assert_eq!(
         open(&before, &after),
-        "The difference in p99 is undecided; repeat all runs with a lower --rate."
+        "The difference in p99 rests on a failed run; repeat all runs with a lower --rate."
     );
     let rows = figures(&sides(&before, &after), true).rows;
     assert!(rows.iter().all(|row| row[3].is_empty() || row[3].ends_with("points")), "{rows:?}");

@@ -50,7 +50,7 @@ fn the_figures_come_first_zeros_share_a_line_and_doubt_is_said_once() {
         text.contains("\nNo stale-holder overlaps, stale writes, work done twice or leases lost.\n"),
         "{text}"
     );
-    assert_eq!(["may be off", "undecided"].map(|doubt| text.matches(doubt).count()), [1, 1], "{text}");
+    assert_eq!(["may be off", "cannot tell"].map(|doubt| text.matches(doubt).count()), [1, 1], "{text}");
 }
 
 #[test]

@@ -119,7 +119,7 @@ fn a_late_answer_on_a_busy_machine_is_no_server_that_was_down() {
 #[test]
 fn a_bound_is_advised_only_as_it_can_pass() {
     let mut run = busy(1.0);
-    assert_eq!(advice_on_bound(&run).unwrap(), "With --max-p99, a run within that bound passes.");
+    assert_eq!(advice_on_bound(&run).unwrap(), "Set --max-p99: a run that meets it passes on any machine.");
     assert_eq!(Exit::of(&within_12_ms(run.clone())), Exit::Fine);
     (run.latency_us.acquire.p99, run.parameters.rate_per_s) = (None, 50.0);
     assert!(advice_on_bound(&run).unwrap().ends_with("use --duration 24s, and set --max-p99."));
@@ -178,4 +178,13 @@ fn a_run_that_ended_in_its_warm_up_does_not_say_that_nothing_was_granted() {
     let text = summary(&Run { complete: false, attempted: 0, granted: 0, ..run() });
     assert!(text.contains("served -    the run ended in its warm-up"), "{text}");
     assert!(!text.contains("no acquisition was granted") && !text.contains("0 of 0 acq"), "{text}");
+}
+
+#[test]
+fn only_a_run_with_a_bound_on_p99_speaks_of_missing_one() {
+    for run in [busy(1.0), Run { granted: 30_000, ..busy(1.0) }] {
+        let said = conclusion(&run) + &advice_on_bound(&run).unwrap_or_default();
+        assert!(Exit::of(&run) == Exit::Undecided && !said.contains("bound"), "{said}");
+    }
+    assert!(conclusion(&within_12_ms(busy(500.0))).contains("missed the bound on p99, but the machine"));
 }

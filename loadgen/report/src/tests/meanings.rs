@@ -2,8 +2,9 @@
 
 use loadgen_record::{FailureCause, Latency, Run};
 
-use super::{pause, run, runs};
-use crate::comparison::{Group, figures};
+use super::{pause, run, runs, sent_late};
+use crate::comparison::{Group, answers, figures};
+use crate::page::key_figures;
 use crate::summary::{failures, latencies};
 use crate::{Style, workload};
 
@@ -60,4 +61,36 @@ fn a_range_has_only_times_and_a_zero_no_bound() {
     let cell = |name: &str| rows.iter().find(|row| row[0] == name).unwrap()[1].clone();
     assert_eq!(cell("acquire p99"), "9.000 ms (from 6.971; 1 run refused too many)");
     assert_eq!(cell("double acquisitions"), "0 of 6");
+}
+
+#[test]
+fn a_low_rate_keeps_its_digits() {
+    let mut run = run();
+    for (per_s, shown) in [
+        (0.25, "0.25"),
+        (0.125, "0.125"),
+        (1.0 / 30.0, "0.0333"),
+        (1.25, "1.25"),
+        (3.0, "3.0"),
+        (0.0, "0.0"),
+        (59.94, "59.9"),
+    ] {
+        (run.parameters.rate_per_s, run.achieved_per_s) = (per_s, per_s);
+        assert!(workload(&run).contains(&format!(" {shown}/s ")), "{}", workload(&run));
+        let groups = Group::by_lock([&run]);
+        assert!(
+            key_figures(&groups[0], &groups).into_string().contains(&format!("<b>{shown}/s<")),
+            "{per_s}"
+        );
+    }
+}
+
+#[test]
+fn an_interrupted_run_has_the_same_marks_in_its_summary_and_in_a_comparison() {
+    for run in [run(), sent_late()].map(|run| Run { complete: false, ..run }) {
+        let text = Style::default().summary(&run);
+        let fast = text.lines().find(|line| line.starts_with("fast")).unwrap();
+        assert!(fast.contains(" ms*") && text.contains("Figures with * may be off"), "{text}");
+        assert!(answers(&Group::by_lock([&run]))[0].contains('*'));
+    }
 }

@@ -4,7 +4,7 @@ use loadgen_record::{Objection, Run};
 
 use super::busy_machine::disturbed;
 use super::safety;
-use crate::comparison::{Group, Metric, Missed, Threshold, certainty};
+use crate::comparison::{Group, Metric, Missed, Threshold, certainty, doubt};
 
 const FAST_MS: [f64; 5] = [55.0, 71.0, 60.0, 58.0, 66.0];
 const SLOW_MS: [f64; 5] = [88.0, 137.0, 95.0, 110.0, 101.0];
@@ -60,4 +60,18 @@ fn turns_open_no_gate_to_a_lock_that_is_not_safe() {
     let mut after = side(FAST_MS, 5.0, 1, 0.5);
     after[2].safety = safety(None);
     assert_eq!(status(&after, "undecided"), 4);
+}
+
+#[test]
+fn a_difference_in_doubt_passes_only_a_rule_that_does_not_need_it() {
+    let judged = |before_ms: [f64; 5], after_ms: [f64; 5], rule: &str| {
+        let (before, after) = (side(before_ms, 50.0, 0, 0.5), side(after_ms, 50.0, 1, 0.5));
+        let groups = Group::sides(&before, &after, None).unwrap();
+        let open = doubt(&groups, true).unwrap();
+        assert!(open.contains("cannot tell whether p99 differs") && !open.contains("undecided"), "{open}");
+        rule.parse::<Threshold>().unwrap().check(&groups[0], &groups[1])
+    };
+    let passed = judged(FAST_MS, SLOW_MS, "p99 > +100%").unwrap().to_string();
+    assert!(passed.ends_with("the rule holds whether or not that change is real"), "{passed}");
+    assert!(matches!(judged(SLOW_MS, FAST_MS, "p99 > -20%"), Err(Missed::Unknown(_))), "it may be no faster");
 }

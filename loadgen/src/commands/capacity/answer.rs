@@ -1,6 +1,6 @@
 //! The result of a search: its rates, the capacity, and what was full beyond it.
 
-use loadgen_record::text::{DOUBT, Layout, MAY_BE_OFF, UNDECIDED, ms, percent, whole};
+use loadgen_record::text::{self, DOUBT, Layout, MAY_BE_OFF, UNDECIDED, ms, percent, whole};
 use loadgen_record::{Exit, Run, Skew, disturbances, title};
 use loadgen_report::comparison::median;
 use loadgen_report::table::Table;
@@ -154,5 +154,5 @@ fn length_s(run: &Run) -> f64 {
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "saturates; never negative")]
 pub(super) fn rate(per_s: f64) -> String {
-    if per_s < 100.0 { format!("{per_s:.1}") } else { whole(per_s.round() as u64) }
+    if per_s < 100.0 { text::rate(per_s) } else { whole(per_s.round() as u64) }
 }

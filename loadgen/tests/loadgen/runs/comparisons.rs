@@ -140,8 +140,26 @@ fn the_files_of_a_run_tell_their_unit_validity_and_refusals() {
 }
 
 /// A table of 1,000 samples: half of them up to `middle`, and the others up to `most`.
-fn table(middle: u32, most: u32) -> String {
+pub(super) fn table(middle: u32, most: u32) -> String {
     format!("Value Percentile TotalCount 1/(1-Percentile)\n\n{middle}.0 0.5 500 2.00\n{most}.0 1.0 1000\n")
+}
+
+#[test]
+fn a_peer_that_only_the_baseline_has_is_left_out_and_named() {
+    let run =
+        Run::of("--lock none --nodes 2 --rate 100 --keys 1000000 --warm-up 0s --duration 1s --cool-down 0s");
+    let here = tempfile::tempdir().unwrap();
+    for (side, locks) in
+        [("old", &["setnx", "redis-plain", "quorum"][..]), ("new", &["redis-plain", "quorum"])]
+    {
+        for lock in locks {
+            copy_run(&run, &here.path().join(side).join(lock), |json| json["lock"] = (*lock).into());
+        }
+    }
+    let (status, text) = loadgen_in(here.path(), "compare old new --fail-if granted<99%");
+    assert!(status == 0 && text.contains("only the baseline has runs of SET NX + bare DEL"), "{text}");
+    assert_eq!(text.matches("passed: ").count(), 2, "{text}");
+    assert_eq!(loadgen_in(here.path(), "compare old new/redis-plain").0, 1, "leasehold is never left out");
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod comparisons;
 mod conditions;
 mod latency;
 mod loads;
+mod one_side;
 mod pages;
 mod pipeline;
 mod renewals;
