@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use loadgen_engine::locks::{Driver, Needs};
 use loadgen_engine::plan::Plan;
-use loadgen_engine::scenario::Scenario;
+use loadgen_engine::scenario::{FaultKind, Scenario};
 use loadgen_engine::servers::Backend;
 use loadgen_engine::system::process::Interrupts;
 use loadgen_engine::system::was_interrupted;
@@ -66,9 +66,11 @@ impl SweepArgs {
         watch.tell(format_args!("{count} runs, which take at least {minutes:.1} minutes"));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let mut interrupts = runtime.block_on(async { Interrupts::new() })?;
-        // All locks on Redis use the same servers.
-        let is_on_redis =
-            |plan: &Plan| plan.lock.backend == Backend::Redis && plan.lock.needs != Needs::Nothing;
+        // All locks on Redis use the same servers, unless a run leaves one of them dead or in quarantine.
+        let is_on_redis = |plan: &Plan| {
+            let kills = plan.faults.iter().any(|fault| matches!(fault.kind, FaultKind::KillEndpoint(_)));
+            plan.lock.backend == Backend::Redis && plan.lock.needs != Needs::Nothing && !kills
+        };
         let first_on_redis = levels.iter().flatten().find(|plan| is_on_redis(plan));
         let redis = first_on_redis.map(|plan| servers.start(plan)).transpose()?;
         let start =

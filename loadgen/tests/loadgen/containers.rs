@@ -103,6 +103,16 @@ fn containers_that_restart_empty_give_set_nx_two_holders_and_leasehold_none() {
 
 #[test]
 #[ignore = "trial: make trials"]
+fn the_loss_of_one_container_gives_plain_redis_two_holders_and_stops_it() {
+    let Some(engine) = Engine::or_skip() else { return };
+    // The holds are the scenario's own. A short wait only ends the run sooner.
+    let run = engine.run("--scenario server-crash --lock redis-plain --nodes 8 --duration 10s --wait 3s");
+    assert!(run.seen("exclusion_violations") > 0, "{}", run.json["faults_off_plan"]);
+    assert!(count(&run.json["granted"]) * 10 < count(&run.json["attempted"]) * 8, "{}", run.json["failed"]);
+}
+
+#[test]
+#[ignore = "trial: make trials"]
 fn a_container_keeps_its_locks_through_a_restart_with_data_and_not_through_a_flush() {
     let Some(engine) = Engine::or_skip() else { return };
     let restart = r#"kind = "kill-endpoint", data = "keep", length = "100ms""#;

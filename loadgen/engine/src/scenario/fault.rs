@@ -14,6 +14,8 @@ use crate::system::clock::duration_ns;
 const STREAM_FIRST: u64 = 1_000;
 /// The most occurrences of one fault: for a single target, ten per second for a day.
 const PLANNED_MAX: usize = 1_000_000;
+/// The detail of a kill without a restart.
+pub(crate) const STAYS_DOWN: &str = "stays down";
 
 /// A fault, which may occur many times.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,8 +32,8 @@ pub enum FaultKind {
     PauseNode,
     /// The server's process is paused: it accepts connections, but never replies.
     PauseEndpoint,
-    /// The server's process is killed, and restarted when the fault ends.
-    KillEndpoint(Data),
+    /// The server's process is killed, and restarted with this data when the fault ends. Without any, it stays down.
+    KillEndpoint(Option<Data>),
     /// The running server's data is deleted.
     Flush,
     /// The server is a cache for the whole run. During the fault, other data fills it, so that it evicts keys.
@@ -62,9 +64,9 @@ pub enum ClockChange {
 }
 
 /// When a fault occurs. Times count from the start of the measured part.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct When {
-    pub(crate) start: Duration,
+    pub(crate) start: Start,
     /// `None` if the fault lasts until the end of the measured part.
     pub(crate) length: Option<Duration>,
     /// The time from one start to the next. `None` if the fault occurs once.
@@ -74,6 +76,39 @@ pub struct When {
     /// Each start is delayed by a random time up to this.
     pub(crate) jitter: Duration,
     pub(crate) pick: Pick,
+}
+
+/// When a fault first occurs.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Start {
+    After(Duration),
+    /// After this share of the measured part, so that the fault keeps its place in a run of any length.
+    Share(f64),
+}
+
+impl Start {
+    /// The time from the start of the measured part.
+    fn within(self, load: &Load) -> Duration {
+        match self {
+            Self::After(time) => time,
+            // In whole milliseconds, which reports can show.
+            Self::Share(share) => {
+                Duration::from_millis((duration_ns(load.duration.mul_f64(share)) + 500_000) / 1_000_000)
+            }
+        }
+    }
+}
+
+impl FromStr for Start {
+    type Err = String;
+
+    fn from_str(start: &str) -> Result<Self, String> {
+        if start.ends_with('%') {
+            text::share(start).map(Self::Share)
+        } else {
+            text::duration(start).map(Self::After)
+        }
+    }
 }
 
 /// Which of its targets a fault affects each time.
@@ -119,8 +154,9 @@ impl FaultKind {
     /// Details that the name does not contain. Often empty.
     pub(crate) fn detail(&self) -> String {
         match self {
-            Self::KillEndpoint(Data::Keep) => "restarted with its data".to_owned(),
-            Self::KillEndpoint(Data::Discard) => "restarted without its data".to_owned(),
+            Self::KillEndpoint(Some(Data::Keep)) => "restarted with its data".to_owned(),
+            Self::KillEndpoint(Some(Data::Discard)) => "restarted without its data".to_owned(),
+            Self::KillEndpoint(None) => STAYS_DOWN.to_owned(),
             Self::Failover { lag, .. } if !lag.is_zero() => {
                 format!("the replica is {} behind", text::show(*lag))
             }
@@ -205,13 +241,14 @@ pub(crate) fn dropped(load: &Load, endpoints: u32, faults: &[Fault], seed: u64) 
 pub(crate) fn cut_off(load: &Load, endpoints: u32, faults: &[Fault], seed: u64) -> Vec<(FaultKind, String)> {
     let described = faults.iter().zip(STREAM_FIRST..).filter_map(|(fault, stream)| {
         let When { start, length, every, count, jitter, .. } = fault.when;
-        let planned = fault.planned(load, endpoints, seed, stream);
+        let (start, planned) = (start.within(load), fault.planned(load, endpoints, seed, stream));
         // In this much time, a fault happens as often as its file says, or at least once.
         let repeats = every.unwrap_or_default().saturating_mul(count.unwrap_or(1).saturating_add(1));
         let duration = [start, jitter, length.unwrap_or_default(), Duration::from_secs(1)]
             .into_iter()
             .fold(repeats, Duration::saturating_add);
-        let whole = fault.planned(&Load { duration, ..load.clone() }, endpoints, seed, stream);
+        let fixed = Fault { when: When { start: Start::After(start), ..fault.when }, ..fault.clone() };
+        let whole = fixed.planned(&Load { duration, ..load.clone() }, endpoints, seed, stream);
         let what = match (planned.first(), length) {
             (None, _) if whole.is_empty() => return None,
             (None, _) => "never happened".to_owned(),
@@ -270,7 +307,8 @@ impl Fault {
         };
         let mut all = Vec::new();
         for (targets, phase_ns) in groups.iter().filter(|(targets, _)| !targets.is_empty()) {
-            let first_ns = measured_ns.saturating_add(duration_ns(when.start)).saturating_add(*phase_ns);
+            let first_ns =
+                measured_ns.saturating_add(duration_ns(when.start.within(load))).saturating_add(*phase_ns);
             for time in 0..times {
                 let jitter_ns = match duration_ns(when.jitter) {
                     0 => 0,

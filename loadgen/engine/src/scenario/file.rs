@@ -7,7 +7,7 @@ use leasehold_test_servers::{Data, Delay, LinkDirection, LinkFault};
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
-use super::fault::{ClockChange, Fault, FaultKind, Pick, Set, When};
+use super::fault::{ClockChange, Fault, FaultKind, Pick, Set, Start, When};
 use super::load::Load;
 use super::{Hold, Scenario, text};
 use crate::system::text_file::read_text;
@@ -74,8 +74,8 @@ struct Entry {
     delay: Option<Delay>,
     share: Option<f64>,
     bytes_per_s: Option<u64>,
-    #[serde(default, with = "text::time")]
-    start: Duration,
+    #[serde(default, deserialize_with = "start")]
+    start: Option<Start>,
     #[serde(default, deserialize_with = "time")]
     length: Option<Duration>,
     #[serde(default, deserialize_with = "time")]
@@ -89,6 +89,10 @@ struct Entry {
 
 fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
     text::time::deserialize(deserializer).map(Some)
+}
+
+fn start<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Start>, D::Error> {
+    text::parsed::deserialize(deserializer).map(Some)
 }
 
 fn delay<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Delay>, D::Error> {
@@ -240,6 +244,7 @@ impl Entry {
             }
             (Kind::Flush | Kind::Reshard | Kind::Reset, None) => Some(Duration::ZERO),
             (Kind::Clock | Kind::FillCache, length) => length,
+            (_, None) if kind == FaultKind::KillEndpoint(None) && self.every.is_none() => None,
             (_, None) => return Err(format!("a fault of kind {name} needs a \"length\"")),
             (_, length) => length,
         };
@@ -256,6 +261,7 @@ impl Entry {
             return Err("\"every\" must be longer than \"length\" and \"jitter\" together".to_owned());
         }
         let Self { start, count, jitter, pick, .. } = self;
+        let start = start.unwrap_or(Start::After(Duration::ZERO));
         Ok(Fault { kind, nodes, endpoints, when: When { start, length, every, count, jitter, pick } })
     }
 
@@ -263,7 +269,12 @@ impl Entry {
         let fault = match self.kind {
             Kind::PauseNode => return Ok(FaultKind::PauseNode),
             Kind::PauseEndpoint => return Ok(FaultKind::PauseEndpoint),
-            Kind::KillEndpoint => return Ok(FaultKind::KillEndpoint(needed("data", self.data.take())?)),
+            Kind::KillEndpoint if self.length.is_none() && self.data.is_none() => {
+                return Ok(FaultKind::KillEndpoint(None));
+            }
+            Kind::KillEndpoint => {
+                return Ok(FaultKind::KillEndpoint(Some(needed("data", self.data.take())?)));
+            }
             Kind::Flush => return Ok(FaultKind::Flush),
             Kind::FillCache => return Ok(FaultKind::FillCache),
             Kind::CopyEndpoint => return Ok(FaultKind::CopyEndpoint),

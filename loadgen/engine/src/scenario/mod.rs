@@ -19,11 +19,12 @@ mod trace;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use loadgen_record::text::printable;
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 pub use fault::{ClockChange, FaultKind, PlannedFault, planned};
-pub(crate) use fault::{Fault, cut_off, dropped, targets_left_out};
+pub(crate) use fault::{Fault, STAYS_DOWN, cut_off, dropped, targets_left_out};
 pub use file::ScenarioError;
 pub use hold::Hold;
 pub use load::{Arrivals, Load, LogReader};
@@ -67,35 +68,24 @@ pub struct Builtin {
     pub name: &'static str,
     /// The file, including its comments.
     pub text: &'static str,
+    /// Whether it asks what most users ask. The others serve the project's own experiments.
+    pub is_everyday: bool,
 }
 
 macro_rules! builtin {
-    ($($name:literal),*) => {
-        [$(Builtin { name: $name, text: include_str!(concat!("../../../scenarios/", $name, ".toml")) }),*]
+    ($($is_everyday:literal: $($name:literal),*;)*) => {
+        [$($(Builtin {
+            name: $name,
+            text: include_str!(concat!("../../../scenarios/", $name, ".toml")),
+            is_everyday: $is_everyday,
+        }),*),*]
     };
 }
 
-pub const BUILTIN: [Builtin; 20] = builtin![
-    "calm",
-    "gc-pause",
-    "partition",
-    "az-failure",
-    "restart-amnesia",
-    "full-cache",
-    "slow-endpoint",
-    "far-endpoint",
-    "slower-network",
-    "hung-endpoint",
-    "clock-drift",
-    "renewal-storm",
-    "deployment",
-    "hot-key",
-    "peak-load",
-    "failover",
-    "maintenance",
-    "chaos",
-    "chaos-replicas",
-    "chaos-cluster"
+pub const BUILTIN: [Builtin; 21] = builtin![
+    true: "calm", "server-crash", "gc-pause", "hot-key", "peak-load", "hung-endpoint", "partition", "failover";
+    false: "restart-amnesia", "az-failure", "full-cache", "slow-endpoint", "far-endpoint", "slower-network",
+        "clock-drift", "renewal-storm", "deployment", "maintenance", "chaos", "chaos-replicas", "chaos-cluster";
 ];
 
 impl Builtin {
@@ -111,7 +101,16 @@ pub fn find(name: &str) -> Result<Scenario, ScenarioError> {
     }
     let path = Path::new(name);
     if path.exists() || name.contains(['/', '.']) {
-        return Scenario::read(path);
+        let scenario = Scenario::read(path)?;
+        // A failed `loadgen scenarios NAME > FILE` leaves such a file.
+        if scenario.stated.is_empty() && scenario.faults.is_empty() {
+            log!(
+                "warning: the scenario {} has no load and no faults, so this runs the default load without faults; \
+                 `loadgen scenarios` lists files to start from",
+                printable(name)
+            );
+        }
+        return Ok(scenario);
     }
     Err(ScenarioError::unknown(name))
 }

@@ -53,6 +53,17 @@ fn errors_name_the_line_the_key_and_what_is_expected() {
         ("[[fault]]\nkind = \"flush\"\nendpoints = \"all\"\nshare = 0.5\n", 1, ["flush", "has no \"share\""]),
         ("[[fault]]\nkind = \"partition\"\n", 1, ["partition", "needs a \"length\""]),
         ("[[fault]]\nkind = \"kill-endpoint\"\nlength = \"1s\"\nendpoints = [0]\n", 1, ["needs", "\"data\""]),
+        (
+            "[[fault]]\nkind = \"kill-endpoint\"\ndata = \"keep\"\nendpoints = [0]\n",
+            1,
+            ["needs", "\"length\""],
+        ),
+        (
+            "[[fault]]\nkind = \"kill-endpoint\"\nevery = \"1s\"\nendpoints = [0]\n",
+            1,
+            ["needs", "\"length\""],
+        ),
+        ("[[fault]]\nkind = \"reset\"\nstart = \"120%\"\n", 3, ["a share", "100%"]),
         ("[[fault]]\nkind = \"clock\"\nendpoints = [0]\n", 1, ["\"rate\"", "\"jump\""]),
         ("[[fault]]\nkind = \"stall\"\nlength = \"1s\"\nevery = \"1s\"\n", 1, ["\"every\"", "longer than"]),
         ("[[fault]]\nkind = \"stall\"\nlength = \"1s\"\ncount = 2\n", 1, ["\"count\"", "\"every\""]),
@@ -72,7 +83,7 @@ fn errors_name_the_line_the_key_and_what_is_expected() {
 
 #[test]
 fn an_unknown_name_gets_a_list_of_the_known_ones() {
-    assert!(find("gc-puase").unwrap_err().to_string().contains("there are calm, gc-pause, "));
+    assert!(find("gc-puase").unwrap_err().to_string().contains("there are calm, server-crash, "));
     assert!(find("no/such.toml").unwrap_err().to_string().contains("no/such.toml"));
 }
 
@@ -120,6 +131,21 @@ fn what_happens_once_is_cut_off_with_the_measured_part_and_what_comes_after_is_d
     assert_eq!(planned.len(), 1);
     assert_eq!((planned[0].start_ns, planned[0].end_ns), (8_000_000_000, 10_000_000_000));
     assert_eq!(dropped(&scenario.load, 3, &scenario.faults, 7), 2);
+}
+
+#[test]
+fn a_fault_that_starts_at_a_share_keeps_its_place_in_a_run_of_any_length() {
+    let Scenario { mut load, faults, .. } = find("server-crash").unwrap();
+    load.warm_up = std::time::Duration::ZERO;
+    for (length_s, spans_ms) in
+        [(2, [(400, 450), (1_400, 2_000)]), (60, [(12_000, 12_050), (42_000, 60_000)])]
+    {
+        load.duration = std::time::Duration::from_secs(length_s);
+        let planned = planned(&load, 3, &faults, 1);
+        let found_ms: Vec<_> =
+            planned.iter().map(|fault| (fault.start_ns / 1_000_000, fault.end_ns / 1_000_000)).collect();
+        assert_eq!((&found_ms[..], cut_off(&load, 3, &faults, 1)), (&spans_ms[..], Vec::new()));
+    }
 }
 
 #[test]

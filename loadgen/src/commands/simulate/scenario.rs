@@ -167,10 +167,10 @@ fn simulated_faults(planned: &PlannedFault) -> Vec<Fault> {
 fn of_endpoint(kind: scenario::FaultKind, endpoint: usize) -> Option<FaultKind> {
     Some(match kind {
         scenario::FaultKind::PauseEndpoint => FaultKind::HangServer { endpoint },
-        scenario::FaultKind::KillEndpoint(Data::Keep) => {
+        scenario::FaultKind::KillEndpoint(Some(Data::Keep) | None) => {
             FaultKind::CrashServer { endpoint, data: sim::Data::Kept }
         }
-        scenario::FaultKind::KillEndpoint(Data::Discard) => {
+        scenario::FaultKind::KillEndpoint(Some(Data::Discard)) => {
             FaultKind::CrashServer { endpoint, data: sim::Data::Lost }
         }
         scenario::FaultKind::Flush => FaultKind::Flush { endpoint },

@@ -10,6 +10,7 @@ pub(super) mod round_trip;
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
+use std::future::pending;
 use std::io;
 use std::time::Duration;
 
@@ -44,7 +45,8 @@ pub(crate) struct FaultInjector<'a> {
 enum Undo<'a> {
     Node(u32),
     Endpoint(u32),
-    Restart(u32, Data),
+    /// Restart this endpoint with this data. Without any, the fault lasts as long as the run.
+    Restart(u32, Option<Data>),
     Links(Vec<(&'a Proxy, LinkFaultId)>),
     /// Redirect these proxies to the original server at this port, and stop its copy.
     Copy(Vec<&'a Proxy>, u16, Box<Server>),
@@ -163,7 +165,7 @@ impl FaultInjector<'_> {
             FaultKind::KillEndpoint(data) => {
                 self.take_down(target)?;
                 let used_s = self.servers.slowly(move |cluster| Ok(cluster.cpu_s(target))).await?;
-                self.servers.slowly(move |cluster| cluster.kill(target, data)).await?;
+                self.servers.slowly(move |cluster| cluster.kill(target, data.unwrap_or(Data::Keep))).await?;
                 self.server_ended(used_s);
                 Ok(Undo::Restart(target, data))
             }
@@ -254,7 +256,8 @@ impl FaultInjector<'_> {
                 self.down.borrow_mut().remove(&endpoint);
                 outcome
             }
-            Undo::Restart(endpoint, data) => {
+            Undo::Restart(_, None) => pending().await,
+            Undo::Restart(endpoint, Some(data)) => {
                 let outcome = self.servers.restart(endpoint, data).await;
                 self.down.borrow_mut().remove(&endpoint);
                 outcome

@@ -4,6 +4,7 @@ use loadgen_record::FaultLine;
 
 use crate::locks::Needs;
 use crate::plan::Plan;
+use crate::scenario::STAYS_DOWN;
 
 /// How much of the planned time between a restart and the end of a hold must be left. A rival needs some to reconnect.
 const SHARE_LEFT_MIN: f64 = 0.25;
@@ -21,8 +22,9 @@ fn slow_restarts(plan: &Plan, faults: &[FaultLine]) -> Option<String> {
     let hold_ms = plan.longest_hold().as_secs_f64() * 1e3;
     let end_ms = (plan.load.duration + plan.load.cool_down).as_secs_f64() * 1e3;
     let is_used = |fault: &&FaultLine| plan.lock.needs != Needs::First || fault.target == "endpoint 0";
-    let restarts =
-        of_kind(faults, "kill-endpoint").filter(is_used).filter(|fault| fault.planned_end_ms < end_ms);
+    let restarts = of_kind(faults, "kill-endpoint")
+        .filter(is_used)
+        .filter(|fault| fault.planned_end_ms < end_ms && fault.detail != STAYS_DOWN);
     let shortest_ms = restarts.clone().map(planned_ms).reduce(f64::min).filter(|ms| *ms < hold_ms)?;
     let in_time = restarts.filter(|fault| {
         planned_ms(fault) == shortest_ms && fault.actual_end_ms.is_some_and(|ms| ms < end_ms)
@@ -104,6 +106,16 @@ mod tests {
             plan.load.duration = Duration::from_secs(7);
             assert!(longer_by(&plan, 4_000.0).unwrap().ends_with("--duration"));
         }
+    }
+
+    #[test]
+    fn the_holds_of_a_crash_outlast_a_containers_restart_and_a_server_that_stays_down_is_not_late() {
+        let mut plan = Plan::of(find("server-crash").unwrap(), LEASEHOLD, 1);
+        assert_eq!(longer_by(&plan, 2_500.0), None);
+        assert!(longer_by(&plan, 4_000.0).is_some());
+        plan.faults.remove(0);
+        plan.load.duration = Duration::from_secs(5);
+        assert_eq!(longer_by(&plan, 9_000.0), None);
     }
 
     #[test]
