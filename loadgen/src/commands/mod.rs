@@ -1,11 +1,12 @@
 //! The command line: one file for each subcommand, with its options. `options` has those that several share,
-//! `series` makes several runs, and `sweep` has what `rates` and `contention` share.
+//! `series` makes several runs, and `sweep` has what `rates` and `contention` share. `help` arranges the help.
 
 mod adapter;
 mod capacity;
 mod compare;
 mod contention;
 mod demo;
+mod help;
 mod merge;
 mod options;
 mod rates;
@@ -21,7 +22,7 @@ mod sweep;
 use std::ffi::OsString;
 use std::num::NonZero;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use loadgen_record::{Error, Exit};
 
 use options::exit_status;
@@ -36,33 +37,33 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Show in 80 s what leasehold gains and costs, against plain Redis
+    Demo(demo::DemoArgs),
     /// Drive one lock, print a summary, and write a report
     Run(Box<run::RunArgs>),
-    /// Show in 80 s what paused processes and a hot name cost with Redis's plain lock, and with leasehold
-    Demo(demo::DemoArgs),
-    /// Drive several locks under the same load and faults, and compare them
-    Suite(Box<suite::SuiteArgs>),
-    /// Find the highest request rate that a lock sustains within a latency limit
-    Capacity(Box<capacity::CapacityArgs>),
-    /// Draw the latency of several locks against the request rate
-    Rates(Box<rates::RatesArgs>),
-    /// Draw the latency and the retries of several locks against contention
-    Contention(Box<contention::ContentionArgs>),
     /// Compare runs, or HdrHistogram files
     Compare(compare::CompareArgs),
+    /// Compare several locks under the same load and faults
+    Suite(Box<suite::SuiteArgs>),
+    /// Find the highest rate that a lock sustains within a latency limit
+    Capacity(Box<capacity::CapacityArgs>),
     /// List the built-in scenarios, or print one
     Scenarios(scenarios::ScenariosArgs),
     /// Write the HTML report of a run again, or show an HdrHistogram file
     Report(report::ReportArgs),
-    /// Combine the shards of a run that several machines shared
-    Merge(merge::MergeArgs),
-    /// Run leasehold in virtual time, with many clients, servers and faults drawn from seeds
-    Simulate(simulate::SimulateArgs),
     /// Start and stop three local Redis servers
     #[command(subcommand)]
     Servers(servers::ServersCommand),
-    /// Write out adapters for `--lock exec:`, or offer a built-in lock as one
+    /// Write out adapters for your own lock, or offer a built-in one
     Adapter(adapter::AdapterArgs),
+    /// Combine the shards of a run that several machines shared
+    Merge(merge::MergeArgs),
+    /// Draw the latency of several locks against the request rate
+    Rates(Box<rates::RatesArgs>),
+    /// Draw the latency and retries of several locks against contention
+    Contention(Box<contention::ContentionArgs>),
+    /// Run leasehold in virtual time, with faults drawn from seeds
+    Simulate(simulate::SimulateArgs),
     /// Runs nodes; started by `run`
     #[command(hide = true)]
     Worker { threads: NonZero<usize> },
@@ -78,7 +79,7 @@ impl Cli {
                 .filter(|argument| *argument == "--")
                 .for_each(|separator| *separator = "--against".into());
         }
-        Self::try_parse_from(arguments)
+        Self::from_arg_matches(&help::arranged(Self::command()).try_get_matches_from(arguments)?)
     }
 }
 
@@ -107,8 +108,6 @@ impl Command {
 mod tests {
     use std::path::PathBuf;
 
-    use clap::CommandFactory;
-
     use super::*;
 
     fn parse(line: &str) -> Result<Cli, clap::Error> {
@@ -117,7 +116,7 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        Cli::command().debug_assert();
+        help::arranged(Cli::command()).debug_assert();
     }
 
     #[test]

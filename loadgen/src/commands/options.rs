@@ -35,6 +35,8 @@ Exit status:
 pub(crate) use exit_status;
 
 const DEFAULT_SCENARIO: &str = "calm";
+/// The heading of the options that are not about the load, the servers or the output.
+const CONDITIONS: &str = "Conditions";
 
 pub(super) const OWN_RATES: &str = "stages and traces have their own rates, so --rate, `rates` and `capacity` do not apply; a trace has --speed";
 
@@ -66,7 +68,7 @@ pub(crate) struct CommonArgs {
     pub(crate) load: LoadArgs,
     /// Seed of all random choices. The same seed gives every lock the same arrivals, names and faults. Each repeat
     /// has the next seed
-    #[arg(long, value_name = "N", default_value_t = 1, help_heading = None)]
+    #[arg(long, value_name = "N", default_value_t = 1, help_heading = CONDITIONS)]
     pub(crate) seed: u64,
     #[command(flatten)]
     pub(crate) servers: ServerArgs,
@@ -81,7 +83,8 @@ pub(crate) struct CommonArgs {
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Load (replaces the scenario's values, which replace the defaults)")]
 pub(crate) struct LoadArgs {
-    /// A scenario file, or a built-in name (see `loadgen scenarios`) [default: calm]
+    /// A scenario file, or a built-in name (see `loadgen scenarios`). The options of the load replace its values
+    /// [default: calm]
     #[arg(long, value_name = "FILE|NAME", help_heading = None)]
     pub(crate) scenario: Option<String>,
     /// Number of nodes, each with its own client and connections
@@ -126,21 +129,21 @@ pub(crate) struct LoadArgs {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) think: Option<Duration>,
     /// Mean pause between two attempts of a lock that polls [default: 10ms]
-    #[arg(long, value_name = "TIME", value_parser = duration, help_heading = None)]
+    #[arg(long, value_name = "TIME", value_parser = duration, help_heading = CONDITIONS)]
     pub(crate) poll: Option<Duration>,
     /// Add this to every round trip between a node and a server, as between zones; at most 400ms. The report gives
     /// the measured round trip
-    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "memory", help_heading = None)]
+    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "memory", help_heading = CONDITIONS)]
     pub(crate) latency: Option<Duration>,
     /// Processes that share the unpaused nodes, with up to two cores each; at most 128, and one for each node [default:
     /// by the rate and the cores]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=128), conflicts_with = "memory", help_heading = None)]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=128), conflicts_with = "memory", help_heading = CONDITIONS)]
     pub(crate) processes: Option<u8>,
     /// Spacing of the arrivals
     #[arg(long, value_enum)]
     pub(crate) arrivals: Option<Arrivals>,
     /// Fail if a smaller share of acquisitions is granted [default: the scenario's, usually 99%]
-    #[arg(long, value_name = "SHARE", value_parser = share, help_heading = None)]
+    #[arg(long, value_name = "SHARE", value_parser = share, help_heading = CONDITIONS)]
     pub(crate) min_granted: Option<f64>,
     #[command(flatten)]
     pub(crate) replay: ReplayArgs,
@@ -354,14 +357,19 @@ impl WatchArgs {
 
 /// Adds its default to the help of an option that replaces a key of the scenario.
 pub(super) fn with_default(option: clap::Arg) -> clap::Arg {
-    let calm = BUILTIN.iter().filter(|builtin| builtin.name == DEFAULT_SCENARIO);
-    let mut keys = calm.flat_map(|builtin| builtin.text.lines()).filter_map(|line| line.split_once(" = "));
-    match (keys.find(|(key, _)| option.get_id() == key), option.get_help().map(ToString::to_string)) {
-        (Some((_, value)), Some(help)) if !help.contains("[default") => {
-            option.help(format!("{help} [default: {}]", value.trim_matches('"')))
+    match (default_of(&option), option.get_help().map(ToString::to_string)) {
+        (Some(value), Some(help)) if !help.contains("[default") => {
+            option.help(format!("{help} [default: {value}]"))
         }
         _ => option,
     }
+}
+
+/// The default scenario's value for the key that this option replaces.
+pub(super) fn default_of(option: &clap::Arg) -> Option<&'static str> {
+    let calm = BUILTIN.iter().filter(|builtin| builtin.name == DEFAULT_SCENARIO);
+    let mut keys = calm.flat_map(|builtin| builtin.text.lines()).filter_map(|line| line.split_once(" = "));
+    keys.find(|(key, _)| option.get_id() == key).map(|(_, value)| value.trim_matches('"'))
 }
 
 fn factor(text: &str) -> Result<f64, &'static str> {

@@ -4,6 +4,8 @@ use clap::Args;
 use loadgen_engine::scenario::{BUILTIN, ScenarioError};
 use loadgen_record::{Error, Exit};
 
+use super::help::EXPERIMENTS;
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -20,11 +22,15 @@ pub(crate) fn run(args: &ScenariosArgs) -> Result<Exit, Error> {
         say!("{}", found.ok_or_else(|| ScenarioError::unknown(name))?.text.trim_end());
         return Ok(Exit::Fine);
     }
-    for builtin in BUILTIN {
-        say!("{:<16} {}", builtin.name, builtin.scenario()?.about);
+    for (is_everyday, heading) in [(true, "Everyday scenarios:"), (false, EXPERIMENTS)] {
+        say!("{heading}");
+        for builtin in BUILTIN.iter().filter(|builtin| builtin.is_everyday == is_everyday) {
+            say!("{:<16} {}", builtin.name, builtin.scenario()?.about);
+        }
+        say!("");
     }
     say!(
-        "\n`loadgen scenarios NAME > mine.toml` writes one to start from; `loadgen run --scenario mine.toml` runs it."
+        "`loadgen scenarios NAME > mine.toml` writes one to start from;\n`loadgen run --scenario mine.toml` runs it."
     );
     Ok(Exit::Fine)
 }

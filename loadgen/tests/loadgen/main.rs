@@ -9,6 +9,7 @@ mod ending;
 mod endpoints;
 mod failovers;
 mod faults;
+mod help;
 mod locks;
 mod metrics;
 mod modules;

@@ -79,6 +79,20 @@ fn a_server_without_scripts_is_no_handicap_for_the_plain_lock_but_a_refusal() {
 }
 
 #[test]
+fn a_scenario_file_without_load_and_faults_gets_a_warning() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (content, is_empty) in
+        [("", true), ("# to do\nabout = 'x'\n[load]\n", true), ("load.rate = 5", false)]
+    {
+        std::fs::write(&file, content).unwrap();
+        // The wrong TTL saves the run.
+        let stderr =
+            text(&command("run --quiet --ttl 0s --scenario").arg(file.path()).output().unwrap().stderr);
+        assert_eq!(stderr.contains("has no load and no faults"), is_empty, "{content}: {stderr}");
+    }
+}
+
+#[test]
 fn a_folder_that_cannot_be_written_is_found_out_first() {
     let output = loadgen("run --out /dev/null/results");
     assert_eq!(output.status.code(), Some(1));
@@ -121,27 +135,4 @@ fn many_nodes_raise_the_limit_of_open_files() {
     let run = isolated("sh").args(["-c", &format!("{limited} --out \"$0\"")]).arg(results.path()).output();
     let run = run.unwrap();
     assert!(matches!(run.status.code(), Some(0 | 4)), "{}", text(&run.stderr));
-}
-
-#[test]
-fn help_is_no_error() {
-    let help = loadgen("run --help");
-    assert_eq!(help.status.code(), Some(0));
-    assert!(text(&help.stdout).contains("Exit status"));
-    assert_eq!(loadgen("--version").status.code(), Some(0));
-    assert_eq!(loadgen("").status.code(), Some(1));
-}
-
-#[test]
-fn the_short_help_has_the_defaults_of_the_load() {
-    for command in ["run", "suite"] {
-        let help = crate::unwrapped(&loadgen(&format!("{command} -h")).stdout);
-        for (option, default) in
-            [("nodes", "40"), ("rate", "500"), ("keys", "200"), ("hold", "2ms"), ("warm-up", "2s")]
-        {
-            let (_, rest) = help.split_once(&format!(" --{option} <")).unwrap();
-            let own = rest.split(" --").next().unwrap();
-            assert!(own.ends_with(&format!("[default: {default}]")), "{command} --{option}: {own}");
-        }
-    }
 }
