@@ -19,7 +19,7 @@ WITH := exec scripts/with-tools
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
-demo: ## Redis's plain lock and leasehold under pauses and on a hot name, in 80 s: what was booked twice, contention, p99
+demo: ## Redis's plain lock and leasehold when a server is lost, a holder pauses and a name is busy, in 80 s
 	@test -x "$(TARGET)/demo/loadgen" || echo "==> building loadgen, once: about four minutes on two cores. The demo then takes 80 s."
 	@cargo build --profile demo --locked -p loadgen --no-default-features
 	@$(WITH) --optional redis -- "$(TARGET)/demo/loadgen" demo

@@ -37,7 +37,7 @@ pub use schema::{
     Bounds, FailureCause, Failures, FaultParameters, LatencyTable, Machine, Merged, Outage, OutageKind,
     PERCENTILES, Parameters, Renewals, Run, SCHEMA, Server,
 };
-pub use search::{DEMO_PAGE, SECOND_ACT, search, search_shards};
+pub use search::{BUSY_NAME_ACT, DEMO_PAGE, LOST_SERVER_ACT, demo_folder, search, search_shards};
 pub use verdict::not_shown::Doubt;
 pub use verdict::overload::overload;
 pub use verdict::validity::{

@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
-use crate::{Error, Run, is_run, read_run};
+use crate::{Error, Run, compact_utc, is_run, read_run};
 
 /// How many folders deep a search goes. A run in a suite in `results` is two deep.
 const DEPTH_MAX: usize = 6;
@@ -13,8 +14,14 @@ const ENTRIES_MAX: usize = 100_000;
 const SUMMARIES: [&str; 5] = ["suite", "rates", "contention", "capacity", "demo"];
 /// The page in a demo's folder.
 pub const DEMO_PAGE: &str = "demo.html";
-/// The folder beside it, with runs of another load. A demo stands for its first act, whose runs can be compared.
-pub const SECOND_ACT: &str = "hot-name";
+/// The folders beside it, with runs of other loads. A demo stands for its pauses, whose runs can be compared.
+pub const LOST_SERVER_ACT: &str = "server-crash";
+pub const BUSY_NAME_ACT: &str = "hot-name";
+
+/// The name of the folder for a demo that began then.
+pub fn demo_folder(started: SystemTime, seed: u64) -> String {
+    format!("{}-demo-{seed}", compact_utc(started))
+}
 
 /// The runs and HDR files at these paths, in order.
 ///
@@ -38,7 +45,7 @@ fn search_among(
     choose: impl Fn(Vec<PathBuf>) -> Result<Vec<PathBuf>, Error>,
 ) -> Result<Vec<PathBuf>, Error> {
     let mut all = Vec::new();
-    for path in paths.iter().filter(|path| paths.len() == 1 || !(is_summary(path) || is_second_act(path))) {
+    for path in paths.iter().filter(|path| paths.len() == 1 || !(is_summary(path) || is_other_act(path))) {
         if is_run(path) || !path.is_dir() {
             all.push(path.clone());
             continue;
@@ -60,8 +67,15 @@ fn is_summary(path: &Path) -> bool {
         && path.file_stem().is_some_and(|stem| SUMMARIES.iter().any(|name| stem == *name))
 }
 
-fn is_second_act(path: &Path) -> bool {
-    path.ends_with(SECOND_ACT) && path.with_file_name(DEMO_PAGE).exists()
+/// An interrupted demo has no page, and a copy of a demo may have any name.
+fn is_other_act(path: &Path) -> bool {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let has_demos_name = || {
+        let (started, seed) = path.parent()?.file_name()?.to_str()?.split_once("-demo-")?;
+        Some(is_number(&started.replace(['T', 'Z'], "")) && is_number(seed))
+    };
+    [LOST_SERVER_ACT, BUSY_NAME_ACT].iter().any(|act| path.ends_with(act))
+        && (path.with_file_name(DEMO_PAGE).exists() || has_demos_name() == Some(true))
 }
 
 fn is_histogram(path: &Path) -> bool {
@@ -116,7 +130,7 @@ impl Found {
             let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
             if is_folder && is_run(&path) {
                 self.runs.push(path);
-            } else if is_folder && depth > 1 && !is_second_act(&path) {
+            } else if is_folder && depth > 1 && !is_other_act(&path) {
                 self.look_into(&path, depth - 1)?;
             } else if is_histogram(&path) {
                 self.files.push(path);

@@ -16,7 +16,10 @@ mod terminal;
 #[cfg(test)]
 mod tests;
 
-pub use page::{Act, save_run, write_charts, write_comparison, write_demo, write_percentiles, write_report};
+pub use page::{
+    Act, ActChart, Demo, save_run, write_charts, write_comparison, write_demo, write_percentiles,
+    write_report,
+};
 pub use summary::{debug_build, doubt_about_times, left_out, percentile_cell, workload};
 pub use sweep::{Axis, Sweep};
 pub use terminal::Style;

@@ -32,6 +32,11 @@ impl Table {
         self.rows.push(cells.into_iter().map(Into::into).collect());
     }
 
+    /// Adds a row that heads those below it.
+    pub fn section(&mut self, heading: &str) {
+        self.row([heading].into_iter().chain(self.head.iter().skip(1).map(|_| "").collect::<Vec<_>>()));
+    }
+
     /// Whether it has a figure that may be off.
     pub fn has_mark(&self) -> bool {
         self.rows.iter().flatten().any(|cell| cell.ends_with(DOUBT))
@@ -87,7 +92,7 @@ impl Table {
             div.scroll.wide[chars > PHONE_CHARS] { table {
                 thead { tr { @for cell in &self.head { th { (cell) } } } }
                 tbody { @for row in &self.rows {
-                    tr { @for (at, (cell, head)) in row.iter().zip(&self.head).enumerate() {
+                    tr.section[row.iter().skip(1).all(String::is_empty)] { @for (at, (cell, head)) in row.iter().zip(&self.head).enumerate() {
                         @let cell = joined(cell);
                         @if at == 0 { th scope="row" { (cell) } }
                         @else { td.bad[cell.starts_with(MARK)] data-of=(head) { (cell) } }

@@ -41,7 +41,8 @@ pub(crate) use holder::{Client, Holding, Job};
 use holder::{Held, Lock};
 pub(crate) use none::NONE;
 pub(crate) use refusal::{Cause, Failure, NotGranted};
-pub use setnx::{REDIS_PLAIN, SETNX};
+pub use setnx::REDIS_PLAIN;
+use setnx::SETNX;
 
 /// The locks that are compiled in.
 const BUILTIN: &[Driver] = &[

@@ -31,7 +31,7 @@ pub const REDIS_PLAIN: Driver = Driver {
 };
 
 /// The same lock with a release that deletes the key, whoever owns it.
-pub const SETNX: Driver = Driver {
+pub(super) const SETNX: Driver = Driver {
     id: "setnx",
     title: "SET NX + bare DEL",
     about: "SET NX PX on the first server, no renewal, and a bare DEL that may delete another holder's lock",

@@ -255,7 +255,7 @@ impl Servers {
     pub fn open_plain() -> Result<Self, Error> {
         static TELL: Once = Once::new();
         let missing = match Self::open(Backend::Redis, Source::Own(Topology::Single)) {
-            Err(error) if variable("LEASEHOLD_SERVER").is_none() && ServerProgram::find().is_err() => error,
+            Err(error) if Self::are_plain_ones_containers() => error,
             outcome => return outcome,
         };
         let containers = compose::Containers::start()
@@ -264,6 +264,11 @@ impl Servers {
             log!("no suitable redis-server is installed, so loadgen uses {}", containers.describe());
         });
         Ok(Self::Own(Backend::Redis, Arc::new(containers)))
+    }
+
+    /// Whether [`Self::open_plain`] needs containers.
+    pub fn are_plain_ones_containers() -> bool {
+        variable("LEASEHOLD_SERVER").is_none() && ServerProgram::find().is_err()
     }
 
     pub fn urls(&self) -> Vec<String> {

@@ -196,6 +196,43 @@ pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) 
     charts
 }
 
+/// One chart with the grants of each group.
+pub(super) fn grants_chart(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Value {
+    let axis = TimeAxis::of(&records.concat());
+    let lines = groups.iter().zip(records).enumerate().map(|(colour, (group, records))| {
+        let columns = axis.columns(records, |record| &record.timeline);
+        // The same seed gives the same line until a fault, and the first one must show below the others.
+        let style = if colour == 0 { Style::Solid(colour) } else { Style::Dotted(colour) };
+        series(&group.name, style, columns.rates(|column| column.acquire.len() as f64))
+    });
+    let mut chart = chart(axis.seconds(), lines);
+    chart["lanes"] = comparison_lanes(groups, records).into();
+    chart
+}
+
+/// One chart with the stale writes that the resource has accepted from each group's first run so far.
+pub(super) fn stale_writes_chart(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Value {
+    let axis = TimeAxis::of(&records.concat());
+    let seconds = || axis.seconds().chain([axis.length_s]);
+    let so_far = |record: &Record| {
+        let kind = ViolationKind::StaleWriteAccepted;
+        let times_s: Vec<f64> = violations(record, kind).map(|[at_s, _]| at_s).collect();
+        // A record has only the first violations of a kind, so the line ends with them.
+        let has_all = record.violations.seen.get(&kind).is_none_or(|seen| *seen == times_s.len() as u64);
+        let until = |second| times_s.iter().filter(|at_s| **at_s <= f64::from(second)).count();
+        seconds()
+            .map(until)
+            .map(|count| (has_all || count < times_s.len()).then_some(count))
+            .collect::<Vec<_>>()
+    };
+    let lines = groups.iter().zip(records).enumerate().filter_map(|(colour, (group, records))| {
+        Some(series(&group.name, Style::Solid(colour), so_far(records.first()?)))
+    });
+    let mut chart = chart(seconds(), lines);
+    chart["lanes"] = json!([]);
+    chart
+}
+
 /// The percentiles of HDR files: a line for the valid files of each group, and one for its invalid files.
 pub(super) fn file_chart(groups: &[FileGroup<'_>]) -> Value {
     let curves = groups.iter().enumerate().flat_map(|(colour, group)| {

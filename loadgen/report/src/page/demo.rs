@@ -3,13 +3,29 @@
 use std::path::{Path, PathBuf};
 
 use loadgen_record::Error;
-use loadgen_record::text::listed;
 use maud::{Markup, html};
+use serde_json::{Map, Value};
 
-use super::{PERFECT_QUEUE, Saved, banners, link, page, rate_charts, remark, write};
+use super::charts::{grants_chart, stale_writes_chart};
+use super::top::origin;
+use super::{BY_DUE_TIME, PERFECT_QUEUE, Saved, banners, link, page, remark, write};
 use crate::comparison::Group;
-use crate::summary::{doubt_about_times, workload};
+use crate::summary::workload;
 use crate::table::Table;
+
+const STALE_WRITES: &str = "A late write comes from a former holder, after the next holder has written. Each one that \
+    the ledger accepts can book a payment twice. A line ends at its hundredth write.";
+
+/// All that the demo has shown.
+pub struct Demo<'a> {
+    /// What a user gains and pays.
+    pub balance: Table,
+    /// Why figures of that table have a mark.
+    pub doubt: Option<String>,
+    /// An introduction, and what other locks can do.
+    pub other_ways: &'a [&'a str],
+    pub acts: Vec<Act<'a>>,
+}
 
 /// One load of the demo, and what it has shown.
 pub struct Act<'a> {
@@ -18,43 +34,79 @@ pub struct Act<'a> {
     pub story: Vec<String>,
     pub table: Table,
     pub conclusion: String,
+    pub chart: ActChart,
     pub groups: Vec<Group<'a>>,
     pub folders: &'a [PathBuf],
 }
 
-/// Writes the page. The first act shows counts, and the second one times.
-pub fn write_demo(pauses: &Act<'_>, hot_name: &Act<'_>, file: &Path) -> Result<(), Error> {
-    let (first, second) = (Saved::read(pauses.folders)?, Saved::read(hot_name.folders)?);
-    let mut charts = first.charts(&pauses.groups);
-    charts["percentiles"] = second.charts(&hot_name.groups)["percentiles"].take();
-    let timed: Vec<_> = hot_name.groups.iter().flat_map(|group| group.runs.iter().copied()).collect();
-    let title = listed(&pauses.groups.iter().map(|group| group.name.clone()).collect::<Vec<_>>());
+/// The chart of an act, which has a line for each lock.
+#[derive(Clone, Copy)]
+pub enum ActChart {
+    /// The granted acquisitions, by the second in which they were due.
+    Grants,
+    /// The running total of the stale writes that were accepted.
+    StaleWrites,
+    Percentiles,
+}
+
+/// Writes the page: the balance, and then each act.
+pub fn write_demo(demo: &Demo<'_>, file: &Path) -> Result<(), Error> {
+    let (mut charts, mut sections) = (Map::new(), Vec::new());
+    for act in &demo.acts {
+        let saved = Saved::read(act.folders)?;
+        let (data, figure) = chart(act, &saved, charts.len());
+        charts.insert(charts.len().to_string(), data);
+        sections.push(html! {
+            h2 { (act.title) }
+            p.answer { (act.conclusion) }
+            @for paragraph in &act.story { p { (paragraph) } }
+            (act.table.html())
+            (figure)
+            (reports(act, &saved, file))
+        });
+    }
+    let runs: Vec<_> =
+        demo.acts.iter().flat_map(|act| &act.groups).flat_map(|group| group.runs.clone()).collect();
+    let title = "leasehold against plain Redis";
     let body = html! {
         header {
             p.over { "loadgen demo" }
             h1 { (title) }
-            (banners(&pauses.groups))
-            (banners(&hot_name.groups))
-            ul.verdicts { li { (pauses.conclusion) } li { (hot_name.conclusion) } }
-            (remark(doubt_about_times(&timed)))
+            @for act in &demo.acts { (banners(&act.groups)) }
+            (demo.balance.html())
+            (remark(demo.doubt.clone()))
+            @if let Some((introduction, ways)) = demo.other_ways.split_first() {
+                p { (introduction) }
+                ul { @for way in ways { li { (way) } } }
+            }
+            (origin(&runs[runs.len().saturating_sub(1)..]))
         }
-        (opening(pauses))
-        (rate_charts(&pauses.groups))
-        (reports(pauses, &first, file))
-        (opening(hot_name))
-        div.chart data-chart="percentiles" {}
-        p.note { (PERFECT_QUEUE) }
-        (reports(hot_name, &second, file))
+        @for section in sections { (section) }
     };
-    write(file, &page(&title, &body, &charts))
+    write(file, &page(title, &body, &Value::Object(charts)))
 }
 
-fn opening(act: &Act<'_>) -> Markup {
-    html! {
-        h2 { (act.title) }
-        @for paragraph in &act.story { p { (paragraph) } }
-        (act.table.html())
-    }
+/// The data of an act's chart, and its place on the page under this key.
+fn chart(act: &Act<'_>, saved: &Saved<'_>, key: usize) -> (Value, Markup) {
+    let (groups, records) = (&act.groups, saved.records(&act.groups));
+    let (data, kind, title, note) = match act.chart {
+        ActChart::Grants => (
+            grants_chart(groups, &records),
+            "rate",
+            "granted, of the acquisitions due in each second",
+            BY_DUE_TIME,
+        ),
+        ActChart::StaleWrites => (
+            stale_writes_chart(groups, &records),
+            "count",
+            "late writes that the ledger has accepted so far",
+            STALE_WRITES,
+        ),
+        ActChart::Percentiles => {
+            (saved.charts(groups)["percentiles"].take(), "percentiles", "wait by percentile", PERFECT_QUEUE)
+        }
+    };
+    (data, html! { div.chart data-chart=(key) data-kind=(kind) data-title=(title) {} p.note { (note) } })
 }
 
 /// Links to the pages of an act's runs.

@@ -29,7 +29,7 @@ use crate::summary::{
 };
 use crate::table::Table;
 use charts::{comparison_charts, file_chart, run_charts};
-pub use demo::{Act, write_demo};
+pub use demo::{Act, ActChart, Demo, write_demo};
 use lifelines::lifelines;
 pub(crate) use percentile_chart::percentile_chart;
 use renewal_chart::renewal_chart;
@@ -56,6 +56,9 @@ const GAP: &str = "Each acquisition counts in the second in which it was due, ho
 /// The same for the runs of older versions.
 const GAP_BY_END: &str = "An older version counted each acquisition in the second in which it ended, so a queue \
     looks like an outage. A line for p99 has a gap where nothing was granted, or more than 1 % were refused.";
+/// Explains the charts of grants and refusals.
+const BY_DUE_TIME: &str = "Each acquisition counts in the second in which it was due, however late it was granted. \
+    So a line can lie above the rate at which the lock grants leases.";
 const UPPER_BOUND: &str =
     "A run is a sample. With 95 % confidence, the true rate is below the bound in the last column.";
 const PERFECT_QUEUE: &str = "A perfect queue serves the same arrivals first come, first served, and hands over in no \
@@ -133,7 +136,7 @@ fn has_course(run: &Run) -> bool {
 /// A chart of grants and refusals for each group, so that colours can tell those apart.
 fn rate_charts(groups: &[Group<'_>]) -> Markup {
     html! { @for (at, group) in groups.iter().enumerate() {
-        div.chart data-chart={ "rate " (at) } data-kind="rate" data-title={ (group.name) ": acquisitions per second" } {}
+        div.chart data-chart={ "rate " (at) } data-kind="rate" data-title={ (group.name) ": outcome of the acquisitions due in each second" } {}
     } }
 }
 
@@ -275,7 +278,11 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
         div.chart data-chart="percentiles" {}
         div.chart data-chart="time" {}
         p.note { "Lines are medians of the runs, and dashed if their name has a " (DOUBT) ". " (gap(&records)) @if has_queue { " " (PERFECT_QUEUE) } }
-        @if records.iter().any(|record| has_course(&record.run)) { h2 { "Throughput" } (rate_charts(groups)) }
+        @if records.iter().any(|record| has_course(&record.run)) {
+            h2 { "Granted and refused" }
+            (rate_charts(groups))
+            @if records.iter().all(|record| record.run.intervals_by_due_time) { p.note { (BY_DUE_TIME) } }
+        }
         @if records.iter().any(|record| record.run.renewals.attempted > 0) {
             h2 { "Renewals" }
             div.chart data-chart="renewals" {}

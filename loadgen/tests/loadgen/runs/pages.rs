@@ -49,7 +49,12 @@ fn a_browser_draws_the_charts_of_a_run_a_comparison_and_a_log() {
         "stale writes accepted",
         "class=\"lifeline\"",
     ];
-    let of_runs = [">difference<", ">b*<", ">a: acquisitions per second<", r#""name":"pause-node""#];
+    let of_runs = [
+        ">difference<",
+        ">b*<",
+        ">a: outcome of the acquisitions due in each second<",
+        r#""name":"pause-node""#,
+    ];
     for (page, charts, parts) in
         [("a/report.html", 3, &of_run[..]), ("runs.html", 4, &of_runs), ("logs.html", 1, &["a: hold"])]
     {
