@@ -18,7 +18,9 @@
 //! commit e3ac7e3 know only the last start.
 //!
 //! * [`records`]: what the records tell. [`start`]: one caller's steps. [`carry`]: which records an operator's command copies.
+//! * [`prolonged`]: records that a step of the clock has prolonged.
 
 pub mod carry;
+pub mod prolonged;
 pub mod records;
 pub mod start;
