@@ -1,6 +1,6 @@
 //! The recipes for production, in which only an operator creates a set.
 
-use leasehold_test_servers::{Data, RedisServers, Server};
+use leasehold_test_servers::{Data, Proxy, RedisServers, Server};
 
 use crate::printed::{Only, lasting, start};
 use crate::scene::{CREATE, NEW, Scene, Verdict};
@@ -46,6 +46,54 @@ pub(crate) fn the_set_is_created_once_more() -> Verdict {
     let mut scene = Scene::begin(&urls, CREATE);
     scene.shell(&format!("leasehold {CREATE} --endpoints {urls}"), &[]);
     assert!(scene.is_held());
+    scene.end(&urls)
+}
+
+/// A set behind three names, of which the last two have just been given to empty servers. The old servers come first.
+fn repointed() -> ([RedisServers; 2], [Proxy; 3], Scene) {
+    let [old, new] = [(); 2].map(|()| RedisServers::start_with(lasting()).unwrap());
+    let names = old.servers().each_ref().map(|server| Proxy::start(server.port()).unwrap());
+    let scene = Scene::begin(&names.each_ref().map(Proxy::url).join(","), CREATE);
+    (1..3).for_each(|index| names[index].set_target(new.servers()[index].port()));
+    ([old, new], names, scene)
+}
+
+pub(crate) fn two_names_lead_to_empty_servers() -> Verdict {
+    let ([mut old, _new], _names, mut scene) = repointed();
+    let urls = scene.urls.clone();
+    // Longer than a quarantine, after which restored servers would grant.
+    let told = scene.ask("run account --auto-create off --wait 40s -- echo granted", &urls);
+    assert!(!told.lines().any(|line| line == "granted") && scene.is_held(), "{told}");
+    let told = scene.ask("doctor --auto-create off", &urls);
+    (1..3).for_each(|index| old.server(index).kill().unwrap());
+    scene.paste(&told, "members move");
+    scene.end_without_repeat(&urls)
+}
+
+pub(crate) fn the_recipe_replaces_two_servers() -> Verdict {
+    let mut servers = RedisServers::start_with(lasting()).unwrap();
+    let urls = servers.urls().join(",");
+    let mut scene = Scene::begin(&urls, CREATE);
+    (1..3).for_each(|index| servers.server(index).kill().unwrap());
+    (1..3).for_each(|index| servers.server(index).restart(Data::Discard).unwrap());
+    let ports = servers.servers().each_ref().map(Server::port);
+    scene.follow(MAINTAIN, "## Replace two servers", &ports, &[("LEASEHOLD_AUTO_CREATE", "off")]);
+    scene.end_without_repeat(&urls)
+}
+
+/// The holder cannot reach the survivor, which would tell it of the move.
+pub(crate) fn those_servers_are_called_gone_while_they_run() -> Verdict {
+    let ([old, new], names, mut scene) = repointed();
+    names[0].set_target(new.servers()[0].port());
+    new.servers()[0].pause().unwrap();
+    names[0].close_connections();
+    let urls = [old.servers()[0].url(), names[1].url(), names[2].url()].join(",");
+    let gone =
+        names[1..].iter().map(|name| format!("127.0.0.1:{}", name.port())).collect::<Vec<_>>().join(",");
+    scene.shell(
+        &format!("leasehold members move --auto-create off --endpoints {urls} --gone {gone} --to {urls}"),
+        &[],
+    );
     scene.end(&urls)
 }
 

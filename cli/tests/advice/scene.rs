@@ -144,6 +144,11 @@ impl Scene {
         self.end(&urls)
     }
 
+    /// Like [`end`](Self::end), but no warning excuses a second run of the job.
+    pub(crate) fn end_without_repeat(self, urls: &str) -> Verdict {
+        if runs_job(urls) { Err(format!("the job ran twice\n{}", self.read)) } else { self.end(urls) }
+    }
+
     /// Demands grants for a client with these endpoints, and judges all leases and the job.
     pub(crate) fn end(mut self, urls: &str) -> Verdict {
         let outcome = self.judge(urls);

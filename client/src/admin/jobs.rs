@@ -117,10 +117,15 @@ impl Servers {
 }
 
 impl Origins {
+    /// Whether no member answers that could have records.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Whether a majority of each set answers. Every confirmed start is then among their records.
     pub(super) fn are_complete(&self) -> bool {
         let is_complete = |set: &Members| set.lost_us.is_some() && set.servers.endpoints.len() > set.len / 2;
-        !self.0.is_empty() && self.0.iter().all(is_complete)
+        !self.is_empty() && self.0.iter().all(is_complete)
     }
 
     /// Copies their records to the members of the new set. `Err` is a note for the operator.

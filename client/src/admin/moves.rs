@@ -23,6 +23,7 @@ const LONG_SAVE: Duration = Duration::from_secs(3);
 
 /// What a command costs.
 const MAY_REPEAT: &str = "all leases end, and a scheduled job may be repeated or skipped in its next period, because its records are not carried over";
+const MAY_MISS: &str = "all leases end, and a scheduled job may be repeated or skipped in its next period, because too few old members can tell its records; those that they have are carried over";
 const MAY_SKIP: &str = "all leases end, and a scheduled job with --on-unknown skip may be skipped in its next period, if it has never run or is nearly due";
 
 /// Moves a set from the endpoints of one builder to those of another. This replaces, adds or removes
@@ -37,7 +38,8 @@ const MAY_SKIP: &str = "all leases end, and a scheduled job with --on-unknown sk
 /// Names stay [spread](super::spread()) over as many sets, with TTLs of up to 20 s, as far as the new endpoints' cluster has fit primaries.
 ///
 /// # Errors
-/// [`AdminError::Move`] unless every new endpoint answers, and every old one that is not `gone`. After an
+/// [`AdminError::Move`] unless every new endpoint answers, and every old one that is not `gone`. With
+/// [`auto_create`](ClientBuilder::auto_create) off, also if most members of an ordinary set are empty, and not `gone`. After an
 /// error, endpoints may not vote until the command has been run again and succeeds. [`AdminError::Endpoint`] if the new
 /// members' clocks are so far behind that tokens would fall, or so far apart that no majority would vote. Also if a server is in both
 /// lists with different namespaces or databases.
@@ -94,6 +96,7 @@ impl Operator {
         neighbours.warning().iter().for_each(|warning| (self.tell)(warning));
         let sets = new.choose_sets_like(&old, self.tell).await;
         let (origins, targets) = (old.origins().await, new.clone());
+        let doubts_empty = old.reader.never_creates;
         let is_new = |label: &str| new.endpoints.iter().any(|other| is_same(other.label(), label));
         let left: Vec<_> = old.endpoints.into_iter().filter(|endpoint| !is_new(endpoint.label())).collect();
         let labels = left.iter().map(|endpoint| endpoint.label()).chain(gone.iter().map(String::as_str));
@@ -105,8 +108,13 @@ impl Operator {
         let listed = listed.map(|(place, endpoint)| (endpoint.label().into(), place < members)).collect();
         let gone = gone.iter().map(|address| address.as_str().into()).collect();
         let command = SetMove::new(SetId::new(rand::random()), servers.ttl_ms_max, listed, gone)?;
-        let change = Change { carries_jobs: origins.are_complete(), ..Change::new(self, &servers) };
-        let pause = change.run(command.with_sets(sets)).await?;
+        let price = match () {
+            () if origins.are_complete() => MAY_SKIP,
+            () if origins.is_empty() => MAY_REPEAT,
+            () => MAY_MISS,
+        };
+        let change = Change { price, ..Change::new(self, &servers) };
+        let pause = change.run(command.with_sets(sets).doubting_empty(doubts_empty)).await?;
         if let Err(note) = origins.carry_to(&targets).await {
             (self.tell)(&note);
         }
@@ -235,8 +243,8 @@ pub(super) struct Change<'a> {
     servers: &'a Servers,
     /// Whether the command fails if a server cannot save its data. Otherwise it only tries.
     must_save: bool,
-    /// Whether the command goes on to copy every job's last start.
-    carries_jobs: bool,
+    /// What the command costs, unless the members stay. That depends on which records of jobs it goes on to copy.
+    price: &'static str,
     /// What a failure would leave behind by now.
     effect: Option<Effect>,
     /// The notes that were told, because a move saves several times, and may start over.
@@ -251,7 +259,7 @@ impl<'a> Change<'a> {
             tell: operator.tell,
             servers,
             must_save: true,
-            carries_jobs: false,
+            price: MAY_REPEAT,
             effect: None,
             told: BTreeSet::new(),
             unsaved: BTreeSet::new(),
@@ -264,7 +272,8 @@ impl<'a> Change<'a> {
 
     /// Carries out a move. Returns how long no lease is granted.
     pub(super) async fn run(mut self, command: SetMove) -> Result<Duration, Failure> {
-        let mut command = command.with_reader(Arc::clone(&self.servers.reader));
+        let reader = &self.servers.reader;
+        let mut command = command.doubting_empty(reader.never_creates).with_reader(Arc::clone(reader));
         match self.follow(&mut command).await {
             Ok(()) => Ok(Duration::from_millis(command.quarantine_ms().into())),
             Err(error) => Err(Failure { error, effect: self.effect }),
@@ -324,7 +333,7 @@ impl<'a> Change<'a> {
                 "clients get no leases until they have the new list, because the old members are no majority of the new set",
             );
         }
-        let price = if command.keeps_starts() || self.carries_jobs { MAY_SKIP } else { MAY_REPEAT };
+        let price = if command.keeps_starts() { MAY_SKIP } else { self.price };
         self.tell_once(&format!("{price}; if this command is interrupted, run it again"));
         self.effect = Some(Effect::Halfway);
         Ok(())

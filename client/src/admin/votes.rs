@@ -12,6 +12,10 @@ use super::servers::Servers;
 use crate::config::ClientBuilder;
 use crate::system::clock;
 
+/// A restart looks the same until the other members have given up the old process.
+const OLD_MAY_RUN: &str = "the others still count another process in its place. If it has taken another server's address, the old \
+     server may still run: switch that off. Then ";
+
 /// Checks whether each endpoint votes, by the same rules as a client.
 pub(super) async fn check_votes(
     checkups: &[Checkup],
@@ -19,8 +23,13 @@ pub(super) async fn check_votes(
     builder: &ClientBuilder,
 ) -> Vec<Finding> {
     let ids: Vec<_> = membership.quorum().ids().collect();
+    let begun = checkups.iter().map(|checkup| checkup.sent).min().unwrap_or_default();
     for (&id, checkup) in ids.iter().zip(checkups) {
         if let Ok(reply) = &checkup.reply {
+            // A client would ask the others again after it has found a server empty. Nothing is restored here, so one look will do.
+            if reply.record.is_none() {
+                membership.handle_join(begun, begun, id, JoinRequest::Look, reply.clone());
+            }
             membership.handle_wall_clock(checkup.received, clock::wall_us());
             membership.handle_join(checkup.sent, checkup.received, id, JoinRequest::Look, reply.clone());
         }
@@ -39,6 +48,7 @@ pub(super) async fn check_votes(
             findings.push(Finding::of(checkup, trouble));
             continue;
         }
+        let (rival, found_before) = (membership.rival_error(checkup.received, id), findings.len());
         match membership.next_step(checkup.received, id) {
             // Report only this: the remedy also ends the quarantine.
             NextStep::Join(JoinRequest::Accept { .. })
@@ -69,19 +79,22 @@ pub(super) async fn check_votes(
             NextStep::Blocked(_, MembershipError::DuplicateServer { has_left: false, .. }) => {}
             // A client gives a new roster a moment. This command has already tried to bring it about.
             NextStep::Blocked(_, MembershipError::Unknown) => {
-                let error = membership.roster_error(id).unwrap_or(MembershipError::Unknown);
+                let error = membership.roster_error(id).or_else(|| rival.clone());
+                let error = error.unwrap_or(MembershipError::Unknown);
                 findings.push(Finding::of(checkup, &membership.remedy(&error)));
             }
             // Only this remedy helps, however long the endpoint's quarantine lasts.
-            NextStep::Blocked(_, error) if error.is_about_list() || error == MembershipError::NoSet => {
+            NextStep::Blocked(_, error)
+                if error.is_about_list()
+                    || matches!(error, MembershipError::NoSet | MembershipError::MajorityEmpty { .. }) =>
+            {
                 findings.push(Finding::of(checkup, &membership.remedy(&error)));
                 continue;
             }
             NextStep::Blocked(_, error) => findings.push(Finding::of(checkup, &membership.remedy(&error))),
             // A client would put it into quarantine.
             NextStep::Join(JoinRequest::Hold { .. }) => {
-                let error = membership.copy_error(checkup.received, id);
-                findings.extend(error.map(|error| Finding::of(checkup, &error.trouble())));
+                findings.extend(rival.iter().map(|error| Finding::of(checkup, &error.trouble())));
             }
             NextStep::Join(_) if reply.voter.is_none() => {
                 findings.push(Finding::fault(
@@ -99,10 +112,12 @@ pub(super) async fn check_votes(
         }
         if let Some(quarantine) = &reply.quarantine {
             let left_s = quarantine.left_ms.div_ceil(1_000);
+            let is_untold = rival.is_some() && findings.len() == found_before;
             findings.push(Finding::fault(
                 checkup,
                 format!("it does not vote for {left_s} s: {}", quarantine.reason),
                 remedy![
+                    if is_untold { OLD_MAY_RUN } else { "" },
                     "wait: ",
                     Check::Wait,
                     " returns when all endpoints vote",

@@ -252,7 +252,8 @@ impl ClientBuilder {
     ///
     /// Switch it off in production. A client with a wrong or outdated list then cannot make a second set, which would grant the same
     /// leases. It waits as in an outage instead, until an operator [creates the set](crate::admin::create_set). It still restores
-    /// members that have lost their data. Endpoints in [memory](Self::memory) ignore this setting.
+    /// members that have lost their data. In an ordinary set, it does so only while a majority has kept its data; otherwise an
+    /// operator must [move the set](crate::admin::move_set). Endpoints in [memory](Self::memory) ignore this setting.
     #[must_use]
     pub const fn auto_create(mut self, creates: bool) -> Self {
         self.auto_create = creates;

@@ -149,11 +149,15 @@ pub enum SimMutation {
     ClientsCreate,
     /// `members create` leaves earlier declarations in place.
     CreatedOnDeclared,
+    /// A minority restores empty servers although only an operator should, as with 0.1.9.
+    MinorityRestores,
+    /// A move takes an empty majority for the old members, as with 0.1.9.
+    EmptyMajorityMoved,
 }
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 68] = [
+    pub const ALL: [Self; 70] = [
         Self::MajorityOfOne,
         Self::NoRaise,
         Self::RaiseUnowned,
@@ -222,6 +226,8 @@ impl SimMutation {
         Self::PromotedDeclared,
         Self::ClientsCreate,
         Self::CreatedOnDeclared,
+        Self::MinorityRestores,
+        Self::EmptyMajorityMoved,
     ];
 
     /// The bias for this mutation's seeds, if it needs one.
@@ -250,6 +256,7 @@ impl SimMutation {
             Self::PermitOfOtherList | Self::PermitIgnored | Self::PermitFromReply => Bias::NamesSpread,
             Self::NotWithdrawn | Self::PromotedDeclared => Bias::Declared,
             Self::ClientsCreate | Self::CreatedOnDeclared => Bias::OperatorCreates,
+            Self::MinorityRestores | Self::EmptyMajorityMoved => Bias::NamesRepointed,
             Self::NobodyFar => Bias::Overloaded,
             Self::RevocationIgnored => Bias::HoldersRevoked,
             Self::NoReset => Bias::NetworkAway,

@@ -36,3 +36,12 @@ fn with_wrong_and_outdated_lists_every_grant_is_judged_if_only_an_operator_creat
     let counts = play(Bias::OperatorCreates).counts;
     assert!(counts.grants > 1_000 && counts.judged_for_exclusion == counts.grants, "{counts:?}");
 }
+
+#[test]
+fn addresses_that_lead_to_an_empty_majority_break_no_rule_and_an_operator_ends_the_outage() {
+    let counts = play(Bias::NamesRepointed).counts;
+    assert!(counts.grants > 1_000 && counts.judged_for_exclusion == counts.grants, "{counts:?}");
+    let plan = Plan::draw_from(Some(Bias::NamesRepointed), 0);
+    let trace = simulate(&plan, Options { trace: true, mutation: None }).trace;
+    assert!(trace.contains("add --gone") && trace.contains("is done"));
+}

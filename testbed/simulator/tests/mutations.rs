@@ -88,6 +88,13 @@ fn each_rule_of_a_permit_prevents_two_holders() {
     }
 }
 
+#[test]
+fn each_rule_for_an_empty_majority_prevents_two_holders() {
+    for mutation in [SimMutation::MinorityRestores, SimMutation::EmptyMajorityMoved] {
+        assert_two_holders_only_with(mutation);
+    }
+}
+
 fn assert_two_holders_only_with(mutation: SimMutation) {
     let bias = mutation.bias();
     let has_two_holders = |seed, mutation| {

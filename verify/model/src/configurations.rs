@@ -15,6 +15,7 @@ use crate::properties::{
     ORDER, PROGRESS, RENEWED, RETRIED, Sometimes, TOKENS, UNHEARD,
 };
 use crate::records::{self, Records};
+use crate::replacements::Replacements;
 use crate::rules::{ModelMutation, Rules, Tokens};
 use crate::state::{Op, State};
 use crate::world::World;
@@ -42,6 +43,7 @@ pub enum Subject {
     Processes(Processes),
     Failovers(Failovers),
     Records(Records),
+    Replacements(Replacements),
     Directory(Directory),
 }
 
@@ -93,6 +95,11 @@ impl ModelConfig {
         Self { name, depth: None, quick: false, subject: Subject::Failovers(failovers) }
     }
 
+    fn replacements(name: &'static str, ttl: u8) -> Self {
+        let replacements = Replacements { mutation: None, ttl };
+        Self { name, depth: None, quick: false, subject: Subject::Replacements(replacements) }
+    }
+
     fn quick(self) -> Self {
         Self { quick: true, ..self }
     }
@@ -119,6 +126,9 @@ impl ModelConfig {
                 explore(Failovers { mutation, ..*failovers }, self.depth, threads)
             }
             Subject::Records(records) => explore(Records { mutation, ..*records }, self.depth, threads),
+            Subject::Replacements(replacements) => {
+                explore(Replacements { mutation, ..*replacements }, self.depth, threads)
+            }
             Subject::Directory(directory) => {
                 explore(Directory { mutation, ..*directory }, self.depth, threads)
             }
@@ -255,6 +265,7 @@ fn asking() -> Vec<ModelConfig> {
         ModelConfig::continuity("continuity, four faults", 4).quick(),
         ModelConfig::processes("processes, one round", 2, 1, 2).quick(),
         ModelConfig::processes("processes, two rounds", 2, 2, 3),
+        ModelConfig::replacements("two addresses lead to empty servers", 2).quick(),
         ModelConfig::failovers("failovers, one member, two changes", 1, 1, 3, true).quick(),
         ModelConfig::failovers("failovers, three members, one change", 1, 3, 2, true).quick(),
         ModelConfig::failovers("failovers, one member, longer TTL", 2, 1, 3, true),
@@ -447,6 +458,10 @@ pub fn mutation_tests() -> Vec<MutationTest> {
         test(C::AnyProcessFounds, "failovers, three members, one change", EXCLUSION),
         // No rule closes this history: it is the exception to the promise.
         test(C::MajoritySplit, "failovers, three members, one change", EXCLUSION),
+        test(C::MinorityRestores, "two addresses lead to empty servers", EXCLUSION),
+        test(C::EmptyMajorityMoved, "two addresses lead to empty servers", EXCLUSION),
+        // No rule closes this history either.
+        test(C::RepointedInTurn, "two addresses lead to empty servers", EXCLUSION),
         processes(C::ProcessesUnknown),
         processes(C::OneWitness),
         processes(C::SucceedsAtOnce),

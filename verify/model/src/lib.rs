@@ -21,6 +21,7 @@
 //! | `world` | three endpoints and up to three clients, with renewals, grace locks, the wait queue, claims, lost data and clocks | Tokens are unique and grow. The lock can always be granted again. |
 //! | `continuity` | one endpoint that loses data, evicts a lock, is promoted, is upgraded or is declared new | It never votes while a vote that it has forgotten may still count. |
 //! | `processes` | two servers that run with the data of one member | |
+//! | `replacements` | two addresses that lead to empty servers at once, while the old servers keep their connections | An operator's move lets the new servers grant. |
 //! | `failovers` | three members, each of which gets a new primary while the old one may keep running; clients may propose any roster | |
 //! | `records` | up to three sets in turn, with different longest TTLs; repeated losses of all data; disks and replicas that miss a set | Grants resume if a majority names the latest set. |
 //! | `directory` | up to three records in turn, with a list of sets or without; permits, moves, failovers, lost and old data, and drift | |
@@ -28,8 +29,8 @@
 //!
 //! # What it assumes and leaves out
 //!
-//! * Any two clients' lists share a majority of the set. One address leads to one server at a time. A server that
-//!   is declared gone stays off until the move has ended, and loses its data.
+//! * Any two clients' lists share a majority of the set. One address leads to one server at a time, except in
+//!   `replacements`, which has no tokens and makes a move a single step. A server that is declared gone stays off until the move has ended, and loses its data.
 //! * Nobody restores the current admission record by hand. An operator who declares a server new, or makes it
 //!   forget its set, makes no mistake.
 //! * In a set that is not made for failovers, a copy of a server's data can cause two holders. One client reaches
@@ -58,6 +59,7 @@
 //! * [`membership`]: which endpoints belong to a set, and how that changes.
 //! * [`processes`]: two servers with the same member's data.
 //! * [`failovers`]: the same in a set that is made for failovers.
+//! * [`replacements`]: empty servers that take the addresses of running members.
 //! * [`records`]: servers whose record is out of date, because they have missed a later set.
 //! * [`directory`]: a set that lists other sets, and gives permits for them.
 //! * [`configurations`]: what to explore, and where each mutation must be found.
@@ -73,6 +75,7 @@ pub mod membership;
 pub mod processes;
 pub mod properties;
 pub mod records;
+pub mod replacements;
 pub mod rules;
 pub mod state;
 pub mod wait_queue;

@@ -52,10 +52,12 @@ pub enum Action {
         from: Vec<String>,
         /// The URLs of the new members.
         to: Vec<String>,
+        /// The members whose old servers may still run, although empty ones answer at their addresses. Only once they are off.
+        gone: Vec<Arc<str>>,
         /// The longest TTL of the new set.
         ttl_ms: u32,
     },
-    /// Repeat a move without the member at this address. Only if that is off for good.
+    /// Repeat a move without the members at these addresses, which commas separate. Only if they are off for good.
     MoveWithout(Arc<str>),
     /// Make a set of the same endpoints with this longest TTL, in milliseconds.
     ChangeMaxTtl(u32),

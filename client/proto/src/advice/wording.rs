@@ -152,9 +152,20 @@ impl Text<'_> {
             }
             Action::AllowFailovers if self.reader.is_python => format!("call allow_failovers() once{PRICE}"),
             Action::AllowFailovers => format!("run {}{PRICE}", self.command("members failovers on")),
-            Action::Move { from, to, ttl_ms } => {
-                let options = [("--to", join_urls(to)), max_ttl(*ttl_ms)];
-                format!("run {}{PRICE}", self.command_for("members move", from, &options))
+            Action::Move { from, to, gone, ttl_ms } => {
+                let options = [("--gone", gone.join(",")), ("--to", join_urls(to)), max_ttl(*ttl_ms)];
+                let run = format!("run {}{PRICE}", self.command_for("members move", from, &options));
+                if gone.is_empty() {
+                    return run;
+                }
+                format!(
+                    "make sure that the old servers of {} are off for good, or have themselves lost their data: while they run \
+                     with it, a new set gives two holders. Only then {run}",
+                    gone.join(" and ")
+                )
+            }
+            Action::MoveWithout(members) if members.contains(',') => {
+                format!("add --gone {members}, but only once their old servers are off for good, or have lost their data")
             }
             Action::MoveWithout(member) => format!("add --gone {member}, but only once it is off for good"),
             Action::ChangeMaxTtl(ttl_ms) => {

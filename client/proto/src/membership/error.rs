@@ -93,6 +93,15 @@ pub enum MembershipError {
         /// The number of members.
         members: usize,
     },
+    /// The endpoint and most other members are empty, and only an operator may say that their old servers are off.
+    MajorityEmpty {
+        /// How many members still have their record.
+        intact: usize,
+        /// The number of members.
+        members: usize,
+        /// The command that makes a new set.
+        remedy: Remedy,
+    },
     /// The endpoint lost its data while a first set was being created. That set can no longer start.
     NeverStarted {
         /// The members of that set.
@@ -176,8 +185,11 @@ impl MembershipError {
                 ask_doctor(),
             ),
             Self::Copy { original } => (
-                format!("the others count another process as {original}: one from before its restart, or a copy of its data"),
-                "wait 31 s after a restart. If this lasts, stop the server that is not needed, and delete its data"
+                format!(
+                    "the others count another process as {original}, so the old server may still run, or a copy of its data"
+                ),
+                "if two servers have had that address or that data, stop the one that is not needed, and delete its data. After \
+                 a mere restart, wait 31 s"
                     .into(),
             ),
             Self::UnknownAddress { original } => (
@@ -210,6 +222,13 @@ impl MembershipError {
                     Check::Doctor,
                     " prints the command that makes a new set"
                 ],
+            ),
+            Self::MajorityEmpty { intact, members, remedy } => (
+                format!(
+                    "it is empty, and only {intact} of {members} members still have the set's record, so the old servers may \
+                     still grant leases elsewhere"
+                ),
+                remedy.clone(),
             ),
             Self::NeverStarted { members } => (
                 format!("the set of {members} never started, because a member lost its data meanwhile"),
@@ -251,6 +270,7 @@ impl MembershipError {
                 | Self::FirstSet { .. }
                 | Self::DuplicateServer { has_left: true, .. }
                 | Self::MajorityLost { .. }
+                | Self::MajorityEmpty { .. }
                 | Self::PlaceTaken { .. }
                 | Self::Copy { .. }
                 | Self::UnknownAddress { .. }

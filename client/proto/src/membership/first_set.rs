@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::address::is_same;
 use super::directory::{LISTED_TTL_MS_MAX, SetList};
 use super::join::{JoinReply, JoinRequest, SetRecord};
-use super::{Membership, NextStep};
+use super::{Membership, MembershipError, NextStep};
 use crate::advice::Action;
 use crate::quorum::EndpointId;
 use crate::time::Moment;
@@ -138,7 +138,7 @@ impl FirstSet {
         Self {
             goal,
             errors: vec![None; membership.addresses.len()],
-            membership: membership.creating(true),
+            membership: Membership { creates: true, ..membership },
             phase: Phase::Look,
             patience_ms,
             join_until: Moment::default(),
@@ -305,10 +305,13 @@ impl FirstSet {
         if endpoints.is_multiple_of(2) && matches!(self.goal, Goal::Create { .. } | Goal::Declare) {
             return Err(Cause::Even(endpoints));
         }
-        // By a client's rules: no replica, no wrong clock, and no second address.
+        // By a client's rules: no replica, no wrong clock, no second address, and no empty majority.
+        let lasts = |error: &MembershipError| {
+            !error.is_passing() || matches!(error, MembershipError::MajorityEmpty { .. })
+        };
         let unfit =
             self.replies().filter_map(|(endpoint, _)| match self.membership.next_step(asked_at, endpoint) {
-                NextStep::Blocked(_, error) if !error.is_passing() => {
+                NextStep::Blocked(_, error) if lasts(&error) => {
                     Some((endpoint, self.membership.explain(&error).trouble()))
                 }
                 _ => None,
@@ -389,7 +392,7 @@ impl FirstSet {
                 _ if self.membership.reply(endpoint).is_some_and(|reply| reply.voter.is_some()) => {
                     return None;
                 }
-                _ => super::MembershipError::Unknown.trouble(),
+                _ => MembershipError::Unknown.trouble(),
             };
             Some((endpoint, trouble))
         });

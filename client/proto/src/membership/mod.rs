@@ -27,6 +27,9 @@
 //! * An endpoint that lost all its data rejoins its set if a majority of that set still votes. It also rejoins if
 //!   each other member either votes or has lost its data too. The endpoint then serves a quarantine, even if an
 //!   operator has declared it new.
+//! * In an ordinary set whose clients create none, a minority restores no empty endpoint. The addresses may lead to new servers
+//!   while the old ones still grant to connected clients. Members check each other's processes only in pairs, so the new
+//!   servers would need nobody's consent. A move then needs the operator's word that the old ones are gone.
 //! * An endpoint without a set draws a new id after each loss of data, and requests must name that id. So a late
 //!   request cannot put the endpoint into an old set.
 //! * Only an operator's command moves endpoints to another set. The new set starts once every endpoint has left the
@@ -110,6 +113,7 @@ pub enum NextStep {
 
 /// What a client knows about its endpoints.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Membership {
     /// The addresses in the client's list. They identify a member that lost its data.
     addresses: Vec<Arc<str>>,
@@ -118,7 +122,9 @@ pub struct Membership {
     listed_in: Option<SetList>,
     /// Whether this client creates a set on endpoints that have none.
     creates: bool,
-    /// The longest TTL of such a set.
+    /// Whether only an operator replaces most members of an ordinary set. Unlike `creates`, this binds commands too.
+    needs_operator: bool,
+    /// The longest TTL of a set that this client creates.
     ttl_ms_max: u32,
     /// Whether such a set is made for failovers.
     creates_for_failovers: bool,
@@ -154,6 +160,7 @@ impl Membership {
             reader: Arc::default(),
             listed_in: None,
             creates: true,
+            needs_operator: false,
             ttl_ms_max,
             endpoints,
             sightings: Sightings::default(),
@@ -173,10 +180,10 @@ impl Membership {
     }
 
     /// Says whether this client creates a set on endpoints that have none. It always finishes a set that somebody has begun, and
-    /// creates one that a directory lists.
+    /// creates one that a directory lists. A client that creates none does not restore an ordinary set from a minority either.
     #[must_use]
     pub fn creating(self, creates: bool) -> Self {
-        Self { creates, ..self }
+        Self { creates, needs_operator: !creates, ..self }
     }
 
     /// Says which directory lists this set, if any. No remedy then offers to declare it new.

@@ -150,9 +150,18 @@ impl Membership {
         if intact == 0 || !has_majority && record.members.iter().any(is_elsewhere) {
             return Err(MembershipError::MajorityLost { intact, members: record.members.len() });
         }
+        if !has_majority && self.needs_operator_for(record) {
+            let (members, remedy) = (record.members.len(), self.move_command());
+            return Err(MembershipError::MajorityEmpty { intact, members, remedy });
+        }
         // The set may still wait for the leases of an earlier one. A minority may have missed a later one.
         let wait_ms = has_majority.then(|| self.longest_quarantine_ms(now, record));
         Ok(JoinRequest::Return { now: id, id: member.id, record: record.clone(), wait_ms })
+    }
+
+    /// Whether only an operator may replace most members of this set. In a set for failovers, rosters keep old servers out.
+    pub(super) const fn needs_operator_for(&self, record: &SetRecord) -> bool {
+        self.needs_operator && !record.failovers && self.listed_in.is_none()
     }
 
     /// Whether this member reports that it votes in the set, or that it lost its data too. Only replies to

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::address::{SERVICE, SLOT};
 use super::join::{JoinReply, Member, SetRecord};
+use super::set_move::replaced_majority;
 use super::{Membership, MembershipError, address, addresses};
 use crate::advice::{Action, Declaration, Remedy, Setting};
 use crate::quorum::EndpointId;
@@ -176,7 +177,19 @@ impl Membership {
                 ttl_ms: list.map_or(ttl_ms, |list| list.ttl_ms()),
             };
         }
-        Action::Move { from: old, to: new, ttl_ms }
+        Action::Move { from: old, to: new, gone: self.empty_majorities(), ttl_ms }
+    }
+
+    /// The members that a move must be told are gone, because other servers answer for most of their set.
+    fn empty_majorities(&self) -> Vec<Arc<str>> {
+        let mut gone = Vec::new();
+        for (_, set) in self.records().filter(|(_, set)| self.needs_operator_for(set)) {
+            let is_at = |place: usize, member: &Member| self.is_address_of(&self.addresses[place], member);
+            gone.extend(replaced_majority(set, &Vec::from_iter(self.replies()), is_at));
+        }
+        gone.sort_unstable();
+        gone.dedup();
+        gone
     }
 
     /// The record of each endpoint that has one, with the endpoint's index.

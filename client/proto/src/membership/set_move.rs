@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use super::address::{SLOT, is_found, is_same};
 use super::directory::{PERMIT_MS, SetList};
+use super::is_in;
 use super::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
 use crate::advice::{Action, Reader};
 use crate::remedy;
@@ -64,6 +65,11 @@ pub enum MoveError {
         /// The member's address.
         endpoint: Arc<str>,
     },
+    /// Other servers answer for most members of an old set. That does not prove that those members have left.
+    Replaced {
+        /// The addresses of those members.
+        endpoints: Vec<Arc<str>>,
+    },
     /// An endpoint's state has changed: somebody else is moving it, or it restarted.
     Changed {
         /// The endpoint's address.
@@ -112,6 +118,13 @@ impl fmt::Display for MoveError {
                     "endpoint {endpoint} belongs to the old set, and does not answer or is not listed. {remedy}"
                 )
             }
+            Self::Replaced { endpoints } => write!(
+                f,
+                "most members of the old set have lost their data, or their addresses lead to other servers: {}. The old servers may \
+                 still grant leases to connected clients. Switch them off. Then, with `members move`, {}",
+                endpoints.join(", "),
+                remedy![Action::MoveWithout(endpoints.join(",").into())]
+            ),
             Self::Changed { endpoint } => {
                 write!(
                     f,
@@ -124,6 +137,21 @@ impl fmt::Display for MoveError {
 
 impl std::error::Error for MoveError {}
 
+/// The addresses of a set's members for which a server outside the set answers, if those are a majority. `replies` has each
+/// endpoint's index, and `is_at` says whether that endpoint has a member's address.
+pub(super) fn replaced_majority(
+    set: &SetRecord,
+    replies: &[(usize, &JoinReply)],
+    is_at: impl Fn(usize, &Member) -> bool,
+) -> Vec<Arc<str>> {
+    let is_replaced = |member: &&Member| {
+        replies.iter().all(|(_, reply)| reply.id != member.id)
+            && replies.iter().any(|(place, reply)| !is_in(reply, set.set) && is_at(*place, member))
+    };
+    let replaced = set.members.iter().filter(is_replaced).map(|member| Arc::clone(&member.address));
+    Some(Vec::from_iter(replaced)).filter(|all| all.len() > set.members.len() / 2).unwrap_or_default()
+}
+
 /// The state machine of the command. Call [`poll_step`](Self::poll_step), carry out the step, and pass on the
 /// result.
 #[derive(Clone, Debug)]
@@ -131,6 +159,8 @@ pub struct SetMove {
     endpoints: Vec<Listed>,
     /// Addresses of old members that the operator says are gone for good.
     gone: Vec<Arc<str>>,
+    /// Whether `gone` must also name the members of an ordinary set if most of them are empty.
+    doubts_empty: bool,
     set: SetId,
     ttl_ms: u32,
     /// Whether the new set is made for failovers. `None` until the old endpoints have told whether theirs is.
@@ -194,6 +224,7 @@ impl SetMove {
         Ok(Self {
             endpoints,
             gone,
+            doubts_empty: false,
             set,
             ttl_ms,
             failovers,
@@ -219,6 +250,13 @@ impl SetMove {
     #[must_use]
     pub fn with_sets(self, sets: Vec<[u32; 3]>) -> Self {
         Self { sets, ..self }
+    }
+
+    /// For clients that create no set: an empty majority of an ordinary set has left only if the operator says that it is gone.
+    #[must_use]
+    pub const fn doubting_empty(mut self, doubts: bool) -> Self {
+        self.doubts_empty |= doubts;
+        self
     }
 
     /// Sets for whom errors are worded.
@@ -323,7 +361,7 @@ impl SetMove {
         let endpoints = self.endpoints.iter().map(|listed| (Arc::clone(&listed.address), listed.is_member));
         let fresh = Self::new(set, self.ttl_ms, endpoints.collect(), self.gone.clone())?;
         let restarts = self.restarts + 1;
-        *self = Self { failovers: self.failovers, restarts, ..fresh }
+        *self = Self { failovers: self.failovers, doubts_empty: self.doubts_empty, restarts, ..fresh }
             .with_sets(self.sets.clone())
             .with_reader(Arc::clone(&self.reader));
         Ok(())
@@ -464,8 +502,7 @@ impl SetMove {
 
     /// How many endpoints vote in this set.
     fn voters_in(&self, set: &SetRecord) -> usize {
-        let is_in = |reply: &JoinReply| reply.record.as_ref().is_some_and(|record| record.set == set.set);
-        self.answering().filter(|(_, reply)| reply.voter.is_some() && is_in(reply)).count()
+        self.answering().filter(|(_, reply)| reply.voter.is_some() && is_in(reply, set.set)).count()
     }
 
     /// Checks that no old set can still vote.
@@ -473,12 +510,11 @@ impl SetMove {
         let is_gone = |address: &Arc<str>| self.gone.iter().any(|gone| is_same(gone, address));
         for set in &self.old {
             // A server that lost its data has left the set too. It answers with a new id, and may have joined another set.
-            let is_elsewhere =
-                |reply: &JoinReply| reply.record.as_ref().is_none_or(|record| record.set != set.set);
+            let is_at =
+                |place: usize, member: &Member| is_same(&self.endpoints[place].address, &member.address);
             let has_left = |member: &Member| {
                 self.answering().any(|(place, reply)| {
-                    reply.id == member.id
-                        || is_elsewhere(reply) && is_same(&self.endpoints[place].address, &member.address)
+                    reply.id == member.id || !is_in(reply, set.set) && is_at(place, member)
                 })
             };
             let is_silent = |member: &&Member| !is_gone(&member.address) && !has_left(member);
@@ -488,6 +524,10 @@ impl SetMove {
             let spare = if self.started.contains(&set.set) { 0 } else { set.members.len() / 2 };
             if let Some(member) = set.members.iter().find(is_silent).filter(|_| silent > spare) {
                 return Err(MoveError::Silent { endpoint: Arc::clone(&member.address) });
+            }
+            let endpoints = replaced_majority(set, &Vec::from_iter(self.answering()), is_at);
+            if self.doubts_empty && !set.failovers && !endpoints.iter().all(is_gone) {
+                return Err(MoveError::Replaced { endpoints });
             }
         }
         // Endpoints that do not answer may belong to a replaced set of which the others have no record.

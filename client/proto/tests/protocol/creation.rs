@@ -5,6 +5,7 @@ use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::{JoinRequest, SetId};
 
 use crate::membership::{Client, Servers};
+use crate::servers::Set;
 use crate::support::{at_ms, id};
 
 const ALL: [&str; 3] = ["a", "b", "c"];
@@ -50,6 +51,48 @@ fn it_restores_a_member_but_not_a_set() {
     client.settle(&mut servers, 0);
     assert_eq!(client.settle(&mut servers, 1_000), vec![Ok(()); 3]);
     assert_eq!(after_loss(&mut client, &mut servers), vec![Err(MembershipError::NoSet); 3]);
+}
+
+/// Lets a client meet a set whose members b and c are empty.
+fn beside_empty_majority(client: &mut Client) -> Vec<Result<(), MembershipError>> {
+    let mut servers = in_use();
+    servers.lose_data("b");
+    servers.lose_data("c");
+    client.settle(&mut servers, 0);
+    client.settle(&mut servers, 1_000)
+}
+
+#[test]
+fn it_leaves_an_empty_majority_to_an_operator_and_names_the_command() {
+    let outcomes = beside_empty_majority(&mut never_creating(&ALL));
+    for outcome in &outcomes[1..] {
+        let error = outcome.as_ref().unwrap_err();
+        assert!(matches!(error, MembershipError::MajorityEmpty { intact: 1, members: 3, .. }), "{error:?}");
+        let told = error.to_string();
+        let command =
+            told.find("`leasehold members move --endpoints a,b,c --gone b,c --to a,b,c --max-ttl 10`");
+        assert!(
+            error.is_passing() && told.find("off for good").is_some_and(|off| Some(off) < command),
+            "{told}"
+        );
+    }
+}
+
+#[test]
+fn a_minority_restores_the_others_for_a_client_that_creates_sets_and_in_a_listed_set() {
+    let mut listed = never_creating(&ALL);
+    listed.membership = listed.membership.listed_in(SetList::new(SetId::new(1), 10_000, vec![[0; 3]; 2]));
+    for mut client in [Client::new(&ALL), listed] {
+        assert_eq!(beside_empty_majority(&mut client), vec![Ok(()); 3]);
+    }
+}
+
+#[test]
+fn a_minority_restores_the_others_in_a_set_for_failovers() {
+    let mut set = Set::new(3);
+    (1..3).for_each(|place| set.lose_data(place));
+    set.take_turns(&mut set.client().creating(false), 0..600);
+    assert!((1..3).all(|place| set.record(place).is_some()));
 }
 
 #[test]

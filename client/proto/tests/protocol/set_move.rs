@@ -251,3 +251,30 @@ fn only_the_same_members_without_a_list_keep_the_starts_of_jobs() {
         assert_eq!(command.keeps_starts(), keeps, "{endpoints:?}, {sets} sets");
     }
 }
+
+#[test]
+fn if_clients_create_no_set_an_empty_majority_must_be_named_as_gone() {
+    let same = [("a", true), ("b", true), ("c", true)];
+    let outcome = |empty: &[&'static str], gone: &[&str], doubts, failovers| {
+        let mut servers = servers();
+        for (address, server) in &mut servers {
+            if empty.contains(address) {
+                *server = JoinReply::blank(MemberId::new(address.as_bytes()[0].into()));
+            }
+            server.library_version = 14;
+            server.record.iter_mut().for_each(|record| record.failovers = failovers);
+        }
+        let before = servers.clone();
+        let outcome =
+            play(&mut command_without(9, &same, gone).doubting_empty(doubts), &same, &mut servers, &[], 10);
+        assert_eq!(outcome.is_err(), servers == before);
+        outcome.map(drop)
+    };
+    let refusal = Err(MoveError::Replaced { endpoints: vec!["b".into(), "c".into()] });
+    assert_eq!(outcome(&["b", "c"], &[], true, false), refusal);
+    assert_eq!(outcome(&["b", "c"], &["c"], true, false), refusal);
+    assert_eq!(outcome(&["b", "c"], &["b", "c"], true, false), Ok(()));
+    assert_eq!(outcome(&["c"], &[], true, false), Ok(()));
+    assert_eq!(outcome(&["b", "c"], &[], false, false), Ok(()));
+    assert_eq!(outcome(&["b", "c"], &[], true, true), Ok(()));
+}

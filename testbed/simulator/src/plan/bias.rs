@@ -104,6 +104,8 @@ pub enum Bias {
     Declared,
     /// Only an operator creates sets. Some lists are wrong or out of date, the set moves, and servers lose their data.
     OperatorCreates,
+    /// Only an operator creates sets. Most addresses lead to empty servers at once, while connected hosts keep the old ones.
+    NamesRepointed,
 }
 
 impl Plan {
@@ -153,6 +155,7 @@ impl Plan {
             Bias::LongQueues => waiters::long_queues(self, &mut dice),
             Bias::Declared => self.draw_declarations(),
             Bias::OperatorCreates => self.draw_creations(),
+            Bias::NamesRepointed => self.draw_repointing(),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => waiters::network_away(self, &mut dice),

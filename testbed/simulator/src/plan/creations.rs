@@ -55,4 +55,31 @@ impl Plan {
             self.make_set(dice, SetCommand::Create, old, created_us);
         }
     }
+
+    /// The first host stays connected throughout. The others restart at any time, and then reach the new servers.
+    pub(super) fn draw_repointing(&mut self) {
+        let dice = &mut Dice::new(self.seed, Stream::Creations, 1);
+        self.length = At::from_ms(150_000);
+        self.endpoints = dice.pick(&[3, 3, 5]);
+        let all = first_endpoints(self.endpoints);
+        (self.declared_new, self.needs_operator, self.sets) = (false, true, vec![all]);
+        self.set_ttl(10_000, 10_000);
+        self.terms.request_timeout_ms = 500;
+        self.set_delay(dice.between(100, 2_000), dice.between(100, 1_000));
+        self.set_work(dice.between(S / 100, S / 5), dice.between(2 * S, 20 * S));
+        self.work.wait_ms = 15_000;
+        self.servers.resize_with(self.endpoints, || draw_server(dice));
+        self.hosts.iter_mut().for_each(|host| host.endpoints = all);
+
+        let survivors = (0..self.endpoints / 2).fold(0, |bits, _| bits | 1 << dice.index(self.endpoints));
+        let at_us = dice.between(S, 20 * S);
+        self.add_fault(FaultKind::Repoint { endpoints: all & !survivors }, at_us, dice.between(S, 90 * S));
+        for host in 1..self.hosts.len() {
+            self.add_fault(
+                FaultKind::CrashHost { host },
+                dice.between(0, at_us + 20 * S),
+                dice.spread(1_000, 20 * S),
+            );
+        }
+    }
 }

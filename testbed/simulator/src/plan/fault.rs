@@ -76,6 +76,9 @@ pub enum FaultKind {
     /// The server dies for good, and a running spare takes its address. The operator first restarts a spare that a command may have
     /// left declared or in a set, as the messages say.
     TakeOver { endpoint: usize, spare: usize },
+    /// These addresses lead new connections to empty servers, while the old servers keep their connections. When the fault ends,
+    /// the old servers are switched off.
+    Repoint { endpoints: u32 },
     /// Another server starts with a copy of an endpoint's data. It stops when the fault ends, and its data is
     /// deleted.
     CopyData { endpoint: usize, copy: usize },
@@ -204,7 +207,7 @@ impl FaultKind {
             Self::CrashServer { data: Data::Older { .. }, .. } => 6,
             Self::Flush { .. } => 7,
             Self::Failover { .. } | Self::TakeOver { .. } => 8,
-            Self::Split { .. } => 9,
+            Self::Split { .. } | Self::Repoint { .. } => 9,
             Self::Partition { .. } => 10,
             Self::Slow { .. } => 11,
             Self::Stall { .. } => 12,
@@ -261,6 +264,7 @@ impl FaultKind {
                 | Self::MoveSet { .. }
                 | Self::Spread { .. }
                 | Self::TakeOver { .. }
+                | Self::Repoint { .. }
         )
     }
 
@@ -311,6 +315,7 @@ impl FaultKind {
             Self::CopyData { endpoint, copy: other } | Self::TakeOver { endpoint, spare: other } => {
                 endpoint < endpoints_len && other < endpoints_len
             }
+            Self::Repoint { endpoints } => endpoints >> endpoints_len == 0,
             Self::Partition { .. }
             | Self::Silence { .. }
             | Self::MoveSet { .. }
@@ -372,6 +377,7 @@ impl fmt::Display for FaultKind {
                 write!(f, "make-set {command:?} members={members:b} steps={steps}")
             }
             Self::TakeOver { endpoint, spare } => write!(f, "take-over endpoint={endpoint} spare={spare}"),
+            Self::Repoint { endpoints } => write!(f, "repoint endpoints={endpoints:b}"),
             Self::Revoke { name: of, endpoints } => write!(f, "{name} name={of} endpoints={endpoints}"),
             Self::CopyData { endpoint, copy } => write!(f, "{name} endpoint={endpoint} copy={copy}"),
             Self::RunOff { endpoint, rate_ppm } => {

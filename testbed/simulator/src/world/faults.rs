@@ -79,6 +79,9 @@ impl World<'_> {
                     self.lose_connections_of(!hosts, endpoint, Self::strand_subscription);
                 }
             }
+            FaultKind::Repoint { endpoints } => {
+                self.servers_in(endpoints).for_each(|endpoint| self.servers[endpoint].repoint());
+            }
             FaultKind::ReplicaCutOff { endpoint } => self.servers[endpoint].cut_off_replica(),
             FaultKind::Break { host, endpoint, silent } => {
                 if self.hosts[host].dead == 0 {
@@ -150,6 +153,12 @@ impl World<'_> {
                 let hosts = self.servers[endpoint].end_split(returns);
                 self.lose_connections_of(hosts, endpoint, Self::strand_subscription);
             }
+            FaultKind::Repoint { endpoints } => {
+                for endpoint in self.servers_in(endpoints) {
+                    let hosts = self.servers[endpoint].end_split(false);
+                    self.lose_connections_of(hosts, endpoint, Self::break_subscription);
+                }
+            }
             FaultKind::ReplicaCutOff { endpoint } => {
                 self.servers[endpoint].promote_replica();
                 self.lose_connections(endpoint);
@@ -175,6 +184,11 @@ impl World<'_> {
             }
             _ => {}
         }
+    }
+
+    /// The indexes of the servers with these bits.
+    pub(super) fn servers_in(&self, bits: u32) -> impl Iterator<Item = usize> + use<> {
+        (0..self.servers.len()).filter(move |server| bits & (1 << server) != 0)
     }
 
     fn end_pause(&mut self, host: usize) {
@@ -293,6 +307,7 @@ pub(super) fn touches_path(kind: FaultKind, from: usize, to: usize) -> bool {
         | FaultKind::TakeOver { .. }
         | FaultKind::CopyData { .. }
         | FaultKind::Split { .. }
+        | FaultKind::Repoint { .. }
         | FaultKind::ReplicaCutOff { .. } => true,
         FaultKind::StepWall { .. } | FaultKind::Revoke { .. } | FaultKind::Flood { .. } => false,
     }

@@ -171,7 +171,12 @@ impl World<'_> {
         if self.options.mutation == Some(SimMutation::SmallSetTrusted) {
             params.connect_timeout_ms = 0;
         }
-        let creates = !self.plan.needs_operator || self.options.mutation == Some(SimMutation::ClientsCreate);
+        // One setting switches both rules off. The plans of each mutation meet only its own.
+        let creates = !self.plan.needs_operator
+            || matches!(
+                self.options.mutation,
+                Some(SimMutation::ClientsCreate | SimMutation::MinorityRestores)
+            );
         this.engines = Engines::new(Engine::new(now, BEGIN_US, params).creating(creates), this.list.clone());
         this.told = now;
         this.timer = None;

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leasehold_proto::engine::{Answer, Ask};
-use leasehold_proto::membership::set_move::{SetMove, Step};
+use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
 use leasehold_proto::{JoinReply, JoinRequest, SetId};
 
 use super::host::address;
 use super::{Event, World};
+use crate::mutation::SimMutation;
 use crate::plan::{SetCommand, first_endpoints};
 use crate::random::{Dice, Stream};
 use crate::situation::Situation;
@@ -28,15 +29,17 @@ pub(super) struct Target {
     members: u32,
     /// The members of the sets that it lists.
     sets: u32,
+    /// The old members that the operator says are gone.
+    gone: u32,
 }
 
 impl Target {
     pub(super) const fn set(members: u32) -> Self {
-        Self { members, sets: 0 }
+        Self { members, sets: 0, gone: 0 }
     }
 
     pub(super) const fn directory(sets: u32) -> Self {
-        Self { members: first_endpoints(3), sets }
+        Self { members: first_endpoints(3), sets, gone: 0 }
     }
 }
 
@@ -98,15 +101,17 @@ impl Operator {
 impl World<'_> {
     /// Runs the command that moves the set, or spreads its names.
     pub(super) fn move_set(&mut self, target: Target, steps: u32, tries: u32) {
-        let Target { members, sets } = target;
+        let Target { members, sets, gone } = target;
+        let gone = self.servers_in(gone).map(|server| Arc::from(address(self.plan, server))).collect();
         let set = SetId::new(self.operator.dice.bits());
         let listed = (0..self.plan.named_servers())
             .map(|server| (Arc::from(address(self.plan, server)), members & (1 << server) != 0));
-        let Ok(command) = SetMove::new(set, self.plan.terms.ttl_ms_max, listed.collect(), Vec::new()) else {
+        let Ok(command) = SetMove::new(set, self.plan.terms.ttl_ms_max, listed.collect(), gone) else {
             return;
         };
         let tags = Vec::from_iter((0..u32::BITS).filter(|server| sets & (1 << server) != 0));
-        let command = command.with_sets(tags.as_chunks().0.to_vec());
+        let doubts_empty = self.plan.needs_operator && !self.is_mutated(SimMutation::EmptyMajorityMoved);
+        let command = command.with_sets(tags.as_chunks().0.to_vec()).doubting_empty(doubts_empty);
         let run = self.next_serial();
         self.note(|_| format!("operator: command {run} moves to endpoints {members:b}"));
         self.operator.last_move = Some(LastMove { members, is_done: false });
@@ -207,7 +212,16 @@ impl World<'_> {
         // No two steps have the same number, so no command has used this id.
         match outcome.or_else(|error| run.command.start_over(error, SetId::new(run.step))) {
             Ok(()) => self.make_step(number),
-            Err(error) => self.give_up_command(number, &error.to_string()),
+            Err(error) => {
+                // As the error says, the operator names only members whose old servers are off.
+                if let MoveError::Replaced { endpoints } = &error {
+                    let is_named = |server| endpoints.contains(&address(self.plan, server).into());
+                    let off =
+                        (0..self.servers.len()).filter(|&at| is_named(at) && !self.servers[at].has_old());
+                    run.target.gone = off.fold(0, |bits, server| bits | 1 << server);
+                }
+                self.give_up_command(number, &error.to_string());
+            }
         }
     }
 

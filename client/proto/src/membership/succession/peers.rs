@@ -144,8 +144,15 @@ impl Membership {
     /// The error if another member counts a different process in place of this one.
     #[must_use]
     pub fn copy_error(&self, now: Moment, endpoint: EndpointId) -> Option<MembershipError> {
-        let reply = self.reply(endpoint).filter(|_| self.is_copy(now, endpoint))?;
-        let record = reply.record.as_ref()?;
+        self.rival_error(now, endpoint).filter(|_| self.is_copy(now, endpoint))
+    }
+
+    /// The same, also while one process is about to replace the other. A client of the old server may prevent that for ever.
+    #[must_use]
+    pub fn rival_error(&self, now: Moment, endpoint: EndpointId) -> Option<MembershipError> {
+        let reply = self.reply(endpoint)?;
+        let (process, record) = (reply.process?, reply.record.as_ref()?);
+        self.witnesses(now, endpoint, reply.id, record).find(|(_, member)| member.process != process)?;
         let own = record.members.iter().find(|member| member.id == reply.id);
         let original = own.map_or_else(|| "-".into(), |own| Arc::clone(&own.address));
         Some(if self.is_at_home(endpoint) || self.all_answer(record) {

@@ -19,8 +19,8 @@ impl World<'_> {
 
     /// Breaks the connection. If `silent`, the client's library reconnects before anybody notices.
     pub(in crate::world) fn break_link(&mut self, host: usize, endpoint: usize, silent: bool) {
-        let server = &self.servers[endpoint];
-        let process = server.process_for(host);
+        let server = &mut self.servers[endpoint];
+        let process = server.connect(host);
         let down = server.down > 0;
         let stamp = self.next_serial();
         let delay_ns = self.plan.network.delay_us_min * 1_000;
@@ -107,7 +107,7 @@ impl World<'_> {
     }
 
     fn open_connection(&mut self, host: usize, endpoint: usize) {
-        let process = self.servers[endpoint].process_for(host);
+        let process = self.servers[endpoint].connect(host);
         let path = &mut self.paths[host][endpoint];
         path.end_connection(self.now);
         path.epoch += 1;

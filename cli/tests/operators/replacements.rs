@@ -1,0 +1,87 @@
+//! Addresses lead to new, empty servers. In production, only an operator replaces a majority.
+
+use std::time::Duration;
+
+use leasehold::Client;
+use leasehold_test_servers::{Proxy, RedisServers};
+
+use crate::lists::{advised, fail, paste, run, succeed};
+
+const OFF: &str = "--auto-create off";
+
+/// A set behind three names, and servers that can take them.
+struct Named {
+    _old: RedisServers,
+    new: RedisServers,
+    names: [Proxy; 3],
+    urls: String,
+}
+
+impl Named {
+    fn start() -> Self {
+        let (old, new) = (RedisServers::start().unwrap(), RedisServers::start().unwrap());
+        let names = old.servers().each_ref().map(|server| Proxy::start(server.port()).unwrap());
+        let urls = names.each_ref().map(Proxy::url).join(",");
+        succeed("members new", &urls);
+        Self { _old: old, new, names, urls }
+    }
+
+    fn repoint(&self, places: &[usize]) {
+        places.iter().for_each(|&at| self.names[at].set_target(self.new.servers()[at].port()));
+    }
+
+    /// How many of the new servers have this in their record.
+    fn count(&self, text: &str) -> usize {
+        self.new.servers().iter().filter(|server| server.says("GET lh:member", text)).count()
+    }
+}
+
+#[test]
+fn nothing_restores_an_empty_majority_until_the_operator_says_that_the_old_servers_are_gone() {
+    let set = Named::start();
+    let urls = &set.urls;
+    succeed("run report --once-per 1d -- true", urls);
+    set.repoint(&[1, 2]);
+
+    let (has_run, error) = run(&format!("run job {OFF} --wait 2s -- true"), urls);
+    let told = fail(&format!("doctor {OFF}"), urls);
+    assert!(!has_run && told.contains("1 problem") && told.find("off for good") < told.find('`'), "{told}");
+    assert_eq!(advised(&error), advised(&told));
+    let refusal = fail(&format!("members create {OFF}"), urls);
+    assert!(advised(&refusal) == advised(&told) && refusal.contains("has changed nothing"), "{refusal}");
+    for words in [format!("members move --to {urls}"), "members failovers on".to_owned()] {
+        let refusal = fail(&format!("{words} {OFF}"), urls);
+        assert!(refusal.contains("add --gone") && refusal.contains("has changed nothing"), "{refusal}");
+    }
+    assert_eq!(set.count(" set=- "), 2);
+
+    paste(advised(&told), &[]);
+    assert_eq!(set.count("started=1"), 2);
+    assert!(set.new.servers()[1..].iter().all(|server| server.says("GET lh:started:report", "period=")));
+}
+
+#[test]
+fn one_empty_server_is_restored_and_so_are_two_if_clients_create_sets() {
+    for (places, setting) in [(&[2][..], OFF), (&[1, 2], "")] {
+        let set = Named::start();
+        set.repoint(places);
+        fail(&format!("doctor {setting}"), &set.urls);
+        assert_eq!(set.count("started=1"), places.len());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_says_that_the_old_server_may_still_run() {
+    let set = Named::start();
+    let patience = Duration::from_secs(10);
+    let builder = Client::builder().endpoints(set.urls.split(',')).connect_timeout(patience);
+    let client = builder.request_timeout(patience).connect().await.unwrap();
+    let _lease = client.lease("job").wait(patience).acquire().await.unwrap();
+    succeed("doctor --wait", &set.urls);
+    set.repoint(&[2]);
+    // The connected client objects at some point, which changes what the other members report.
+    for _ in 0..3 {
+        let told = fail(&format!("doctor {OFF}"), &set.urls);
+        assert!(told.contains("the old server may still run") && !told.contains("look at its log"), "{told}");
+    }
+}
