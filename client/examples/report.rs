@@ -12,7 +12,7 @@ async fn write_report(token: FencingToken) -> String {
 }
 
 async fn nightly(locks: &Client) -> Result<(), AcquireError> {
-    let report = locks.lease("nightly-report").once_per(Duration::from_secs(24 * 3_600));
+    let report = locks.lease("nightly-report").min_interval(Duration::from_secs(3_600));
     let report = report.wait(Duration::from_secs(60)); // restarted servers give no votes for 31 s
     match report.run_in_task(|lease| async move { write_report(lease.fencing_token()).await }).await {
         Ok(RunOutcome::Done { value, .. }) => println!("{value}"),

@@ -44,7 +44,8 @@
 //! |---|---|
 //! | one holder | [`Client::lease`], [`LeaseRequest`] |
 //! | one leader | [`Client::elect`] |
-//! | up to N holders, several names, one start in each period | [`LeaseRequest::holders`], [`LeaseRequest::and`], [`LeaseRequest::once_per`] |
+//! | up to N holders, several names | [`LeaseRequest::holders`], [`LeaseRequest::and`] |
+//! | a scheduled job that only one machine starts | [`LeaseRequest::min_interval`], [`LeaseRequest::once_per`] |
 //! | to know when a lease ends, and why | [`LeaseHandle::lost`], [`LossReason`] |
 //! | tests without servers | [`memory`] |
 //!

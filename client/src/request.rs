@@ -4,13 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_proto::{LeaseName, LossReason, NameError, Renewal};
+use leasehold_proto::{LeaseName, LossReason, Moment, NameError, Renewal};
 
 use crate::acquirer::Acquirer;
-use crate::error::AcquireError;
+use crate::error::{AcquireError, ConfigError};
 use crate::lease::{Lease, LeaseHandle};
 use crate::recipes::holders::take_slot;
-use crate::recipes::schedule::{OnUnknown, Schedule, StartGate, take_to_start};
+use crate::recipes::schedule::{self, OnUnknown, Schedule, Spacing, StartGate, take_to_start};
 use crate::recipes::several_names::{Names, take_all};
 use crate::runtime::router::Router;
 use crate::work::{RunOutcome, WorkKind, run_under};
@@ -25,9 +25,12 @@ pub struct LeaseRequest {
     others: Vec<LeaseName>,
     holders: u16,
     wait: Duration,
-    /// For a scheduled job: its period, and what to do if its last start may be forgotten.
+    /// For a scheduled job: its interval or its period, and what to do if its last start may be forgotten.
+    min_interval: Option<Duration>,
     once_per: Option<Duration>,
     on_unknown: OnUnknown,
+    /// When the job was due, if the caller has waited for endpoints since.
+    pub(crate) asked: Option<Moment>,
 }
 
 impl LeaseRequest {
@@ -38,8 +41,10 @@ impl LeaseRequest {
             others: Vec::new(),
             holders: 1,
             wait: router.common.config.limits.wait,
+            min_interval: None,
             once_per: None,
             on_unknown: OnUnknown::default(),
+            asked: None,
         }
     }
 
@@ -55,8 +60,8 @@ impl LeaseRequest {
     /// The lease is lost as soon as one of its names is. The others then remain locked until [`release`](Lease::release)
     /// is called, or their TTL has passed.
     ///
-    /// With [`holders`](Self::holders), the lease has a slot of each name, and none of the names themselves. With
-    /// [`once_per`](Self::once_per), the first name identifies the job. All other settings apply to all names.
+    /// With [`holders`](Self::holders), the lease has a slot of each name, and none of the names themselves. The first name
+    /// identifies a [scheduled job](Self::min_interval). All other settings apply to all names.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -82,7 +87,8 @@ impl LeaseRequest {
     /// Default: one, which locks the name itself. Zero counts as one.
     ///
     /// With more, each holder has a name and tokens of its own: `import.1`, `import.2` and so on, as with
-    /// `leasehold run --holders`. With [`once_per`](Self::once_per), as many starts are granted in each period.
+    /// `leasehold run --holders`. With [`min_interval`](Self::min_interval) or [`once_per`](Self::once_per), as many starts
+    /// are granted in each interval or period.
     ///
     /// **With [`and`](Self::and), this takes a slot of each name.** `holders(3).and("account:7")` locks `account:7.1`
     /// or another slot, so it does not protect `account:7`. The client warns of that once. Take a slot, and then the
@@ -148,22 +154,61 @@ impl LeaseRequest {
     /// A [shutdown](crate::Client::shutdown) ends the lease earlier.
     ///
     /// This keeps a short job from running again on a machine whose clock is behind.
-    /// [`once_per`](Self::once_per) does the same for any period, and also works if this process exits early.
+    /// [`min_interval`](Self::min_interval) does the same, and also works if this process exits early.
     pub const fn hold_at_least(mut self, time: Duration) -> Self {
         self.acquirer.hold_min = time;
         self
     }
 
-    /// For scheduled jobs: grants the lease once for each tick of a schedule, to the first machine that asks. The others
-    /// get [`AcquireError::AlreadyStarted`], even if the job was short, failed or crashed.
+    /// For scheduled jobs: grants the lease unless the job has started within this time, which is 1 s to 31 days. Otherwise
+    /// the caller gets [`AcquireError::AlreadyStarted`], even if the job was short, failed or crashed. So does a caller that was
+    /// waiting when another machine started the job.
     ///
-    /// Call it on each machine for each tick of a schedule. The period is 1 s to 31 days.
+    /// **An interval as long as the schedule's period would skip every other run.** Add the [`wait`](Self::wait) to how late a
+    /// machine can be. Choose an interval that is longer than that sum, and shorter than the schedule's shortest gap minus that
+    /// sum. The client logs a warning if it refuses a caller in the last twentieth of the interval.
     ///
-    /// * One of all calls for a tick starts the job, even if calls are up to half a period late.
+    /// * A refused caller does not move the last start.
+    /// * A shorter interval applies at once, and a longer one from the next start.
+    /// * With [several names](Self::and), the first one identifies the job.
+    /// * Requests with neither this setting nor [`once_per`](Self::once_per) ignore earlier starts. Those with both fail with
+    ///   [`ConfigError::IntervalAndPeriod`].
+    /// * An acquisition that is dropped while it records the start may count as a start.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let endpoints = leasehold::memory::MemoryEndpoints::new(3)?;
+    /// # let locks = leasehold::Client::builder().memory(&endpoints).connect().await?;
+    /// use leasehold::{AcquireError, RunOutcome};
+    ///
+    /// // Each machine runs this at midnight.
+    /// match locks.lease("report").min_interval(Duration::from_secs(3_600)).run(|_| async { /* work */ }).await {
+    ///     Ok(RunOutcome::Done { .. }) | Err(AcquireError::AlreadyStarted { .. }) => {}
+    ///     Ok(RunOutcome::Lost(reason)) => return Err(format!("the report may be unfinished: {reason}").into()),
+    ///     Err(error) => return Err(error.into()),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub const fn min_interval(mut self, interval: Duration) -> Self {
+        self.min_interval = Some(interval);
+        self
+    }
+
+    /// For workers that ask all the time, and want one run in each period: grants the lease once for each tick of a schedule, to
+    /// the first machine that asks. The others get [`AcquireError::AlreadyStarted`], even if the job was short, failed or crashed.
+    ///
+    /// The period is 1 s to 31 days. The client infers the ticks from earlier calls, so if a timer or cron starts your job,
+    /// prefer [`min_interval`](Self::min_interval). An uneven schedule needs its shortest gap as the period.
+    ///
+    /// * One of all calls for a tick starts the job, even if calls are up to half a period late. But one start off
+    ///   schedule shifts the ticks for good, and then calls must be less than four tenths of a period late.
     /// * A start blocks other starts for nine tenths of the period, so the next tick may come early.
     /// * A start that is up to half a period late does not block the next tick, because endpoints remember
     ///   when the previous tick was. If there was no previous tick, a call at least half a period after the
-    ///   first start counts as the next tick.
+    ///   first start counts as the next tick. That holds again after every gap, but not on a new set.
     /// * If callers ask between ticks, for example every minute, each start blocks the job for nine tenths of
     ///   the period.
     ///
@@ -194,11 +239,28 @@ impl LeaseRequest {
         self
     }
 
-    /// With [`once_per`](Self::once_per): whether to start the job if endpoints have lost the record of
-    /// earlier starts. Default: [`OnUnknown::Run`].
+    /// With [`min_interval`](Self::min_interval) or [`once_per`](Self::once_per): whether to start the job if its last
+    /// start is unknown. Default: [`OnUnknown::Run`].
     pub const fn on_unknown(mut self, on_unknown: OnUnknown) -> Self {
         self.on_unknown = on_unknown;
         self
+    }
+
+    fn schedule(&self) -> Result<Option<Schedule>, ConfigError> {
+        let spacing = match (self.min_interval, self.once_per) {
+            (None, None) => return Ok(None),
+            (Some(interval), None) => Spacing::Interval(interval),
+            (None, Some(period)) => Spacing::Period(period),
+            (Some(_), Some(_)) => return Err(ConfigError::IntervalAndPeriod),
+        };
+        let asked = self.asked.unwrap_or_else(|| self.acquirer.router.common.now());
+        Ok(Some(Schedule { spacing, on_unknown: self.on_unknown, asked }))
+    }
+
+    /// Fails if this is a scheduled job that has started already. It takes no lease.
+    pub(crate) async fn check_start(&self) -> Result<(), AcquireError> {
+        let Some(schedule) = self.schedule()? else { return Ok(()) };
+        schedule::check(&self.acquirer.router, &self.name.clone()?, schedule).await
     }
 
     /// Acquires the lease. If it is held, callers wait in a queue, first come, first served. The wait runs in a `tracing`
@@ -210,9 +272,10 @@ impl LeaseRequest {
     /// The [`AcquireError`] of the last attempt when the wait is over, or at once if another attempt cannot
     /// help.
     pub async fn acquire(self) -> Result<Lease, AcquireError> {
+        let schedule = self.schedule();
         let acquire = || async {
             let names = Names { first: self.name.clone()?, others: self.others };
-            let schedule = self.once_per.map(|period| Schedule { period, on_unknown: self.on_unknown });
+            let schedule = schedule?;
             let (acquirer, wait) = (&self.acquirer, self.wait);
             // The futures of the recipes are large, and few requests need them.
             match schedule {

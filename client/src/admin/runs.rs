@@ -8,7 +8,7 @@ use leasehold_proto::LeaseName;
 use super::servers::Servers;
 use crate::system::identity::Holder;
 
-/// The last run of a scheduled job ([`LeaseRequest::once_per`](crate::LeaseRequest::once_per)).
+/// The last run of a scheduled job ([`LeaseRequest::min_interval`](crate::LeaseRequest::min_interval)).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobRun {

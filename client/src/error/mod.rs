@@ -16,6 +16,7 @@ use self::gist::{NOT_TAKEN, RECORDING_START, SLOTS_TAKEN};
 pub(crate) use self::reasons::describe;
 use self::reasons::{Causes, held, no_quorum, too_late, ttl_too_long};
 pub use self::reasons::{EndpointReason, EndpointReasons};
+use self::time::{exactly, exactly_ms};
 use crate::loss_text::explain;
 pub use time::hours_and_minutes;
 
@@ -106,7 +107,7 @@ pub enum ConfigError {
         setting: &'static str,
     },
     /// A duration is out of range.
-    #[error("{setting} is {value:?}; it must be {min_ms} ms to {max_ms} ms{}", if_long_ttl(setting, *value, *max_ms))]
+    #[error("{setting} is {}; it must be {} to {}{}", exactly(*value), exactly_ms(*min_ms), exactly_ms(*max_ms), if_long_ttl(setting, *value, *max_ms))]
     Range {
         /// The name of the setting.
         setting: &'static str,
@@ -117,6 +118,11 @@ pub enum ConfigError {
         /// The largest valid value, in milliseconds.
         max_ms: u32,
     },
+    /// A request has both [`min_interval`](crate::LeaseRequest::min_interval) and [`once_per`](crate::LeaseRequest::once_per).
+    #[error(
+        "min_interval and once_per exclude each other; for a job that a schedule starts, keep min_interval"
+    )]
+    IntervalAndPeriod,
 }
 
 /// Other locks need a TTL that outlasts the work.
@@ -208,7 +214,7 @@ pub enum AcquireError {
     /// The name is empty, or longer than 1,024 bytes. Nothing has been sent.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// The TTL is invalid. Nothing has been sent.
+    /// The TTL, or the interval or period of a job, is invalid. Nothing has been sent.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The lease is held. Wait, or do something else. The message tells if this client is the holder:
@@ -247,7 +253,7 @@ pub enum AcquireError {
     },
     /// Too few endpoints voted, so nobody knows whether the lock is free. See each endpoint's reason.
     ///
-    /// With [`once_per`](crate::LeaseRequest::once_per), endpoints may have recorded the start without confirming it. The
+    /// For a [scheduled job](crate::LeaseRequest::min_interval), endpoints may have recorded the start without confirming it. The
     /// message then says that the start may count, although the job has not run.
     #[error("{}", no_quorum(name, endpoints))]
     NoQuorum {
@@ -267,8 +273,8 @@ pub enum AcquireError {
         /// Each endpoint's reply.
         endpoints: EndpointReasons,
     },
-    /// The job has already started in this period ([`once_per`](crate::LeaseRequest::once_per)). There is
-    /// nothing to do.
+    /// The job has already started within its [interval](crate::LeaseRequest::min_interval), or in this
+    /// [period](crate::LeaseRequest::once_per). There is nothing to do.
     #[error("job {name:?} has started already, and may start again in {}", hours_and_minutes(*left))]
     AlreadyStarted {
         /// The name.
@@ -276,10 +282,10 @@ pub enum AcquireError {
         /// The time until the job may start again.
         left: Duration,
     },
-    /// Endpoints may have forgotten whether the job has started in this period, and the request says to
+    /// The client cannot tell whether the job has started in this interval or period, and the request says to
     /// [skip](crate::OnUnknown::Skip) it then.
     #[error(
-        "job {name:?} is skipped: it may have started already, but a majority of endpoints is down, or has restarted, lost data or been replaced since. \
+        "job {name:?} is skipped: it may have started already, but a majority of endpoints is down, or has restarted, lost data or been replaced since, or could not be read. \
          The client's warning says how long that lasts. To start the job once, check that it has not run, and request it without a schedule"
     )]
     StartUnknown {

@@ -15,9 +15,35 @@ pub fn hours_and_minutes(time: Duration) -> String {
     }
 }
 
+/// A setting, in the largest unit that needs no fraction, such as "90 min".
+pub(super) fn exactly(time: Duration) -> String {
+    let units = [(86_400_000, "days"), (3_600_000, "h"), (60_000, "min"), (1_000, "s"), (1, "ms")];
+    let count = |(unit_ms, unit): (u128, _)| {
+        let unit_ns = unit_ms * 1_000_000;
+        time.as_nanos().is_multiple_of(unit_ns).then_some((time.as_nanos() / unit_ns, unit))
+    };
+    match units.into_iter().find_map(count) {
+        Some((0, _)) => "0 s".to_owned(),
+        Some((1, "days")) => "1 day".to_owned(),
+        Some((count, unit)) => format!("{count} {unit}"),
+        None => format!("{time:?}"),
+    }
+}
+
+pub(super) fn exactly_ms(ms: u32) -> String {
+    exactly(Duration::from_millis(ms.into()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_are_shown_without_rounding() {
+        let shown = [0, 50, 1_000, 1_500, 5_400_000, 86_400_000, 2_678_400_000].map(exactly_ms);
+        assert_eq!(shown, ["0 s", "50 ms", "1 s", "1500 ms", "90 min", "1 day", "31 days"]);
+        assert_eq!(exactly(Duration::from_micros(1_500)), "1.5ms");
+    }
 
     #[test]
     fn times_are_rounded_up_to_what_people_read() {

@@ -8,7 +8,6 @@ mod released;
 pub mod terminal;
 
 use std::error::Error;
-use std::time::Duration;
 
 use leasehold_proto::LeaseName;
 use leasehold_proto::advice::Reader;
@@ -22,9 +21,8 @@ pub use crate::admin::diagnosis::Diagnosis;
 pub use crate::admin::operator::{Failure, Operator};
 pub use crate::config::settings;
 pub use crate::error::hours_and_minutes;
-use crate::recipes::schedule::{self, Schedule};
 pub use crate::system::fork::PerProcess;
-use crate::{AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, LeaseHandle, OnUnknown};
+use crate::{AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, LeaseHandle, LeaseRequest};
 
 /// The parsers of servers' replies, and a bare connection.
 #[cfg(feature = "fuzzing")]
@@ -83,16 +81,23 @@ pub fn endpoints_in_trouble(client: &Client, names: &[LeaseName]) -> Vec<Endpoin
     client.router.sets_in_trouble(names).iter().flat_map(|set| set.status()).collect()
 }
 
-/// For a program without a log: the warnings about servers that may forget locks or jobs, or are no members, and about an unknown start.
+/// For a program without a log: the warnings about servers that may forget locks or jobs, or are no members, and about a job's start.
 #[must_use]
 pub fn warnings(client: &Client) -> Vec<String> {
     let of_job = client.router.common.job_warning.get().cloned();
     client.router.sets().iter().flat_map(|set| set.warnings()).chain(of_job).collect()
 }
 
-/// Fails with [`AcquireError::AlreadyStarted`] if a scheduled job has started in this period. It takes no lease.
-pub async fn check_start(client: &Client, name: &LeaseName, period: Duration) -> Result<(), AcquireError> {
-    schedule::check(&client.router, name, Schedule { period, on_unknown: OnUnknown::Run }).await
+/// A request for a lease whose [minimum interval](LeaseRequest::min_interval) also covers the time from now until it is awaited.
+pub fn request_now(client: &Client, name: &str) -> LeaseRequest {
+    let mut request = client.lease(name);
+    request.asked = Some(client.router.common.now());
+    request
+}
+
+/// Fails with [`AcquireError::AlreadyStarted`] if this request's scheduled job has started already. It takes no lease.
+pub async fn check_start(request: &LeaseRequest) -> Result<(), AcquireError> {
+    request.check_start().await
 }
 
 /// Whether [`Client::shutdown`] was called.

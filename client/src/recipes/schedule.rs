@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use leasehold_proto::LeaseName;
 use leasehold_proto::engine::Command;
+use leasehold_proto::job::interval::{IntervalCall, IntervalStart};
 use leasehold_proto::job::records::{Kind, Period, probe_of};
-use leasehold_proto::job::start::{Answers, Call, JobStart, Outcome, Query, Reading, Step, Write};
+use leasehold_proto::job::start::{
+    Answers, Call, JobStart, Outcome, Query, Reading, Remark, Rule, Step, Write,
+};
+use leasehold_proto::{LeaseName, Moment};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -19,7 +22,7 @@ use crate::lease::{Lease, Untaken};
 use crate::runtime::router::Router;
 use crate::runtime::set::Set;
 
-/// The longest period: 31 days.
+/// The longest period or interval: 31 days.
 pub(crate) const PERIOD_MS_MAX: u32 = 31 * 24 * 3_600_000;
 
 /// How long one attempt waits for the lease. The job may have started elsewhere in the meantime.
@@ -28,11 +31,14 @@ const START_WAIT: Duration = Duration::from_secs(1);
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// The pause between attempts to record a start.
 const WRITE_EVERY: Duration = Duration::from_millis(100);
-/// In how many steps the end of a doubt is searched for. Each is a hundredth of the period.
+/// In how many steps the end of a doubt is searched for. Each is about a hundredth of the period or interval.
 const DOUBT_STEPS: u32 = 90;
+/// The reason of [`Remark::Unwatched`].
+const UNWATCHED: &str = "this call could not read its last start for longer than its interval";
 
-/// What a scheduled job does if it may already have started in this period. That is unknown if no majority of endpoints can rule
-/// it out, because too many are down, or have restarted, lost data or been replaced since the job could start again.
+/// What a scheduled job does if it may already have started in this interval or period. That is unknown if no majority of endpoints can
+/// rule it out, because too many are down, or have restarted, lost data or been replaced since the job could start again.
+/// It is also unknown to a call that could not read the last start for longer than its interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnUnknown {
     /// The job starts, perhaps a second time. The client logs a warning.
@@ -44,9 +50,20 @@ pub enum OnUnknown {
 
 /// How often a job may start.
 #[derive(Clone, Copy)]
+pub(crate) enum Spacing {
+    /// Once for each tick of a schedule with this period.
+    Period(Duration),
+    /// Not within this time of the last start.
+    Interval(Duration),
+}
+
+/// What a caller asks of a job.
+#[derive(Clone, Copy)]
 pub(crate) struct Schedule {
-    pub(crate) period: Duration,
+    pub(crate) spacing: Spacing,
     pub(crate) on_unknown: OnUnknown,
+    /// When the caller first asked, before it connected or tried other slots.
+    pub(crate) asked: Moment,
 }
 
 /// Lets one caller record one start, although it may get several slots at once. Contains the error of a start that may
@@ -58,16 +75,20 @@ pub(crate) struct StartGate(Mutex<Option<AcquireError>>);
 struct StartRequest {
     router: Arc<Router>,
     name: LeaseName,
-    call: Call,
+    spacing: Spacing,
+    /// How far back a loss of data can matter.
+    window_ms: u32,
+    begun: Moment,
 }
 
-/// Fails if the job has started in this period, as far as a read can tell.
+/// Fails if the job has started already, as far as a read can tell.
 pub(crate) async fn check(
     router: &Arc<Router>,
     name: &LeaseName,
     schedule: Schedule,
 ) -> Result<(), AcquireError> {
-    StartRequest::new(router, name, schedule)?.drive(None).await
+    let (start, mut rule) = StartRequest::new(router, name, schedule)?;
+    start.drive(&mut *rule, None).await
 }
 
 /// Whether [`check`] finds a start.
@@ -85,29 +106,42 @@ pub(crate) async fn take_to_start(
     wait: Duration,
     gate: &StartGate,
 ) -> Result<Lease, AcquireError> {
-    let start = StartRequest::new(&acquirer.router, &names.first, schedule)?;
+    let (start, mut rule) = StartRequest::new(&acquirer.router, &names.first, schedule)?;
+    let (attempt_wait, has_interval) = match schedule.spacing {
+        Spacing::Period(_) => (START_WAIT, false),
+        // The record of another machine's start must not end between two checks.
+        Spacing::Interval(interval) => (START_WAIT.min(interval / 4), true),
+    };
     loop {
-        start.drive(None).await?;
+        start.drive(&mut *rule, None).await?;
         let left = wait.saturating_sub(start.waited());
-        let lease = match several_names::take_all(acquirer, names, left.min(START_WAIT)).await {
+        let lease = match several_names::take_all(acquirer, names, left.min(attempt_wait)).await {
             Ok(lease) => Untaken::new(lease),
-            Err(error) if error.is_retryable() && left > START_WAIT => {
+            Err(error) if error.is_retryable() && left > attempt_wait => {
                 sleep(RETRY_EVERY).await;
                 continue;
             }
-            Err(error) => return Err(error),
+            Err(error) => {
+                // The holder may have started the job during the last wait.
+                if has_interval && error.is_held() && !wait.is_zero() {
+                    start.drive(&mut *rule, None).await?;
+                }
+                return Err(error);
+            }
         };
-        let started = start.drive(Some((&lease, gate))).await;
+        let started = start.drive(&mut *rule, Some((&lease, gate))).await;
         let lease = lease.take();
         let Err(error) = started else { return Ok(lease) };
         // Nothing ran, so the minimum hold time does not matter. If the release fails, the lease expires.
         lease.cancel();
         let _ = lease.release().await;
-        if matches!(error, AcquireError::StartUnknown { .. }) {
+        if rule.remark() == Some(Remark::Unwatched) && matches!(error, AcquireError::StartUnknown { .. }) {
+            start.warn(&format!("is skipped, because {UNWATCHED}; the next call can tell again"));
+        } else if matches!(error, AcquireError::StartUnknown { .. }) {
             let left = hours_and_minutes(start.doubt_left().await);
             start.warn(&format!("is skipped, and its last start stays unknown for up to {left} more"));
         }
-        if !error.is_retryable() || left <= START_WAIT || gate.0.lock().await.is_some() {
+        if !error.is_retryable() || left <= attempt_wait || gate.0.lock().await.is_some() {
             return Err(error);
         }
         sleep(RETRY_EVERY).await;
@@ -115,13 +149,25 @@ pub(crate) async fn take_to_start(
 }
 
 impl StartRequest {
-    fn new(router: &Arc<Router>, name: &LeaseName, schedule: Schedule) -> Result<Self, ConfigError> {
-        let call = Call {
-            period: Period(config::millis("once_per", schedule.period, 1_000, PERIOD_MS_MAX)?),
-            skips_unknown: schedule.on_unknown == OnUnknown::Skip,
-            begun: router.common.now(),
+    fn new(
+        router: &Arc<Router>,
+        name: &LeaseName,
+        Schedule { spacing, on_unknown, asked }: Schedule,
+    ) -> Result<(Self, Box<dyn Rule>), ConfigError> {
+        let (begun, skips_unknown) = (router.common.now(), on_unknown == OnUnknown::Skip);
+        let millis = |setting, time| config::millis(setting, time, 1_000, PERIOD_MS_MAX);
+        let (window_ms, rule): (_, Box<dyn Rule>) = match spacing {
+            Spacing::Period(period) => {
+                let period = Period(millis("once_per", period)?);
+                (period.start_ms(), Box::new(JobStart::new(Call { period, skips_unknown, begun })))
+            }
+            Spacing::Interval(interval) => {
+                let interval_ms = millis("min_interval", interval)?;
+                let call = IntervalCall { interval_ms, skips_unknown, begun: asked };
+                (interval_ms, Box::new(IntervalStart::new(call)))
+            }
         };
-        Ok(Self { router: Arc::clone(router), name: name.clone(), call })
+        Ok((Self { router: Arc::clone(router), name: name.clone(), spacing, window_ms, begun }, rule))
     }
 
     /// The set that has all records of the job. The names of its marks would lead to others.
@@ -131,30 +177,33 @@ impl StartRequest {
 
     /// The time since the job was requested.
     fn waited(&self) -> Duration {
-        Duration::from_nanos(self.router.common.now().ns_since(self.call.begun))
+        Duration::from_nanos(self.router.common.now().ns_since(self.begun))
     }
 
     /// Without a lease, fails if the job has started. With one, records a start or fails.
-    async fn drive(&self, held: Option<(&Lease, &StartGate)>) -> Result<(), AcquireError> {
+    async fn drive(
+        &self,
+        rule: &mut dyn Rule,
+        held: Option<(&Lease, &StartGate)>,
+    ) -> Result<(), AcquireError> {
         let now = || self.router.common.now();
-        let begin = if held.is_some() { JobStart::under_lease } else { JobStart::check };
-        let mut machine = begin(now(), self.call);
+        rule.begin(now(), held.is_some());
         loop {
-            match (machine.poll_step(), held) {
+            match (rule.poll_step(), held) {
                 (Some(Step::Read(query)), _) => {
                     let reading = self.read(query).await;
-                    machine.handle_reading(now(), &reading);
+                    rule.handle_reading(now(), &reading);
                 }
                 (Some(Step::Record { ttl_ms }), Some((lease, gate))) => {
                     self.record(lease, gate, ttl_ms).await?;
-                    machine.handle_recorded(now());
+                    rule.handle_recorded(now());
                     drop(lease.set().record_run(&self.name, lease.fencing_token(), None));
                 }
                 (Some(Step::Write(Write { kind, text, ttl_ms, endpoint })), _) => {
                     let key = self.router.common.config.space.started_key(&kind.name(&self.name));
                     drop(self.set().write_to(endpoint, key, &text, ttl_ms));
                 }
-                (Some(Step::Done(outcome)), _) => return self.end(outcome),
+                (Some(Step::Done(outcome)), _) => return self.end(outcome, rule.remark()),
                 (Some(Step::Record { .. }) | None, _) => {
                     unreachable!("each step is answered, and only a holder records a start")
                 }
@@ -162,15 +211,27 @@ impl StartRequest {
         }
     }
 
-    fn end(&self, outcome: Outcome) -> Result<(), AcquireError> {
+    fn end(&self, outcome: Outcome, remark: Option<Remark>) -> Result<(), AcquireError> {
         let name = self.name.to_string();
         match outcome {
             Outcome::MayStart | Outcome::Started { was_unknown: false } => Ok(()),
             Outcome::Started { was_unknown: true } => {
-                self.warn("starts, but may have started in this period already: the set is new, or endpoints have restarted, lost data or are down");
+                let span = if matches!(self.spacing, Spacing::Period(_)) { "period" } else { "interval" };
+                let reason = match remark {
+                    Some(Remark::Unwatched) => UNWATCHED,
+                    _ => "the set is new, or endpoints have restarted, lost data or are down",
+                };
+                self.warn(&format!("starts, but may have started in this {span} already: {reason}"));
                 Ok(())
             }
             Outcome::AlreadyStarted { left_ms } => {
+                if remark == Some(Remark::NearlyDue) {
+                    self.warn(&format!(
+                        "is skipped {} before the end of its minimum interval. An interval as long as the schedule's period \
+                         skips every other run: choose a shorter one",
+                        hours_and_minutes(Duration::from_millis(left_ms))
+                    ));
+                }
                 Err(AcquireError::AlreadyStarted { name, left: Duration::from_millis(left_ms) })
             }
             Outcome::Unknown => Err(AcquireError::StartUnknown { name }),
@@ -247,7 +308,7 @@ impl StartRequest {
 
     /// How long it takes at most until a majority has no doubt. The endpoints tell only whether they have any within a window.
     async fn doubt_left(&self) -> Duration {
-        let (set, full_ms) = (self.set(), self.call.period.start_ms());
+        let (set, full_ms) = (self.set(), self.window_ms);
         let is_sure = async |window_ms| {
             let probe = probe_of(&self.name);
             set.validate(|id| Command::LastStart(probe, id, window_ms)).await.is_ok().then_some(window_ms)

@@ -46,7 +46,11 @@ impl Lines {
 
     /// The lines that mention this port.
     pub(crate) fn about_port(self, port: u16) -> Vec<String> {
-        let port = format!(":{port}");
-        LOG.0.lock().unwrap()[self.first..].iter().filter(|line| line.contains(&port)).cloned().collect()
+        self.with(&format!(":{port}"))
+    }
+
+    /// The lines that contain this text.
+    pub(crate) fn with(self, text: &str) -> Vec<String> {
+        LOG.0.lock().unwrap()[self.first..].iter().filter(|line| line.contains(text)).cloned().collect()
     }
 }

@@ -36,6 +36,7 @@ mod recipes {
     mod combinations;
     mod election;
     mod holders;
+    mod intervals;
     mod periods;
     mod schedule;
     mod several_names;

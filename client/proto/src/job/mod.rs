@@ -1,4 +1,7 @@
-//! Scheduled jobs: the schedule fires on many machines, and the job starts once for each *tick*.
+//! Scheduled jobs: the schedule fires on many machines, and only one starts the job. There are two rules.
+//!
+//! With a minimum [`interval`], the job starts unless it has started within that time. With a *period*, it starts once for each
+//! *tick* of a schedule that is inferred from earlier calls. The rest of this page describes that rule.
 //!
 //! Endpoints keep three records of a job. The client writes the last start under the lease, and a majority must confirm it. Only
 //! then does it write all three to every endpoint, without the lease.
@@ -21,6 +24,7 @@
 //! * [`prolonged`]: records that a step of the clock has prolonged.
 
 pub mod carry;
+pub mod interval;
 pub mod prolonged;
 pub mod records;
 pub mod start;

@@ -1,4 +1,4 @@
-//! One caller's steps: it reads a job's records, and under the lease it records a start.
+//! One caller's steps: it reads a job's records, and under the lease it records a start. [`JobStart`] is the rule of a period.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,37 @@ const DELAY_MS_MIN: u64 = 100;
 /// How often a read with a short window may be too slow. The next one has the full window.
 const SLOW_READS_MAX: u32 = 2;
 
-/// A request to start a job.
+/// The state machine of one call. A call makes attempts: checks without the lease, and starts under it.
+pub trait Rule: Send {
+    /// Begins an attempt. Without the lease, it only checks whether the job has started, because the job may run for a long time on
+    /// another machine. Under the lease, nobody else can start the job.
+    fn begin(&mut self, now: Moment, has_lease: bool);
+
+    /// The next step. `None` while the last one awaits its answer, and after the end.
+    fn poll_step(&mut self) -> Option<Step>;
+
+    /// Handles the answers to [`Step::Read`].
+    fn handle_reading(&mut self, now: Moment, reading: &Reading);
+
+    /// Handles the confirmation of [`Step::Record`] by a majority.
+    fn handle_recorded(&mut self, now: Moment);
+
+    /// What people should know about the outcome of the last attempt.
+    fn remark(&self) -> Option<Remark> {
+        None
+    }
+}
+
+/// A circumstance of an [`Outcome`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remark {
+    /// The call was refused just before the end of its interval, which may be as long as the schedule's period.
+    NearlyDue,
+    /// The last start is unknown only because the call could not read the record for longer than its interval.
+    Unwatched,
+}
+
+/// A request to start a job with a period.
 #[derive(Clone, Copy, Debug)]
 pub struct Call {
     /// The schedule's period.
@@ -27,9 +57,9 @@ pub struct Call {
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Ask for the records, and pass them to [`JobStart::handle_reading`].
+    /// Ask for the records, and pass them to [`Rule::handle_reading`].
     Read(Query),
-    /// Record the start under the lease, until a majority has confirmed it. Then call [`JobStart::handle_recorded`].
+    /// Record the start under the lease, until a majority has confirmed it. Then call [`Rule::handle_recorded`].
     Record {
         /// How long it is kept.
         ttl_ms: u32,
@@ -62,6 +92,15 @@ pub struct Write {
     pub ttl_ms: u64,
     /// The index of the only endpoint that gets it. `None` for all.
     pub endpoint: Option<usize>,
+}
+
+impl Write {
+    /// The TTL of a write that ends a record.
+    pub(super) const END_MS: u64 = 1;
+
+    pub(super) fn end_of_open() -> Self {
+        Self { kind: Kind::Open, text: "1".to_owned(), ttl_ms: Self::END_MS, endpoint: None }
+    }
 }
 
 /// How a call ends.
@@ -129,8 +168,21 @@ impl Answers {
         })
     }
 
-    fn lacks_quorum(&self, majority: usize) -> bool {
+    pub(super) fn lacks_quorum(&self, majority: usize) -> bool {
         !self.is_missing && self.answering().count() < majority
+    }
+
+    /// A start from a longer period tells no age without a mark. These writes count it from now, or it would block for that period.
+    pub(super) fn missing_marks(&self, period: Period) -> impl Iterator<Item = Write> {
+        self.entries().filter(|(_, entry)| entry.marked_age().is_none()).filter_map(move |(index, entry)| {
+            let mark = entry.age(period, period.start_ms().into()).mark;
+            (mark.period == Period::UNKNOWN).then(|| Write {
+                kind: Kind::Start,
+                text: mark.to_string(),
+                ttl_ms: entry.left_ms,
+                endpoint: Some(index),
+            })
+        })
     }
 }
 
@@ -158,8 +210,18 @@ impl Reading {
         Records { start: entries(&self.start), tick: entries(&self.tick), open: entries(&self.open) }
     }
 
+    /// The outcome if no majority has answered about the last start.
+    pub(super) fn lack_of_quorum(&self) -> Option<Outcome> {
+        [(false, Some(&self.start)), (true, self.directory.as_ref())].into_iter().find_map(
+            |(is_directory, answers)| {
+                let answers = answers.filter(|answers| answers.lacks_quorum(self.majority))?;
+                Some(Outcome::NoQuorum { is_directory, replies: answers.replies.clone() })
+            },
+        )
+    }
+
     /// Whether a majority has shown its last start, and can have forgotten no later one.
-    fn excludes_later_start(&self) -> bool {
+    pub(super) fn excludes_later_start(&self) -> bool {
         let is_sure = |&index: &usize| matches!(self.doubts.get(index), Some(Some(Reply::Granted { .. })));
         (self.start.is_missing || self.start.answering().filter(is_sure).count() >= self.majority)
             && self.directory.as_ref().is_none_or(|directory| directory.is_missing)
@@ -175,7 +237,7 @@ struct Found {
     has_no_tick: bool,
 }
 
-/// The state machine of one check, or of one start under the lease.
+/// The rule of a period: the job starts once for each tick.
 #[derive(Debug)]
 pub struct JobStart {
     call: Call,
@@ -191,48 +253,20 @@ pub struct JobStart {
 }
 
 impl JobStart {
-    /// Checks whether the job has started, without the lease. The job may run for a long time on another machine.
+    /// A call that has made no attempt yet.
     #[must_use]
-    pub fn check(now: Moment, call: Call) -> Self {
-        Self::new(now, call, false)
-    }
-
-    /// Starts the job if it may. The caller must hold the lease, so that nobody else can.
-    #[must_use]
-    pub fn under_lease(now: Moment, call: Call) -> Self {
-        Self::new(now, call, true)
-    }
-
-    fn new(now: Moment, call: Call, has_lease: bool) -> Self {
-        let lifetime_ms = call.period.start_ms();
-        let query = Query { window_ms: lifetime_ms, needs_marks: has_lease, needs_doubts: false };
+    pub const fn new(call: Call) -> Self {
         Self {
             call,
-            has_lease,
-            steps: [Step::Read(query)].into(),
-            sent: now,
+            has_lease: false,
+            steps: VecDeque::new(),
+            sent: call.begun,
             delay_ms_max: u64::MAX,
             slow_reads: 0,
             found: None,
-            lifetime_ms,
+            lifetime_ms: call.period.start_ms(),
             was_unknown: false,
         }
-    }
-
-    /// The next step. `None` while the last one awaits its answer, and after the end.
-    pub fn poll_step(&mut self) -> Option<Step> {
-        self.steps.pop_front()
-    }
-
-    /// Handles the answers to [`Step::Read`].
-    pub fn handle_reading(&mut self, now: Moment, reading: &Reading) {
-        let records = reading.records();
-        let step = match self.refuse(now, reading, &records) {
-            Some(left_ms) => Step::Done(Outcome::AlreadyStarted { left_ms }),
-            None if self.has_lease => self.decide(now, reading, records),
-            None => Step::Done(Outcome::MayStart),
-        };
-        self.steps.push_back(step);
     }
 
     /// How long until the job may start again, if a record forbids this start.
@@ -241,15 +275,9 @@ impl JobStart {
         if reading.start.is_missing || records.wait_ms(period, waited_ms) == 0 {
             return reading.directory.iter().flat_map(Answers::entries).map(|(_, entry)| entry.left_ms).max();
         }
-        // A start from a longer period tells no age without a mark. Count it from now, or it would block for that period.
-        for (index, entry) in reading.start.entries().filter(|(_, entry)| entry.marked_age().is_none()) {
-            let mark = entry.age(period, period.start_ms().into()).mark;
-            if mark.period == Period::UNKNOWN {
-                self.write(Kind::Start, mark.to_string(), entry.left_ms, Some(index));
-            }
-        }
+        self.steps.extend(reading.start.missing_marks(period).map(Step::Write));
         if records.is_stray(period, waited_ms) {
-            self.write(Kind::Open, "1".to_owned(), 1, None);
+            self.steps.push_back(Step::Write(Write::end_of_open()));
             return Some(records.latest_wait_ms(period, 0));
         }
         Some(records.wait_ms(period, 0))
@@ -269,10 +297,8 @@ impl JobStart {
         if reading.excludes_later_start() && !is_slow {
             return Step::Record { ttl_ms: self.lifetime_ms };
         }
-        for (is_directory, answers) in [(false, Some(&reading.start)), (true, reading.directory.as_ref())] {
-            if let Some(answers) = answers.filter(|answers| answers.lacks_quorum(reading.majority)) {
-                return Step::Done(Outcome::NoQuorum { is_directory, replies: answers.replies.clone() });
-            }
+        if let Some(outcome) = reading.lack_of_quorum() {
+            return Step::Done(outcome);
         }
         if is_slow || !is_repeated && (has_start || startable_ms.is_some()) {
             self.slow_reads += u32::from(is_slow);
@@ -295,8 +321,33 @@ impl JobStart {
         Step::Read(Query { window_ms: short_ms.unwrap_or(full_ms), needs_marks: true, needs_doubts: true })
     }
 
-    /// Handles the confirmation of [`Step::Record`] by a majority.
-    pub fn handle_recorded(&mut self, now: Moment) {
+    fn write(&mut self, kind: Kind, text: String, ttl_ms: u64) {
+        self.steps.push_back(Step::Write(Write { kind, text, ttl_ms, endpoint: None }));
+    }
+}
+
+impl Rule for JobStart {
+    fn begin(&mut self, now: Moment, has_lease: bool) {
+        let query =
+            Query { window_ms: self.call.period.start_ms(), needs_marks: has_lease, needs_doubts: false };
+        *self = Self { has_lease, steps: [Step::Read(query)].into(), sent: now, ..Self::new(self.call) };
+    }
+
+    fn poll_step(&mut self) -> Option<Step> {
+        self.steps.pop_front()
+    }
+
+    fn handle_reading(&mut self, now: Moment, reading: &Reading) {
+        let records = reading.records();
+        let step = match self.refuse(now, reading, &records) {
+            Some(left_ms) => Step::Done(Outcome::AlreadyStarted { left_ms }),
+            None if self.has_lease => self.decide(now, reading, records),
+            None => Step::Done(Outcome::MayStart),
+        };
+        self.steps.push_back(step);
+    }
+
+    fn handle_recorded(&mut self, now: Moment) {
         let Some(found) = self.found.take() else { return };
         let (period, waited_ms) = (self.call.period, ms_between(self.call.begun, now));
         let since_tick_ms =
@@ -310,17 +361,13 @@ impl JobStart {
         let open_ms = period.part_ms(if is_first { FIRST_OPEN_TENTHS } else { OPEN_TENTHS });
 
         // An endpoint without the lock has refused the start. If these writes fail, the start blocks the job for its full time.
-        self.write(Kind::Start, mark(start_ms), start_ms, None);
-        self.write(Kind::Tick, mark(tick_ms), tick_ms - late_ms, None);
-        self.write(Kind::Open, "1".to_owned(), open_ms, None);
+        self.write(Kind::Start, mark(start_ms), start_ms);
+        self.write(Kind::Tick, mark(tick_ms), tick_ms - late_ms);
+        self.write(Kind::Open, "1".to_owned(), open_ms);
         self.steps.push_back(Step::Done(Outcome::Started { was_unknown: self.was_unknown }));
-    }
-
-    fn write(&mut self, kind: Kind, text: String, ttl_ms: u64, endpoint: Option<usize>) {
-        self.steps.push_back(Step::Write(Write { kind, text, ttl_ms, endpoint }));
     }
 }
 
-const fn ms_between(earlier: Moment, later: Moment) -> u64 {
+pub(super) const fn ms_between(earlier: Moment, later: Moment) -> u64 {
     later.ns_since(earlier) / 1_000_000
 }

@@ -1,0 +1,177 @@
+//! The rule of a minimum interval: the job starts unless it has started within that time.
+//!
+//! It needs only the record of the last start, which it shares with the rule of a [period](super::start::JobStart).
+//!
+//! A call may wait for the lease while another machine starts the job. That start refuses the call, but its record lasts only one
+//! interval. So a call that has not read the record for that long does not know the last start.
+
+use std::collections::VecDeque;
+
+use super::records::{Entry, Kind, Mark, Period};
+use super::start::{Answers, Outcome, Query, Reading, Remark, Rule, Step, Write, ms_between};
+use crate::time::Moment;
+use crate::wire::operation::Reply;
+
+/// How often one attempt reads the records, while it waits for the end of `@open`.
+const READS_MAX: u32 = 5;
+/// A refusal is [remarkable](Remark::NearlyDue) in the last of so many parts of the interval.
+const PARTS: u64 = 20;
+
+/// A request to start a job with a minimum interval.
+#[derive(Clone, Copy, Debug)]
+pub struct IntervalCall {
+    /// The least time between two starts. At most 44 days.
+    pub interval_ms: u32,
+    /// Whether the job must not start while its last start is unknown.
+    pub skips_unknown: bool,
+    /// When the job was requested, before any connecting.
+    pub begun: Moment,
+}
+
+/// The state machine of one call, through all its attempts.
+#[derive(Debug)]
+pub struct IntervalStart {
+    call: IntervalCall,
+    /// The call has missed no start between its beginning and this moment.
+    watched_until: Moment,
+    remark: Option<Remark>,
+    has_lease: bool,
+    steps: VecDeque<Step>,
+    /// How many reads this attempt has asked for, when it asked for the last, and whether that has the doubts.
+    reads: u32,
+    sent: Moment,
+    has_doubts: bool,
+    lifetime_ms: u32,
+    was_unknown: bool,
+}
+
+impl IntervalStart {
+    /// A call that has made no attempt yet.
+    #[must_use]
+    pub const fn new(call: IntervalCall) -> Self {
+        Self {
+            call,
+            watched_until: call.begun,
+            remark: None,
+            has_lease: false,
+            steps: VecDeque::new(),
+            reads: 0,
+            sent: call.begun,
+            has_doubts: false,
+            lifetime_ms: call.interval_ms,
+            was_unknown: false,
+        }
+    }
+
+    /// The period whose starts last one interval. With it in the mark, `status` and `doctor` need not know this rule, in any version.
+    const fn period(&self) -> Period {
+        Period(self.call.interval_ms.saturating_add(self.call.interval_ms / 9))
+    }
+
+    fn read(&mut self, now: Moment, needs_doubts: bool) -> Step {
+        (self.reads, self.sent, self.has_doubts) = (self.reads + 1, now, needs_doubts);
+        Step::Read(Query { window_ms: self.call.interval_ms, needs_marks: self.has_lease, needs_doubts })
+    }
+
+    /// How long until the job may start again, if a record forbids this start.
+    fn refuse(&mut self, now: Moment, reading: &Reading) -> Option<u64> {
+        let (period, interval_ms) = (self.period(), u64::from(self.call.interval_ms));
+        let entries = [&reading.start].into_iter().chain(&reading.directory).flat_map(Answers::entries);
+        let aged = entries.map(|(_, entry)| (entry.age(period, interval_ms).age_ms, entry.left_ms));
+        let (age_ms, left_ms) = aged.min()?;
+        if age_ms >= interval_ms.max(ms_between(self.call.begun, now)) {
+            return None;
+        }
+        let early_ms = interval_ms.saturating_sub(age_ms);
+        self.remark = (1..=interval_ms / PARTS).contains(&early_ms).then_some(Remark::NearlyDue);
+        self.steps.extend(reading.start.missing_marks(period).map(Step::Write));
+        Some(early_ms.min(left_ms))
+    }
+
+    /// Nothing that was found forbids the start. But a majority must also exclude a later start that nobody has shown.
+    fn decide(&mut self, now: Moment, reading: &Reading) -> Step {
+        let (interval_ms, is_sure) = (u64::from(self.call.interval_ms), reading.excludes_later_start());
+        // An endpoint whose clock is fast ends a record early.
+        let has_watched = ms_between(self.watched_until, now) < interval_ms - interval_ms / 64;
+        if is_sure && has_watched {
+            self.watched_until = self.sent;
+        }
+        if !self.has_lease {
+            return Step::Done(Outcome::MayStart);
+        }
+        if let Some(outcome) = reading.lack_of_quorum() {
+            return Step::Done(outcome);
+        }
+        self.was_unknown = !(is_sure && has_watched);
+        self.remark = (is_sure && !has_watched).then_some(Remark::Unwatched);
+        if self.was_unknown && self.call.skips_unknown {
+            return Step::Done(Outcome::Unknown);
+        }
+        // A caller with a period may go by the TTL alone, so this start must not cut it.
+        let longest_ms = reading.start.entries().map(|(_, entry)| entry.left_ms).fold(interval_ms, u64::max);
+        self.lifetime_ms = longest_ms.try_into().unwrap_or(u32::MAX);
+        self.record_without_open(now, reading)
+    }
+
+    /// While `@open` exists, an earlier version takes a short record for the rest of an old one, and starts the job again.
+    fn record_without_open(&mut self, now: Moment, reading: &Reading) -> Step {
+        // Also if no reply has shown it, because not every endpoint has replied.
+        self.steps.push_back(Step::Write(Write::end_of_open()));
+        let is_open = reading.open.entries().any(|(_, open)| open.left_ms > Write::END_MS);
+        if !is_open && !reading.open.lacks_quorum(reading.majority) {
+            Step::Record { ttl_ms: self.lifetime_ms }
+        } else if self.reads < READS_MAX {
+            self.read(now, self.has_doubts)
+        } else {
+            let mut open = reading.open.clone();
+            disregard(&mut open, |_| true, "the job's record @open could not be ended");
+            Step::Done(Outcome::NoQuorum { is_directory: false, replies: open.replies })
+        }
+    }
+}
+
+impl Rule for IntervalStart {
+    fn begin(&mut self, now: Moment, has_lease: bool) {
+        *self = Self { has_lease, watched_until: self.watched_until, ..Self::new(self.call) };
+        self.steps = [self.read(now, false)].into();
+    }
+
+    fn poll_step(&mut self) -> Option<Step> {
+        self.steps.pop_front()
+    }
+
+    fn handle_reading(&mut self, now: Moment, reading: &Reading) {
+        // Without its text, an old record would pass for a new one, and the job would be skipped in silence.
+        let mut reading = reading.clone();
+        let has_start = reading.start.entries().next().is_some();
+        for answers in [&mut reading.start].into_iter().chain(&mut reading.directory) {
+            disregard(answers, |entry| entry.text.is_empty(), "the job's last start could not be read");
+        }
+        let step = match self.refuse(now, &reading) {
+            Some(left_ms) => Step::Done(Outcome::AlreadyStarted { left_ms }),
+            // An endpoint that has a record does not say whether it may have forgotten a later one.
+            None if has_start && !self.has_doubts => self.read(now, true),
+            None => self.decide(now, &reading),
+        };
+        self.steps.push_back(step);
+    }
+
+    fn handle_recorded(&mut self, _now: Moment) {
+        let ttl_ms = self.lifetime_ms.into();
+        let text = Mark { period: self.period(), lifetime_ms: ttl_ms, is_first: false }.to_string();
+        // An endpoint without the lock has refused the start.
+        self.steps.push_back(Step::Write(Write { kind: Kind::Start, text, ttl_ms, endpoint: None }));
+        self.steps.push_back(Step::Done(Outcome::Started { was_unknown: self.was_unknown }));
+    }
+
+    fn remark(&self) -> Option<Remark> {
+        self.remark
+    }
+}
+
+/// Counts the endpoints that have such an entry as silent, for this reason.
+fn disregard(answers: &mut Answers, is_such: impl Fn(&Entry) -> bool, reason: &str) {
+    for (index, _) in Vec::from_iter(answers.entries().filter(|(_, entry)| is_such(entry))) {
+        answers.replies[index] = Some(Reply::Unknown(reason.into()));
+    }
+}
