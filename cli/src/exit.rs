@@ -48,8 +48,8 @@ along with every write, and let the receiver reject tokens smaller than one it h
 
 Examples:
   leasehold run backup -- /usr/local/bin/backup --all
-  leasehold run report --once-per 1h -- make report   # in the crontab of every machine
-  leasehold elect relay -- /usr/local/bin/relay       # as a service on every machine";
+  leasehold run report --min-interval 1h -- make   # nightly, in the crontab of every machine
+  leasehold elect relay -- /usr/local/bin/relay    # as a service on every machine";
 
 /// Converts the status. Logs an error, and returns its status.
 pub(crate) fn status(outcome: Result<u8, Box<dyn Error>>) -> ExitCode {

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use clap::{Args, ValueEnum};
-use leasehold::internal::check_start;
+use clap::{ArgGroup, Args, ValueEnum};
 use leasehold::internal::terminal::{log, print_error};
-use leasehold::{AcquireError, Client, LeaseName, LeaseRequest, OnUnknown, admin};
+use leasehold::internal::{check_start, request_now};
+use leasehold::{AcquireError, Client, LeaseRequest, OnUnknown, admin};
 use tokio::time::{sleep, timeout};
 
 use crate::endpoints::Endpoints;
@@ -19,6 +19,8 @@ use crate::{duration, exit, other_lease, status, textfile};
 /// How long a scheduled job waits for endpoints: it should outlast an outage, and somebody must hear of a wrong
 /// address the same night.
 const JOB_OUTAGE_MAX: Duration = Duration::from_secs(3_600);
+/// The longest default wait of a job with a minimum interval.
+const INTERVAL_WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// How long, and how often, a scheduled job that finds its lease held looks for the holder's start.
 const REREAD_MAX: Duration = Duration::from_secs(1);
@@ -28,16 +30,17 @@ const REREAD_EVERY: Duration = Duration::from_millis(20);
 #[derive(Debug, Args)]
 #[command(override_usage = "leasehold run [OPTIONS] <NAME> -- <COMMAND>...")]
 #[command(after_long_help = exit::HELP, after_help = exit::SHORT_HELP)]
+#[command(group = ArgGroup::new("schedule"))]
 pub(crate) struct RunArgs {
     /// The lease's name: any text without white space, up to 1,024 bytes; letter case counts
     name: String,
     #[command(flatten)]
     task: Task,
-    /// Give up if another process still holds the lease after this time [default: wait forever, or for the
-    /// --once-per period]
+    /// Give up if another process still holds the lease after this time [default: wait forever; half of
+    /// --min-interval, but 10m at most; or the --once-per period]
     ///
     /// If endpoints do not answer when this command starts, it waits for them for the same time. Without this
-    /// option, it waits for a minute; with --once-per, for that period, but for an hour at most.
+    /// option, it waits for a minute; a scheduled job waits as long as for the lease, but for an hour at most.
     #[arg(short, long, value_name = "TIME", value_parser = duration::parse)]
     wait: Option<Duration>,
     /// Give up at once if another process holds the lease
@@ -49,22 +52,29 @@ pub(crate) struct RunArgs {
     /// How long others wait after this machine crashes [default: 10s]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     ttl: Option<Duration>,
-    /// For scheduled jobs: the period of the schedule. Each time it fires, only the first machine that asks starts COMMAND
+    /// For cron jobs: start COMMAND unless it has started within this time, on any machine. Keep it well below the
+    /// schedule's period
     ///
-    /// On the other machines, this command runs nothing and exits with 0, even if COMMAND was short or
-    /// failed. This is not a minimum interval: a machine may call half a period late, so COMMAND can start again after
-    /// half a period. A call by hand counts as a start too.
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    /// AN INTERVAL AS LONG AS THE SCHEDULE'S PERIOD WOULD SKIP EVERY OTHER RUN. For a nightly job, use 1h. A refused call
+    /// runs nothing and exits with 0, even if COMMAND was short or failed.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, group = "schedule")]
+    min_interval: Option<Duration>,
+    /// For workers that call all the time: start COMMAND once in each such period
+    ///
+    /// The other calls run nothing and exit with 0. This is not a minimum interval: the schedule is inferred from earlier
+    /// calls, and COMMAND can start again after half a period. A call by hand can cancel the next run, so for cron,
+    /// prefer --min-interval.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, group = "schedule")]
     once_per: Option<Duration>,
-    /// With --once-per: what to do if a majority of endpoints has lost the record of earlier starts
-    #[arg(long, value_name = "WHAT", default_value = "run", requires = "once_per")]
+    /// With --min-interval or --once-per: what to do if the job's last start is unknown
+    #[arg(long, value_name = "WHAT", default_value = "run", requires = "schedule")]
     on_unknown: Unknown,
     /// Hold the lease for at least this time: if COMMAND ends earlier, `leasehold` waits
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     hold_at_least: Option<Duration>,
     /// Let this many processes run COMMAND at a time. Every caller must use the same number for this name
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]
-    #[arg(conflicts_with = "once_per")]
+    #[arg(conflicts_with_all = ["min_interval", "once_per"])]
     holders: u16,
     /// Show the output of COMMAND only if it fails, so that cron mails nothing else
     ///
@@ -98,6 +108,8 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
     args.task.check_name(&args.name)?;
     let (begun, wait) = (Instant::now(), args.patience());
     let client = builder.clone().connect_lazy()?;
+    // Another machine may start the job while this one connects.
+    let request = args.request(&client);
     if let Some(signal) = connect(&client, &args.name, args.outage_max(), &mut signals).await? {
         return Ok(status_of(signal));
     }
@@ -109,14 +121,14 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
         task: &args.task,
         output: &output,
         wait: wait.saturating_sub(begun.elapsed()),
-        is_scheduled: args.once_per.is_some(),
+        is_scheduled: args.schedule_option().is_some(),
         pause: Duration::ZERO,
     };
-    let outcome = match (work(&client, args.request(&client), &plan, &mut signals).await, args.once_per) {
-        (Err(held @ AcquireError::Held { .. }), Some(period)) => {
-            Err(find_start(&client, &args.name, period).await.unwrap_or(held))
+    let outcome = match work(&client, request.clone(), &plan, &mut signals).await {
+        Err(held @ AcquireError::Held { .. }) if plan.is_scheduled => {
+            Err(find_start(&request).await.unwrap_or(held))
         }
-        (outcome, _) => outcome,
+        outcome => outcome,
     };
     let status = match outcome {
         Ok(work) => {
@@ -144,8 +156,21 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
         // The client's warning has said for how long.
         Err(AcquireError::StartUnknown { name }) => {
             log!(
-                "job {name:?} may have started already: the set is new, or endpoints have restarted, lost data or are down. To start \
-                 it once, check that it has not run, and then run it without --once-per"
+                "job {name:?} may have started already: the set is new, or endpoints have restarted, lost data or could not be \
+                 read. To start it once, check that it has not run, and then run it without {}",
+                args.schedule_option().unwrap_or_default()
+            );
+            args.conflict_exit_code
+        }
+        Err(AcquireError::Held { name, .. }) if plan.is_scheduled => {
+            let holder = match client.holder(&name).await {
+                Ok(Some(holder)) => holder.to_string(),
+                Ok(None) => "a client that has released it since".to_owned(),
+                Err(_) => "a client that the endpoints could not name".to_owned(),
+            };
+            log!(
+                "this run of job {name:?} is skipped, because its lease is still held by {holder}{}",
+                own_lease(&args.name)
             );
             args.conflict_exit_code
         }
@@ -160,11 +185,10 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
 }
 
 /// The machine that has won the race for the lease records its start a moment later. Returns the error that says so.
-async fn find_start(client: &Client, name: &str, period: Duration) -> Option<AcquireError> {
-    let name = LeaseName::from_text(name).ok()?;
+async fn find_start(request: &LeaseRequest) -> Option<AcquireError> {
     let look = async {
         loop {
-            match check_start(client, &name, period).await {
+            match check_start(request).await {
                 Ok(()) => sleep(REREAD_EVERY).await,
                 Err(error) => return error,
             }
@@ -174,37 +198,50 @@ async fn find_start(client: &Client, name: &str, period: Duration) -> Option<Acq
 }
 
 impl RunArgs {
+    /// The option that makes this a scheduled job, if any.
+    fn schedule_option(&self) -> Option<&'static str> {
+        self.min_interval.map(|_| "--min-interval").or_else(|| self.once_per.map(|_| "--once-per"))
+    }
+
+    /// How long a scheduled job waits by default.
+    fn job_wait(&self) -> Option<Duration> {
+        self.min_interval.map(|interval| INTERVAL_WAIT_MAX.min(interval / 2)).or(self.once_per)
+    }
+
     /// How long to wait for the lease.
     fn patience(&self) -> Duration {
-        let wait = self.wait.or(self.once_per).unwrap_or(Duration::MAX);
+        let wait = self.wait.or_else(|| self.job_wait()).unwrap_or(Duration::MAX);
         if self.nonblock { Duration::ZERO } else { wait }
     }
 
     /// How long to wait for endpoints when this command starts.
     fn outage_max(&self) -> Duration {
-        match (self.wait, self.once_per) {
+        match (self.wait, self.job_wait()) {
             _ if self.nonblock => Duration::ZERO,
             (Some(wait), _) => wait,
-            (None, Some(period)) => period.min(JOB_OUTAGE_MAX),
+            (None, Some(wait)) => wait.min(JOB_OUTAGE_MAX),
             (None, None) => OUTAGE_MAX,
         }
     }
 
     fn request(&self, client: &Client) -> LeaseRequest {
-        let mut request = client.lease(&self.name).holders(self.holders);
+        let mut request = request_now(client, &self.name).holders(self.holders);
         if let Some(ttl) = self.ttl {
             request = request.ttl(ttl);
         }
         if let Some(time) = self.hold_at_least {
             request = request.hold_at_least(time);
         }
-        if let Some(period) = self.once_per {
-            request = request.once_per(period).on_unknown(match self.on_unknown {
-                Unknown::Run => OnUnknown::Run,
-                Unknown::Skip => OnUnknown::Skip,
-            });
+        if let Some(interval) = self.min_interval {
+            request = request.min_interval(interval);
         }
-        request
+        if let Some(period) = self.once_per {
+            request = request.once_per(period);
+        }
+        request.on_unknown(match self.on_unknown {
+            Unknown::Run => OnUnknown::Run,
+            Unknown::Skip => OnUnknown::Skip,
+        })
     }
 }
 
@@ -214,14 +251,25 @@ mod tests {
 
     use super::*;
 
+    fn parse(options: &str) -> RunArgs {
+        let words = format!("run job {options} -- true");
+        let matches = RunArgs::augment_args(Command::new("run")).get_matches_from(words.split_whitespace());
+        RunArgs::from_arg_matches(&matches).unwrap()
+    }
+
+    #[test]
+    fn a_job_waits_for_half_its_interval_and_ten_minutes_at_most() {
+        for (options, seconds) in
+            [("30s", 15), ("20m", 600), ("1d", 600), ("1h --wait 2h", 7_200), ("1h -n", 0)]
+        {
+            let args = parse(&format!("--min-interval {options}"));
+            assert_eq!([args.patience(), args.outage_max()], [Duration::from_secs(seconds); 2], "{options}");
+        }
+    }
+
     #[test]
     fn a_wrong_address_is_reported_within_an_hour_unless_somebody_asks_for_more() {
-        let outage_max = |options: &str| {
-            let words = format!("run job {options} -- true");
-            let matches =
-                RunArgs::augment_args(Command::new("run")).get_matches_from(words.split_whitespace());
-            RunArgs::from_arg_matches(&matches).unwrap().outage_max().as_secs()
-        };
+        let outage_max = |options: &str| parse(options).outage_max().as_secs();
         let options =
             ["", "--once-per 5m", "--once-per 24h", "--once-per 24h --wait 2h", "--once-per 24h --nonblock"];
         assert_eq!(options.map(outage_max), [60, 300, 3_600, 7_200, 0]);

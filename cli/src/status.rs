@@ -150,6 +150,7 @@ pub(crate) fn print_run(lease: &LeaseReport, print: fn(Arguments<'_>)) {
                 span(ended.duration_since(run.started).unwrap_or_default())
             )
         }
+        None if is_running(run, lease) => "not yet: it is running".to_owned(),
         None if has_left(run, lease) => {
             "no longer running; no end was recorded, so it may have finished or crashed".to_owned()
         }
@@ -161,10 +162,21 @@ pub(crate) fn print_run(lease: &LeaseReport, print: fn(Arguments<'_>)) {
         Some(left) => print(format_args!("  next start   in {} at the earliest", hours_and_minutes(left))),
         None => {}
     }
-    print(format_args!("  not shown    runs without --once-per, such as a rerun by hand"));
+    print(format_args!("  not shown    runs without --min-interval or --once-per, such as a rerun by hand"));
     print(format_args!(
-        "  once more    first check that the work is not done yet, then leave out --once-per"
+        "  once more    first check that the work is not done yet, then leave out --min-interval or --once-per"
     ));
+}
+
+/// Whether the lease of a run is still held. A run has its token as the time of its start.
+fn is_running(run: &JobRun, lease: &LeaseReport) -> bool {
+    let is_of_run = |token| SystemTime::UNIX_EPOCH + Duration::from_micros(token) == run.started;
+    match lease.standing {
+        LeaseStanding::Held => lease.fencing_token.is_some_and(is_of_run),
+        // Grace locks have no token.
+        LeaseStanding::Degraded => lease.holder.as_ref() == Some(&run.runner),
+        _ => false,
+    }
 }
 
 /// Whether the process that ran a job is known not to hold its lease any more.

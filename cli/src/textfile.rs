@@ -13,7 +13,7 @@ const PERIOD: &str = "leasehold_job_period_seconds";
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// Replaces the file atomically. After a failure, the file keeps the time of the last success. After a run
-/// without a period, which may be an extra one by hand, it keeps the period.
+/// without a period, which may be an extra one by hand, it keeps the period. A minimum interval is no period: it is much shorter.
 pub(crate) fn write(
     path: &Path,
     name: &str,

@@ -23,16 +23,20 @@ async fn a_run_without_an_end_is_not_called_running_once_it_has_left_its_lease()
     let lease = client.lease("payout").once_per(Duration::from_secs(3_600)).acquire().await.unwrap();
     // The client writes the record of the run in the background.
     let during = (0..100).map(|_| status()).find(|shown| shown.contains("last run")).unwrap();
-    assert!(during.contains("it may still be running") && !during.contains(GONE), "{during}");
+    assert!(during.contains("ended        not yet: it is running") && !during.contains(GONE), "{during}");
 
     lease.release().await.unwrap();
     let program = env!("CARGO_BIN_EXE_leasehold");
     let before_rerun = status();
     let during_rerun = text(&leasehold(&["run", "payout", "--", program, "status", "payout"], &urls));
     for shown in [before_rerun, during_rerun, status()] {
-        assert!(shown.contains(GONE) && !shown.contains("still be running"), "{shown}");
         assert!(
-            shown.contains("not shown    runs without --once-per") && shown.contains("first check"),
+            shown.contains(GONE) && !shown.contains("still be running") && !shown.contains("is running"),
+            "{shown}"
+        );
+        assert!(
+            shown.contains("not shown    runs without --min-interval or --once-per")
+                && shown.contains("first check"),
             "{shown}"
         );
     }

@@ -12,13 +12,14 @@ fn run(words: &str, urls: &str) -> String {
 }
 
 const JOB: &str = "run payout --once-per 1d --ttl 2s --wait 1m -- echo ran";
+const WITH_INTERVAL: &str = "run report --min-interval 1h --ttl 2s --wait 1m -- echo ran";
 
-/// Three servers on which the job has run.
+/// Three servers on which both jobs have run.
 fn started(options: ServerOptions) -> (RedisServers, String) {
     let servers = RedisServers::start_with(options).unwrap();
     let urls = servers.urls().join(",");
     run("members new --max-ttl 2", &urls);
-    assert_eq!(run(JOB, &urls), "ran\n");
+    assert_eq!([JOB, WITH_INTERVAL].map(|job| run(job, &urls)), ["ran\n"; 2]);
     (servers, urls)
 }
 
@@ -34,7 +35,7 @@ fn a_start_reaches_every_server_and_outlasts_restarts_without_persistence() {
         servers.server(index).restart(Data::Discard).unwrap();
         run("doctor --wait", &urls);
     }
-    assert_eq!(run(JOB, &urls), "");
+    assert_eq!([JOB, WITH_INTERVAL].map(|job| run(job, &urls)), [""; 2]);
     let status = run("status payout", &urls);
     assert!(status.contains("with status 0") && status.contains("next start   in 1"), "{status}");
     assert!(left_ms(&servers.servers()[0], "started:payout") < 77_760_000 - 15_000);
@@ -49,7 +50,7 @@ fn restarted_caches_copy_what_they_have_loaded_and_a_job_prints_no_warning() {
     }
     assert!(run("doctor --wait", &urls).contains("may evict"));
     servers.servers().iter().for_each(|server| server.evict_all().unwrap());
-    assert_eq!(run(JOB, &urls), "");
+    assert_eq!([JOB, WITH_INTERVAL].map(|job| run(job, &urls)), [""; 2]);
 }
 
 #[test]
@@ -60,7 +61,7 @@ fn a_move_takes_the_records_along_even_those_that_were_evicted() {
     let told = run(&format!("members move --max-ttl 2 --to {to}"), &from);
     assert!(!told.contains("may be repeated"), "{told}");
     assert!(new.servers().iter().all(|server| left_ms(server, "started:payout@tick") > 0));
-    assert_eq!(run(JOB, &to), "");
+    assert_eq!([JOB, WITH_INTERVAL].map(|job| run(job, &to)), [""; 2]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod election;
 mod exclusion;
 #[cfg(target_os = "linux")]
 mod groups;
+mod intervals;
 mod loss;
 #[cfg(target_os = "linux")]
 mod remote;

@@ -57,7 +57,7 @@ fn people_see_who_ran_a_job_last_and_how_it_ended() {
     let (status, text) =
         scene.run(&format!("leasehold run report --once-per 1h -- sh -c '{look}; exit 3' || {look}"));
     let (during, after) = text.split_once("nobody holds it").unwrap();
-    assert!(status == 0 && during.contains("it may still be running"), "{text}");
+    assert!(status == 0 && during.contains("ended        not yet: it is running"), "{text}");
     assert!(after.contains("by           sh on ") && after.contains("with status 3 after"), "{text}");
     let json = scene.run(&format!("{look} --json")).1;
     assert!(json.contains("\"exit_status\": 3"), "{json}");

@@ -62,7 +62,10 @@ fn people_are_told_who_ran_a_job() {
     let scene = Scene::new();
     let script = "leasehold run report --once-per 1h -- false; leasehold run report --once-per 1h -- true";
     let shown = type_into(&scene, script, &[]);
-    assert!(shown.contains("by           false on ") && shown.contains("leave out --once-per"), "{shown}");
+    assert!(
+        shown.contains("by           false on ") && shown.contains("leave out --min-interval or --once-per"),
+        "{shown}"
+    );
 }
 
 #[test]
