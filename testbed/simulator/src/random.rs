@@ -64,6 +64,8 @@ pub enum Stream {
     Creations = 27,
     /// Plans with a scheduled job, and their messages.
     Jobs = 28,
+    /// Plans with a scheduled job whose calls follow no even schedule.
+    UnevenJobs = 37,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

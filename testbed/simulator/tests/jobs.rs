@@ -1,45 +1,71 @@
-//! Tests scheduled jobs under maintenance and faults. `LEASEHOLD_TEST_SEEDS` says how many plans the first test draws.
+//! Tests scheduled jobs under maintenance and faults. `LEASEHOLD_TEST_SEEDS` says how many plans each of the first three tests draws.
 #![allow(missing_docs, reason = "a test")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
-use leasehold_sim::jobs::checker::JobRule;
+use leasehold_sim::jobs::checker::{JobOutcome, JobRule};
 use leasehold_sim::jobs::plan::JobPlan;
+use leasehold_sim::jobs::uneven::LATE_HUNDREDTHS_MAX;
 use leasehold_sim::jobs::{JobMutation, simulate};
 
 const SEEDS: u64 = 400;
 
+/// Demands that no plan breaks a rule. Returns how many plans ran, and the sums of their counts.
+fn pass(draw: impl Fn(u64) -> JobPlan) -> (u64, JobOutcome) {
+    let seeds = std::env::var("LEASEHOLD_TEST_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
+    let (mut sum, mut failures) = (JobOutcome::default(), Vec::new());
+    for plan in (0..seeds).map(draw) {
+        let outcome = simulate(&plan, None);
+        sum.starts += outcome.starts;
+        sum.refusals += outcome.refusals;
+        sum.unknown += outcome.unknown;
+        sum.copies += outcome.copies;
+        failures.extend((!outcome.violations.is_empty()).then_some((plan.seed, outcome.violations)));
+    }
+    println!("{seeds} plans: {sum:?}");
+    assert!(failures.is_empty(), "{} seeds fail: {:?}", failures.len(), &failures[..failures.len().min(10)]);
+    (seeds, sum)
+}
+
+fn breaks(plan: &JobPlan, mutation: Option<JobMutation>, rule: JobRule) -> bool {
+    simulate(plan, mutation).violations.iter().any(|(broken, _)| *broken == rule)
+}
+
 #[test]
 fn a_job_starts_once_for_each_tick_and_survives_maintenance() {
-    let seeds = std::env::var("LEASEHOLD_TEST_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
-    let (mut starts, mut unknown, mut copies, mut failures) = (0, 0, 0, Vec::new());
-    for plan in (0..seeds).map(JobPlan::draw) {
-        let outcome = simulate(&plan, None);
-        (starts, unknown, copies) =
-            (starts + outcome.starts, unknown + outcome.unknown, copies + outcome.copies);
-        failures.extend((!outcome.violations.is_empty()).then_some((outcome.violations, plan)));
-    }
-    println!("{starts} starts, {unknown} calls in doubt, {copies} copies");
-    assert!(failures.is_empty(), "{} seeds fail: {:?}", failures.len(), &failures[..failures.len().min(3)]);
+    let (seeds, JobOutcome { starts, unknown, copies, .. }) = pass(JobPlan::draw);
     assert!(starts > 2 * seeds && unknown > seeds / 10 && copies > seeds / 2);
+}
+
+#[test]
+fn a_job_starts_unless_it_has_started_within_its_interval() {
+    let (seeds, JobOutcome { starts, refusals, unknown, copies, .. }) = pass(JobPlan::draw_uneven);
+    assert!(starts > 5 * seeds && refusals > 5 * seeds && unknown > seeds / 10 && copies > seeds / 10);
+}
+
+#[test]
+fn after_a_start_off_schedule_machines_may_be_four_tenths_of_the_period_late_and_no_more() {
+    pass(|seed| JobPlan::draw_shifted(seed, LATE_HUNDREDTHS_MAX));
+    let mut later = (0..SEEDS).map(|seed| JobPlan::draw_shifted(seed, LATE_HUNDREDTHS_MAX + 2));
+    assert!(later.any(|plan| breaks(&plan, None, JobRule::Repeated)));
 }
 
 #[test]
 fn each_broken_rule_is_found() {
     for mutation in JobMutation::ALL {
-        let rule = match mutation {
-            JobMutation::OneRecordSuffices | JobMutation::FirstStartForgotten => JobRule::Repeated,
-            JobMutation::AlwaysInDoubt | JobMutation::NotCarried => JobRule::Forgotten,
-            JobMutation::NotSpread => JobRule::NotSpread,
-            JobMutation::SpreadUnconfirmed | JobMutation::CarriedUnconfirmed => JobRule::Unconfirmed,
-            JobMutation::CarriedTooLong => JobRule::Prolonged,
+        let (even, uneven): (fn(_) -> _, fn(_) -> _) = (JobPlan::draw, JobPlan::draw_uneven);
+        let (draw, rule) = match mutation {
+            JobMutation::OneRecordSuffices | JobMutation::FirstStartForgotten => (even, JobRule::Repeated),
+            JobMutation::AlwaysInDoubt | JobMutation::NotCarried => (even, JobRule::Forgotten),
+            JobMutation::NotSpread => (even, JobRule::NotSpread),
+            JobMutation::SpreadUnconfirmed | JobMutation::CarriedUnconfirmed => (even, JobRule::Unconfirmed),
+            JobMutation::CarriedTooLong => (even, JobRule::Prolonged),
+            JobMutation::IntervalCut | JobMutation::ConnectingIgnored | JobMutation::DoubtCut => {
+                (uneven, JobRule::TooSoon)
+            }
+            JobMutation::RefusalMovesStart | JobMutation::AgeIgnored => (uneven, JobRule::Refused),
+            JobMutation::OpenKept => (uneven, JobRule::Repeated),
         };
-        let breaks_it = |&seed: &u64| {
-            simulate(&JobPlan::draw(seed), Some(mutation))
-                .violations
-                .iter()
-                .any(|(broken, _)| *broken == rule)
-        };
-        let seed = (0..5 * SEEDS).find(breaks_it);
+        let seed = (0..5 * SEEDS).find(|&seed| breaks(&draw(seed), Some(mutation), rule));
         println!("{mutation:?}: seed {seed:?}");
         assert!(seed.is_some(), "{mutation:?} is not found");
     }

@@ -1,14 +1,16 @@
-//! A machine that asks for the job, as `leasehold run --once-per --wait 1m` does.
+//! A machine that asks for the job, as `leasehold run --wait 1m` does with `--min-interval` or `--once-per`.
 
 use leasehold_proto::engine::{Command, Event as Told, LeaseId, LeaseTerms, ValidationId};
+use leasehold_proto::job::interval::{IntervalCall, IntervalStart};
 use leasehold_proto::job::records::{Kind, Period, probe_of};
-use leasehold_proto::job::start::{Answers, Call, JobStart, Outcome, Query, Reading, Step, Write};
+use leasehold_proto::job::start::{Answers, Call, JobStart, Outcome, Query, Reading, Rule, Step, Write};
 use leasehold_proto::round_times::Ttl;
 use leasehold_proto::server::store::Value;
-use leasehold_proto::{FencingToken, Renewal, Reply};
+use leasehold_proto::{FencingToken, Moment, Renewal, Reply};
 
 use super::JobMutation;
 use super::checker::JobRule;
+use super::intervals::Asked;
 use super::plan::PlannedCall;
 use super::world::{Event, Message, SERVERS, World};
 use crate::time::At;
@@ -20,8 +22,10 @@ const QUESTIONS: u64 = 4;
 
 pub(super) struct Caller {
     pub(super) planned: PlannedCall,
-    call: Call,
-    machine: JobStart,
+    /// When it had connected, and when it sent its last read.
+    connected: At,
+    read: At,
+    machine: Box<dyn Rule>,
     lease: Option<LeaseId>,
     /// The id of the current read's first validation, how many are missing, and the answers so far.
     first_question: u64,
@@ -31,13 +35,32 @@ pub(super) struct Caller {
 
 impl World<'_> {
     pub(super) fn begin_call(&mut self, planned: PlannedCall) {
-        let begun = self.moment();
-        let call =
-            Call { period: Period(self.plan.period_ms), skips_unknown: self.plan.skips_unknown, begun };
-        let (machine, reading) = (JobStart::check(begun, call), Reading::default());
-        let caller = Caller { planned, call, machine, lease: None, first_question: 0, awaited: 0, reading };
+        let mut machine = self.rule_for(planned);
+        machine.begin(self.moment(), false);
+        let (connected, read, reading) = (self.now, self.now, Reading::default());
+        let caller =
+            Caller { planned, connected, read, machine, lease: None, first_question: 0, awaited: 0, reading };
         let process = self.start_process(Some(caller));
         self.step(process);
+    }
+
+    fn rule_for(&self, planned: PlannedCall) -> Box<dyn Rule> {
+        let (period, skips_unknown) = (Period(self.plan.period_ms), self.plan.skips_unknown);
+        let Some(interval_ms) = planned.interval_ms else {
+            return Box::new(JobStart::new(Call { period, skips_unknown, begun: self.moment() }));
+        };
+        let connects_ms =
+            if self.is_mutated(JobMutation::ConnectingIgnored) { 0 } else { planned.connects_ms };
+        let cut_ms = if self.is_mutated(JobMutation::IntervalCut) { interval_ms / 10 } else { 0 };
+        let begun = Moment::from_nanos(self.now.minus_ms(connects_ms).0);
+        Box::new(IntervalStart::new(IntervalCall { interval_ms: interval_ms - cut_ms, skips_unknown, begun }))
+    }
+
+    /// What the checker needs of a call in a plan without ticks.
+    fn asked(&self, process: u64) -> Option<Asked> {
+        let Caller { planned, connected, read, .. } = *self.processes.get(&process)?.caller.as_ref()?;
+        let interval_ms = planned.interval_ms.filter(|_| !self.plan.has_ticks)?.into();
+        Some(Asked { process, interval_ms, begun: connected.minus_ms(planned.connects_ms), read })
     }
 
     fn caller(&mut self, process: u64) -> Option<&mut Caller> {
@@ -49,17 +72,17 @@ impl World<'_> {
     }
 
     pub(super) fn resume_call(&mut self, process: u64) {
-        let now = self.moment();
+        let (at, now) = (self.now, self.moment());
         let Some(caller) = self.caller(process) else { return };
-        if now > caller.call.begun.plus_ms(WAIT_MS) {
+        if at > caller.connected.plus_ms(WAIT_MS) {
             return drop(self.processes.remove(&process));
         }
-        caller.machine = JobStart::check(now, caller.call);
+        caller.machine.begin(now, false);
         self.step(process);
     }
 
     /// Releases the lease, and then tries again or exits.
-    fn end_attempt(&mut self, process: u64, tries_again: bool) {
+    pub(super) fn end_attempt(&mut self, process: u64, tries_again: bool) {
         if let Some(lease) = self.caller(process).and_then(|caller| caller.lease.take()) {
             self.command(process, Command::Cancel(lease));
         }
@@ -83,6 +106,9 @@ impl World<'_> {
                     };
                     self.write(process, write);
                 }
+                if let Some(call) = self.asked(process) {
+                    self.checker.intervals.sends_start(self.now, call, ttl_ms);
+                }
                 let id = ValidationId(self.next_serial());
                 lease
                     .into_iter()
@@ -90,7 +116,9 @@ impl World<'_> {
             }
             Some(Step::Write(write)) => {
                 let is_start = write.kind == Kind::Start;
-                if !is_start && planned.is_released {
+                if !is_start && planned.interval_ms.is_some() && self.is_mutated(JobMutation::OpenKept) {
+                    // The write is left out.
+                } else if !is_start && planned.is_released {
                     self.write(process, Write { text: "1".to_owned(), ..write });
                 } else if !(is_start && (planned.is_released || self.is_mutated(JobMutation::NotSpread))) {
                     self.write(process, write);
@@ -102,22 +130,41 @@ impl World<'_> {
     }
 
     fn end(&mut self, process: u64, planned: PlannedCall, outcome: &Outcome) {
+        let asked = self.asked(process);
         if matches!(outcome, Outcome::Unknown | Outcome::Started { was_unknown: true }) {
             let running = self.servers.iter().filter(|server| server.up_since.is_some());
-            let ends = running.map(|server| {
+            let ends = Vec::from_iter(running.map(|server| {
                 let until_us = server.store.quarantined_until_us(&self.space);
                 self.now.minus_ms(server.time_us(self.now).saturating_sub(until_us) / 1_000)
-            });
-            self.checker.doubted(self.now, planned, &Vec::from_iter(ends));
-        }
-        if let Outcome::Started { was_unknown } = *outcome {
-            self.checker.started(self.now, planned, was_unknown);
-            if self.plan.is_maintenance && !planned.is_released {
-                self.queue.plan(self.now.plus_ms(100), Event::CheckSpread { since: self.now });
+            }));
+            match asked {
+                Some(call) => self.checker.doubted_with_interval(self.now, call, planned.connects_ms, &ends),
+                None => self.checker.doubted(self.now, planned, &ends),
             }
+        }
+        match (outcome, asked) {
+            (&Outcome::Started { was_unknown }, Some(call)) => {
+                self.checker.started_with_interval(self.now, call, was_unknown);
+            }
+            (&Outcome::Started { was_unknown }, None) => self.checker.started(self.now, planned, was_unknown),
+            (Outcome::AlreadyStarted { .. }, Some(call)) => {
+                self.checker.refused_with_interval(self.now, call);
+                if self.is_mutated(JobMutation::RefusalMovesStart) {
+                    let (text, ttl_ms) = ("refused".to_owned(), call.interval_ms);
+                    self.write(process, Write { kind: Kind::Start, text, ttl_ms, endpoint: None });
+                }
+            }
+            _ => {}
+        }
+        let has_started = matches!(outcome, Outcome::Started { .. });
+        if has_started && self.plan.is_maintenance && !planned.is_released {
+            self.queue.plan(self.now.plus_ms(5 * planned.link_ms), Event::CheckSpread { since: self.now });
         }
         match outcome {
             Outcome::MayStart => self.acquire(process),
+            _ if has_started && planned.runs_ms > 0 => {
+                self.queue.plan(self.now.plus_ms(planned.runs_ms), Event::Finish { process });
+            }
             _ => self.end_attempt(process, matches!(outcome, Outcome::NoQuorum { .. })),
         }
     }
@@ -161,8 +208,12 @@ impl World<'_> {
         if self.is_mutated(JobMutation::AlwaysInDoubt) {
             window_ms = Period(self.plan.period_ms).start_ms();
         }
-        let first = self.next_serial() * QUESTIONS + (1 << 32);
+        if self.is_mutated(JobMutation::DoubtCut) && self.asked(process).is_some() {
+            window_ms /= 2;
+        }
+        let (first, now) = (self.next_serial() * QUESTIONS + (1 << 32), self.now);
         let Some(caller) = self.caller(process) else { return };
+        caller.read = now;
         (caller.first_question, caller.awaited) = (first, QUESTIONS - u64::from(!needs_doubts));
         caller.reading = Reading { majority: SERVERS / 2 + 1, ..Reading::default() };
         for (id, kind) in (first..).zip(Kind::ALL) {
@@ -180,7 +231,8 @@ impl World<'_> {
         let Some(caller) = self.caller(process) else { return };
         match event {
             Told::Granted { lease, .. } => {
-                (caller.lease, caller.machine) = (Some(lease), JobStart::under_lease(now, caller.call));
+                caller.lease = Some(lease);
+                caller.machine.begin(now, true);
                 self.step(process);
             }
             Told::Validated { validation, outcome } if caller.awaited > 0 => {
@@ -200,7 +252,13 @@ impl World<'_> {
 
     fn take_answers(&mut self, process: u64, question: u64, mut answers: Answers) {
         let kind = usize::try_from(question).ok().and_then(|index| Kind::ALL.get(index).copied());
-        if let Some(kind) = kind {
+        let Some(planned) = self.caller(process).map(|caller| caller.planned) else { return };
+        let is_broken = |mutation| planned.interval_ms.is_some() && self.is_mutated(mutation);
+        if kind == Some(Kind::Open) && is_broken(JobMutation::OpenKept) {
+            answers = Answers::new(Ok(()));
+        } else if !planned.reads_marks && kind.is_some() || is_broken(JobMutation::AgeIgnored) {
+            answers.texts = vec![Some("1".to_owned()); SERVERS];
+        } else if let Some(kind) = kind {
             answers.texts = self.texts(kind);
         } else if self.is_mutated(JobMutation::OneRecordSuffices) {
             answers.replies = vec![Some(Reply::Granted { fence: FencingToken::new(0) }); SERVERS];

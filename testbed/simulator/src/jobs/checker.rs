@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use leasehold_proto::OwnerId;
 
+use super::intervals::{Asked, Intervals};
 use super::plan::{JobPlan, PlannedCall, TICKS};
 use crate::time::{At, NS_PER_MS};
 
@@ -25,6 +26,10 @@ pub enum JobRule {
     Unconfirmed,
     /// A copy lasts longer than its original.
     Prolonged,
+    /// The job started within the interval of another start, or while the caller waited. The caller was not told of doubt.
+    TooSoon,
+    /// A call was refused, although the job had not started within its interval.
+    Refused,
 }
 
 /// The result of a run.
@@ -34,6 +39,8 @@ pub struct JobOutcome {
     pub violations: Vec<(JobRule, At)>,
     /// How often the job started.
     pub starts: u64,
+    /// How many calls with an interval were refused.
+    pub refusals: u64,
     /// How many callers were told that its last start is unknown.
     pub unknown: u64,
     /// How many records an operator copied.
@@ -57,6 +64,7 @@ pub(super) struct Checker<'a> {
     /// The servers that have recorded each owner's start, as bits.
     recorded: HashMap<OwnerId, u8>,
     confirmed_at: Option<At>,
+    pub(super) intervals: Intervals,
 }
 
 impl<'a> Checker<'a> {
@@ -69,6 +77,7 @@ impl<'a> Checker<'a> {
             doubted: Vec::new(),
             recorded,
             confirmed_at: None,
+            intervals: Intervals::default(),
         }
     }
 
@@ -93,6 +102,33 @@ impl<'a> Checker<'a> {
                 let from = from.minus_ms(u64::from(self.plan.period_ms) / 50 + 2_000);
                 quarantine_ends.iter().filter(|&&end| end < from).count() >= 2
             });
+        self.demand(!(self.plan.is_maintenance && could_know), JobRule::Forgotten, now);
+    }
+
+    /// Like [`started`](Self::started), in a plan without ticks.
+    pub(super) fn started_with_interval(&mut self, now: At, call: Asked, was_unknown: bool) {
+        self.outcome.starts += 1;
+        let is_allowed = self.intervals.confirms(now, call);
+        self.demand(is_allowed || was_unknown && !self.plan.skips_unknown, JobRule::TooSoon, now);
+    }
+
+    pub(super) fn refused_with_interval(&mut self, now: At, call: Asked) {
+        self.outcome.refusals += 1;
+        self.demand(self.intervals.explains_refusal(call), JobRule::Refused, now);
+    }
+
+    /// Like [`doubted`](Self::doubted), in a plan without ticks. The caller has connected for `connects_ms`.
+    pub(super) fn doubted_with_interval(
+        &mut self,
+        now: At,
+        call: Asked,
+        connects_ms: u64,
+        quarantine_ends: &[At],
+    ) {
+        self.outcome.unknown += 1;
+        let from = call.begun.minus_ms(call.interval_ms + DRIFT_MS);
+        let could_know = connects_ms + call.interval_ms / 50 + DRIFT_MS < call.interval_ms
+            && quarantine_ends.iter().filter(|&&end| end <= from).count() >= 2;
         self.demand(!(self.plan.is_maintenance && could_know), JobRule::Forgotten, now);
     }
 
@@ -125,7 +161,7 @@ impl<'a> Checker<'a> {
     }
 
     pub(super) fn finish(mut self, now: At) -> JobOutcome {
-        for tick in (1..=TICKS).filter(|_| self.plan.is_maintenance) {
+        for tick in (1..=TICKS).filter(|_| self.plan.is_maintenance && self.plan.has_ticks) {
             let is_due = tick == 1 || self.startable_from(tick).is_some();
             let is_served = self.starts.contains_key(&tick) || self.doubted.contains(&tick);
             self.demand(is_served || !is_due, JobRule::Missed, now);

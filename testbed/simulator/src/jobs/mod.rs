@@ -1,16 +1,18 @@
 //! Simulates one scheduled job for several periods. Each call is a short-lived process, as under cron, with the client's own engine
-//! and [`JobStart`](leasehold_proto::job::start::JobStart). Operators carry records over by the client's own rules.
+//! and [`Rule`](leasehold_proto::job::start::Rule). Operators carry records over by the client's own rules.
 //!
 //! Periods last minutes, and few messages matter, so this is a small world of its own. It has three servers in one ordinary set.
 //!
-//! * [`plan`]: the calls, and the maintenance or the faults between them.
+//! * [`plan`]: the calls, and the maintenance or the faults between them. [`uneven`]: minimum intervals, and calls by hand.
 //! * `world`: servers, connections and the event queue. `caller`, `operator`: the two kinds of process.
-//! * [`checker`]: the rules that must hold.
+//! * [`checker`]: the rules that must hold. `intervals`: that of a minimum interval.
 
 mod caller;
 pub mod checker;
+mod intervals;
 mod operator;
 pub mod plan;
+pub mod uneven;
 mod world;
 
 pub use world::simulate;
@@ -34,11 +36,23 @@ pub enum JobMutation {
     CarriedUnconfirmed,
     /// A copy's TTL counts from when it is written.
     CarriedTooLong,
+    /// A start blocks the job for nine tenths of its interval.
+    IntervalCut,
+    /// A call with an interval begins only when it has connected.
+    ConnectingIgnored,
+    /// A refused call records the last start anew.
+    RefusalMovesStart,
+    /// A call with an interval goes by the record's TTL, so a shorter interval does not apply at once.
+    AgeIgnored,
+    /// A call with an interval asks for doubt only within half of it.
+    DoubtCut,
+    /// A start with an interval leaves `@open` alone.
+    OpenKept,
 }
 
 impl JobMutation {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 14] = [
         Self::OneRecordSuffices,
         Self::FirstStartForgotten,
         Self::AlwaysInDoubt,
@@ -47,5 +61,11 @@ impl JobMutation {
         Self::NotCarried,
         Self::CarriedUnconfirmed,
         Self::CarriedTooLong,
+        Self::IntervalCut,
+        Self::ConnectingIgnored,
+        Self::RefusalMovesStart,
+        Self::AgeIgnored,
+        Self::DoubtCut,
+        Self::OpenKept,
     ];
 }

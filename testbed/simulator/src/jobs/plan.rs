@@ -7,6 +7,7 @@ pub(super) const TICKS: u64 = 4;
 
 /// One run.
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct JobPlan {
     /// Its seed.
     pub seed: u64,
@@ -18,6 +19,8 @@ pub struct JobPlan {
     pub has_caches: bool,
     /// Whether the chores are the manual's maintenance. A due job must then start.
     pub is_maintenance: bool,
+    /// Whether each call belongs to a tick. If not, all have an interval, and count from the tick 0.
+    pub has_ticks: bool,
     /// The calls.
     pub calls: Vec<PlannedCall>,
     /// What happens to the servers, one after the other.
@@ -27,14 +30,44 @@ pub struct JobPlan {
 /// One machine's call for one tick.
 #[derive(Clone, Copy, Debug)]
 pub struct PlannedCall {
-    /// The tick, from 1.
+    /// The tick, from 1. A call off schedule has 0.
     pub tick: u64,
-    /// How long after the tick the machine calls. Less than half a period.
+    /// How long after the tick the machine calls.
     pub late_ms: u64,
     /// Whether it writes what a client of 0.1.8 would: no marks, and the start only under the lock.
     pub is_released: bool,
     /// Whether it dies when it has sent its start to one server.
     pub dies: bool,
+    /// Whether it reads marks, which 0.1.8 does not.
+    pub reads_marks: bool,
+    /// Its minimum interval, if it has one in place of the period.
+    pub interval_ms: Option<u32>,
+    /// The longest delay of its messages.
+    pub link_ms: u64,
+    /// How long it takes to connect.
+    pub connects_ms: u64,
+    /// How long it keeps the lease if it starts the job.
+    pub runs_ms: u64,
+}
+
+impl PlannedCall {
+    /// The longest delay of a message on an ordinary link.
+    pub(super) const LINK_MS: u64 = 20;
+
+    /// A call of this version with the period, to which nothing happens.
+    pub(super) const fn new(tick: u64, late_ms: u64) -> Self {
+        Self {
+            tick,
+            late_ms,
+            is_released: false,
+            dies: false,
+            reads_marks: true,
+            interval_ms: None,
+            link_ms: Self::LINK_MS,
+            connects_ms: 0,
+            runs_ms: 0,
+        }
+    }
 }
 
 /// A step of an operator, or a fault. Numbers are the indices of servers.
@@ -86,6 +119,7 @@ impl JobPlan {
             skips_unknown: dice.percent(50),
             has_caches: dice.percent(25),
             is_maintenance: seed.is_multiple_of(2),
+            has_ticks: true,
             calls: Vec::new(),
             chores: Vec::new(),
         };
@@ -98,12 +132,12 @@ impl JobPlan {
     }
 
     /// A time of the run, in hundredths of the period.
-    fn hundredths(&self, hundredths: u64) -> u64 {
+    pub(super) fn hundredths(&self, hundredths: u64) -> u64 {
         u64::from(self.period_ms) * hundredths / 100
     }
 
     fn call(&mut self, tick: u64, late_ms: u64, is_released: bool) {
-        self.calls.push(PlannedCall { tick, late_ms, is_released, dies: false });
+        self.calls.push(PlannedCall { is_released, ..PlannedCall::new(tick, late_ms) });
     }
 
     fn until(&mut self, hundredths: u64) {
@@ -117,6 +151,11 @@ impl JobPlan {
                 self.call(tick, late_ms, tick <= released_ticks);
             }
         }
+        self.draw_upkeep(dice);
+    }
+
+    /// The manual's maintenance.
+    pub(super) fn draw_upkeep(&mut self, dice: &mut Dice) {
         self.until(dice.between(101, 300));
         let doctor = Chore::Doctor { pause_ms: 0 };
         match dice.below(4) {
@@ -137,19 +176,22 @@ impl JobPlan {
         self.chores.push(Chore::Evict);
     }
 
-    /// One server never loses all its data, because an old snapshot could then bring back a set that clients have replaced.
     fn draw_faults(&mut self, dice: &mut Dice) {
         for tick in 1..=TICKS {
             for _ in 0..dice.between(2, 4) {
                 let late_ms = dice.spread(1, self.hundredths(45));
                 self.calls.push(PlannedCall {
-                    tick,
-                    late_ms,
                     is_released: dice.percent(15),
                     dies: dice.percent(15),
+                    ..PlannedCall::new(tick, late_ms)
                 });
             }
         }
+        self.draw_accidents(dice);
+    }
+
+    /// One server never loses all its data, because an old snapshot could then bring back a set that clients have replaced.
+    pub(super) fn draw_accidents(&mut self, dice: &mut Dice) {
         let (keeper, mut hundredths) = (dice.index(3), 90);
         while hundredths < 100 * (TICKS + 1) {
             hundredths += dice.spread(1, 40);

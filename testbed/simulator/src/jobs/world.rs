@@ -17,7 +17,7 @@ use super::plan::{JobPlan, PlannedCall, TICKS};
 use crate::queue::Queue;
 use crate::random::{Dice, Stream};
 use crate::server::BEGIN_US;
-use crate::time::{At, Clock};
+use crate::time::{At, Clock, NS_PER_MS};
 
 pub(super) const SERVERS: usize = 3;
 /// The set's longest TTL.
@@ -25,7 +25,12 @@ const TTL_MS_MAX: u32 = 3_000;
 
 #[derive(Debug)]
 pub(super) enum Event {
+    /// A caller has connected.
     Call(PlannedCall),
+    /// A caller's job ends.
+    Finish {
+        process: u64,
+    },
     /// A caller's pause ends.
     Resume {
         process: u64,
@@ -124,9 +129,8 @@ pub fn simulate(plan: &JobPlan, mutation: Option<JobMutation>) -> JobOutcome {
     world.queue.plan(At::from_ms(5_000), Event::Exit { process: founder });
     world.queue.plan(At(0), Event::Chore);
     for &call in &plan.calls {
-        world
-            .queue
-            .plan(At::from_ms(call.tick * u64::from(plan.period_ms) + call.late_ms), Event::Call(call));
+        let connected_ms = call.tick * u64::from(plan.period_ms) + call.late_ms + call.connects_ms;
+        world.queue.plan(At::from_ms(connected_ms), Event::Call(call));
     }
     let end = At::from_ms((TICKS + 1) * u64::from(plan.period_ms));
     while let Some((at, event)) = world.queue.pop().filter(|(at, _)| *at < end) {
@@ -167,6 +171,7 @@ impl<'a> World<'a> {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Call(call) => self.begin_call(call),
+            Event::Finish { process } => self.end_attempt(process, false),
             Event::Resume { process } => self.resume_call(process),
             Event::Exit { process } => drop(self.processes.remove(&process)),
             Event::Timer { process } => {
@@ -268,7 +273,8 @@ impl<'a> World<'a> {
 
     pub(super) fn send(&mut self, process: u64, server: usize, message: Message) {
         let Some(own) = self.processes.get_mut(&process) else { return };
-        let at = self.now.plus_ns(self.dice.spread(100_000, 20_000_000)).max(own.arrivals[server]);
+        let link_ms = own.caller.as_ref().map_or(PlannedCall::LINK_MS, |caller| caller.planned.link_ms);
+        let at = self.now.plus_ns(self.dice.spread(100_000, link_ms * NS_PER_MS)).max(own.arrivals[server]);
         own.arrivals[server] = at;
         self.queue.plan(at, Event::Arrive { process, server, epoch: self.servers[server].epoch, message });
     }
