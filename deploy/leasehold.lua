@@ -29,7 +29,7 @@
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 14
+local LIBRARY_VERSION = 15
 
 -- Runs on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
 local function make_library()
@@ -390,6 +390,8 @@ do -- copies.lua
 -- From 7.4 on, Redis counts this memory towards maxmemory, so copies take it away from the cache's owner. They have a budget, for all spaces
 -- together. Jobs may use half of it, and wait queues a quarter.
 -- Only new leases are refused for it: a vote always gets its copy. Valkey calls itself Redis 7.2.
+--
+-- A server that evicts nothing has no copies. Its wait queues get the same share if they count, because it refuses all writes when it is full.
 
 local IS_COUNTED = redis.REDIS_VERSION_NUM >= 0x070400
 local LIBRARY_BYTES = 300000 -- this library without any copy
@@ -405,15 +407,18 @@ copies = new_notes()     -- of locks, grace locks and revocations
 job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
 budget_bytes = math.huge
 queue_bytes = 0 -- what the wait queues of all spaces take: see waiters.lua
+local queue_bytes_max = QUEUE_BYTES_MAX
 
 -- Sets the budget, so that the library stays within a quarter of the server's memory.
 function set_budget(max_bytes)
-  budget_bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
+  local bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
+  if is_copying then budget_bytes = bytes end
+  queue_bytes_max = (is_copying or IS_COUNTED) and min(QUEUE_BYTES_MAX, floor(bytes / 4)) or QUEUE_BYTES_MAX
 end
 
--- Jobs beyond their half, from an earlier library or limit, crowd out no locks.
+-- Jobs and queues beyond their shares, from claims or from an earlier library or limit, crowd out no locks.
 local function is_budget_spent()
-  return IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) + queue_bytes >= budget_bytes
+  return IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) + min(queue_bytes, queue_bytes_max) >= budget_bytes
 end
 
 -- Returns why no new lease is granted, or false.
@@ -422,7 +427,7 @@ function why_full()
 end
 
 function has_room_for_queues()
-  return queue_bytes < min(QUEUE_BYTES_MAX, budget_bytes / 4) and not is_budget_spent()
+  return queue_bytes < queue_bytes_max and not is_budget_spent()
 end
 
 -- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
@@ -459,18 +464,20 @@ end
 
 -- Gives up all votes, so that the next call of each space starts a quarantine.
 function forget_spaces()
-  spaces, callers, copies, job_copies, queue_bytes = {}, {}, new_notes(), new_notes(), 0
+  spaces, callers, copies, job_copies = {}, {}, new_notes(), new_notes()
 end
 end
 
 local client_of, close_queue, queue_of, open_queue, count_waiters, rank_of, add_waiter, remove_waiter, sweep_queues
 do -- waiters.lua
 -- luacheck: globals client_of queue_of open_queue count_waiters rank_of add_waiter remove_waiter close_queue sweep_queues
--- luacheck: globals space queue_bytes, read globals sub min floor spaces now_us has_room_for_queues
+-- luacheck: globals space queue_bytes, read globals sub min floor now_us
 --
 -- Stores the wait queues, in this library's memory. They are hints, so they need neither a disk nor replicas. queue.lua has the rules.
 --
 -- A queue is a list of waiters, sorted by `place` and then by `owner`. It also has these fields:
+--   space, name     whose queue it is
+--   index           its place in `queues`, until it is closed
 --   of              its waiters by client
 --   claim           the claim on its lock, if any
 --   ends_us         nothing in it expires before this time
@@ -478,17 +485,16 @@ do -- waiters.lua
 --   kept_until_us   until when the free lock is kept for that waiter
 -- A waiter and a claim expire at their `until_us`. Only this file sees one that has expired.
 
-local QUEUE_BYTES = 700 -- what an empty queue with a claim takes, besides its name
+local QUEUE_BYTES = 900 -- what an empty queue with a claim takes, besides its name
 local WAITER_BYTES = 700
-local SWEEP_US = 1000000
+local SWEEP_STEPS = 1000 -- so many queues and waiters are looked at in one call, which takes under a millisecond
+
+-- The queues of all spaces. A sweep cannot resume in a space's own table, because that may have grown meanwhile.
+local queues, swept = {}, 0
 
 -- Returns the first half of an owner id, which names the client. All owners of a client share one place in a queue.
 function client_of(owner)
   return sub(owner, 1, 16)
-end
-
-local function bytes_of(name, queue)
-  return QUEUE_BYTES + #name + #queue * WAITER_BYTES
 end
 
 -- Drops what has expired. Waiters ask again long before that, so this seldom runs.
@@ -510,9 +516,15 @@ local function drop_expired(queue)
 end
 
 -- Frees a queue if nothing is left in it, so that its lock takes the fast path again.
-function close_queue(name, queue)
-  if queue[1] or queue.claim then return end
-  space.queued[name], space.queued_len, queue_bytes = nil, space.queued_len - 1, queue_bytes - bytes_of(name, queue)
+function close_queue(queue)
+  if queue[1] or queue.claim or not queue.index then return end
+  local of, last = queue.space, queues[#queues]
+  queues[queue.index], last.index = last, queue.index
+  queues[#queues], queue.index = nil, nil
+  of.queued[queue.name], of.queued_len, queue_bytes = nil, of.queued_len - 1, queue_bytes - QUEUE_BYTES - #queue.name
+  -- An empty table keeps its slots.
+  if of.queued_len == 0 then of.queued = {} end
+  if not queues[1] then queues = {} end
 end
 
 -- Returns a name's queue, or nil. It may be empty.
@@ -522,12 +534,13 @@ function queue_of(name)
   return queue
 end
 
--- Returns a name's queue, which it creates if there is room. Otherwise returns nil.
+-- Returns a name's queue, which it creates if there is none.
 function open_queue(name)
   local queue = queue_of(name)
-  if queue or not has_room_for_queues() then return queue end
-  queue = {of = {}, ends_us = math.huge, reminded_us = 0, kept_until_us = 0}
-  space.queued[name], space.queued_len, queue_bytes = queue, space.queued_len + 1, queue_bytes + bytes_of(name, queue)
+  if queue then return queue end
+  queue = {space = space, name = name, index = #queues + 1, of = {}, ends_us = math.huge, reminded_us = 0, kept_until_us = 0}
+  queues[queue.index] = queue
+  space.queued[name], space.queued_len, queue_bytes = queue, space.queued_len + 1, queue_bytes + QUEUE_BYTES + #name
   return queue
 end
 
@@ -556,21 +569,20 @@ function remove_waiter(queue, rank)
   queue.of[client_of(waiter.owner)], queue_bytes = nil, queue_bytes - WAITER_BYTES
 end
 
-local swept_us = 0
-
--- Frees the queues that nobody asks about any more. It also counts anew, because a space may have been dropped with its queues.
+-- Frees some of the queues that nobody asks about any more, also those of a space that was dropped. It goes backwards, because a queue
+-- that is freed makes room for the last one.
 function sweep_queues()
-  if queue_bytes == 0 or math.abs(now_us - swept_us) < SWEEP_US then return end
-  local bytes = 0
-  for _, of in pairs(spaces) do
-    local kept, len = {}, 0 -- a new table, because an old one keeps its slots
-    for name, queue in pairs(of.queued) do
-      if now_us >= queue.ends_us then drop_expired(queue) end
-      if queue[1] or queue.claim then kept[name], len, bytes = queue, len + 1, bytes + bytes_of(name, queue) end
+  local steps = 0
+  swept = swept > 0 and min(swept, #queues) or #queues
+  while swept > 0 and steps < SWEEP_STEPS do
+    local queue = queues[swept]
+    if now_us >= queue.ends_us then
+      steps = steps + #queue
+      drop_expired(queue)
     end
-    of.queued, of.queued_len = kept, len
+    close_queue(queue)
+    swept, steps = swept - 1, steps + 1
   end
-  queue_bytes, swept_us = bytes, now_us
 end
 end
 
@@ -710,11 +722,10 @@ local function read_info()
 end
 
 -- Begins to copy votes if the server may evict keys, or has evicted some.
-local function inspect_evictions(info)
+local function inspect_evictions(info, limit)
   -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
   local evicted = info_field(info, 'evicted_keys')
   local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or is_copying)
-  local limit = info_field(info, 'maxmemory')
   local may_evict = limit ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
   evicted_keys, counts_evictions = evicted, false
   if not (is_copying or has_lost or may_evict) then return end
@@ -724,7 +735,6 @@ local function inspect_evictions(info)
     counts_evictions = counts_evictions or now_us < of.copied_from_us
   end
   is_copying, history = true, info_field(info, 'master_replid')
-  set_budget(tonumber(limit or 0) or 0)
   sweep_notes(copies, now_us - inspected_us)
   sweep_notes(job_copies, now_us - inspected_us)
 end
@@ -750,7 +760,9 @@ function inspect()
     sweep_notes(of.expected, now_us - inspected_us)
   end
   sweep_queues()
-  inspect_evictions(info)
+  local limit = info_field(info, 'maxmemory')
+  inspect_evictions(info, limit)
+  set_budget(tonumber(limit or 0) or 0)
   replication, inspected_us = find_replication(info), now_us
 end
 end
@@ -1144,7 +1156,8 @@ local TICKET_SLACK_US = 500000 -- how far a ticket may be from this server's clo
 local TICKET_AGE_US_MAX = 3600000000
 
 -- Restores a lock, or leaves a claim if another owner has it. Of two claims, the later lease's stays. An extend leaves
--- none: it may have been on its way since before an outage, and its claim would block the lock for nobody.
+-- none: it may have been on its way since before an outage, and its claim would block the lock for nobody. A claim
+-- needs no room in the budget, because a lock has at most one.
 function restore_or_claim(name, owner, token, stripe, ttl)
   local code, value = restore(name, owner, token, stripe, ttl)
   local queue = code == HELD and open_queue(name)
@@ -1206,7 +1219,7 @@ function tend_queue(name, queue)
     end
     if channel and not publish then remove_waiter(queue, rank) else rank = rank + 1 end
   end
-  close_queue(name, queue)
+  close_queue(queue)
 end
 
 local function waiting(ahead, left_ms)
@@ -1216,7 +1229,7 @@ end
 -- Adds a waiter to the queue for a lock that lasts left_ms, or moves it. If there is no room, the waiter gets the same reply, and
 -- finds the lock by asking. Any other reply would make it ask every few milliseconds.
 function enqueue(name, owner, proposal, stripe, ttl, ticket, left_ms)
-  local queue = open_queue(name)
+  local queue = queue_of(name) or has_room_for_queues() and open_queue(name)
   if not queue then return waiting(0, left_ms) end
   local earlier, place = queue.of[client_of(owner)], place_of(proposal, ticket)
   if earlier then remove_waiter(queue, rank_of(queue, earlier.place, earlier.owner)) end
@@ -1245,7 +1258,7 @@ function keep_place(name, owner)
   local left_ms = waiter and waiter.is_far and waiter.owner == owner and call('PTTL', space.lock .. name)
   if not left_ms or left_ms < 0 then return MISSING, 0 end
   waiter.until_us = now_us + 8 * pace_us(waiter)
-  return waiting(FAR, left_ms)
+  return waiting(FAR + rank_of(queue, waiter.place, owner) - 1, left_ms)
 end
 
 -- Grants the free lock to a waiter if its client is listening. Returns whether it did.

@@ -46,7 +46,8 @@ pub(super) fn check_memory(checkup: &Checkup, info: &str, findings: &mut Vec<Fin
         let setting = format!("maxmemory {}mb", (most.max(used) >> 20).max(1) * 2);
         let raise = Action::Configure(redis_cli(checkup, ""), setting.into());
         let remedy = if is_counted && library >= most / 4 {
-            remedy![holds, ", such as leasehold's copies of locks and jobs; raise the limit: ", raise]
+            let kept = if policy.is_some() { "copies of locks and jobs" } else { "wait queues" };
+            remedy![holds, format!(", such as leasehold's {kept}; raise the limit: "), raise]
         } else {
             remedy!["find out what else is kept there, or raise it: ", raise]
         };

@@ -107,6 +107,11 @@ fn a_large_cache_copies_a_hundred_thousand_starts_and_marks() {
 fn small_cache(limit: &str, is_counted: Option<bool>) -> VotingServer {
     let options =
         ServerOptions { own_clock: true, ..ServerOptions::default().cache().setting("maxmemory", limit) };
+    counting(options, is_counted)
+}
+
+/// A server whose clock stands still, and whose library is told whether its memory counts, unless that is `None`.
+pub(crate) fn counting(options: ServerOptions, is_counted: Option<bool>) -> VotingServer {
     let server = Server::start(options).unwrap();
     server.set_clock_rate(-1_000_000).unwrap();
     let text = is_counted.map_or_else(

@@ -73,6 +73,12 @@ fn nobody_is_far_in_a_queue_whose_first_waiter_has_just_come() {
 }
 
 #[test]
+fn a_waiter_that_keeps_its_place_learns_how_many_are_ahead() {
+    let reply = Scene::with_stale_third().subject.ask(operation("job", THIRD, Action::KeepPlace));
+    assert!(matches!(reply, Reply::Waiting { ahead: 2, is_far: true, .. }), "{reply:?}");
+}
+
+#[test]
 fn a_far_waiter_is_reminded_once_when_only_one_is_ahead() {
     let scene = Scene::with_stale_third();
     let [_first, _second, mut third] = [FIRST, SECOND, THIRD].map(|owner| scene.subject.listener(owner));

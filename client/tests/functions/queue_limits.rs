@@ -4,10 +4,10 @@ use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{Action, ClientId, JoinRequest, LeaseName, OwnerId, Reply};
 use leasehold_test_servers::ServerOptions;
 
-use crate::cache_limits::lua_bytes;
+use crate::cache_limits::{counting, lua_bytes};
 use crate::library;
 use crate::member::VotingServer;
-use crate::waiting::{HOLDER, operation};
+use crate::waiting::{FIRST, HOLDER, operation};
 
 /// Lets so many clients wait for each of so many held names. Each must be told that it waits. Returns how many have a place.
 fn crowd(subject: &VotingServer, names: usize, clients: u64) -> u32 {
@@ -45,9 +45,33 @@ fn queues_take_at_most_32_mb_and_are_freed_while_anybody_calls() {
     let full_bytes = lua_bytes(&subject) - empty_bytes;
     assert!((24_000_000..=32_000_000).contains(&full_bytes), "{full_bytes}");
 
-    subject.server.step_clock(1_000).unwrap();
-    library::call(&subject.server, "lh_join", &["another@0", "look"]).unwrap();
+    let call_later = || {
+        subject.server.step_clock(1_000).unwrap();
+        library::call(&subject.server, "lh_join", &["another@0", "look"]).unwrap();
+    };
+    call_later();
+    assert!(
+        lua_bytes(&subject) > empty_bytes + full_bytes * 9 / 10,
+        "freeing all in one call would stall the server"
+    );
+    (0..50).for_each(|_| call_later());
     assert!(lua_bytes(&subject) < empty_bytes + full_bytes / 50);
+}
+
+#[test]
+fn without_eviction_they_get_the_same_share_where_they_count_and_no_lock_or_claim_is_refused() {
+    for (is_counted, places) in [(true, 250..400), (false, 500..501)] {
+        let options =
+            ServerOptions { own_clock: true, ..ServerOptions::default().setting("maxmemory", "9200000") };
+        let subject = counting(options, Some(is_counted));
+        let fence = subject.take_as("claimed", HOLDER, 30_000);
+        assert!(places.contains(&crowd(&subject, 500, 1)));
+        subject.take("other");
+        let claim = operation("claimed", FIRST, Action::Restore { ttl_ms: 5_000, fence });
+        assert!(matches!(subject.ask(claim), Reply::Held { .. }));
+        subject.ask(operation("claimed", HOLDER, Action::Release));
+        assert_eq!(subject.holder("claimed").unwrap().0, FIRST);
+    }
 }
 
 #[test]

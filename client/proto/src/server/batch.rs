@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::copies::Copies;
+use super::copies::{Copies, queue_bytes_max};
 use super::inspection::{LibraryMemory, Server};
 use super::keyspace::{Keyspace, WrongType};
 use super::record::AdmissionRecord;
@@ -20,6 +20,8 @@ pub(super) struct Batch<'a> {
     pub(super) copies: Option<&'a mut Copies>,
     /// What the wait queues of other spaces take.
     pub(super) other_queue_bytes: usize,
+    /// What the wait queues of all spaces may take.
+    pub(super) queue_bytes_max: usize,
     /// The spaces in which this process has written a lock.
     pub(super) voted: &'a mut BTreeSet<Space>,
     /// Whether keys were evicted since the last inspection.
@@ -81,6 +83,7 @@ impl<'a> Batch<'a> {
             notifications,
             space,
             other_queue_bytes: queue_bytes - admission.queues.bytes(),
+            queue_bytes_max: queue_bytes_max(library.seen.limit, library.copies.is_some()),
             admission,
             copies: library.copies.as_mut(),
             voted: &mut library.voted,

@@ -6,6 +6,8 @@
 -- From 7.4 on, Redis counts this memory towards maxmemory, so copies take it away from the cache's owner. They have a budget, for all spaces
 -- together. Jobs may use half of it, and wait queues a quarter.
 -- Only new leases are refused for it: a vote always gets its copy. Valkey calls itself Redis 7.2.
+--
+-- A server that evicts nothing has no copies. Its wait queues get the same share if they count, because it refuses all writes when it is full.
 
 local IS_COUNTED = redis.REDIS_VERSION_NUM >= 0x070400
 local LIBRARY_BYTES = 300000 -- this library without any copy
@@ -21,15 +23,18 @@ copies = new_notes()     -- of locks, grace locks and revocations
 job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
 budget_bytes = math.huge
 queue_bytes = 0 -- what the wait queues of all spaces take: see waiters.lua
+local queue_bytes_max = QUEUE_BYTES_MAX
 
 -- Sets the budget, so that the library stays within a quarter of the server's memory.
 function set_budget(max_bytes)
-  budget_bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
+  local bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
+  if is_copying then budget_bytes = bytes end
+  queue_bytes_max = (is_copying or IS_COUNTED) and min(QUEUE_BYTES_MAX, floor(bytes / 4)) or QUEUE_BYTES_MAX
 end
 
--- Jobs beyond their half, from an earlier library or limit, crowd out no locks.
+-- Jobs and queues beyond their shares, from claims or from an earlier library or limit, crowd out no locks.
 local function is_budget_spent()
-  return IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) + queue_bytes >= budget_bytes
+  return IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) + min(queue_bytes, queue_bytes_max) >= budget_bytes
 end
 
 -- Returns why no new lease is granted, or false.
@@ -38,7 +43,7 @@ function why_full()
 end
 
 function has_room_for_queues()
-  return queue_bytes < min(QUEUE_BYTES_MAX, budget_bytes / 4) and not is_budget_spent()
+  return queue_bytes < queue_bytes_max and not is_budget_spent()
 end
 
 -- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
@@ -75,5 +80,5 @@ end
 
 -- Gives up all votes, so that the next call of each space starts a quarantine.
 function forget_spaces()
-  spaces, callers, copies, job_copies, queue_bytes = {}, {}, new_notes(), new_notes(), 0
+  spaces, callers, copies, job_copies = {}, {}, new_notes(), new_notes()
 end

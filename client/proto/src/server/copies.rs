@@ -12,7 +12,7 @@ const COPIES_MAX: usize = 150_000;
 /// With this many copies of starts and marks, further ones get none.
 const JOB_COPIES_MAX: usize = 100_000;
 /// What the wait queues of all spaces may take, on any server.
-pub(super) const QUEUE_BYTES_MAX: usize = 32_000_000;
+const QUEUE_BYTES_MAX: usize = 32_000_000;
 /// What a copy takes besides its key, and the library without any.
 const COPY_BYTES: usize = 280;
 const LIBRARY_BYTES: usize = 300_000;
@@ -49,6 +49,12 @@ impl MemoryLimit {
     }
 }
 
+/// What the wait queues of all spaces may take on a server with this limit.
+pub(super) fn queue_bytes_max(limit: Option<MemoryLimit>, is_copying: bool) -> usize {
+    let limit = limit.filter(|limit| is_copying || limit.counts_library);
+    limit.map_or(QUEUE_BYTES_MAX, |limit| QUEUE_BYTES_MAX.min(limit.budget_bytes() / 4))
+}
+
 fn bytes_of<T>(copies: &BTreeMap<String, T>) -> usize {
     copies.keys().map(|key| COPY_BYTES + key.len()).sum()
 }
@@ -62,15 +68,12 @@ impl Copies {
         self.is_budget_spent(queue_bytes).then_some(SMALL)
     }
 
-    pub(super) fn has_room_for_queues(&self, queue_bytes: usize) -> bool {
-        self.limit.is_none_or(|limit| 4 * queue_bytes < limit.budget_bytes())
-            && !self.is_budget_spent(queue_bytes)
-    }
-
-    fn is_budget_spent(&self, queue_bytes: usize) -> bool {
+    pub(super) fn is_budget_spent(&self, queue_bytes: usize) -> bool {
         self.limit.filter(|limit| limit.counts_library).map(MemoryLimit::budget_bytes).is_some_and(
             |budget_bytes| {
-                bytes_of(&self.votes) + bytes_of(&self.jobs).min(budget_bytes / 2) + queue_bytes
+                bytes_of(&self.votes)
+                    + bytes_of(&self.jobs).min(budget_bytes / 2)
+                    + queue_bytes.min(queue_bytes_max(self.limit, true))
                     >= budget_bytes
             },
         )

@@ -100,11 +100,10 @@ local function read_info()
 end
 
 -- Begins to copy votes if the server may evict keys, or has evicted some.
-local function inspect_evictions(info)
+local function inspect_evictions(info, limit)
   -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
   local evicted = info_field(info, 'evicted_keys')
   local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or is_copying)
-  local limit = info_field(info, 'maxmemory')
   local may_evict = limit ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
   evicted_keys, counts_evictions = evicted, false
   if not (is_copying or has_lost or may_evict) then return end
@@ -114,7 +113,6 @@ local function inspect_evictions(info)
     counts_evictions = counts_evictions or now_us < of.copied_from_us
   end
   is_copying, history = true, info_field(info, 'master_replid')
-  set_budget(tonumber(limit or 0) or 0)
   sweep_notes(copies, now_us - inspected_us)
   sweep_notes(job_copies, now_us - inspected_us)
 end
@@ -140,6 +138,8 @@ function inspect()
     sweep_notes(of.expected, now_us - inspected_us)
   end
   sweep_queues()
-  inspect_evictions(info)
+  local limit = info_field(info, 'maxmemory')
+  inspect_evictions(info, limit)
+  set_budget(tonumber(limit or 0) or 0)
   replication, inspected_us = find_replication(info), now_us
 end

@@ -71,7 +71,7 @@ pub const LIBRARY: &str = concat!(
 ///
 /// Clients of one version and the next share a set, so a new version only adds (`head.lua`). Where a client may not replace an older one, it
 /// does without what is new.
-pub const LIBRARY_VERSION: u32 = 14;
+pub const LIBRARY_VERSION: u32 = 15;
 
 /// A function library, as a client loads it. Tests of upgrades have others than the current one.
 #[derive(Clone, Copy, Debug)]

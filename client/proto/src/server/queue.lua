@@ -20,7 +20,8 @@ local TICKET_SLACK_US = 500000 -- how far a ticket may be from this server's clo
 local TICKET_AGE_US_MAX = 3600000000
 
 -- Restores a lock, or leaves a claim if another owner has it. Of two claims, the later lease's stays. An extend leaves
--- none: it may have been on its way since before an outage, and its claim would block the lock for nobody.
+-- none: it may have been on its way since before an outage, and its claim would block the lock for nobody. A claim
+-- needs no room in the budget, because a lock has at most one.
 function restore_or_claim(name, owner, token, stripe, ttl)
   local code, value = restore(name, owner, token, stripe, ttl)
   local queue = code == HELD and open_queue(name)
@@ -82,7 +83,7 @@ function tend_queue(name, queue)
     end
     if channel and not publish then remove_waiter(queue, rank) else rank = rank + 1 end
   end
-  close_queue(name, queue)
+  close_queue(queue)
 end
 
 local function waiting(ahead, left_ms)
@@ -92,7 +93,7 @@ end
 -- Adds a waiter to the queue for a lock that lasts left_ms, or moves it. If there is no room, the waiter gets the same reply, and
 -- finds the lock by asking. Any other reply would make it ask every few milliseconds.
 function enqueue(name, owner, proposal, stripe, ttl, ticket, left_ms)
-  local queue = open_queue(name)
+  local queue = queue_of(name) or has_room_for_queues() and open_queue(name)
   if not queue then return waiting(0, left_ms) end
   local earlier, place = queue.of[client_of(owner)], place_of(proposal, ticket)
   if earlier then remove_waiter(queue, rank_of(queue, earlier.place, earlier.owner)) end
@@ -121,7 +122,7 @@ function keep_place(name, owner)
   local left_ms = waiter and waiter.is_far and waiter.owner == owner and call('PTTL', space.lock .. name)
   if not left_ms or left_ms < 0 then return MISSING, 0 end
   waiter.until_us = now_us + 8 * pace_us(waiter)
-  return waiting(FAR, left_ms)
+  return waiting(FAR + rank_of(queue, waiter.place, owner) - 1, left_ms)
 end
 
 -- Grants the free lock to a waiter if its client is listening. Returns whether it did.

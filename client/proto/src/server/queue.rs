@@ -2,7 +2,6 @@
 //! which waiter is granted it.
 
 use super::batch::{Batch, Target};
-use super::copies::QUEUE_BYTES_MAX;
 use super::keyspace::{Left, Value};
 use super::waiters::{Claim, Queue, Waiter};
 use crate::attempt::waiting::{FRONT_LEN, QUEUE_LEN_MAX, TICKET_AGE_US_MAX, TICKET_SLACK_US};
@@ -36,17 +35,12 @@ impl Batch<'_> {
     /// Whether queues may grow, beside one that is taken out and takes `own_bytes`.
     fn has_room_for_queues(&self, own_bytes: usize) -> bool {
         let bytes = self.queue_bytes() + own_bytes;
-        bytes < QUEUE_BYTES_MAX
-            && self.copies.as_deref().is_none_or(|copies| copies.has_room_for_queues(bytes))
+        bytes < self.queue_bytes_max
+            && self.copies.as_deref().is_none_or(|copies| !copies.is_budget_spent(bytes))
     }
 
     pub(super) fn take_queue(&mut self, target: &Target) -> Option<Queue> {
         self.admission.queues.take(&target.name, self.server_time_us)
-    }
-
-    /// Takes out a name's queue, which it creates if there is room.
-    fn open_queue(&mut self, target: &Target) -> Option<Queue> {
-        self.take_queue(target).or_else(|| self.has_room_for_queues(0).then(Queue::default))
     }
 
     /// Reminds the far waiters that have reached the front, removes those whose client is gone, and puts the queue back.
@@ -78,7 +72,8 @@ impl Batch<'_> {
         left_ms: u64,
     ) -> Reply {
         let (owner, now_us, left_ms) = (target.owner, self.server_time_us, left_ms.min(u32::MAX.into()));
-        let Some(mut queue) = self.open_queue(target) else {
+        let queue = self.take_queue(target).or_else(|| self.has_room_for_queues(0).then(Queue::default));
+        let Some(mut queue) = queue else {
             return Reply::Waiting { left_ms, ahead: 0, is_far: false };
         };
         let earlier = queue.index_of(owner.client()).map(|index| queue.waiters.remove(index));
@@ -109,11 +104,12 @@ impl Batch<'_> {
             self.tend_queue(target, queue);
         }
         let Some(mut queue) = self.take_queue(target) else { return Reply::Missing };
-        let waiter = queue.waiters.iter_mut().find(|waiter| waiter.owner == target.owner && waiter.is_far);
+        let waiter =
+            (0..).zip(&mut queue.waiters).find(|(_, waiter)| waiter.owner == target.owner && waiter.is_far);
         let reply = match (waiter, self.keys.left(&target.lock, self.now_ms)) {
-            (Some(waiter), Left::Ms(left_ms)) => {
+            (Some((ahead, waiter)), Left::Ms(left_ms)) => {
                 waiter.until_us = self.server_time_us + 8 * pace_us(waiter.given_ms);
-                Reply::Waiting { left_ms: left_ms.min(u32::MAX.into()), ahead: 0, is_far: true }
+                Reply::Waiting { left_ms: left_ms.min(u32::MAX.into()), ahead, is_far: true }
             }
             _ => Reply::Missing,
         };
@@ -123,7 +119,7 @@ impl Batch<'_> {
 
     /// Leaves the claim of a holder that has found another owner's lock. Of two claims, the later lease's stays.
     pub(super) fn claim(&mut self, target: &Target, ttl_ms: u32, fence: FencingToken) {
-        let Some(mut queue) = self.open_queue(target) else { return };
+        let mut queue = self.take_queue(target).unwrap_or_default();
         if queue.claim.is_none_or(|other| other.fence <= fence) {
             let until_us = self.server_time_us + u64::from(ttl_ms) * 1_000;
             queue.claim = Some(Claim { owner: target.owner, fence, until_us });

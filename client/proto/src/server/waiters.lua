@@ -1,9 +1,11 @@
 -- luacheck: globals client_of queue_of open_queue count_waiters rank_of add_waiter remove_waiter close_queue sweep_queues
--- luacheck: globals space queue_bytes, read globals sub min floor spaces now_us has_room_for_queues
+-- luacheck: globals space queue_bytes, read globals sub min floor now_us
 --
 -- Stores the wait queues, in this library's memory. They are hints, so they need neither a disk nor replicas. queue.lua has the rules.
 --
 -- A queue is a list of waiters, sorted by `place` and then by `owner`. It also has these fields:
+--   space, name     whose queue it is
+--   index           its place in `queues`, until it is closed
 --   of              its waiters by client
 --   claim           the claim on its lock, if any
 --   ends_us         nothing in it expires before this time
@@ -11,17 +13,16 @@
 --   kept_until_us   until when the free lock is kept for that waiter
 -- A waiter and a claim expire at their `until_us`. Only this file sees one that has expired.
 
-local QUEUE_BYTES = 700 -- what an empty queue with a claim takes, besides its name
+local QUEUE_BYTES = 900 -- what an empty queue with a claim takes, besides its name
 local WAITER_BYTES = 700
-local SWEEP_US = 1000000
+local SWEEP_STEPS = 1000 -- so many queues and waiters are looked at in one call, which takes under a millisecond
+
+-- The queues of all spaces. A sweep cannot resume in a space's own table, because that may have grown meanwhile.
+local queues, swept = {}, 0
 
 -- Returns the first half of an owner id, which names the client. All owners of a client share one place in a queue.
 function client_of(owner)
   return sub(owner, 1, 16)
-end
-
-local function bytes_of(name, queue)
-  return QUEUE_BYTES + #name + #queue * WAITER_BYTES
 end
 
 -- Drops what has expired. Waiters ask again long before that, so this seldom runs.
@@ -43,9 +44,15 @@ local function drop_expired(queue)
 end
 
 -- Frees a queue if nothing is left in it, so that its lock takes the fast path again.
-function close_queue(name, queue)
-  if queue[1] or queue.claim then return end
-  space.queued[name], space.queued_len, queue_bytes = nil, space.queued_len - 1, queue_bytes - bytes_of(name, queue)
+function close_queue(queue)
+  if queue[1] or queue.claim or not queue.index then return end
+  local of, last = queue.space, queues[#queues]
+  queues[queue.index], last.index = last, queue.index
+  queues[#queues], queue.index = nil, nil
+  of.queued[queue.name], of.queued_len, queue_bytes = nil, of.queued_len - 1, queue_bytes - QUEUE_BYTES - #queue.name
+  -- An empty table keeps its slots.
+  if of.queued_len == 0 then of.queued = {} end
+  if not queues[1] then queues = {} end
 end
 
 -- Returns a name's queue, or nil. It may be empty.
@@ -55,12 +62,13 @@ function queue_of(name)
   return queue
 end
 
--- Returns a name's queue, which it creates if there is room. Otherwise returns nil.
+-- Returns a name's queue, which it creates if there is none.
 function open_queue(name)
   local queue = queue_of(name)
-  if queue or not has_room_for_queues() then return queue end
-  queue = {of = {}, ends_us = math.huge, reminded_us = 0, kept_until_us = 0}
-  space.queued[name], space.queued_len, queue_bytes = queue, space.queued_len + 1, queue_bytes + bytes_of(name, queue)
+  if queue then return queue end
+  queue = {space = space, name = name, index = #queues + 1, of = {}, ends_us = math.huge, reminded_us = 0, kept_until_us = 0}
+  queues[queue.index] = queue
+  space.queued[name], space.queued_len, queue_bytes = queue, space.queued_len + 1, queue_bytes + QUEUE_BYTES + #name
   return queue
 end
 
@@ -89,19 +97,18 @@ function remove_waiter(queue, rank)
   queue.of[client_of(waiter.owner)], queue_bytes = nil, queue_bytes - WAITER_BYTES
 end
 
-local swept_us = 0
-
--- Frees the queues that nobody asks about any more. It also counts anew, because a space may have been dropped with its queues.
+-- Frees some of the queues that nobody asks about any more, also those of a space that was dropped. It goes backwards, because a queue
+-- that is freed makes room for the last one.
 function sweep_queues()
-  if queue_bytes == 0 or math.abs(now_us - swept_us) < SWEEP_US then return end
-  local bytes = 0
-  for _, of in pairs(spaces) do
-    local kept, len = {}, 0 -- a new table, because an old one keeps its slots
-    for name, queue in pairs(of.queued) do
-      if now_us >= queue.ends_us then drop_expired(queue) end
-      if queue[1] or queue.claim then kept[name], len, bytes = queue, len + 1, bytes + bytes_of(name, queue) end
+  local steps = 0
+  swept = swept > 0 and min(swept, #queues) or #queues
+  while swept > 0 and steps < SWEEP_STEPS do
+    local queue = queues[swept]
+    if now_us >= queue.ends_us then
+      steps = steps + #queue
+      drop_expired(queue)
     end
-    of.queued, of.queued_len = kept, len
+    close_queue(queue)
+    swept, steps = swept - 1, steps + 1
   end
-  queue_bytes, swept_us = bytes, now_us
 end

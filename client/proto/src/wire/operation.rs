@@ -42,8 +42,8 @@ pub enum Action {
         /// by as much as the proposal.
         ticket: u64,
     },
-    /// Keep the place of a far waiter for another TTL. The reply is [`Reply::Waiting`], without the number ahead, only if the
-    /// waiter is still far and the lock is held.
+    /// Keep the place of a far waiter for another TTL. The reply is [`Reply::Waiting`] only if the waiter is still far and the
+    /// lock is held. Libraries before 15 leave out the number ahead.
     KeepPlace,
     /// Make the owner's lock last at least `ttl_ms`. Never shortens it.
     Extend {
