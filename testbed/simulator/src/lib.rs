@@ -75,6 +75,9 @@
 //! others, no client creates a set, some lists are wrong or out of date, and an operator runs `members create` with the current list.
 //! Those are judged to their end.
 //!
+//! The test `recipes` runs plans whose callers act like `and` and `holders`. If nothing fails, no name with a waiter may go a quarter
+//! of the TTL without a holder.
+//!
 //! The test `overload` runs further simulations. In some, all processes share a few cores. In others, servers have a quota of
 //! processor time, of which the load takes at most 60 %. Then the quota is cut, callers burst, holds grow, connections break, or
 //! hosts pause. Thirty seconds later, the servers must carry the load again.

@@ -66,6 +66,8 @@ pub enum Stream {
     Jobs = 28,
     /// Plans with a scheduled job whose calls follow no even schedule.
     UnevenJobs = 37,
+    /// Plans whose callers act like `and` and `holders`, and what those callers ask for.
+    Recipes = 40,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

@@ -18,6 +18,7 @@ impl Situation {
             Self::SecondSet | Self::TwoSetsVote => Some(Bias::SharedServerEmptied),
             Self::WaitersTie => Some(Bias::QueuesDiffer),
             Self::RivalEndsLease | Self::UnionInterrupted => Some(Bias::SetUpApart),
+            Self::WaiterOvertaken => Some(Bias::Recipes),
             _ => None,
         }
     }

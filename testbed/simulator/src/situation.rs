@@ -41,4 +41,6 @@ pub enum Situation {
     RivalEndsLease,
     /// A move that unites several sets has not reached a small one, so an operator runs it again, as the error says.
     UnionInterrupted,
+    /// A caller with seniority overtakes one of its own client that waits on the servers. The client has one place there.
+    WaiterOvertaken,
 }

@@ -16,7 +16,7 @@
 //!   endpoint grants only a request younger than a quarter of the TTL. So the waiter repeats its request within an eighth, which
 //!   also recovers a lost notification.
 //! * A crashed holder blocks its lock until the TTL ends. The first waiter asks at that moment.
-//! * A name has up to 1,024 waiters on an endpoint, and all queues there take at most 32 MB. Further waiters get the same
+//! * A name has up to 1,024 waiters on an endpoint, and all queues there have a budget (`server/copies.lua`). Further waiters get the same
 //!   replies, but no place, so they find the lock by asking. A name has up to 16,384 waiters in a process. Further callers
 //!   poll every 2 to 64 ms, and so do all if the ACL forbids notifications.
 //!
@@ -27,6 +27,8 @@
 //! of the TTL.
 //!
 //! * A far waiter only keeps its place, once in half a TTL. One call does that for all far waiters of a client.
+//! * The holder may die together with those at the front. So the first few far waiters also keep their places when the lock would
+//!   expire, at most twice a second. A far waiter learns how many are ahead whenever it keeps its place.
 //! * The endpoint reminds it when only one is ahead. It then asks again, and is fresh when its turn comes. If it is not,
 //!   the lock stays free for it until a sixteenth of the TTL after the reminder. Then it keeps only its place, and the next
 //!   fresh waiter gets the lock.
@@ -65,6 +67,8 @@ use crate::wire::operation::Reply;
 
 /// So many waiters at the front of a queue are never far.
 pub const FRONT_LEN: usize = 2;
+/// A far waiter with fewer than this many ahead watches the lock's expiry. Each costs a call for every renewal of the holder.
+const WATCHERS_END: u32 = 8;
 /// The most waiters in one queue on an endpoint.
 pub const QUEUE_LEN_MAX: u32 = 1_024;
 /// How far a ticket may differ from the endpoint's clock, after subtracting the time waited.
@@ -123,6 +127,8 @@ pub struct Waiting {
     try_at: Moment,
     /// When a far waiter would ask if it were not far.
     near_at: Option<Moment>,
+    /// How many were ahead when an endpoint last said so.
+    ahead: u32,
 }
 
 impl Waiting {
@@ -143,6 +149,7 @@ impl Waiting {
             was_far: false,
             try_at: Moment::from_nanos(0),
             near_at: None,
+            ahead: 0,
         }
     }
 
@@ -161,12 +168,14 @@ impl Waiting {
     /// The waiter is queued for a lock with this TTL. `replies` has each endpoint's reply, in order. It is [far](self#far-waiters)
     /// only if it `may_be_far`.
     pub fn handle_queued(&mut self, now: Moment, replies: &[Option<Reply>], ttl_ms: u32, may_be_far: bool) {
-        let near_at = self.at_position(now, self.position(replies), ttl_ms);
+        let position = self.position(replies);
+        let near_at = self.at_position(now, position, ttl_ms);
         let far = replies.iter().filter(|reply| matches!(reply, Some(Reply::Waiting { is_far: true, .. })));
         let is_far = may_be_far && !self.is_reminded && far.count() >= self.quorum.majority() as usize;
         self.was_far |= is_far;
         self.near_at = is_far.then_some(near_at);
         self.try_at = if is_far { self.with_far_ones(near_at, ttl_ms) } else { near_at };
+        self.handle_kept(now, position.ahead, position.left_ms);
         self.hurry(now);
     }
 
@@ -186,6 +195,16 @@ impl Waiting {
     /// A far waiter with this TTL keeps its place.
     pub fn handle_keep(&mut self, now: Moment, ttl_ms: u32) {
         self.try_at = self.with_far_ones(now.plus_ns(1), ttl_ms);
+    }
+
+    /// An endpoint has kept the place, behind `ahead` others, and its lock lasts `left_ms`. Libraries before 15 say that nobody
+    /// is ahead, which is never true of a far waiter.
+    pub fn handle_kept(&mut self, now: Moment, ahead: u32, left_ms: u64) {
+        self.ahead = if ahead > 0 { ahead } else { self.ahead };
+        if self.is_far() && self.ahead < WATCHERS_END {
+            let expired = self.after_expiry(now, Position { ahead: self.ahead, left_ms });
+            self.try_at = self.try_at.min(expired.max(now.plus_ns(POLL_NS)));
+        }
     }
 
     /// An endpoint says that the waiter has reached the front. The reminder may overtake the reply that calls it far.
@@ -269,9 +288,13 @@ impl Waiting {
         let poll_ns =
             ahead.saturating_mul(POLL_NS_STEP).saturating_add(POLL_NS).min(POLL_NS_MAX).min(refresh_ns);
         let polled = self.in_step(now.plus_ns(self.draw(poll_ns - poll_ns / 8, poll_ns)), poll_ns / 8);
-        let expired_ns = ahead.saturating_mul(EXPIRY_NS_STEP).saturating_add(EXPIRY_NS);
-        let expired = now.plus_ms(position.left_ms).plus_ns(self.draw(expired_ns, expired_ns + EXPIRY_NS));
-        polled.min(expired)
+        polled.min(self.after_expiry(now, position))
+    }
+
+    /// When the lock has expired unless it is renewed, and those ahead have had their turn to take it.
+    fn after_expiry(&self, now: Moment, position: Position) -> Moment {
+        let turn_ns = u64::from(position.ahead).saturating_mul(EXPIRY_NS_STEP).saturating_add(EXPIRY_NS);
+        now.plus_ms(position.left_ms).plus_ns(self.draw(turn_ns, turn_ns + EXPIRY_NS))
     }
 
     /// Rounds `at` down to a moment at which this client's waiters ask together, so that one call carries
@@ -301,6 +324,7 @@ fn retry_delay_ns(failures: u32, seed: u64) -> u64 {
 }
 
 /// A waiter's place in the queue.
+#[derive(Clone, Copy)]
 struct Position {
     ahead: u32,
     left_ms: u64,

@@ -306,6 +306,25 @@ fn a_reminder_restores_the_usual_pace_even_if_it_overtakes_the_reply() {
 }
 
 #[test]
+fn only_the_first_few_far_waiters_look_when_the_lock_would_expire_and_at_most_twice_a_second() {
+    let usual_ms = pause_ms(&queued([far(1_000), far(1_000), unknown()]));
+    assert!(usual_ms > 2_000, "{usual_ms}");
+    let third = Reply::Waiting { left_ms: 1_000, ahead: 2, is_far: true };
+    assert!((1_100..1_110).contains(&pause_ms(&queued([third.clone(), third, unknown()]))));
+    // Library 14 says that nobody is ahead.
+    for (ahead, left_ms, pauses_ms) in [
+        (7, 1_000, 1_350..1_360),
+        (2, 10, 500..501),
+        (8, 1_000, usual_ms..usual_ms + 1),
+        (0, 1_000, usual_ms..usual_ms + 1),
+    ] {
+        let mut waiter = queued([far(1_000), far(1_000), unknown()]);
+        waiter.handle_kept(T0, ahead, left_ms);
+        assert!(waiter.is_far() && pauses_ms.contains(&pause_ms(&waiter)), "{ahead}: {}", pause_ms(&waiter));
+    }
+}
+
+#[test]
 fn a_far_waiter_asks_a_majority_unless_it_is_woken() {
     let mut waiter = queued([far(9_000), far(9_000), unknown()]);
     assert!(waiter.asks_majority());

@@ -49,6 +49,8 @@ pub struct Counts {
     pub due_grants: u64,
     /// Callers of a steady stream whose wait was compared with the round trips of their links.
     pub callers_judged: u64,
+    /// Moments at which a name had a waiter but no holder, in plans with undisturbed recipes.
+    pub idleness_judged: u64,
     /// Lost leases that were checked for a false loss.
     pub losses_judged: u64,
     /// Expired leases that were checked for three rounds in which they could have been renewed.
@@ -106,6 +108,7 @@ impl AddAssign<&Self> for Counts {
         self.grace_renewals += other.grace_renewals;
         self.due_grants += other.due_grants;
         self.callers_judged += other.callers_judged;
+        self.idleness_judged += other.idleness_judged;
         self.losses_judged += other.losses_judged;
         self.expiries_judged += other.expiries_judged;
         self.locks_judged += other.locks_judged;

@@ -48,6 +48,8 @@ pub enum Rule {
     NoProgress,
     /// A waiter did not get a free lock within the time limit, although a majority was healthy.
     Starved,
+    /// Nothing failed, and a name had a waiter but no holder for a quarter of the TTL.
+    Idle,
     /// A lease was renewed after a majority knew that it had been revoked.
     RevokedButRenewed,
     /// An endpoint reported a hand-over that had not happened, or that happened in quarantine.

@@ -100,6 +100,8 @@ pub enum Bias {
     Overloaded,
     /// The usual faults, while so many hosts wait for one name that most of them are far.
     LongQueues,
+    /// Callers act like `and` and `holders`. Half of the plans have the usual faults, and the others none.
+    Recipes,
     /// An operator declares servers new beside clients, and may die: new servers, a spare that later takes over, or a promoted replica.
     Declared,
     /// Only an operator creates sets. Some lists are wrong or out of date, the set moves, and servers lose their data.
@@ -121,7 +123,7 @@ impl Plan {
     /// Turns the plan into one of this kind.
     pub(super) fn apply(&mut self, bias: Bias) {
         let mut dice = Dice::new(self.seed, Stream::Bias, 0);
-        if !matches!(bias, Bias::FailoversAnywhere | Bias::LongQueues) {
+        if !matches!(bias, Bias::FailoversAnywhere | Bias::LongQueues | Bias::Recipes) {
             self.be_plain();
         }
         match bias {
@@ -153,6 +155,7 @@ impl Plan {
             Bias::HoldersRevoked => holders_revoked(self, &mut dice),
             Bias::Overloaded => *self = Self::draw_overload(self.seed),
             Bias::LongQueues => waiters::long_queues(self, &mut dice),
+            Bias::Recipes => self.draw_recipes(),
             Bias::Declared => self.draw_declarations(),
             Bias::OperatorCreates => self.draw_creations(),
             Bias::NamesRepointed => self.draw_repointing(),

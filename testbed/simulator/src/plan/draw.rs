@@ -87,6 +87,7 @@ impl Plan {
             network,
             links: Vec::new(),
             callers_per_s: 0,
+            recipes: None,
             faults: Vec::new(),
         };
         plan.faults = draw_faults(&mut dice, &plan);

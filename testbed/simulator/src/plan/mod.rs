@@ -15,6 +15,7 @@ mod machine;
 mod members;
 mod overloads;
 mod print;
+mod recipes;
 mod records;
 mod setups;
 mod spreads;
@@ -29,6 +30,7 @@ pub use links::Link;
 pub use machine::Machine;
 pub use overloads::{Cause, Overload};
 pub(crate) use overloads::{JUDGED_S, MEASURED_S, OVERLOAD_FROM_S, RECOVERY_S};
+pub use recipes::Recipes;
 use serde::{Deserialize, Serialize};
 pub use workload::{WORKLOAD_HOSTS_MAX, WORKLOAD_TASKS_MAX, Workload};
 
@@ -82,6 +84,9 @@ pub struct Plan {
     /// How many callers a second ask any host for a name of their own, beside that work.
     #[serde(default)]
     pub callers_per_s: u64,
+    /// Whether tasks ask as `and` and `holders` do.
+    #[serde(default)]
+    pub recipes: Option<Recipes>,
     /// The faults.
     pub faults: Vec<Fault>,
 }

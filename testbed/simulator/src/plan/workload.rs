@@ -102,6 +102,7 @@ impl Workload {
             network,
             links: Vec::new(),
             callers_per_s: 0,
+            recipes: None,
             faults,
         }
     }

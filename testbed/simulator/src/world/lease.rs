@@ -282,6 +282,9 @@ impl World<'_> {
             let busy = &mut self.busy[lease.name];
             busy.count -= 1;
             busy.quiet_since = self.now;
+            if lease.granted.is_some() {
+                busy.held_at = self.now;
+            }
         }
     }
 

@@ -20,6 +20,7 @@ mod network;
 mod notifications;
 mod operator;
 mod quota;
+mod recipes;
 mod renewals;
 mod requests;
 mod revocation;
@@ -192,6 +193,7 @@ struct World<'a> {
     cores: Option<machine::Cores>,
     requests: requests::Requests,
     callers: callers::Callers,
+    recipe_dice: Dice,
     /// The requests that arrived at paused servers.
     inboxes: Vec<Vec<Message>>,
     /// The current request of the last stage, by its turn.
@@ -210,6 +212,8 @@ struct Busy {
     /// When the latest of them began, and when the last one ended.
     newest: At,
     quiet_since: At,
+    /// When the name last had a holder.
+    held_at: At,
     /// The number of pending acquisitions.
     waiters: u32,
     /// When a proxy last delivered a request for the name that its client had given up, and that may take a lock.
@@ -261,6 +265,7 @@ impl<'a> World<'a> {
             cores: plan.machine.as_ref().map(|machine| machine::Cores::new(plan, machine)),
             requests: requests::Requests::new(plan),
             callers: callers::Callers::new(plan),
+            recipe_dice: recipes::dice_of(plan),
             inboxes: vec![Vec::new(); servers],
             probing: None,
             probes_put_off: 0,

@@ -5,6 +5,7 @@ use leasehold_proto::engine::{Command, LeaseId, LeaseTerms, Refusal, ValidationI
 use leasehold_proto::round_times::Ttl;
 
 use super::lease::Lease;
+use super::recipes::Call;
 use super::{Event, World};
 use crate::checker::{End, GrantId};
 use crate::mutation::SimMutation;
@@ -25,6 +26,8 @@ pub(super) struct Task {
     give_up: At,
     /// Whether the task only checks that it gets the lease.
     pub(super) is_probe: bool,
+    /// The caller for which the task asks, if that acts like a recipe.
+    pub(super) call: Option<Call>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -59,11 +62,24 @@ pub(super) enum AcquireOutcome {
 
 impl Task {
     pub(super) const fn new(dice: Dice) -> Self {
-        Self { dice, stage: Stage::Rest, stamp: 0, era: 0, requested: None, give_up: At(0), is_probe: false }
+        Self {
+            dice,
+            stage: Stage::Rest,
+            stamp: 0,
+            era: 0,
+            requested: None,
+            give_up: At(0),
+            is_probe: false,
+            call: None,
+        }
     }
 
     pub(super) const fn is_idle(&self) -> bool {
         matches!(self.stage, Stage::Rest) && self.requested.is_none()
+    }
+
+    pub(super) const fn is_asking(&self) -> bool {
+        matches!(self.stage, Stage::Ask { .. })
     }
 }
 
@@ -90,6 +106,7 @@ impl World<'_> {
         let this = &mut self.hosts[host].tasks[task];
         this.stage = Stage::Rest;
         this.requested = None;
+        this.call = None;
         if self.now < self.plan.length && self.plan.machine.is_none() {
             let after_ns = if is_first_of_crowd { 0 } else { this.dice.tail(think_us * 1_000) };
             self.plan_task(host, task, after_ns);
@@ -103,6 +120,7 @@ impl World<'_> {
         this.stage = Stage::Rest;
         this.stamp = stamp;
         this.requested = None;
+        this.call = None;
         this.is_probe = false;
         this.era += 1;
     }
@@ -158,6 +176,9 @@ impl World<'_> {
             self.begin_asking(host, task, task, work.wait_ms);
             return;
         }
+        if self.plan.recipes.is_some() {
+            return self.ask_like_recipe(host, task);
+        }
         let names = self.names.len();
         let dice = &mut self.hosts[host].tasks[task].dice;
         let name = if dice.percent(work.hot_percent) { 0 } else { dice.index(names) };
@@ -180,6 +201,9 @@ impl World<'_> {
     fn acquire(&mut self, host: usize, task: usize, name: usize, wait_ns: u64) {
         let due = self.must_grant(host, name, wait_ns);
         let mut terms = self.draw_terms(host, task, name, wait_ns);
+        if let Some(call) = self.hosts[host].tasks[task].call {
+            terms = call.terms(self.now, terms);
+        }
         let renews = terms.renewal != Renewal::Manual && terms.hold_ns_max.is_none();
         let renewal = renews.then_some(terms.renewal);
         if self.is_mutated(SimMutation::RenewalForgotten) {
@@ -259,7 +283,9 @@ impl World<'_> {
             }
             Some(Err(refusal)) => {
                 self.forget_lease(host, id);
-                self.end_asking(host, task, AcquireOutcome::Refused(Some(refusal)));
+                if !self.wait_for_refused(host, task, name) {
+                    self.end_asking(host, task, AcquireOutcome::Refused(Some(refusal)));
+                }
             }
             Some(Ok(_)) if !self.is_mutated(SimMutation::NoHandOutCheck) && self.is_over(host, id) => {
                 // The lease was over before its caller could run. Ask again.
@@ -287,6 +313,7 @@ impl World<'_> {
     fn take(&mut self, host: usize, task: usize, id: LeaseId) {
         let Some(grant) = self.hand_out(host, id) else { return };
         self.note_granted(host, task);
+        self.cancel_rest(host, task, true);
         let work = self.plan.work;
         let ttl_ms = u64::from(self.plan.terms.ttl_ms_high);
         let this = &mut self.hosts[host].tasks[task];

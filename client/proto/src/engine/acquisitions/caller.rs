@@ -223,6 +223,15 @@ impl Caller {
         }
     }
 
+    /// Gives up the attempt, because another caller of this client goes first. This one asks again as soon as it is the first.
+    pub(super) fn step_back(&mut self, cx: &mut Context, common: &mut Common) {
+        let attempt = self.attempt();
+        self.cancel(cx, common);
+        attempt.into_iter().for_each(|id| common.attempts.forget_if_over(id));
+        self.enter(common, State::QueuedLocally);
+        self.end_backoff(cx.now);
+    }
+
     pub(super) fn end_backoff(&mut self, now: Moment) {
         self.backoff.iter_mut().for_each(|backoff| backoff.ask_now(now));
     }
@@ -231,6 +240,11 @@ impl Caller {
     pub(super) fn wake(&mut self, cx: &Context, endpoint: EndpointId) {
         let late_ns = timing::late_ns(cx.links.distances().slowest_ns());
         self.backoff.iter_mut().for_each(|backoff| backoff.handle_wake(cx.now, endpoint, late_ns));
+    }
+
+    /// Handles an endpoint's word that it has kept the caller's place, behind `ahead` others, and that the lock lasts `left_ms`.
+    pub(super) fn note_kept(&mut self, now: Moment, ahead: u32, left_ms: u64) {
+        self.backoff.iter_mut().for_each(|backoff| backoff.handle_kept(now, ahead, left_ms));
     }
 
     /// Handles an endpoint's word that the caller has reached the front of its queue.

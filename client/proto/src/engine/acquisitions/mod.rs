@@ -93,9 +93,22 @@ impl Acquisitions {
                 let failure = AttemptFailure::TtlTooLong { max_ms: ttl_ms_max.into() };
                 Refusal::Attempt { failure, replies: Vec::new(), ttl_ms: ms }
             }
-            _ => return drop(self.callers.insert(id, Caller::start(cx, &mut self.common, id, terms))),
+            _ => {
+                self.callers.insert(id, Caller::start(cx, &mut self.common, id, terms));
+                return self.leave_place_to_first(cx);
+            }
         };
         cx.events.push_back(Event::NotGranted { lease: id, refusal });
+    }
+
+    /// Ends the attempt of a caller that is not the first for its name. Call this whenever a caller may have joined a queue.
+    fn leave_place_to_first(&mut self, cx: &mut Context) {
+        let Some(id) = self.common.queues.take_overtaken() else { return };
+        let Some(caller) = self.callers.get(&id).filter(|caller| caller.attempt().is_some()) else { return };
+        let first = self.common.queues.first(caller.name());
+        self.drive(cx, id, Caller::step_back);
+        // That attempt may have taken over the place of the first.
+        first.into_iter().for_each(|first| self.drive(cx, first, |caller, cx, _| caller.end_backoff(cx.now)));
     }
 
     /// Handles a caller that left.
@@ -189,8 +202,11 @@ impl Acquisitions {
         let Some(&ActiveAttempt { caller, .. }) = self.common.attempts.get(id) else { return };
         let is_far =
             self.callers.get(&caller).is_some_and(|caller| caller.attempt() == Some(id) && caller.is_far());
-        if is_far && !matches!(reply, Reply::Waiting { .. }) {
-            self.drive(cx, caller, |caller, cx, _| caller.wake(cx, endpoint));
+        if is_far {
+            self.drive(cx, caller, |caller, cx, _| match *reply {
+                Reply::Waiting { ahead, left_ms, .. } => caller.note_kept(cx.now, ahead, left_ms),
+                _ => caller.wake(cx, endpoint),
+            });
         }
     }
 
@@ -290,19 +306,14 @@ impl Acquisitions {
             }
             Some(outcome) => self.end(cx, id, outcome),
         }
+        self.leave_place_to_first(cx);
     }
 
     fn end(&mut self, cx: &mut Context, id: LeaseId, outcome: Outcome) {
         let Some(caller) = self.callers.remove(&id).expected(&mut cx.events) else { return };
         let (terms, first) = caller.end(cx, &mut self.common);
-        if let Some(first) = first {
-            self.drive(cx, first, |caller, cx, _| {
-                // A client has one place in each endpoint's queue. If this caller was overtaken here, it has lost it.
-                if caller.attempt().is_some() {
-                    caller.end_backoff(cx.now);
-                }
-            });
-        }
+        // The next caller may ask from here on, and needs a timer for that.
+        first.into_iter().for_each(|first| self.drive(cx, first, |_, _, _| {}));
         match outcome {
             Outcome::Granted { subject, grant, handed_over } => {
                 self.granted.push_back(NewLease { id, terms, subject, grant, handed_over });

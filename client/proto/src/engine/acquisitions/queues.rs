@@ -2,6 +2,9 @@
 //!
 //! Callers of one client that wait for the same name share a queue, and only the first one asks the
 //! endpoints. The endpoints notify the client when they grant the lock.
+//!
+//! A client has one place in an endpoint's queue. So a caller that is overtaken by one with more seniority gives up its
+//! attempt. Otherwise it would keep a lock that a minority hands over to it, and never ask for the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +37,8 @@ pub(super) type Position = (u64, LeaseId);
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     by_name: BTreeMap<LeaseName, BTreeSet<Position>>,
+    /// The caller that the last join has left behind the first. It may have an attempt.
+    overtaken: Option<LeaseId>,
     awaiting_dial: BTreeSet<LeaseId>,
     /// When callers last stopped waiting for dials.
     dialled_at: Moment,
@@ -88,8 +93,13 @@ impl Queues {
     pub(super) fn join(&mut self, name: &LeaseName, position: Position) {
         let queue = self.by_name.entry(name.clone()).or_default();
         if queue.len() < QUEUE_LEN_MAX {
+            self.overtaken = queue.first().map(|&first| first.max(position).1);
             queue.insert(position);
         }
+    }
+
+    pub(super) const fn take_overtaken(&mut self) -> Option<LeaseId> {
+        self.overtaken.take()
     }
 
     /// Returns the first of those who remain, if the caller was in the queue.
@@ -140,7 +150,9 @@ mod tests {
         let (mut queues, name) = (Queues::default(), subject().name);
         let (late, early) = ((20, LeaseId(1)), (10, LeaseId(2)));
         queues.join(&name, late);
+        assert_eq!(queues.take_overtaken(), None);
         queues.join(&name, early);
+        assert_eq!(queues.take_overtaken(), Some(LeaseId(1)));
         assert!(queues.may_ask(&name, early) && !queues.may_ask(&name, late));
         assert_eq!(queues.leave(&name, early), Some(LeaseId(1)));
         assert_eq!(queues.leave(&name, late), None);
