@@ -124,7 +124,19 @@ impl Acquirer {
         }
     }
 
+    /// Whether a lease on the other's terms is one on these.
+    pub(crate) fn has_terms_of(&self, other: &Self) -> bool {
+        let terms = |&Self { router: _, ttl, renewal, hold_min, hold_max, outlives_revocation }: &Self| {
+            (ttl, renewal, hold_min, hold_max, outlives_revocation)
+        };
+        terms(self) == terms(other)
+    }
+
     /// Checks everything that needs no endpoint.
+    pub(crate) fn check(&self, name: &LeaseName) -> Result<(), AcquireError> {
+        self.terms(name, Duration::ZERO, Duration::ZERO).map(drop)
+    }
+
     fn terms(&self, name: &LeaseName, wait: Duration, waited: Duration) -> Result<LeaseTerms, AcquireError> {
         if self.router.common.is_closed() {
             return Err(AcquireError::Shutdown);

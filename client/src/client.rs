@@ -14,6 +14,7 @@ use crate::endpoint::AdminEndpoint;
 use crate::error::AcquireError;
 use crate::error::{ConfigError, ConnectError, EndpointReasons, ReauthenticateError};
 use crate::recipes::election::Election;
+use crate::recipes::slot_queue::SlotQueues;
 use crate::redis::Connector;
 use crate::request::LeaseRequest;
 use crate::runtime::common::{Common, Runtimes};
@@ -49,6 +50,7 @@ const LISTED_SETS_GRACE: Duration = Duration::from_millis(250);
 #[derive(Clone)]
 pub struct Client {
     pub(crate) router: Arc<Router>,
+    slot_queues: Arc<SlotQueues>,
 }
 
 impl Client {
@@ -173,7 +175,7 @@ impl Client {
     /// Names are compared byte by byte, so `cus_A` and `cus_a` are two leases, and so are two Unicode forms of `ü`.
     /// [`LeaseName::key`](crate::LeaseName::key) shows how a name stands in keys.
     pub fn lease(&self, name: impl AsRef<str>) -> LeaseRequest {
-        LeaseRequest::new(&self.router, name.as_ref())
+        LeaseRequest::new(&self.router, &self.slot_queues, name.as_ref())
     }
 
     /// Elects one instance at a time to do the work `name`. Names follow the rules of
@@ -334,7 +336,10 @@ impl ClientBuilder {
             endpoints(&self, &config)?
         };
         let common = Arc::new(Common::new(config, self.observer, runtimes));
-        Ok(Client { router: Router::start(common, endpoints).map_err(no_thread)? })
+        Ok(Client {
+            router: Router::start(common, endpoints).map_err(no_thread)?,
+            slot_queues: Arc::default(),
+        })
     }
 
     /// Reads the system's root certificates, if these settings need them. All later clients of this process and its forks

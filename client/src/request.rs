@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_proto::{LeaseName, LossReason, Moment, NameError, Renewal};
+use tracing::Instrument as _;
 
 use crate::acquirer::Acquirer;
 use crate::error::{AcquireError, ConfigError};
@@ -12,6 +13,7 @@ use crate::lease::{Lease, LeaseHandle};
 use crate::recipes::holders::take_slot;
 use crate::recipes::schedule::{self, OnUnknown, Schedule, Spacing, StartGate, take_to_start};
 use crate::recipes::several_names::{Names, take_all};
+use crate::recipes::slot_queue::SlotQueues;
 use crate::runtime::router::Router;
 use crate::work::{RunOutcome, WorkKind, run_under};
 
@@ -24,6 +26,7 @@ pub struct LeaseRequest {
     /// Names to take at the same time.
     others: Vec<LeaseName>,
     holders: u16,
+    slot_queues: Arc<SlotQueues>,
     wait: Duration,
     /// For a scheduled job: its interval or its period, and what to do if its last start may be forgotten.
     min_interval: Option<Duration>,
@@ -34,12 +37,13 @@ pub struct LeaseRequest {
 }
 
 impl LeaseRequest {
-    pub(crate) fn new(router: &Arc<Router>, name: &str) -> Self {
+    pub(crate) fn new(router: &Arc<Router>, slot_queues: &Arc<SlotQueues>, name: &str) -> Self {
         Self {
             acquirer: Acquirer::new(router),
             name: LeaseName::from_text(name),
             others: Vec::new(),
             holders: 1,
+            slot_queues: Arc::clone(slot_queues),
             wait: router.common.config.limits.wait,
             min_interval: None,
             once_per: None,
@@ -85,6 +89,9 @@ impl LeaseRequest {
 
     /// Lets this many callers hold the lease at a time. Every caller must use the same number for this name.
     /// Default: one, which locks the name itself. Zero counts as one.
+    ///
+    /// The callers of one client get their slots in the order of their arrival. Neighbours with different settings, such as the TTL, may
+    /// swap places. Callers with [`and`](Self::and) or a schedule are outside that order.
     ///
     /// With more, each holder has a name and tokens of its own: `import.1`, `import.2` and so on, as with
     /// `leasehold run --holders`. With [`min_interval`](Self::min_interval) or [`once_per`](Self::once_per), as many starts
@@ -280,7 +287,8 @@ impl LeaseRequest {
             // The futures of the recipes are large, and few requests need them.
             match schedule {
                 _ if self.holders > 1 => {
-                    Box::pin(take_slot(acquirer, &names, schedule, self.holders, wait)).await
+                    Box::pin(take_slot(acquirer, &self.slot_queues, &names, schedule, self.holders, wait))
+                        .await
                 }
                 Some(schedule) => {
                     Box::pin(take_to_start(acquirer, &names, schedule, wait, &StartGate::default())).await
@@ -329,7 +337,7 @@ impl LeaseRequest {
     }
 
     /// Like [`run`](Self::run), but runs the work in its own task on the caller's runtime. Once started, the
-    /// work continues even if this future is dropped.
+    /// work continues even if this future is dropped. It stays in the caller's `tracing` span.
     ///
     /// If the work panics, the panic resumes in the caller. Nobody knows how far the work got, so the lease is not
     /// released: its name stays blocked until its TTL has passed, also for this client.
@@ -345,7 +353,7 @@ impl LeaseRequest {
         F: Future<Output = T> + Send + 'static,
     {
         let lease = self.acquire().await?;
-        match tokio::spawn(run_under(lease, WorkKind::Job, work)).await {
+        match tokio::spawn(run_under(lease, WorkKind::Job, work).in_current_span()).await {
             Ok(outcome) => Ok(outcome),
             Err(error) => match error.try_into_panic() {
                 Ok(panic) => std::panic::resume_unwind(panic),

@@ -8,6 +8,7 @@ use futures::FutureExt as _;
 use sqlx::Pool;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::TaskTracker;
+use tracing::Instrument as _;
 
 use crate::claim::Claim;
 use crate::counters::{Counters, Status, status};
@@ -119,7 +120,7 @@ impl<D: OnceDb, W: Work<D>> Once<D, W> {
         let outcome = if is_broken(Mutation::ReleaseOnHangUp) {
             work.await
         } else {
-            match self.tasks.spawn(work.boxed()).await {
+            match self.tasks.spawn(work.in_current_span().boxed()).await {
                 Ok(outcome) => outcome,
                 // The work panicked, or the runtime is shutting down. The record stays, and the reconciler
                 // checks it later.
@@ -193,6 +194,7 @@ impl<D: OnceDb, W: Work<D>> Once<D, W> {
                 let _slot = slot;
                 engine.decide(&id, decision).await
             }
+            .in_current_span()
             .boxed(),
         );
         deciding.await.unwrap_or_else(|error| {

@@ -10,6 +10,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
+use tracing::Instrument as _;
 
 use crate::db::{OnceDb, Row, Statement, sql};
 use crate::engine::Engine;
@@ -114,7 +115,7 @@ pub(crate) async fn search<D: OnceDb, W: Work<D>>(
     let completed = futures::stream::iter(due)
         .take_while(|_| ready(!tasks.is_closed()))
         // The caller may drop this future, which must not interrupt a call to an outside party.
-        .map(|request| tasks.spawn(look_at(Arc::clone(engine), request).boxed()))
+        .map(|request| tasks.spawn(look_at(Arc::clone(engine), request).in_current_span().boxed()))
         .buffer_unordered(CONCURRENCY)
         .fold(0, |sum, looked| ready(sum + u64::from(result::<D, W>(looked) == Looked::Completed)))
         .await;

@@ -62,6 +62,12 @@ impl Lease {
         lease
     }
 
+    /// Makes the lease one that its caller has not taken yet. The driver ends it, unless that caller [accepts](Untaken::accept) it in time.
+    pub(crate) fn offer(self) -> Untaken {
+        self.shared.set_taken(false);
+        Untaken::new(self)
+    }
+
     /// Frees the names at once, whatever the minimum hold time, because nothing has run under the lease.
     pub(crate) fn cancel(&self) {
         self.command(Command::Cancel);
@@ -167,6 +173,12 @@ impl Drop for Lease {
 impl Untaken {
     pub(crate) fn new(lease: Lease) -> Self {
         Self { cancel: CancelOnDrop(Some(lease.handle())), lease }
+    }
+
+    /// Takes a lease that was [offered](Lease::offer), unless it is over.
+    pub(crate) fn accept(self) -> Option<Lease> {
+        self.shared.set_taken(true);
+        self.loss().is_none().then(|| self.take())
     }
 
     pub(crate) fn take(mut self) -> Lease {

@@ -1,24 +1,25 @@
 //! Up to N holders: each has a lease of its own, its *slot*, and a caller takes any free one.
 //!
-//! A caller asks for one slot at a time, because a slot that it took and gave back would have looked taken to others.
-//! If that one is taken, it reads the state of the rest side by side, which changes nothing.
+//! Callers that wait for a plain slot share a [queue](super::slot_queue). The others act alone: those with `and`, a schedule, or no wait.
+//!
+//! Such a caller asks for one slot at a time, because a slot that it took and gave back would have looked taken to others.
+//! If that one is taken, it reads the state of the rest side by side.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{join_all, select_ok};
-use leasehold_proto::engine::Command;
 use leasehold_proto::{LeaseName, NameError};
 
 use super::schedule::{self, Schedule, StartGate};
 use super::several_names::{self, Names};
+use super::slot_queue::{SlotQueues, Turn};
+use super::slots::{self, READS_MAX};
 use crate::acquirer::Acquirer;
 use crate::error::AcquireError;
 use crate::lease::Lease;
-
-/// The most slots to read side by side. More would delay this client's renewals.
-const READS_MAX: usize = 256;
 
 /// One caller's requests for slots.
 struct Caller<'a> {
@@ -30,18 +31,53 @@ struct Caller<'a> {
 /// Acquires the lease as one of `count` possible holders.
 pub(crate) async fn take_slot(
     acquirer: &Acquirer,
+    queues: &Arc<SlotQueues>,
     names: &Names,
     schedule: Option<Schedule>,
     count: u16,
     wait: Duration,
 ) -> Result<Lease, AcquireError> {
     let caller = Caller { acquirer, schedule, gate: StartGate::default() };
-    let slots = caller.slots(names, count)?;
-    caller.take_any(&slots, wait).await.map_err(|error| error.for_all_slots(&names.first, slots.len()))
+    let outcome = if schedule.is_none() && names.others.is_empty() && !wait.is_zero() {
+        caller.take_in_turn(queues, names, count, wait).await
+    } else {
+        caller.take_any(&caller.slots(names, count)?, wait).await
+    };
+    outcome.map_err(|error| error.for_all_slots(&names.first, count.into()))
 }
 
 impl Caller<'_> {
-    /// The names of each slot. Callers begin at different slots, so that they do not compete for the same.
+    /// Acquires a slot after this client's earlier callers.
+    async fn take_in_turn(
+        &self,
+        queues: &Arc<SlotQueues>,
+        names: &Names,
+        count: u16,
+        wait: Duration,
+    ) -> Result<Lease, AcquireError> {
+        let (acquirer, common) = (self.acquirer, &self.acquirer.router.common);
+        let last = slots::name(&names.first, count)?;
+        acquirer.check(&last)?;
+        let ticket = queues.ticket(common.now(), wait);
+        let left = || Duration::from_nanos(ticket.deadline.ns_since(common.now()));
+        loop {
+            match queues.wait(acquirer, &names.first, count, ticket).await? {
+                Turn::Granted(offer) => match offer.accept() {
+                    _ if common.is_closed() => return Err(AcquireError::Shutdown),
+                    Some(lease) => return Ok(lease),
+                    None if left().is_zero() => return Err(acquirer.too_late(&last).of_late_caller()),
+                    None => {}
+                },
+                // The engine knows why a slot is not granted. It tells a caller that waits behind the slot's request.
+                Turn::Missed => {
+                    return acquirer.take_name(&last, Duration::from_nanos(1), Duration::ZERO).await;
+                }
+                Turn::Failed => return self.take_any(&self.slots(names, count)?, left()).await,
+            }
+        }
+    }
+
+    /// The names of each slot.
     fn slots(&self, names: &Names, count: u16) -> Result<Vec<Names>, NameError> {
         static HAS_WARNED: AtomicBool = AtomicBool::new(false);
         if let Some(other) = names.others.first()
@@ -54,20 +90,20 @@ impl Caller<'_> {
             );
         }
         let slot = |number: u16| {
-            let name_of = |name: &LeaseName| LeaseName::from_text(&format!("{name}.{number}"));
+            let name_of = |name: &LeaseName| slots::name(name, number);
             let first = name_of(&names.first)?;
             Ok(Names { first, others: names.others.iter().map(name_of).collect::<Result<_, _>>()? })
         };
-        let mut slots = (1..=count).map(slot).collect::<Result<Vec<_>, _>>()?;
-        let router = &self.acquirer.router;
-        let begin = router.common.config.clock.wall_us().wrapping_add(router.root.next_serial());
-        slots.rotate_left(usize::try_from(begin % u64::from(count)).unwrap_or_default());
-        Ok(slots)
+        slots::numbers(&self.acquirer.router, count).map(slot).collect()
     }
 
     /// Acquires a free slot, or the first to become free.
     async fn take_any(&self, slots: &[Names], wait: Duration) -> Result<Lease, AcquireError> {
-        match self.take_free(slots).await {
+        let common = &self.acquirer.router.common;
+        let began = common.now();
+        let free = self.take_free(slots).await;
+        let wait = wait.saturating_sub(Duration::from_nanos(common.now().ns_since(began)));
+        match free {
             Err(_) if !wait.is_zero() => {
                 // Dropping the other requests removes them from their queues, and releases a lease that one of them
                 // may just have got.
@@ -115,12 +151,9 @@ impl Caller<'_> {
     /// Whether an acquisition would succeed at this moment, as far as a read can tell.
     async fn seems_free(&self, slot: &Names) -> bool {
         let router = &self.acquirer.router;
-        let read = async |name: &LeaseName| {
-            router.route(name).validate(|id| Command::IsFree(name.clone(), id)).await
-        };
-        let reads = join_all(slot.iter().map(read));
+        let reads = join_all(slot.iter().map(|name| slots::seems_free(router, name)));
         let (has_started, reads) =
             tokio::join!(schedule::has_started(router, &slot.first, self.schedule), reads);
-        !has_started && reads.iter().all(Result::is_ok)
+        !has_started && !reads.contains(&false)
     }
 }

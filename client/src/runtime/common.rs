@@ -38,7 +38,7 @@ pub(crate) struct Common {
     pub(super) counters: Arc<Counters>,
     pub(super) observer: ObserverQueue,
     /// The runtime for drivers, and for calls to endpoints.
-    pub(super) tasks: Handle,
+    pub(crate) tasks: Handle,
     /// The process in which the client's thread runs.
     process: Process,
     is_closed: AtomicBool,

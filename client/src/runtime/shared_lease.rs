@@ -210,6 +210,11 @@ impl SharedLease {
         }
     }
 
+    /// Says whether the caller of a granted lease has taken it, if another task has polled the outcome for it.
+    pub(crate) fn set_taken(&self, is_taken: bool) {
+        lock(&self.view).outcome = (!is_taken).then_some(Ok(()));
+    }
+
     /// Ends the lease unless its caller has taken it. Returns whether this ended it.
     pub(crate) fn end_untaken(&self, now: Moment) -> bool {
         let mut view = lock(&self.view);

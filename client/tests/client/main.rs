@@ -40,6 +40,7 @@ mod recipes {
     mod periods;
     mod schedule;
     mod several_names;
+    mod slot_queues;
     mod terms;
 }
 
@@ -129,6 +130,7 @@ mod reports {
     mod messages;
     mod metrics;
     mod own_faults;
+    mod spans;
 }
 
 /// Endpoints in memory, for users' tests.

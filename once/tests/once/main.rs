@@ -30,6 +30,7 @@ mod requests;
 mod restores;
 mod server_settings;
 mod setup;
+mod spans;
 mod steps;
 mod tables;
 mod takeover;
