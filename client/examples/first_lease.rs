@@ -13,6 +13,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let lease = locks.lease("account:7").acquire().await?; // waits up to 10 s while another client holds it
     println!("fencing token {}", lease.fencing_token()); // store it in your database before you read
-    lease.release().await?; // fails if the lease was lost: do not repeat work that has committed
+    lease.release().await?; // an error means that the lease was lost earlier; do not repeat committed work
     Ok(())
 }

@@ -33,6 +33,27 @@ const LISTED_SETS_GRACE: Duration = Duration::from_millis(250);
 /// Requests leases from the endpoints. Clones are cheap. They share connections and tasks, which end when the
 /// last clone and everything made from it are dropped.
 ///
+/// Create one client at startup, with [`builder`](Self::builder) or [`from_env`](Self::from_env), and share its clones. The client
+/// renews leases and reconnects on a thread of its own. Call [`shutdown`](Self::shutdown) before the process exits.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use leasehold::Client;
+/// use leasehold::memory::MemoryEndpoints;
+///
+/// // A service lists its servers with `endpoints`, in place of `memory`.
+/// let locks = Client::builder().memory(&MemoryEndpoints::new(3)?).connect().await?;
+/// let lease = locks.lease("import").acquire().await?;
+///
+/// let shared = locks.clone();
+/// let second = tokio::spawn(async move { shared.lease("import").try_acquire().await }).await?;
+/// assert!(second.is_err_and(|error| error.is_held()));
+/// lease.release().await?;
+/// # Ok(())
+/// # }
+/// ```
+///
 /// # Forks
 ///
 /// A forked child must connect its own client, and may do so at once. Inherited clients and leases belong to the
@@ -271,6 +292,22 @@ impl Client {
     /// | while the lease is held, or before the time of `hold_at_least` | after its TTL |
     /// | while the work of `run` or `run_in_task` is unfinished, even if `main` returns with `?` | after its TTL |
     /// | by a signal that it does not handle, or by a crash | after its TTL |
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let endpoints = leasehold::memory::MemoryEndpoints::new(3)?;
+    /// # let locks = leasehold::Client::builder().memory(&endpoints).connect().await?;
+    /// let lease = locks.lease("import").acquire().await?;
+    /// tokio::spawn(async move {
+    ///     lease.shutting_down().await; // finish the current step here
+    ///     lease.release().await
+    /// });
+    /// let cut_off = locks.shutdown(std::time::Duration::from_secs(5)).await;
+    /// assert!(cut_off.is_empty());
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn shutdown(&self, drain: Duration) -> Vec<String> {
         if self.router.common.is_forked() {
             return Vec::new();

@@ -18,7 +18,10 @@
 //!
 //! let lease = locks.lease("reconciliation:txn:948201").wait(Duration::from_secs(2)).acquire().await?;
 //! ledger.pay(order, lease.fencing_token()).await?; // it pays each order once, and refuses smaller tokens
-//! let _ = lease.release().await; // the order is paid, even if the lease was lost meanwhile
+//! if let Err(lost) = lease.release().await {
+//!     // The lease ended early, so another holder may have overlapped. The order is paid: do not pay it again.
+//!     eprintln!("{lost}");
+//! }
 //! # Ok(())
 //! # }
 //! ```
@@ -55,23 +58,21 @@
 //! * `tls-aws-lc`: the same with the provider aws-lc-rs. Choose the one that your program has already. With two, rustls
 //!   panics in every library that relies on its default, such as fred. This crate never does.
 //! * `serde`: `Settings`, which a service reads with its own. `Serialize` and `Deserialize` for [`FencingToken`].
-//!
-//! # Layout
-//!
-//! For contributors. A module imports only from the lines below its own.
-//!
-//! * `internal`: what this repository's other crates need beyond the API.
-//! * [`admin`]: operators' commands. `lease_holder`: asks who holds a lease.
-//! * `client`, `request`: [`Client`] makes a [`LeaseRequest`].
-//! * `recipes`: elections, N holders, schedules and several names.
-//! * `acquirer`: acquires one name. `work`: runs work under a lease.
-//! * `lease`: a [`Lease`] and its handles.
-//! * `runtime`: drives the rules, which are in the crate `leasehold-proto`. It carries messages between them, the
-//!   callers and the endpoints. `redis`: real servers, and the only module that uses fred.
-//! * `config`: settings.
-//! * [`memory`]: endpoints in this process, for tests. `observer`: reports to the user.
-//! * `endpoint`: what the client requires of an endpoint. `error`, `status`: errors, and the states of endpoints.
-//!   `system`: clocks, threads and forks.
+
+// The layout. A module imports only from the lines below its own.
+//
+// * `internal`: what this repository's other crates need beyond the API.
+// * `admin`: operators' commands. `lease_holder`: asks who holds a lease.
+// * `client`, `request`: `Client` makes a `LeaseRequest`.
+// * `recipes`: elections, N holders, schedules and several names.
+// * `acquirer`: acquires one name. `work`: runs work under a lease.
+// * `lease`: a `Lease` and its handles.
+// * `runtime`: drives the rules, which are in the crate `leasehold-proto`. It carries messages between them, the
+//   callers and the endpoints. `redis`: real servers, and the only module that uses fred.
+// * `config`: settings.
+// * `memory`: endpoints in this process, for tests. `observer`: reports to the user.
+// * `endpoint`: what the client requires of an endpoint. `error`, `status`: errors, and the states of endpoints.
+//   `system`: clocks, threads and forks.
 
 mod acquirer;
 pub mod admin;

@@ -17,7 +17,10 @@ use crate::recipes::slot_queue::SlotQueues;
 use crate::runtime::router::Router;
 use crate::work::{RunOutcome, WorkKind, run_under};
 
-/// A request for a lease.
+/// A request for a lease, from [`Client::lease`](crate::Client::lease). Set its terms, and then send it:
+///
+/// * [`run`](Self::run) and [`run_in_task`](Self::run_in_task) run work under the lease, and stop the work if the lease is lost.
+/// * [`acquire`](Self::acquire) and [`try_acquire`](Self::try_acquire) return the [`Lease`], which you watch and release.
 #[derive(Clone)]
 #[must_use = "no lease is requested before `acquire`, `try_acquire` or `run` is awaited"]
 pub struct LeaseRequest {
@@ -275,6 +278,21 @@ impl LeaseRequest {
     ///
     /// You can drop the future at any point: the client cancels the request in the background.
     ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let endpoints = leasehold::memory::MemoryEndpoints::new(3)?;
+    /// # let locks = leasehold::Client::builder().memory(&endpoints).connect().await?;
+    /// let lease = locks.lease("account:7").wait(std::time::Duration::from_secs(2)).acquire().await?;
+    /// println!("store token {} before you read", lease.fencing_token());
+    /// if let Err(lost) = lease.release().await {
+    ///     // Another holder may have overlapped with the work. Do not repeat what has committed.
+    ///     eprintln!("{lost}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     /// The [`AcquireError`] of the last attempt when the wait is over, or at once if another attempt cannot
     /// help.
@@ -327,6 +345,17 @@ impl LeaseRequest {
     /// Work that blocks its thread cannot be dropped. It should check [`LeaseHandle::is_valid`] before each
     /// step.
     ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let endpoints = leasehold::memory::MemoryEndpoints::new(3)?;
+    /// # let locks = leasehold::Client::builder().memory(&endpoints).connect().await?;
+    /// let outcome = locks.lease("import").run(async |lease| lease.name().len()).await?; // an error: nothing was done
+    /// assert_eq!(outcome.into_result()?, 6); // an error: the work was dropped halfway
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     /// [`AcquireError`] if the lease was not acquired. The work has not started then.
     pub async fn run<T, F>(self, work: impl FnOnce(LeaseHandle) -> F) -> Result<RunOutcome<T>, AcquireError>
@@ -341,6 +370,22 @@ impl LeaseRequest {
     ///
     /// If the work panics, the panic resumes in the caller. Nobody knows how far the work got, so the lease is not
     /// released: its name stays blocked until its TTL has passed, also for this client.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let endpoints = leasehold::memory::MemoryEndpoints::new(3)?;
+    /// # let locks = leasehold::Client::builder().memory(&endpoints).connect().await?;
+    /// let order = String::from("order:7"); // the task must own what it uses
+    /// let outcome = locks
+    ///     .lease(&order)
+    ///     .run_in_task(|lease| async move { format!("{order} has token {}", lease.fencing_token()) })
+    ///     .await?;
+    /// let receipt = outcome.into_result()?;
+    /// assert!(receipt.starts_with("order:7"));
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// [`AcquireError`] if the lease was not acquired. The work has not started then.

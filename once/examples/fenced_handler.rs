@@ -2,45 +2,36 @@
 //!
 //! `cargo run -p leasehold-once --example fenced_handler`
 
-use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::routing::post;
-use leasehold::memory::MemoryEndpoints;
-use leasehold::{Client, FencingToken, RunOutcome};
+use leasehold::{AcquireError, Client, FencingToken};
 use sqlx::SqlitePool as Pool;
-use sqlx::sqlite::SqlitePoolOptions;
 
-const TABLE: &str = "
-    CREATE TABLE accounts (
-        id        BIGINT PRIMARY KEY,
-        cents     BIGINT NOT NULL,
-        paid_year BIGINT NOT NULL,          -- the interest is paid up to this year
-        fence     BIGINT NOT NULL DEFAULT 0 -- the largest fencing token that this row has seen
-    );
-";
+type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// POST /accounts/{id}/interest/{year}
 async fn handler(
     State((locks, db)): State<(Client, Pool)>,
     Path((id, year)): Path<(i64, i64)>,
 ) -> StatusCode {
-    let request = locks.lease(format!("account:{id}"));
-    let outcome = request.run_in_task(move |lease| add_interest(db, id, year, lease.fencing_token())).await;
-    let (status, error) = match outcome.map(RunOutcome::into_result) {
-        Ok(Ok(Ok(status))) => return status,
-        // The work failed, or lost its lease halfway.
-        Ok(Ok(Err(error))) => (StatusCode::INTERNAL_SERVER_ERROR, error),
-        Ok(Err(lost)) => (StatusCode::INTERNAL_SERVER_ERROR, lost.into()),
-        // There was no lease, so nothing was done.
-        Err(error) if error.is_held() => (StatusCode::CONFLICT, error.into()),
-        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.into()),
-    };
-    tracing::warn!(id, year, "the interest may be unpaid: {error}");
-    status
+    pay_interest(&locks, db, id, year).await.unwrap_or_else(|error| {
+        // The text can name your servers, so only the log gets it.
+        tracing::warn!(id, year, "the interest may be unpaid: {error}");
+        match error.downcast_ref::<AcquireError>() {
+            // There was no lease, so nothing was done.
+            Some(error) if error.is_held() => StatusCode::CONFLICT,
+            Some(_) => StatusCode::SERVICE_UNAVAILABLE,
+            // The work failed, or lost its lease halfway.
+            None => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    })
 }
 
-type Error = Box<dyn std::error::Error + Send + Sync>;
+async fn pay_interest(locks: &Client, db: Pool, id: i64, year: i64) -> Result<StatusCode, Error> {
+    let request = locks.lease(format!("account:{id}"));
+    let outcome = request.run_in_task(move |lease| add_interest(db, id, year, lease.fencing_token())).await?;
+    outcome.into_result()?
+}
 
 async fn add_interest(db: Pool, id: i64, year: i64, token: FencingToken) -> Result<StatusCode, Error> {
     let token = i64::try_from(token.get())?;
@@ -64,8 +55,17 @@ async fn add_interest(db: Pool, id: i64, year: i64, token: FencingToken) -> Resu
     if done.rows_affected() == 1 { Ok(StatusCode::OK) } else { Err("a later holder has the account".into()) }
 }
 
+const TABLE: &str = "
+    CREATE TABLE accounts (
+        id        BIGINT PRIMARY KEY,
+        cents     BIGINT NOT NULL,
+        paid_year BIGINT NOT NULL,          -- the interest is paid up to this year
+        fence     BIGINT NOT NULL DEFAULT 0 -- the largest fencing token that this row has seen
+    );
+";
+
 async fn database() -> Result<Pool, Error> {
-    let db = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
+    let db = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
     sqlx::query(TABLE).execute(&db).await?;
     sqlx::query("INSERT INTO accounts (id, cents, paid_year) VALUES (7, 10000, 2025)").execute(&db).await?;
     Ok(db)
@@ -77,6 +77,10 @@ async fn cents(db: &Pool) -> Result<i64, Error> {
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
+    use axum::Router;
+    use axum::routing::post;
+    use leasehold::memory::MemoryEndpoints;
+
     tracing_subscriber::fmt::init();
     // A service calls `Client::from_env()` instead, and passes the routes to `axum::serve`.
     let locks = Client::builder().memory(&MemoryEndpoints::new(3)?).connect().await?;
@@ -101,6 +105,8 @@ async fn main() -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    use leasehold::memory::MemoryEndpoints;
 
     use super::*;
 

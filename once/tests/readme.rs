@@ -20,7 +20,7 @@ fn every_block_of_rust_stands_in_an_example() {
             examples.push('\n');
         }
     }
-    for page in ["once/README.md", "docs/guide.md"] {
+    for page in ["once/README.md", "docs/guide.md", "docs/patterns.md"] {
         let text = fs::read_to_string(root.join(page)).unwrap();
         let blocks: Vec<&str> =
             text.split("```rust\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();

@@ -45,7 +45,10 @@ pub(crate) const NAMESPACE: &str = "lh";
 /// One week: passwords are rotated at least this often.
 const REFRESH_MS_MAX: u32 = 7 * 24 * 3_600_000;
 
-/// Configures a [`Client`](crate::Client). Every setting except the endpoints has a safe default.
+/// Configures a [`Client`](crate::Client). Every setting except the endpoints has a default.
+///
+/// **In production, switch [`auto_create`](Self::auto_create) off.** With the default, a client whose list leads to empty servers creates a
+/// second set, which grants the same leases again.
 ///
 /// `Debug` shows endpoints only as host and port or path, and never a password or key.
 #[derive(Clone)]
