@@ -88,11 +88,12 @@ pub(crate) async fn find_slots(builder: &ClientBuilder, name: &str) -> Vec<Lease
 
 fn print_leases(status: &Status) {
     if status.leases.is_empty() {
-        let is_known = has_majorities(&status.endpoints);
-        say!(
-            "no lease {}",
-            if is_known { "is held" } else { "was found, but too few endpoints vote to be sure" }
-        );
+        let doubt = match (has_majorities(&status.endpoints), status.is_cut) {
+            (false, _) => "was found, but too few endpoints vote to be sure",
+            (true, true) => "was found, but the search was incomplete: name the lease",
+            (true, false) => "is held",
+        };
+        say!("no lease {doubt}");
         return;
     }
     print_held(&status.leases);
