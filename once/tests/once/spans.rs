@@ -29,6 +29,6 @@ async fn work_stays_in_its_callers_span() {
     let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await.unwrap();
     create_tables(&pool).await.unwrap();
     let once = Once::new(pool, Leases::database(), Spy);
-    let reply = once.run(&Key::new("key"), ()).instrument(tracing::info_span!("request")).await.unwrap();
-    assert!(format!("{reply:?}").contains("Some(\"request\")"), "{reply:?}");
+    let reply = once.run(Key::new("key"), ()).instrument(tracing::info_span!("request")).await.unwrap();
+    assert_eq!(reply.as_deref(), Some("request"));
 }
