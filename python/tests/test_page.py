@@ -13,7 +13,7 @@ import redis
 from conftest import PATIENCE_S, Launch, Server, Start, assert_free, assert_held, finish
 from fastapi import Depends, FastAPI
 
-from leasehold import AlreadyStarted, Client, Lost, in_memory
+from leasehold import AlreadyStarted, Client, Held, Lost, in_memory
 
 PAGE = (Path(__file__).parents[1] / "README.md").read_text()
 BLOCKS: list[str] = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
@@ -116,6 +116,13 @@ def test_a_lone_nightly_job_runs_after_a_restart(
         page["locks"] = Client(server.url)
         page["nightly_report"]()
     assert capsys.readouterr().out.count("writing the report") == 1
+
+
+def test_a_hung_run_does_not_cancel_the_next_in_silence(page: dict[str, Any]) -> None:
+    (code,) = (block for block in BLOCKS if "def nightly_report" in block)
+    exec(code.replace("wait=60", "wait=1"), page)
+    with page["locks"].lease("report", wait=PATIENCE_S), pytest.raises(Held):
+        page["nightly_report"]()
 
 
 def test_the_lock_of_redis_py_is_another_lock(locks: Client, servers: list[Server]) -> None:

@@ -48,6 +48,7 @@ pub(crate) struct Terms {
     ttl_ms: Option<u64>,
     wait_ms: Option<u64>,
     holders: u16,
+    min_interval_ms: Option<u64>,
     once_per_ms: Option<u64>,
     skips_unknown: bool,
     max_hold_ms: Option<u64>,
@@ -140,6 +141,9 @@ impl Client {
         }
         if let Some(wait) = time(terms.wait_ms) {
             request = request.wait(wait);
+        }
+        if let Some(interval) = time(terms.min_interval_ms) {
+            request = request.min_interval(interval);
         }
         if let Some(period) = time(terms.once_per_ms) {
             request = request.once_per(period);

@@ -113,6 +113,7 @@ class Client:
         ttl: Seconds | None = None,
         wait: Seconds | None = None,
         holders: int = 1,
+        min_interval: Seconds | None = None,
         once_per: Seconds | None = None,
         on_unknown: Literal["run", "skip"] = "run",
         max_hold: Seconds | None = None,
@@ -123,9 +124,11 @@ class Client:
         ttl: how long the lock remains after a crash. Default: the client's, or 10 s.
         wait: how long to wait for the lease. Zero only connects and asks. Default: the client's, or 10 s.
         holders: how many may hold it at a time. All callers must name the same number.
-        once_per: for a job that a schedule starts on many machines. It can grant again after half of this period, or
-            after a loss of data, so it is no limit of the kind "at most once a day".
-        on_unknown: with `once_per`, what to do if the servers may have forgotten the last start. "skip" raises
+        min_interval: for a job that a schedule starts on many machines. It starts unless it has started within this
+            time. An interval as long as the schedule's period would skip every other run: give a nightly job an hour.
+        once_per: for workers that ask all the time, and want one run in each period. It can grant again after half of
+            this period, so it is no limit of the kind "at most once a day". It excludes `min_interval`.
+        on_unknown: with either of those, what to do if the job's last start is unknown. "skip" raises
             `StartUnknown`, a kind of `AlreadyStarted`, and logs a warning.
         max_hold: stops renewals after this time, so that a stuck holder loses the lease.
         heartbeat: renews it only after a call of `Lease.heartbeat`.
@@ -144,6 +147,7 @@ class Client:
             ttl_ms=to_optional_ms("ttl", ttl),
             wait_ms=to_optional_ms("wait", wait),
             holders=holders,
+            min_interval_ms=to_optional_ms("min_interval", min_interval),
             once_per_ms=to_optional_ms("once_per", once_per),
             skips_unknown=on_unknown == "skip",
             max_hold_ms=to_optional_ms("max_hold", max_hold),

@@ -21,7 +21,7 @@ class AccessDenied(NoQuorum):
 
 
 class AlreadyStarted(Error):
-    """The job has already started in this period of `once_per`, unless this is a `StartUnknown`."""
+    """The job has already started within `min_interval`, or in this period of `once_per`. But see `StartUnknown`."""
 
 
 class StartUnknown(AlreadyStarted):

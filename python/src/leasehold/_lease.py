@@ -27,6 +27,7 @@ class Terms:
     ttl_ms: int | None
     wait_ms: int | None
     holders: int
+    min_interval_ms: int | None
     once_per_ms: int | None
     skips_unknown: bool
     max_hold_ms: int | None
