@@ -16,6 +16,7 @@ mod patch_day;
 mod remedies;
 mod replacements;
 mod saves;
+mod searches;
 mod sets;
 mod spares;
 mod unfinished;

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_test_servers::{RedisServers, Sentinel, Server, ServerOptions, wait_until};
+use leasehold_test_servers::{
+    LinkDirection, LinkFault, Proxy, RedisServers, ReservedPort, Sentinel, Server, ServerOptions, wait_until,
+};
 
 use crate::lists::{fail, run, succeed};
 
@@ -45,4 +47,24 @@ fn it_does_not_approve_a_primary_that_a_sentinel_is_replacing() {
     wait_until("the failover begins", || sentinel.command(&["SENTINEL", "FAILOVER", "a"]).is_ok()).unwrap();
     let (is_well, told) = run("doctor --wait 2", &url);
     assert!(!is_well && told.matches("a failover is in progress").count() == 2, "{told}");
+}
+
+#[test]
+fn a_hung_sentinel_may_lead_a_failover_and_a_stopped_one_does_not() {
+    let primary = Server::start(ServerOptions::default()).unwrap();
+    let [first, second, third] =
+        [(); 3].map(|()| Sentinel::start(&[("a", &primary)], Duration::from_secs(60)).unwrap());
+    let link = Proxy::start(third.port()).unwrap();
+    let url = format!("{}&node=127.0.0.1:{}&node=127.0.0.1:{}", first.url("a"), second.port(), link.port());
+    succeed("members new --failovers", &url);
+
+    link.begin(LinkDirection::Both, LinkFault::Stall);
+    let told = fail("doctor", &url);
+    assert!(
+        told.contains("not known whether a failover is in progress") && !told.contains("allow"),
+        "{told}"
+    );
+    let url = url.replace(&format!(":{}", link.port()), &format!(":{}", third.port()));
+    let closed = ReservedPort::free().unwrap();
+    succeed("doctor", &format!("{url}&node=127.0.0.1:{}", closed.number()));
 }

@@ -30,8 +30,10 @@ pub enum Kind {
     Replica,
     /// The server has a replica.
     HasReplica,
-    /// A Sentinel is failing the server over.
+    /// A Sentinel is failing the server over, or may be.
     FailingOver,
+    /// No process listens at the address, or one that is not the Sentinel that was meant.
+    Absent,
     /// The name service knows no address of the host.
     UnknownHost,
     /// The server refuses the user or the password.

@@ -91,6 +91,7 @@ impl Servers {
     ) -> Result<Option<String>, AdminError> {
         let lag_s_max = i64::from(command.clock_lag_ms_max() / 1_000);
         let by_time = |reading: &Reading| reading.clock.us;
+        let has_silent_set = old_sets.iter().any(Vec::is_empty);
         let fastest = old_sets.iter().flatten().cloned().max_by_key(by_time);
         let old = old_sets.into_iter().filter_map(median).max_by_key(by_time);
         let slowest = new_sets.into_iter().filter_map(median).min_by_key(by_time);
@@ -110,6 +111,11 @@ impl Servers {
             return Err(AdminError::Endpoint { endpoint: slowest.endpoint.label().to_owned(), reason });
         }
         let lead_s = fastest.lead_s(&slowest);
+        if has_silent_set && lead_s < lag_s_max {
+            return Ok(Some(format!(
+                "no member of one old set tells its clock: fencing tokens fall if the new members' clocks are over {lag_s_max} s behind it"
+            )));
+        }
         Ok((lead_s >= lag_s_max).then(|| {
             let label = fastest.endpoint.label();
             format!("the clock of {label} is {lead_s} s ahead: if it has voted so, fencing tokens fall for up to that long")

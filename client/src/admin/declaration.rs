@@ -65,7 +65,7 @@ impl Operator {
         let servers = Servers::connect(&builder)?;
         let mut command = servers.first_set(Goal::Declare, failovers || sets != 1);
         servers.drive(&mut command).await?;
-        servers.check_never_spread(sets).await?;
+        servers.check_never_spread(sets, self.tell).await?;
         let list = servers.choose_list(sets).await?;
         let listed: Vec<Servers> = list.iter().flat_map(|list| servers.of_list(list)).collect();
         try_join_all(listed.iter().map(async |set| set.drive(&mut set.first_set(Goal::Declare, true)).await))
@@ -90,7 +90,7 @@ impl Operator {
         let servers = Servers::connect(&builder)?;
         let mut command = servers.first_set(Goal::Force, false);
         servers.drive(&mut command).await?;
-        servers.check_never_spread(1).await?;
+        servers.check_never_spread(1, self.tell).await?;
         for endpoint in &servers.endpoints {
             let trace =
                 servers.find_trace(endpoint).await.map_err(|error| servers.failed(endpoint, &error))?;
@@ -120,6 +120,12 @@ impl Servers {
     /// Says how long this set waits although it was declared new, and why. All members share the longest quarantine.
     async fn find_wait(&self) -> Option<String> {
         let replies = self.ask_all(&JoinRequest::Look).await;
+        if let [Err(error), others @ ..] = &replies[..]
+            && others.iter().all(Result::is_err)
+        {
+            let error = self.failed(&self.endpoints[0], error);
+            return Some(format!("it is not known whether the set grants leases at once: {error}"));
+        }
         let waiting = self.endpoints.iter().zip(&replies).filter_map(|(endpoint, reply)| {
             let reply = reply.as_ref().ok()?;
             Some((endpoint.label(), reply.is_promoted, reply.quarantine.as_ref()?))

@@ -10,7 +10,7 @@ use leasehold_proto::server::library::LIBRARY_VERSION;
 use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation;
-use leasehold_proto::{ClientId, LeaseName, Operation, OwnerId, Reply, remedy};
+use leasehold_proto::{ClientId, LeaseName, Moment, Operation, OwnerId, Reply, remedy};
 
 use super::finding::{Checkup, Finding, server};
 use super::memory::check_memory;
@@ -30,6 +30,9 @@ const PROMOTED_WAIT_SINCE: u32 = 13;
 
 /// How far an endpoint's clock may be ahead of this machine's for a trial lease.
 const CLOCK_AHEAD_US_MAX: u64 = 1_000_000;
+
+/// How often a trial lease is tried while it tells nothing.
+const TRIALS_MAX: u32 = 4;
 
 /// The TTL of trial locks, in case this process dies before it releases them.
 const TRIAL_MS: u32 = 1_000;
@@ -91,7 +94,7 @@ impl Diagnosis {
         findings.extend(
             join_all(self.sets.iter().map(|(set, checkups)| set.check_keys(checkups))).await.concat(),
         );
-        findings.extend(self.sets[0].0.find_neighbours(None).await.finding());
+        findings.extend(self.sets[0].0.find_neighbours(None).await.findings());
         findings.sort_by_key(|finding| !finding.is_fault);
         findings
     }
@@ -122,6 +125,15 @@ impl Diagnosis {
             }
         }
         findings.extend(nodes.iter().filter_map(find_eviction));
+        findings.extend(nodes.iter().filter_map(|node| {
+            let Trouble { problem, remedy, .. } = node.info.as_ref().err()?;
+            Some(Finding {
+                endpoint: Some(node.label.clone()),
+                is_fault: false,
+                finding: format!("it is not known whether it may evict keys: {problem}"),
+                remedy: root.reader.word(&remedy.clone().unwrap_or_else(|| "look at its log".into())),
+            })
+        }));
         findings
     }
 }
@@ -151,47 +163,84 @@ impl Servers {
                 ];
                 findings.push(Finding::advice(checkup, UNVERIFIED, remedy));
             }
+            // Any other fault is the likely cause.
+            let is_told = |found: &Finding| {
+                found.is_fault && found.endpoint.as_deref() == Some(checkup.endpoint.label())
+            };
+            if let Some(doubt) = checkup.doubt.as_ref().filter(|_| !findings.iter().any(is_told)) {
+                let finding = format!("it is not known whether it votes: {}", doubt.problem);
+                findings.push(Finding::fault(
+                    checkup,
+                    finding,
+                    "run this command again before you restart another server",
+                ));
+            }
         }
         Diagnosis { sets: vec![(self, checkups)], findings, is_voting }
     }
 
+    /// Checks an endpoint. The facts come first, because they may take seconds. A trial lease is repeated if it tells
+    /// nothing, as when a client introduces another process meanwhile.
     async fn check_up(&self, place: usize) -> Checkup {
         let endpoint = &self.endpoints[place];
-        let (sent, reply, received) = self.ask_timed(endpoint, &JoinRequest::Look).await;
-        let facts = match &reply {
-            Ok(_) => endpoint.facts(self.timeout_ms).await.ok().flatten(),
-            Err(_) => None,
+        let facts = match self.ask(endpoint, &JoinRequest::Look).await {
+            Ok(_) => endpoint.facts(self.timeout_ms).await,
+            Err(error) => return self.after_look(place, (self.clock.now(), Err(error), self.clock.now())),
         };
-        let ahead_us = |reply: &JoinReply| reply.server_time_us.saturating_sub(clock::wall_us());
-        let voting = reply.as_ref().ok().and_then(|reply| Some((reply, reply.voter.as_ref()?)));
-        let mut is_out_of_memory = false;
-        let refusal = match voting {
-            // A trial lease would leave a token from the future.
-            Some((reply, _)) if ahead_us(reply) > CLOCK_AHEAD_US_MAX => Some(Trouble::new(
-                format!("its clock is {} s ahead of this machine's", ahead_us(reply) / 1_000_000),
-                "correct the one that is off",
-            )),
-            Some((_, voter)) => match self.try_lease(endpoint, voter).await {
-                Some(
-                    CallError::Forbidden(trouble) | CallError::Unfit(trouble) | CallError::Refused(trouble),
-                ) => Some(trouble),
-                Some(CallError::OutOfMemory(_)) => {
-                    is_out_of_memory = true;
-                    None
-                }
-                Some(CallError::NoLibrary | CallError::Unknown(_)) | None => None,
-            },
-            None => None,
-        };
+        let mut checkup = self.try_endpoint(place).await;
+        for _ in 1..TRIALS_MAX {
+            if checkup.doubt.as_ref().is_none_or(|doubt| doubt.kind == Kind::Unanswered) {
+                break;
+            }
+            checkup = self.try_endpoint(place).await;
+        }
+        match facts {
+            Ok(facts) => Checkup { facts, ..checkup },
+            Err(error) => Checkup { doubt: Some(error.trouble()), ..checkup },
+        }
+    }
+
+    /// Looks at an endpoint, and tries a lease if it votes.
+    async fn try_endpoint(&self, place: usize) -> Checkup {
+        let endpoint = &self.endpoints[place];
+        let mut checkup = self.after_look(place, self.ask_timed(endpoint, &JoinRequest::Look).await);
+        let Ok(JoinReply { voter: Some(voter), server_time_us, .. }) = &checkup.reply else { return checkup };
+        let ahead_us = server_time_us.saturating_sub(clock::wall_us());
+        // A trial lease would leave a token from the future.
+        if ahead_us > CLOCK_AHEAD_US_MAX {
+            let problem = format!("its clock is {} s ahead of this machine's", ahead_us / 1_000_000);
+            checkup.refusal = Some(Trouble::new(problem, "correct the one that is off"));
+            return checkup;
+        }
+        match self.try_lease(endpoint, voter).await {
+            Some(CallError::Forbidden(trouble) | CallError::Unfit(trouble) | CallError::Refused(trouble)) => {
+                checkup.refusal = Some(trouble);
+            }
+            Some(CallError::OutOfMemory(_)) => checkup.is_out_of_memory = true,
+            Some(error @ (CallError::NoLibrary | CallError::Unknown(_))) => {
+                checkup.doubt = Some(error.trouble());
+            }
+            None => {}
+        }
+        checkup
+    }
+
+    /// The checkup of an endpoint of which only this look is known.
+    fn after_look(
+        &self,
+        place: usize,
+        (sent, reply, received): (Moment, Result<JoinReply, CallError>, Moment),
+    ) -> Checkup {
         let redis_cli_tls = self.redis_cli_tls.get(place).cloned().unwrap_or_default();
         Checkup {
-            endpoint: Arc::clone(endpoint),
+            endpoint: Arc::clone(&self.endpoints[place]),
             sent,
             received,
             reply,
-            facts,
-            refusal,
-            is_out_of_memory,
+            facts: None,
+            refusal: None,
+            doubt: None,
+            is_out_of_memory: false,
             redis_cli_tls,
             reader: Arc::clone(&self.reader),
         }
@@ -217,7 +266,9 @@ impl Servers {
                 Reply::Refused(reason) => CallError::of_server(&reason),
                 _ => None,
             }),
-            Ok(BatchReply::NotAdmitted(_)) => None,
+            Ok(BatchReply::NotAdmitted(_)) => {
+                Some(CallError::Unknown("its membership keeps changing".into()))
+            }
             Err(error) => Some(error),
         }
     }

@@ -20,6 +20,8 @@ pub(super) struct Checkup {
     pub(super) facts: Option<ServerFacts>,
     /// Why this user cannot hold a lease on the endpoint, or none was tried, although the endpoint votes.
     pub(super) refusal: Option<Trouble>,
+    /// Why the trial lease or the server's report has told nothing, although the endpoint has answered a look.
+    pub(super) doubt: Option<Trouble>,
     /// Whether the trial lease was refused for lack of memory.
     pub(super) is_out_of_memory: bool,
     /// The options for TLS that `redis-cli` needs.
@@ -29,10 +31,11 @@ pub(super) struct Checkup {
 }
 
 impl Checkup {
-    /// Whether the trial lease met no refusal, and no failover is in progress.
+    /// Whether the trial lease is known to have met no refusal, and no failover to be in progress.
     pub(super) fn is_steady(&self) -> bool {
         let mut sentinels = self.facts.iter().flat_map(|facts| &facts.sentinels);
         self.refusal.is_none()
+            && self.doubt.is_none()
             && !self.is_out_of_memory
             && sentinels.all(|trouble| trouble.kind != Kind::FailingOver)
     }

@@ -8,7 +8,7 @@ use futures::future::{join_all, try_join_all};
 use leasehold_proto::advice::Action;
 use leasehold_proto::job::carry::{Inventory, Item, Sources, keys_of};
 use leasehold_proto::job::records::Records;
-use leasehold_proto::trouble::Trouble;
+use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::{JoinReply, JoinRequest, LeaseName, SetId, remedy};
 
 use super::finding::{Checkup, Finding};
@@ -17,12 +17,12 @@ use super::servers::Servers;
 use crate::endpoint::{AdminEndpoint, CallError};
 
 /// How many jobs one call reads or writes.
-const JOBS_LEN: usize = 64;
+pub(super) const JOBS_LEN: usize = 64;
 /// Copies are as much older than their originals as the reads take. Slower reads are repeated, in case the command was paused.
 const GAP_MS_MAX: u64 = 1_000;
 const TRIES_MAX: u32 = 3;
 
-/// An endpoint's label, and why its call failed.
+/// An endpoint's label, and why it has not got every record, or has not told them.
 type Failed = (String, CallError);
 
 /// The members of one set that answer.
@@ -71,6 +71,9 @@ impl Servers {
                 Action::UpgradeLibrary,
             ),
             CallError::Forbidden(_) => Finding::advice(checkup, finding, super::keys::AS_OPERATOR),
+            CallError::Refused(Trouble { kind: Kind::Slow, remedy: Some(remedy), .. }) => {
+                Finding::advice(checkup, finding, remedy)
+            }
             _ => Finding::fault(checkup, finding, "run this command again before you restart another server"),
         })
     }
@@ -111,7 +114,7 @@ impl Servers {
         endpoint.carry(items, self.timeout_ms).await.map_err(|error| (endpoint.label().to_owned(), error))
     }
 
-    fn reads_of(&self, jobs: &[&LeaseName]) -> Vec<Item> {
+    pub(super) fn reads_of(&self, jobs: &[&LeaseName]) -> Vec<Item> {
         jobs.iter().flat_map(|job| keys_of(&self.space, job)).map(Item::read).collect()
     }
 }
@@ -140,6 +143,8 @@ impl Origins {
         try_join_all(self.0.iter().map(carry)).await.map(drop).map_err(|(label, error)| {
             let cause = match error {
                 CallError::NoLibrary => Trouble::new("its function library is too old", remedy![Action::UpgradeLibrary]),
+                // Not every move can be repeated without ending the leases again.
+                CallError::Refused(trouble) if trouble.kind == Kind::Slow => Trouble { remedy: None, ..trouble },
                 error => error.trouble(),
             };
             format!(
@@ -152,13 +157,15 @@ impl Origins {
 
 impl Members {
     async fn carry(&self, jobs: &BTreeSet<LeaseName>, targets: &Servers) -> Result<(), Failed> {
+        let mut too_slow = None;
         for jobs in Vec::from_iter(jobs).chunks(JOBS_LEN) {
-            self.carry_some(jobs, targets).await?;
+            too_slow = too_slow.or(self.carry_some(jobs, targets).await?);
         }
-        Ok(())
+        too_slow.map_or(Ok(()), Err)
     }
 
-    async fn carry_some(&self, jobs: &[&LeaseName], targets: &Servers) -> Result<(), Failed> {
+    /// Returns the failure if the reads were too slow for some of these jobs. Jobs with longer periods may still be copied.
+    async fn carry_some(&self, jobs: &[&LeaseName], targets: &Servers) -> Result<Option<Failed>, Failed> {
         // A move may change the namespace.
         let (own, theirs) = (self.servers.reads_of(jobs), targets.reads_of(jobs));
         let keys = Vec::from_iter(theirs.iter().map(|item| item.key.clone()));
@@ -168,19 +175,32 @@ impl Members {
             let earlier = targets.carry_all(&theirs).await?;
             let mut inventories = self.servers.carry_all(&own).await?;
             let gap_ms = targets.clock.now().ns_since(begun).div_ceil(1_000_000);
-            if gap_ms > GAP_MS_MAX && tries < TRIES_MAX {
-                tries += 1;
-                continue;
-            }
             for (inventory, &lost_us) in inventories.iter_mut().zip(self.lost_us.iter().flatten()) {
                 inventory.lost_us = lost_us;
             }
             let sources = Sources { keys: &keys, inventories: &inventories, members: self.len, gap_ms };
+            let lacks_some = |target| {
+                Sources { gap_ms: 0, ..sources }.items_for(target).len() > sources.items_for(target).len()
+            };
+            let lacking = earlier.iter().position(lacks_some);
+            if (gap_ms > GAP_MS_MAX || lacking.is_some()) && tries < TRIES_MAX {
+                tries += 1;
+                continue;
+            }
             let writes = targets.endpoints.iter().zip(&earlier).map(async |(endpoint, inventory)| {
                 let items = sources.items_for(inventory);
                 if items.is_empty() { Ok(()) } else { targets.carry(endpoint, &items).await.map(drop) }
             });
-            return try_join_all(writes).await.map(drop);
+            try_join_all(writes).await?;
+            return Ok(lacking.map(|place| (targets.endpoints[place].label().to_owned(), too_slow(gap_ms))));
         }
     }
+}
+
+fn too_slow(gap_ms: u64) -> CallError {
+    let problem = format!("the reads took {gap_ms} ms, which is too long for the period of a job");
+    CallError::Refused(
+        Trouble::new(problem, "run this command on a machine that is nearer to the servers")
+            .of_kind(Kind::Slow),
+    )
 }

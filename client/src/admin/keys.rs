@@ -1,27 +1,29 @@
 //! Finds keys that block a name on an endpoint: those that leasehold did not write, and those that stay too long because
 //! the endpoint's clock was stepped.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use leasehold_proto::job::records::Kind;
+use leasehold_proto::job::carry::KEYS_LEN;
+use leasehold_proto::job::prolonged::is_prolonged;
+use leasehold_proto::trouble::Trouble;
 use leasehold_proto::validity::VOTE_MS_MAX;
 use leasehold_proto::wire::lock_record::Lock;
-use leasehold_proto::wire::{BATCH_LEN_MAX, BatchReply};
-use leasehold_proto::{Action, ClientId, LeaseName, Operation, OwnerId, Reply, advice, remedy};
+use leasehold_proto::{advice, remedy};
 
 use super::finding::{Checkup, Finding, redis_cli};
-use super::scan::{NAMES_MAX, Names};
+use super::jobs::JOBS_LEN;
+use super::scan::Names;
 use super::servers::Servers;
 use crate::endpoint::{CallError, NAMES_LEN_MAX};
-use crate::recipes::schedule::PERIOD_MS_MAX;
 
 /// The remedy for a user who may not list keys.
 pub(super) const AS_OPERATOR: &str = "run this command as the operator of deploy/leasehold.acl";
 /// How many keys are read at once. A connection refuses more than 64 pending calls.
 const READS_MAX: usize = 32;
+/// The most further keys that a finding names.
+const NAMED_MAX: usize = 4_096;
 /// How far a token may be ahead of the endpoint's clock, which may have been corrected by a little.
 const TOKEN_AHEAD_US_MAX: u64 = 10_000_000;
 
@@ -64,11 +66,21 @@ impl Servers {
         {
             if let Some(error) = error {
                 let is_forbidden = matches!(error, CallError::Forbidden(_));
-                let remedy = if is_forbidden { AS_OPERATOR } else { "run this command again" };
+                let Trouble { problem, remedy, .. } = match error {
+                    CallError::Forbidden(trouble) => trouble.with_advice(AS_OPERATOR),
+                    CallError::NoLibrary => {
+                        Trouble::new("its function library cannot read jobs", advice::Action::UpgradeLibrary)
+                    }
+                    CallError::Refused(trouble) if trouble.remedy.is_some() => trouble,
+                    error => error.trouble().with_advice("run this command again"),
+                };
                 let jobs = if is_scanned { "" } else { ", nor its scheduled jobs carried over" };
-                let finding = format!("not all of its keys were checked{jobs}: {}", error.trouble().problem);
+                let finding = format!("not all of its keys were checked{jobs}: {problem}");
                 let is_fault = !is_forbidden && !is_scanned;
-                findings.push(Finding { is_fault, ..Finding::advice(checkup, finding, remedy) });
+                findings.push(Finding {
+                    is_fault,
+                    ..Finding::advice(checkup, finding, remedy.unwrap_or_default())
+                });
             }
             if let Some((first, others)) = first_of(&foreign) {
                 let database = match self.space.database {
@@ -111,8 +123,7 @@ impl Servers {
         let (Ok(reply), endpoint, space) = (&checkup.reply, &checkup.endpoint, &self.space) else {
             return Ok(());
         };
-        let some = |names: &BTreeSet<LeaseName>| Vec::from_iter(names.iter().take(NAMES_MAX).cloned());
-        for names in some(&names.locks).chunks(NAMES_LEN_MAX) {
+        for names in Vec::from_iter(names.locks.iter().cloned()).chunks(NAMES_LEN_MAX) {
             for (name, record) in names.iter().zip(endpoint.show(names, self.timeout_ms).await?) {
                 match record.lock {
                     Some(Lock::Foreign { left_ms: None }) => {
@@ -136,47 +147,30 @@ impl Servers {
             tokens.iter().flatten().filter_map(|token| token.parse().ok()).max().unwrap_or_default();
         let ahead_us = newest.saturating_sub(reply.server_time_us);
         found.token_ahead = (ahead_us > TOKEN_AHEAD_US_MAX).then(|| Duration::from_micros(ahead_us));
-        let Some(voter) = &reply.voter else { return Ok(()) };
-        for jobs in some(&names.jobs).chunks(BATCH_LEN_MAX / 2) {
-            let operation = |name| Operation {
-                name,
-                owner: OwnerId::of(ClientId::new(0), 0),
-                action: Action::LastStart { period_ms: 0 },
-            };
-            let operations =
-                jobs.iter().flat_map(|job| [Kind::Start, Kind::Tick].map(|kind| operation(kind.name(job))));
-            let operations: Vec<Operation> = operations.collect();
-            let BatchReply::Done { replies, .. } = endpoint.run(voter, &operations, self.timeout_ms).await?
-            else {
-                return Ok(());
-            };
-            for (job, replies) in jobs.iter().zip(replies.chunks(2)) {
-                if let [Reply::Held { left_ms }, tick] = replies
-                    && is_late(*left_ms, tick)
+        for jobs in Vec::from_iter(&names.jobs).chunks(JOBS_LEN) {
+            let inventory = endpoint.carry(&self.reads_of(jobs), self.timeout_ms).await?;
+            for (job, entries) in jobs.iter().zip(inventory.entries.chunks(KEYS_LEN)) {
+                if let [Some(start), tick, ..] = entries
+                    && is_prolonged(start, tick.as_ref())
                 {
                     found.late.push(endpoint.stored_key(&space.started_key(job)));
                 }
             }
         }
-        Ok(())
+        names.gap.clone().map_or(Ok(()), Err)
     }
-}
-
-/// Whether the record of a job's start stays longer than its period allows. `@tick` is written at the same time, and kept
-/// for a tenth of the period longer at least. If both were written while the clock was ahead, only their difference tells
-/// the period.
-fn is_late(left_ms: u64, tick: &Reply) -> bool {
-    let period_ms_max = match tick {
-        Reply::Held { left_ms: tick_ms } if *tick_ms > left_ms => (tick_ms - left_ms).saturating_mul(10),
-        _ => PERIOD_MS_MAX.into(),
-    };
-    left_ms > period_ms_max.saturating_add(VOTE_MS_MAX.into())
 }
 
 /// The first key, and text about the others.
 fn first_of(keys: &[String]) -> Option<(&String, String)> {
     let (first, others) = keys.split_first()?;
+    let more = if others.len() > NAMED_MAX {
+        format!(", and {} more", others.len() - NAMED_MAX)
+    } else {
+        String::new()
+    };
+    let named = others[..others.len().min(NAMED_MAX)].join(", ");
     let others =
-        if others.is_empty() { String::new() } else { format!("; the same holds for {}", others.join(", ")) };
+        if others.is_empty() { String::new() } else { format!("; the same holds for {named}{more}") };
     Some((first, others))
 }

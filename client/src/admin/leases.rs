@@ -14,6 +14,7 @@ use leasehold_proto::wire::lock_record::{Lock, LockRecord, possible_holders};
 use super::servers::{Seen, Servers};
 use super::{AdminError, EndpointReport, Holder, JobRun};
 use crate::config::ClientBuilder;
+use crate::endpoint::search::{Incomplete, go_on_if, scan};
 use crate::endpoint::{AdminEndpoint, CallError, KeySource, NAMES_LEN_MAX};
 
 /// The most `SCAN` calls per endpoint. Each covers about a thousand keys, so this many take about a second.
@@ -27,7 +28,8 @@ pub struct Status {
     pub endpoints: Vec<EndpointReport>,
     /// Leases by name. A lease requested by name is listed even if nobody holds it.
     pub leases: Vec<LeaseReport>,
-    /// Whether the list is incomplete: there are more leases than requested, or more keys than were read.
+    /// Whether the list is incomplete: there are more leases than requested, more keys than were read, or too few
+    /// endpoints have listed theirs.
     pub is_cut: bool,
 }
 
@@ -162,7 +164,7 @@ impl Servers {
         join_all(calls).await
     }
 
-    /// The names of all locks, and whether there are more. One endpoint's answer is enough.
+    /// The names of all locks, and whether there may be more. Only a majority's answers include every held lease.
     async fn held_names(
         &self,
         replies: &[Result<JoinReply, CallError>],
@@ -186,7 +188,7 @@ impl Servers {
             };
             return Err(self.failed(asked[0], &error));
         }
-        let mut is_cut = false;
+        let mut is_cut = found.iter().flatten().count() <= member_count(replies) / 2;
         let mut names = BTreeSet::new();
         for (of_one, has_more) in found.into_iter().flatten() {
             names.extend(of_one);
@@ -207,18 +209,15 @@ impl Servers {
         // Copies first: a large cache has more keys than are read.
         let sources = [KeySource::Copies, KeySource::Data];
         for (&source, prefix) in sources.iter().flat_map(|source| repeat(source).zip(prefixes)) {
-            let mut cursor = 0;
-            for scans in 1.. {
-                let (next, keys) = endpoint.scan(source, prefix, cursor, self.timeout_ms).await?;
-                let found = keys.iter().filter_map(|key| LeaseName::from_key(key.strip_prefix(prefix)?));
-                names.extend(found);
-                cursor = next;
-                if cursor == 0 {
-                    break;
-                }
-                if names.len() > len_max || scans >= SCANS_MAX {
-                    return Ok((names, true));
-                }
+            let add = |key: &str| {
+                names.extend(key.strip_prefix(prefix).and_then(LeaseName::from_key));
+                go_on_if(names.len() <= len_max)
+            };
+            match scan(SCANS_MAX, |cursor| endpoint.scan(source, prefix, cursor, self.timeout_ms), add).await
+            {
+                Ok(()) => {}
+                Err(Incomplete::Failed(error)) => return Err(error),
+                Err(Incomplete::Stopped | Incomplete::TooManyKeys(_)) => return Ok((names, true)),
             }
         }
         Ok((names, false))

@@ -93,7 +93,10 @@ impl Operator {
         check_same_nodes(&old, &new)?;
         check_same_space(&old, &new)?;
         let neighbours = old.find_neighbours(Some(&new)).await;
-        neighbours.warning().iter().for_each(|warning| (self.tell)(warning));
+        let doubt = neighbours
+            .doubt()
+            .map(|doubt| format!("{doubt}. Repeat this command for each that your clients use"));
+        neighbours.warning().iter().chain(&doubt).for_each(|note| (self.tell)(note));
         let sets = new.choose_sets_like(&old, self.tell).await;
         let (origins, targets) = (old.origins().await, new.clone());
         let doubts_empty = old.reader.never_creates;
@@ -229,6 +232,11 @@ fn after_removal(labels: &BTreeSet<&str>, neighbours: &Neighbours) -> Option<Str
         )
     } else if neighbours.warning().is_some() {
         format!("keep {all} running until the other sets there have moved too")
+    } else if neighbours.doubt().is_some() {
+        format!(
+            "once you know that no other set uses them, switch off {all} and any replicas. Keep them off until every client has the \
+             new list: the old list could make a second set there, which gives two holders"
+        )
     } else {
         format!(
             "switch off {all} and any replicas, and delete their data. Keep them off until every client has the new list: the \

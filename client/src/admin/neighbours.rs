@@ -9,12 +9,13 @@ use leasehold_proto::{SetId, SetRecord, Space};
 
 use super::Finding;
 use super::servers::Servers;
+use crate::endpoint::search::Search;
 
 /// The most sets that a message names.
 const NAMED_MAX: usize = 10;
 
 /// Other sets, by namespace and database.
-pub(super) struct Neighbours(BTreeSet<(String, u8)>);
+pub(super) struct Neighbours(Search<BTreeSet<(String, u8)>>);
 
 impl Neighbours {
     /// Their names. `None` if there are none.
@@ -22,18 +23,34 @@ impl Neighbours {
         let name = |(namespace, database): &(String, u8)| {
             format!("namespace {} in database {database}", namespace.escape_debug())
         };
-        let more = if self.0.len() > NAMED_MAX { ", and more" } else { "" };
-        (!self.0.is_empty())
-            .then(|| Vec::from_iter(self.0.iter().take(NAMED_MAX).map(name)).join(", ") + more)
+        let found = &self.0.found;
+        let more = if found.len() > NAMED_MAX { ", and more" } else { "" };
+        (!found.is_empty()).then(|| Vec::from_iter(found.iter().take(NAMED_MAX).map(name)).join(", ") + more)
+    }
+
+    /// Says that there may be more, and why. `None` if the search is complete.
+    pub(super) fn doubt(&self) -> Option<String> {
+        let gap = self.0.gap.as_ref()?;
+        Some(format!(
+            "the search for the sets of other namespaces and databases is incomplete: {}",
+            gap.problem
+        ))
     }
 
     /// What a diagnosis says of them.
-    pub(super) fn finding(&self) -> Option<Finding> {
-        self.names().map(|names| Finding {
+    pub(super) fn findings(&self) -> impl Iterator<Item = Finding> {
+        let named = self.names().map(|names| {
+            (
+                format!("they have other sets, which this command does not check: {names}"),
+                "each of those sets",
+            )
+        });
+        let unnamed = self.doubt().map(|doubt| (doubt, "each namespace and database that your clients use"));
+        named.into_iter().chain(unnamed).map(|(finding, which)| Finding {
             endpoint: Some("these servers".to_owned()),
             is_fault: false,
-            finding: format!("they have other sets, which this command does not check: {names}"),
-            remedy: "around a restart or a move, repeat each command for each of those sets".to_owned(),
+            finding,
+            remedy: format!("around a restart or a move, repeat each command for {which}"),
         })
     }
 
@@ -58,18 +75,24 @@ impl Servers {
                     && to.endpoints.iter().all(|endpoint| is_member(endpoint.label()))
             })
         };
-        let found = join_all(self.endpoints.iter().map(async |endpoint| {
-            if self.wait_for(endpoint).await.is_ok() { endpoint.sets().await } else { Vec::new() }
-        }));
+        let found =
+            join_all(self.endpoints.iter().map(async |endpoint| match self.wait_for(endpoint).await {
+                Ok(()) => endpoint.sets().await,
+                Err(error) => Search { found: Vec::new(), gap: Some(error.trouble()) },
+            }));
+        let found = found.await;
+        let gap = self.endpoints.iter().zip(&found).find_map(|(endpoint, search)| {
+            Some(format!("{}: {}", endpoint.label(), search.gap.as_ref()?.problem).as_str().into())
+        });
         let is_cluster = self.endpoints[0].label().starts_with(SLOT);
         let name = |(Space { namespace, database }, _)| {
             Some((if is_cluster { without_tag(&namespace)?.to_owned() } else { namespace }, database))
         };
-        let left =
-            found.await.into_iter().flatten().filter(|(_, record)| !record.as_ref().is_some_and(has_moved));
+        let found = found.into_iter().flat_map(|search| search.found);
+        let left = found.filter(|(_, record)| !record.as_ref().is_some_and(has_moved));
         let mut names: BTreeSet<_> = left.filter_map(name).collect();
         names.remove(&(self.space.namespace.clone(), self.space.database));
-        Neighbours(names)
+        Neighbours(Search { found: names, gap })
     }
 }
 

@@ -5,26 +5,32 @@ use std::sync::Arc;
 
 use leasehold_proto::LeaseName;
 use leasehold_proto::job::records::job_of;
+use leasehold_proto::trouble::Trouble;
 
 use super::servers::Servers;
+use crate::endpoint::search::{Incomplete, go_on_if, scan};
 use crate::endpoint::{AdminEndpoint, CallError, KeySource};
 
-/// How many locks, and how many counters, are kept.
-pub(super) const NAMES_MAX: usize = 4_096;
+/// The most locks that are kept, and the most counters.
+const LOCKS_MAX: usize = 100_000;
 /// The most jobs, which take about 100 MB here.
 const JOBS_MAX: usize = 1_000_000;
 /// The most calls of one pass. Each covers about a thousand keys.
 const SCANS_MAX: u32 = 1_000_000;
 
+const ONE_BY_ONE: &str = "if a name cannot be locked, look at its status";
+
 /// The names in an endpoint's keys.
 #[derive(Default)]
 pub(super) struct Names {
-    /// Some of those that have a lock or a grace lock.
+    /// Those that have a lock or a grace lock.
     pub(super) locks: BTreeSet<LeaseName>,
     /// Those of the counters for tokens.
     pub(super) stripes: BTreeSet<LeaseName>,
     /// All that have any record of a job.
     pub(super) jobs: BTreeSet<LeaseName>,
+    /// Why locks or counters are missing, if any are.
+    pub(super) gap: Option<CallError>,
 }
 
 impl Servers {
@@ -43,29 +49,25 @@ impl Servers {
             let after = |prefix: &String| key.strip_prefix(prefix);
             if let Some(job) = after(&started).or_else(|| after(&run)) {
                 names.jobs.extend(job_of(job));
+            } else if names.locks.len().max(names.stripes.len()) >= LOCKS_MAX {
+                let problem = || format!("it has over {LOCKS_MAX} locks");
+                names.gap.get_or_insert_with(|| CallError::Refused(Trouble::new(problem(), ONE_BY_ONE)));
             } else if let Some(name) = after(&lock).or_else(|| after(&grace)) {
-                let name = LeaseName::from_key(name).filter(|_| names.locks.len() < NAMES_MAX);
-                names.locks.extend(name);
-            } else if names.stripes.len() < NAMES_MAX {
+                names.locks.extend(LeaseName::from_key(name));
+            } else {
                 names.stripes.extend(after(&fence).and_then(LeaseName::from_key));
             }
-            names.jobs.len() <= JOBS_MAX
+            go_on_if(names.jobs.len() <= JOBS_MAX)
         };
 
         let all = format!("{}:", space.namespace);
         let copies = [&lock, &grace, &started].map(|prefix| (KeySource::Copies, prefix));
         for (source, prefix) in copies.into_iter().chain([(KeySource::Data, &all)]) {
-            let mut cursor = 0;
-            for scans in 1.. {
-                let (next, keys) = endpoint.scan(source, prefix, cursor, self.timeout_ms).await?;
-                if !keys.iter().all(|key| add(key)) || scans > SCANS_MAX {
-                    return Err(CallError::Refused("it has over a million jobs, or a billion keys".into()));
-                }
-                cursor = next;
-                if cursor == 0 {
-                    break;
-                }
-            }
+            let read = |cursor| endpoint.scan(source, prefix, cursor, self.timeout_ms);
+            scan(SCANS_MAX, read, &mut add).await.map_err(|incomplete| match incomplete {
+                Incomplete::Failed(error) => error,
+                _ => CallError::Refused("it has over a million jobs, or a billion keys".into()),
+            })?;
         }
         Ok(names)
     }

@@ -99,9 +99,11 @@ impl Servers {
         let replies = old.ask_all(&JoinRequest::Look).await;
         let count = old.listed(replies.iter()).len();
         let is_unknown = replies.iter().flatten().all(|reply| reply.record.is_none());
-        if count == 0 && !is_unknown || self.wait_for(&self.endpoints[0]).await.is_err() {
+        if count == 0 && !is_unknown {
             return Vec::new();
         }
+        // Without a connection, the survey finds no primaries, which is told below.
+        drop(self.wait_for(&self.endpoints[0]).await);
         let nodes = self.endpoints[0].survey().await;
         let sets = (2..=count).rev().find_map(|count| deal(&nodes, count).ok());
         let sets =
@@ -113,8 +115,10 @@ impl Servers {
                 sets.len().max(1),
                 self.reader.word(&Action::Spread { sets: count, ttl_ms: self.ttl_ms_max }.into())
             ));
-        } else if is_unknown && nodes.iter().any(|node| node.has_listed_set) {
+        } else if is_unknown && nodes.iter().any(|node| node.has_listed_set.found) {
             tell("this leaves one set where there were several, because no old member tells how many");
+        } else if let Some(doubt) = doubt(&nodes).filter(|_| is_unknown) {
+            tell(&format!("this leaves one set, and there may have been several, because {doubt}"));
         }
         sets
     }
@@ -123,8 +127,16 @@ impl Servers {
     /// outside a cluster, or if no node answers.
     pub(super) async fn advise_on_lost_slots(&self, sets: Option<usize>) -> Option<Remedy> {
         let nodes = self.endpoints[0].survey().await;
-        let sets = sets.or_else(|| nodes.iter().any(|node| node.has_listed_set).then_some(SETS_LEN_MAX));
-        let spread = sets.map(|sets| remedy![". Then ", self.spread_within(&nodes, sets)]);
+        let sets =
+            sets.or_else(|| nodes.iter().any(|node| node.has_listed_set.found).then_some(SETS_LEN_MAX));
+        // Lost primaries are expected here, but those that answer should have told.
+        let is_unsure = nodes.iter().any(|node| node.info.is_ok() && node.has_listed_set.gap.is_some());
+        let spread = match sets {
+            Some(sets) => Some(remedy![". Then ", self.spread_within(&nodes, sets)]),
+            None => is_unsure.then(|| {
+                remedy![". If there were several sets, then ", self.spread_within(&nodes, SETS_LEN_MAX)]
+            }),
+        };
         nodes
             .iter()
             .any(|node| node.info.is_ok())
@@ -151,10 +163,10 @@ impl Servers {
     }
 
     /// A directory writes no locks, so it looks new after a loss of data, while its sets have valid leases.
-    pub(super) async fn check_never_spread(&self, sets: usize) -> Result<(), AdminError> {
+    pub(super) async fn check_never_spread(&self, sets: usize, tell: fn(&str)) -> Result<(), AdminError> {
         let nodes = self.endpoints[0].survey().await;
         let silent = describe(nodes.iter().filter(|node| node.info.is_err()));
-        let trace = match nodes.iter().find(|node| node.has_listed_set) {
+        let trace = match nodes.iter().find(|node| node.has_listed_set.found) {
             Some(node) => format!(
                 "this namespace is not new: {} has one of its sets, whose leases may be valid",
                 node.label
@@ -163,7 +175,10 @@ impl Servers {
             None if silent.len() >= MEMBERS => {
                 format!("other primaries may have sets of this namespace: {}", silent.join("; "))
             }
-            None => return Ok(()),
+            None => {
+                doubt(&nodes).iter().for_each(|doubt| tell(doubt));
+                return Ok(());
+            }
         };
         let spread = self.reader.word(&Action::Spread { sets, ttl_ms: self.ttl_ms_max }.into());
         Err(AdminError::Sets { problem: format!("{trace}. Instead, {spread}, and wait 31 s") })
@@ -190,6 +205,15 @@ fn deal(nodes: &[ClusterNode], count: usize) -> Result<Vec<[u32; MEMBERS]>, Admi
         .collect())
 }
 
+/// Says that a primary may have a listed set that was not found, and why.
+fn doubt(nodes: &[ClusterNode]) -> Option<String> {
+    let (node, gap) = nodes.iter().find_map(|node| Some((node, node.has_listed_set.gap.as_ref()?)))?;
+    Some(format!(
+        "the search for earlier sets of this namespace is incomplete: {}: {}",
+        node.label, gap.problem
+    ))
+}
+
 /// Each of these primaries that does not answer or refuses writes, and why.
 fn describe<'a>(nodes: impl Iterator<Item = &'a ClusterNode>) -> Vec<String> {
     let describe = |node: &ClusterNode| {
@@ -202,6 +226,7 @@ fn describe<'a>(nodes: impl Iterator<Item = &'a ClusterNode>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::endpoint::search::Search;
 
     #[test]
     fn each_set_gets_primaries_of_its_own_on_three_hosts() {
@@ -211,7 +236,7 @@ mod tests {
                 tag: Some(tag),
                 info: Ok(String::new()),
                 refusal: None,
-                has_listed_set: false,
+                has_listed_set: Search::default(),
             };
             let sets = deal(&(0..primaries).map(node).collect::<Vec<_>>(), count).unwrap();
             assert!(sets.iter().all(|tags| tags.map(|tag| tag % 3) == [0, 1, 2]), "{sets:?}");

@@ -5,6 +5,7 @@ use leasehold_proto::job::carry::{Inventory, Item};
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::{SetRecord, Space};
 
+use super::search::{Page, Search};
 use super::{CallError, Endpoint};
 
 /// A server that an operator inspects and maintains. No vote passes through these methods.
@@ -15,14 +16,14 @@ pub(crate) trait AdminEndpoint: Endpoint {
     }
 
     /// Some of the keys with a prefix, and the cursor for the next call. Begin with cursor 0; it is 0 again
-    /// after the last part.
+    /// after the last part. [`scan`](super::search::scan) has the loop.
     fn scan(
         &self,
         source: KeySource,
         prefix: &str,
         cursor: u64,
         timeout_ms: u32,
-    ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>>;
+    ) -> BoxFuture<'_, Result<Page, CallError>>;
 
     /// Reads records of jobs, and writes those that are missing. Fails with [`CallError::NoLibrary`] if the library is too old.
     fn carry<'a>(&'a self, items: &'a [Item], timeout_ms: u32)
@@ -36,16 +37,19 @@ pub(crate) trait AdminEndpoint: Endpoint {
         Box::pin(async { Vec::new() })
     }
 
-    /// The sets of which the server is a member, in any namespace and database, as far as this user can see. Empty for endpoints in
-    /// memory.
-    fn sets(&self) -> BoxFuture<'_, Vec<(Space, Option<SetRecord>)>> {
-        Box::pin(async { Vec::new() })
+    /// The sets of which the server is a member, in any namespace and database. Empty for endpoints in memory.
+    fn sets(&self) -> BoxFuture<'_, Spaces> {
+        Box::pin(async { Search::default() })
     }
 
     /// Makes sure that neither a restart nor a failover brings back older data, and waits until that is so. Each call to the
     /// server ends within `timeout_ms`.
     fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Saved, CallError>>;
 }
+
+/// The spaces in which a server is a member, each with its set's record. That is `None` if the server has evicted it, or does not
+/// show it.
+pub(crate) type Spaces = Search<Vec<(Space, Option<SetRecord>)>>;
 
 /// What a [save](AdminEndpoint::save) has left on a server's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +96,7 @@ pub(crate) struct ClusterNode {
     /// Why it refuses writes, if it is a primary that answers.
     pub(crate) refusal: Option<Trouble>,
     /// Whether it has a member of a listed set of this namespace, from any list.
-    pub(crate) has_listed_set: bool,
+    pub(crate) has_listed_set: Search<bool>,
 }
 
 impl ClusterNode {

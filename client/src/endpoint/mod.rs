@@ -1,6 +1,7 @@
 //! What the client requires of an endpoint, whether it is a real server or in memory.
 
 mod admin;
+pub(crate) mod search;
 
 use std::sync::Arc;
 use std::task::Context;
@@ -17,7 +18,7 @@ use leasehold_proto::wire::operation::Operation;
 use leasehold_proto::{ClientId, LeaseName, LockRecord, Moment};
 use tokio::sync::{mpsc, watch};
 
-pub(crate) use self::admin::{AdminEndpoint, ClusterNode, KeySource, Saved, ServerFacts};
+pub(crate) use self::admin::{AdminEndpoint, ClusterNode, KeySource, Saved, ServerFacts, Spaces};
 
 /// The most names in one call to [`Endpoint::show`].
 pub(crate) const NAMES_LEN_MAX: usize = 256;

@@ -5,16 +5,17 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use leasehold_proto::job::carry::{self, Inventory, Item};
 use leasehold_proto::job::records::Entry;
-use leasehold_proto::{SetRecord, Space};
 
 use super::finder::Finder;
 use super::library::NO_KEYS;
+use super::reply::closed;
+use super::scan::{self, SCAN_LEN};
 use super::spaces;
 use super::{RedisEndpoint, deadline, notifications};
-use crate::endpoint::{AdminEndpoint, CallError, ClusterNode, Endpoint as _, KeySource, Saved, ServerFacts};
-
-/// The number of keys that a server checks in one step of a scan. A step takes less than a millisecond.
-const SCAN_LEN: &str = "1000";
+use crate::endpoint::search::{Page, Search};
+use crate::endpoint::{
+    AdminEndpoint, CallError, ClusterNode, Endpoint as _, KeySource, Saved, ServerFacts, Spaces,
+};
 
 impl AdminEndpoint for RedisEndpoint {
     fn stored_key(&self, key: &str) -> String {
@@ -27,7 +28,7 @@ impl AdminEndpoint for RedisEndpoint {
         prefix: &str,
         cursor: u64,
         timeout_ms: u32,
-    ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>> {
+    ) -> BoxFuture<'_, Result<Page, CallError>> {
         let (prefix, cursor) = (self.stored_key(prefix), cursor.to_string());
         async move {
             let pattern = format!("{prefix}*");
@@ -36,13 +37,11 @@ impl AdminEndpoint for RedisEndpoint {
                 KeySource::Copies if !self.can_copy() => return Ok((0, Vec::new())),
                 KeySource::Copies => ["FCALL", "lh_copies", NO_KEYS, &self.space_text, &cursor, &prefix],
             };
-            let page = self.call(&words, timeout_ms).await?;
-            let unreadable = |_| CallError::Unknown("unexpected reply to SCAN".into());
-            let (cursor, keys): (String, Vec<String>) = page.convert().map_err(unreadable)?;
+            let (cursor, keys) = scan::page(&self.call(&words, timeout_ms).await?)?;
             let key = |stored: &String| {
                 Some([&self.namespace, stored.strip_prefix(&self.space.namespace)?].concat())
             };
-            Ok((cursor.parse().unwrap_or_default(), keys.iter().filter_map(key).collect()))
+            Ok((cursor, keys.iter().filter_map(key).collect()))
         }
         .boxed()
     }
@@ -76,8 +75,9 @@ impl AdminEndpoint for RedisEndpoint {
             let full_coverage = self.setting("cluster-require-full-coverage", timeout_ms).await;
             let open = self.wait_for_connection(deadline(timeout_ms)).await?;
             Ok(Some(ServerFacts {
-                sentinels: Finder::check_sentinels(&self.dialer, &open).await,
                 notifications: notifications::find_trouble(&open, &self.space).await,
+                // Last, so that it knows of a failover that has disturbed the other checks.
+                sentinels: Finder::check_sentinels(&self.dialer, &open).await,
                 info,
                 save,
                 requires_full_coverage: full_coverage.as_deref() == Some("yes"),
@@ -93,10 +93,10 @@ impl AdminEndpoint for RedisEndpoint {
         }
     }
 
-    fn sets(&self) -> BoxFuture<'_, Vec<(Space, Option<SetRecord>)>> {
+    fn sets(&self) -> BoxFuture<'_, Spaces> {
         let open = self.command_connection.borrow().clone();
         async move {
-            let Some(open) = open else { return Vec::new() };
+            let Some(open) = open else { return Search { found: Vec::new(), gap: Some(closed()) } };
             spaces::find(&self.dialer.to(open.location().clone())).await
         }
         .boxed()

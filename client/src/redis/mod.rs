@@ -46,6 +46,7 @@ mod reconnect;
 mod redial;
 mod reply;
 mod saving;
+mod scan;
 mod side_connection;
 mod spaces;
 #[cfg_attr(not(any(feature = "tls", feature = "tls-aws-lc")), path = "no_tls.rs")]

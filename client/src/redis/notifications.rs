@@ -14,7 +14,7 @@ use fred::prelude::{Client, EventInterface as _, PubsubInterface as _, Value};
 use fred::types::Message;
 use futures::FutureExt as _;
 use leasehold_proto::engine::Notification;
-use leasehold_proto::trouble::Trouble;
+use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::decode_notification;
 use leasehold_proto::{ClientId, Space};
 use tokio::sync::broadcast::error::RecvError;
@@ -156,7 +156,7 @@ async fn check(open: &CommandConnection, subscriber: &Client, channel: &str) -> 
     for _ in 0..MESSAGES_MAX {
         match open.call(&["PUBLISH", channel, ""]).await {
             Err(Failure::Server(text)) if text.starts_with("NOPERM") => {
-                return Err(Trouble::new(text, "allow the channel"));
+                return Err(Trouble::new(text, "allow the channel").of_kind(Kind::Permission));
             }
             Err(error) => return Err(trouble(&error)),
             // A replica, or another node of a cluster, gets the message too. But the server would skip its waiters.
@@ -168,7 +168,8 @@ async fn check(open: &CommandConnection, subscriber: &Client, channel: &str) -> 
     Err(Trouble::new(
         "its messages do not arrive",
         "allow the channel, and make sure that the address leads to one server",
-    ))
+    )
+    .of_kind(Kind::Permission))
 }
 
 /// Why waiters of this connection's user would not be notified. `None` if they would.
@@ -179,14 +180,16 @@ pub(super) async fn find_trouble(open: &CommandConnection, space: &Space) -> Opt
         opened.client.subscribe(channel.as_str()).await.map_err(|error| trouble(&error.into()))?;
         check(open, &opened.client, &channel).await
     };
-    let Trouble { problem, .. } = subscribe.await.err()?;
-    Some(Trouble::new(
-        format!("waiters are not woken, and poll instead: {problem}"),
+    let Trouble { problem, kind, .. } = subscribe.await.err()?;
+    let remedy = if kind == Kind::Permission {
         format!(
             "allow this user `&{}:* +publish +subscribe`, and make sure that the address leads to one server",
             space.namespace
-        ),
-    ))
+        )
+    } else {
+        "run this command again, because a failover or a restart may have disturbed this check".to_owned()
+    };
+    Some(Trouble::new(format!("waiters are not woken, and poll instead: {problem}"), remedy))
 }
 
 pub(super) fn notification(message: &Value) -> Option<Notification> {

@@ -42,6 +42,9 @@ pub(super) fn trouble(failure: &Failure) -> Trouble {
             Trouble::new(&**text, "see what answers at its address, and whether it speaks TLS there")
         }
         Failure::Credentials(text) => Trouble::new(&**text, "fix this client's credentials callback"),
+        Failure::Io(kind @ ErrorKind::ConnectionRefused, message) => {
+            Trouble::new(&**message, advice_for(*kind)).of_kind(Kind::Absent)
+        }
         Failure::Io(kind, message) => Trouble::new(&**message, advice_for(*kind)),
         Failure::NotTls => Trouble::new("TLS: it does not speak TLS there", "name its TLS port"),
         Failure::Certificate(fault) => fault.trouble(),

@@ -2,78 +2,86 @@
 
 use std::collections::BTreeSet;
 
+use leasehold_proto::trouble::Trouble;
 use leasehold_proto::{SetRecord, Space};
 
 use super::dial::Dialer;
+use super::failure::Failure;
+use super::reply::trouble;
 use super::side_connection::SideConnection;
-use crate::endpoint::eviction_policy;
+use crate::endpoint::search::{go_on_if, scan};
+use crate::endpoint::{Spaces, eviction_policy};
 
-/// The most calls to `SCAN` on one server, each for about a thousand keys.
-const SCANS_MAX: u32 = 200;
-/// The most records that are read.
-const SPACES_MAX: usize = 200;
+/// The most calls to `SCAN` in one database, each for about a thousand keys.
+const SCANS_MAX: u32 = 2_000;
+/// The most keys in one database that are read because they look like a member's record. Each takes a round trip.
+const CANDIDATES_MAX: usize = 500;
 
-/// Each such space, with its set's record. That is `None` if this user may not read it, or the server has evicted it.
-///
 /// The function library knows each space that is in use, however many keys there are. After a restart, only the keys tell.
-pub(super) async fn find(dialer: &Dialer) -> Vec<(Space, Option<SetRecord>)> {
-    // A connection of its own, because it selects other databases.
-    let Ok(server) = SideConnection::open(dialer).await else { return Vec::new() };
-    let names = server
-        .call("FCALL", &["lh_spaces", "0", ""])
-        .await
-        .ok()
-        .and_then(|names| names.convert::<Vec<String>>().ok());
-    let split = |name: &String| {
-        let (namespace, database) = name.rsplit_once('@')?;
-        Some((database.parse().ok()?, namespace.to_owned()))
-    };
-    let mut spaces: BTreeSet<(u8, String)> = names.iter().flatten().filter_map(split).collect();
-    let info = server
-        .call("INFO", &["keyspace", "memory"])
-        .await
-        .ok()
-        .and_then(|info| info.into_string())
-        .unwrap_or_default();
-    let mut scans_left = SCANS_MAX;
-    for database in info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':')?.0.parse().ok()) {
-        spaces.extend(
-            scan(&server, database, &mut scans_left).await.into_iter().map(|namespace| (database, namespace)),
-        );
+pub(super) async fn find(dialer: &Dialer) -> Spaces {
+    let mut spaces = Spaces::default();
+    if let Err(trouble) = add_all(dialer, &mut spaces).await {
+        spaces.miss(trouble);
     }
-
-    let mut found = Vec::new();
-    for (database, namespace) in spaces.into_iter().take(SPACES_MAX) {
-        let space = Space { namespace, database };
-        if server.call("SELECT", &[&database.to_string()]).await.is_err() {
-            continue;
-        }
-        match server.call("GET", &[&space.member_key()]).await.map(|value| value.into_string()) {
-            Ok(Some(value)) => found.extend(SetRecord::of_member(&value).map(|record| (space, Some(record)))),
-            Ok(None) if eviction_policy(&info).is_none() => {}
-            Ok(None) | Err(_) => found.push((space, None)),
-        }
-    }
-    found
+    spaces
 }
 
-/// The namespaces in a database that have a key like a member's record.
-async fn scan(server: &SideConnection, database: u8, scans_left: &mut u32) -> Vec<String> {
-    let (mut namespaces, mut cursor) = (Vec::new(), "0".to_owned());
-    let is_selected = server.call("SELECT", &[&database.to_string()]).await.is_ok();
-    while is_selected && *scans_left > 0 {
-        *scans_left -= 1;
-        let page =
-            server.call("SCAN", &[&cursor, "MATCH", "*:member", "COUNT", "1000", "TYPE", "string"]).await;
-        let Some((next, keys)) = page.ok().and_then(|page| page.convert::<(String, Vec<String>)>().ok())
-        else {
-            break;
-        };
-        namespaces.extend(keys.iter().filter_map(|key| key.strip_suffix(":member")).map(str::to_owned));
-        if next == "0" {
-            break;
+async fn add_all(dialer: &Dialer, spaces: &mut Spaces) -> Result<(), Trouble> {
+    // A connection of its own, because it selects other databases.
+    let server = SideConnection::open(dialer).await?;
+    let info = server.call("INFO", &["keyspace", "memory"]).await.map_err(|error| trouble(&error))?;
+    let info = info.into_string().ok_or("unexpected reply to INFO")?;
+    let may_evict = eviction_policy(&info).is_some();
+    let in_use = server.spaces_in_use("").await.unwrap_or_else(|error| {
+        // Elsewhere, the keys tell all.
+        if may_evict {
+            spaces.miss(error.trouble());
         }
-        cursor = next;
+        Vec::new()
+    });
+    let in_use: BTreeSet<(u8, &str)> = in_use
+        .iter()
+        .filter_map(|name| name.rsplit_once('@'))
+        .filter_map(|(namespace, database)| Some((database.parse().ok()?, namespace)))
+        .collect();
+    let with_keys = info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':')?.0.parse().ok());
+    let databases: BTreeSet<u8> = with_keys.chain(in_use.iter().map(|(database, _)| *database)).collect();
+
+    for database in databases {
+        server.call("SELECT", &[&database.to_string()]).await.map_err(|error| trouble(&error))?;
+        let mut namespaces = BTreeSet::new();
+        let add = |key: &str| {
+            namespaces.extend(key.strip_suffix(":member").map(str::to_owned));
+            go_on_if(namespaces.len() <= CANDIDATES_MAX)
+        };
+        match scan(SCANS_MAX, |cursor| server.scan("*:member", cursor), add).await {
+            Ok(()) => {}
+            Err(_) if namespaces.len() > CANDIDATES_MAX => {
+                spaces.miss(format!("over {CANDIDATES_MAX} of its keys end in :member").as_str());
+            }
+            Err(incomplete) => spaces.miss(incomplete),
+        }
+        namespaces
+            .extend(in_use.iter().filter(|(its, _)| *its == database).map(|(_, name)| (*name).to_owned()));
+        for namespace in namespaces {
+            let is_in_use = in_use.contains(&(database, namespace.as_str()));
+            let space = Space { namespace, database };
+            match server.call("GET", &[&space.member_key()]).await {
+                Ok(value) if value.is_null() && is_in_use && may_evict => spaces.found.push((space, None)),
+                Ok(value) => {
+                    let record = value.as_str().and_then(|text| SetRecord::of_member(&text));
+                    spaces.found.extend(record.map(|record| (space, Some(record))));
+                }
+                // Each further read would wait as long.
+                Err(error @ (Failure::TimedOut | Failure::Closed)) => return Err(trouble(&error)),
+                Err(_) if is_in_use => spaces.found.push((space, None)),
+                // The key may as well be an application's.
+                Err(error) => {
+                    let (key, problem) = (space.member_key(), trouble(&error).problem);
+                    spaces.miss(format!("key {} was not read: {problem}", key.escape_debug()).as_str());
+                }
+            }
+        }
     }
-    namespaces
+    Ok(())
 }

@@ -18,6 +18,7 @@ mod membership;
 mod names;
 mod outdated_records;
 mod processes;
+mod prolonged_starts;
 mod quorum;
 mod reconnect_delay;
 mod rules;

@@ -13,6 +13,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use fred::prelude::Value;
 use futures::future::join_all;
 use leasehold_proto::advice::Check;
 use leasehold_proto::remedy;
@@ -105,10 +106,15 @@ impl Sentinels {
                 "list all of them with &node=HOST:PORT",
             ));
         }
-        let named = join_all(sentinels.iter_mut().map(|sentinel| sentinel.ask(dialer, service))).await;
-        // A failover may have ended since this connection was opened.
-        let is_replaced =
-            named.iter().flatten().filter(|named| *named != primary.location()).count() > named.len() / 2;
+        // One that hangs takes seconds, in which a failover may begin and end. So the others are asked again afterwards.
+        let first = join_all(sentinels.iter_mut().map(|sentinel| sentinel.ask(dialer, service))).await;
+        let answers = sentinels.iter_mut().zip(first).map(async |(sentinel, first)| {
+            // The state comes first: the leader of a failover that ends in between names the new primary.
+            let state = sentinel.state(service).await;
+            (state, if first.is_ok() { sentinel.ask(dialer, service).await } else { first })
+        });
+        let (states, named): (Vec<_>, Vec<_>) = join_all(answers).await.into_iter().unzip();
+        let is_replaced = is_replaced(primary.location(), &named, &states);
         let mut agreeing = Vec::new();
         for (sentinel, named) in sentinels.iter().zip(named) {
             match named {
@@ -125,10 +131,11 @@ impl Sentinels {
                         Trouble::new(problem, advice).of_kind(kind),
                     ));
                 }
-                Err(trouble) => troubles.push(trouble),
+                Err(trouble) if trouble.kind == Kind::Absent => troubles.push(trouble),
+                Err(trouble) => troubles.push(undecided(trouble)),
             }
         }
-        troubles.extend(find_failover(sentinels, service).await);
+        troubles.extend(find_failover(sentinels, &states));
         troubles.extend(logins::check(&agreeing, service, primary).await);
         troubles
     }
@@ -159,7 +166,16 @@ impl Sentinels {
     }
 }
 
+/// What a Sentinel knows of its service. `None` without a connection to it.
+type State = Option<Result<HashMap<String, String>, Trouble>>;
+
 impl Sentinel {
+    async fn state(&self, service: &str) -> State {
+        let reply = self.connection.as_ref()?.call("SENTINEL", &["master", service]).await;
+        let decode = |reply: Value| reply.convert().map_err(|_| "unexpected reply to SENTINEL MASTER".into());
+        Some(reply.map_err(|error| trouble(&error)).and_then(decode))
+    }
+
     /// The primary that this Sentinel names.
     async fn ask(&mut self, dialer: &Dialer, service: &str) -> Result<Location, Trouble> {
         self.connection.take_if(|opened| opened.task.is_finished());
@@ -180,27 +196,46 @@ impl Sentinel {
     }
 }
 
-/// Sentinels name the old primary until its replica is promoted, and only the one that leads a failover knows of it.
-async fn find_failover(sentinels: &[Sentinel], service: &str) -> Option<Trouble> {
-    let ask = async |sentinel: &Sentinel| {
-        let state = sentinel.connection.as_ref()?.call("SENTINEL", &["master", service]).await;
-        let flags = state.map(|state| state.convert::<HashMap<String, String>>().ok()?.remove("flags"));
-        Some(
-            flags
-                .map(|flags| flags.unwrap_or_default().split(',').any(|flag| flag == "failover_in_progress")),
-        )
+/// A Sentinel's problem, which keeps it from telling of a failover that it leads.
+fn undecided(trouble: Trouble) -> Trouble {
+    let problem = format!("{}, so it is not known whether a failover is in progress", trouble.problem);
+    Trouble { kind: Kind::FailingOver, problem: problem.into(), ..trouble }
+}
+
+/// Whether a failover has ended since the connection to `primary` was opened. Its leader is the first to name another primary.
+fn is_replaced(primary: &Location, named: &[Result<Location, Trouble>], states: &[State]) -> bool {
+    let epoch = |state: &State| state.as_ref()?.as_ref().ok()?.get("config-epoch")?.parse::<u64>().ok();
+    let epochs = |agrees: bool| {
+        let is_such = move |named: &Location| (named == primary) == agrees;
+        let such = named.iter().zip(states).filter(move |(named, _)| named.as_ref().is_ok_and(is_such));
+        such.map(move |(_, state)| epoch(state))
     };
-    let answers = join_all(sentinels.iter().map(ask)).await;
-    if let Some((leader, _)) =
-        sentinels.iter().zip(&answers).find(|(_, answer)| matches!(answer, Some(Ok(true))))
-    {
+    let is_outdated =
+        epochs(true).flatten().max().is_some_and(|own| epochs(false).any(|other| other > Some(own)));
+    is_outdated || epochs(true).count() <= named.len() / 2
+}
+
+/// Sentinels name the old primary until its replica is promoted, and only the one that leads a failover knows of it.
+fn find_failover(sentinels: &[Sentinel], states: &[State]) -> Option<Trouble> {
+    // The others have been reported already.
+    let answers = sentinels.iter().zip(states).filter(|(sentinel, _)| sentinel.connection.is_some());
+    let mut answers = answers.filter_map(|(sentinel, state)| Some((&sentinel.location, state.as_ref()?)));
+    let is_failing_over = |state: &HashMap<String, String>| {
+        state.get("flags").is_some_and(|flags| flags.split(',').any(|flag| flag == "failover_in_progress"))
+    };
+    if let Some((leader, _)) = answers.clone().find(|(_, state)| state.as_ref().is_ok_and(is_failing_over)) {
         let trouble = Trouble::new(
             "a failover is in progress",
             remedy!["wait: ", Check::Wait, " returns when it is over"],
         );
-        return Some(at("Sentinel", &leader.location, trouble.of_kind(Kind::FailingOver)));
+        return Some(at("Sentinel", leader, trouble.of_kind(Kind::FailingOver)));
     }
-    answers.iter().flatten().filter_map(|answer| answer.as_ref().err()).any(|error| trouble(error).kind.is_denial()).then(|| {
+    let mut failures =
+        answers.clone().filter_map(|(location, state)| Some((location, state.as_ref().err()?)));
+    if let Some((location, trouble)) = failures.find(|(_, trouble)| !trouble.kind.is_denial()) {
+        return Some(undecided(at("Sentinel", location, trouble.clone())));
+    }
+    answers.any(|(_, state)| state.is_err()).then(|| {
         Trouble::new(
             "this user may not ask its Sentinels whether a failover is in progress",
             "allow sentinelUsername +sentinel|master. Without that, wait until every Sentinel names the new primary before you rely on \
@@ -216,11 +251,13 @@ async fn primary(
 ) -> Result<Location, Trouble> {
     let reply = connection.call("SENTINEL", &["get-master-addr-by-name", service]).await;
     let reply = reply.map_err(|error| match &error {
-        Failure::Server(text) if text.contains("unknown command") => Trouble::new("it is no Sentinel", PLAIN),
+        Failure::Server(text) if text.contains("unknown command") => {
+            Trouble::new("it is no Sentinel", PLAIN).of_kind(Kind::Absent)
+        }
         _ => trouble(&error),
     })?;
     let unknown = || Trouble::new(format!("it monitors no service {service}"), "correct sentinelServiceName");
-    location(&reply, sentinel).ok_or_else(unknown)
+    location(&reply, sentinel).ok_or_else(|| unknown().of_kind(Kind::Absent))
 }
 
 /// Connects to a primary, and reads its run id if it shows one.

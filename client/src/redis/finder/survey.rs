@@ -2,11 +2,13 @@
 
 use futures::{StreamExt as _, stream};
 use leasehold_proto::membership::directory::is_of_listed_set;
+use leasehold_proto::trouble::Trouble;
 
 use super::cluster::Cluster;
 use super::slot_map::hash_tag;
 use crate::config::Location;
 use crate::endpoint::ClusterNode;
+use crate::endpoint::search::{Search, go_on_if, scan};
 use crate::redis::dial::Dialer;
 use crate::redis::reply::trouble;
 use crate::redis::side_connection::SideConnection;
@@ -33,37 +35,37 @@ impl Cluster {
 }
 
 async fn ask(dialer: Dialer, tag: Option<u32>, namespace: &str) -> ClusterNode {
-    let (mut has_listed_set, mut refusal) = (false, None);
+    let (mut has_listed_set, mut refusal) = (Search::default(), None);
     let info = async {
         let node = SideConnection::open(&dialer).await?;
         let info = node.call("INFO", &["memory"]).await.map_err(|error| trouble(&error))?;
         if let Some(tag) = tag {
-            has_listed_set = find_listed_set(&node, namespace).await.is_some();
+            has_listed_set = find_listed_set(&node, namespace).await;
             // Nobody writes this key, so `XX` changes nothing.
             let written = node.call("SET", &[&format!("{namespace}:{{{tag}}}:probe"), "", "XX"]).await;
             refusal = written.err().map(|error| trouble(&error));
         }
         Ok(info.into_string().unwrap_or_default())
     };
-    let info = info.await;
+    let info: Result<_, Trouble> = info.await;
+    if let (Err(trouble), Some(_)) = (&info, tag) {
+        has_listed_set.miss(trouble.clone());
+    }
     ClusterNode { label: dialer.address.location.label(), tag, info, refusal, has_listed_set }
 }
 
 /// The function library knows each set that is in use, however many keys there are. After a restart, only the keys tell, if
 /// this user may scan them.
-async fn find_listed_set(node: &SideConnection, namespace: &str) -> Option<String> {
-    let find = |names: Vec<String>| names.into_iter().find(|name| is_of_listed_set(namespace, name));
-    let spaces = node.call("FCALL", &["lh_spaces", "0", namespace]).await;
-    let mut found = spaces.ok().and_then(|spaces| find(spaces.convert().ok()?));
-    let (mut cursor, pattern) = (None, format!("{namespace}:????????????????:*"));
-    for _ in 0..SCANS_MAX {
-        if found.is_some() || cursor.as_deref() == Some("0") {
-            break;
-        }
-        let page =
-            node.call("SCAN", &[cursor.as_deref().unwrap_or("0"), "MATCH", &pattern, "COUNT", "1000"]).await;
-        let (next, keys): (String, _) = page.ok()?.convert().ok()?;
-        (cursor, found) = (Some(next), find(keys));
+async fn find_listed_set(node: &SideConnection, namespace: &str) -> Search<bool> {
+    let in_use = node.spaces_in_use(namespace).await;
+    if in_use.iter().flatten().any(|name| is_of_listed_set(namespace, name)) {
+        return Search { found: true, gap: None };
     }
-    found
+    let (mut found, pattern) = (false, format!("{namespace}:????????????????:*"));
+    let look = |key: &str| {
+        found = is_of_listed_set(namespace, key);
+        go_on_if(!found)
+    };
+    let scanned = scan(SCANS_MAX, |cursor| node.scan(&pattern, cursor), look).await;
+    Search { found, gap: scanned.err().filter(|_| !found).map(Trouble::from) }
 }

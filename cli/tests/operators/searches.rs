@@ -1,0 +1,161 @@
+//! A search that gives up says so, and other programs' keys do not disturb it.
+
+use std::time::Duration;
+
+use leasehold_test_servers::{
+    Data, Delay, Fsync, LinkDirection, LinkFault, Persistence, Proxy, RedisServers, Server, ServerOptions,
+};
+
+use crate::lists::{run, succeed};
+
+const INCOMPLETE: &str = "other namespaces and databases is incomplete";
+
+fn start() -> Server {
+    let persistence = Persistence::AppendOnly(Fsync::Never);
+    Server::start(ServerOptions { persistence, ..ServerOptions::default() }).unwrap()
+}
+
+fn script(server: &Server, lua: &str) {
+    server.command(&["EVAL", lua, "0"]).unwrap();
+}
+
+/// What `doctor` and a move say of a server that this has prepared. Both must succeed.
+fn told_after(prepare: impl FnOnce(&mut Server)) -> [String; 2] {
+    let (mut old, new) = (start(), start());
+    prepare(&mut old);
+    succeed("members new", &old.url());
+    ["doctor".to_owned(), format!("members move --to {}", new.url())].map(|words| succeed(&words, &old.url()))
+}
+
+#[test]
+fn an_incomplete_search_for_other_sets_is_told_and_advises_no_deletion() {
+    let cases: [(fn(&mut Server), _); 3] = [
+        (
+            |old| script(old, "for n = 1, 600 do redis.call('SET', 'group:' .. n .. ':member', 'x') end"),
+            "end in :member",
+        ),
+        (|old| drop(old.ask("ACL SETUSER default -scan").unwrap()), "scan"),
+        (
+            |old| {
+                old.ask("SET group:1:member x").unwrap();
+                old.ask("ACL SETUSER default resetkeys ~lh:*").unwrap();
+            },
+            "key group:1:member was not read",
+        ),
+    ];
+    for (prepare, cause) in cases {
+        let [doctor, moved] = told_after(prepare);
+        for told in [&doctor, &moved] {
+            let line = told.lines().find(|line| line.contains(INCOMPLETE));
+            assert!(
+                line.is_some_and(|line| line.contains(cause)) && !told.contains("namespace group"),
+                "{told}"
+            );
+        }
+        assert!(!moved.contains("delete their data") && moved.contains("Keep them off"), "{moved}");
+    }
+}
+
+#[test]
+fn a_silent_server_leaves_that_search_incomplete() {
+    let (mut old, spare) = (RedisServers::start().unwrap(), start());
+    let (urls, [first, second, _]) = (old.urls().join(","), old.urls());
+    succeed("members new", &urls);
+    old.server(2).kill().unwrap();
+    let gone = old.servers()[2].port();
+    let told = succeed(
+        &format!("members move --gone 127.0.0.1:{gone} --to {first},{second},{}", spare.url()),
+        &urls,
+    );
+    assert!(
+        told.contains(&format!("{INCOMPLETE}: 127.0.0.1:{gone}")) && !told.contains("delete their data"),
+        "{told}"
+    );
+}
+
+#[test]
+fn an_applications_keys_are_no_sets_and_hide_none() {
+    const KEYS: &str = r"for n = 1, 250 do redis.call('SET', 'group:' .. n .. ':member', '\255') end
+        redis.call('SET', '\255\254:member', 'x')";
+    let [_, moved] = told_after(|old| {
+        script(old, KEYS);
+        old.ask("CONFIG SET maxmemory-policy allkeys-lru maxmemory 100mb").unwrap();
+    });
+    assert!(moved.contains("delete their data") && !moved.contains("namespace"), "{moved}");
+
+    for told in told_after(|old| {
+        succeed("members new --namespace shop", &old.url());
+        script(old, KEYS);
+        old.restart(Data::Keep).unwrap();
+    }) {
+        assert!(
+            told.contains("namespace shop in") && !told.contains("group") && !told.contains(INCOMPLETE),
+            "{told}"
+        );
+    }
+}
+
+#[test]
+fn a_key_that_is_not_utf_8_stops_no_scan() {
+    let (old, new) = (start(), start());
+    succeed("members new", &old.url());
+    succeed("run report --once-per 1d -- true", &old.url());
+    script(
+        &old,
+        r"for _, key in ipairs({'session', 'lock', 'started'}) do redis.call('SET', 'lh:' .. key .. ':\255', 'x') end",
+    );
+    assert!(!succeed("doctor", &old.url()).contains("not all"));
+    succeed("status", &old.url());
+    succeed(&format!("members move --to {}", new.url()), &old.url());
+    assert!(new.says("GET lh:started:report", "period="));
+}
+
+#[test]
+fn a_move_says_when_its_link_is_too_slow_for_a_job_and_copies_the_others() {
+    let (old, new) = (start(), start());
+    let link = Proxy::start(new.port()).unwrap();
+    succeed("members new", &old.url());
+    succeed("run often --once-per 1m -- true", &old.url());
+    succeed("run seldom --once-per 1d -- true", &old.url());
+    link.begin(LinkDirection::Both, LinkFault::Latency(Delay::Constant(Duration::from_millis(150))));
+    let told = succeed(&format!("members move --to {}", link.url()), &old.url());
+    assert!(told.contains("may be repeated") && told.contains("too long for the period"), "{told}");
+    assert!(new.says("GET lh:started:seldom", "period=") && !new.says("GET lh:started:often", "period="));
+}
+
+#[test]
+fn a_list_of_leases_from_a_minority_is_incomplete() {
+    let servers = RedisServers::start().unwrap();
+    let urls = servers.urls().join(",");
+    succeed("members new", &urls);
+    for (server, is_cut) in servers.servers().iter().zip([false, true]) {
+        server.ask("ACL SETUSER default -scan").unwrap();
+        assert!(succeed("status --json", &urls).contains(&format!("\"is_cut\": {is_cut}")));
+    }
+}
+
+#[test]
+fn a_start_that_has_kept_the_lifetime_of_a_longer_period_is_no_stepped_clock() {
+    let server = start();
+    succeed("members new", &server.url());
+    for (left_ms, is_stepped) in [("88000", false), ("3688000", true)] {
+        server
+            .command(&["SET", "lh:started:report", "period=60000 lifetime=88100 first=0", "PX", left_ms])
+            .unwrap();
+        server
+            .command(&["SET", "lh:started:report@tick", "period=60000 lifetime=90000 first=0", "PX", "89900"])
+            .unwrap();
+        let (is_well, told) = run("doctor", &server.url());
+        assert_eq!((is_well, told.contains("stepped")), (!is_stepped, is_stepped), "{told}");
+    }
+}
+
+#[test]
+fn doctor_finds_a_foreign_key_among_thousands_of_locks() {
+    let server = start();
+    succeed("members new", &server.url());
+    script(&server, "for n = 1, 20000 do redis.call('SET', 'lh:lock:a' .. n, 'x', 'EX', 600) end");
+    server.ask("SET lh:lock:z x").unwrap();
+    let (is_well, told) = run("doctor", &server.url());
+    assert!(!is_well && told.contains("key lh:lock:z is not a lock"), "{told}");
+}
