@@ -124,9 +124,13 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
         is_scheduled: args.schedule_option().is_some(),
         pause: Duration::ZERO,
     };
+    let mut holder = None;
     let outcome = match work(&client, request.clone(), &plan, &mut signals).await {
         Err(held @ AcquireError::Held { .. }) if plan.is_scheduled => {
-            Err(find_start(&request).await.unwrap_or(held))
+            // Ask at once, because the holder may leave during the search for its start.
+            let (start, found) = tokio::join!(find_start(&request), client.holder(&args.name));
+            holder = found.ok().flatten();
+            Err(start.unwrap_or(held))
         }
         outcome => outcome,
     };
@@ -163,13 +167,9 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
             args.conflict_exit_code
         }
         Err(AcquireError::Held { name, .. }) if plan.is_scheduled => {
-            let holder = match client.holder(&name).await {
-                Ok(Some(holder)) => holder.to_string(),
-                Ok(None) => "a client that has released it since".to_owned(),
-                Err(_) => "a client that the endpoints could not name".to_owned(),
-            };
+            let holder = holder.map_or_else(|| "an unknown client".to_owned(), |holder| holder.to_string());
             log!(
-                "this run of job {name:?} is skipped, because its lease is still held by {holder}{}",
+                "this run of job {name:?} is skipped, because its lease was still held by {holder}{}",
                 own_lease(&args.name)
             );
             args.conflict_exit_code

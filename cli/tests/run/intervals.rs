@@ -80,7 +80,7 @@ fn a_run_that_an_overrun_cancels_names_the_holder() {
     let _overrun = scene.start(&["run", "report", "--", "sh", "-c", "echo started; sleep 60"]);
     for options in ["--min-interval 2s", "--min-interval 1h --nonblock", "--once-per 1h --nonblock"] {
         let (status, said) = scene.run(&format!("leasehold run report {options} -- echo ran"));
-        let told = "this run of job \"report\" is skipped, because its lease is still held by sh on ";
+        let told = "this run of job \"report\" is skipped, because its lease was still held by sh on ";
         assert!(status == 122 && said.contains(told) && said.contains(", process "), "{options}: {said}");
     }
 }
