@@ -70,7 +70,7 @@ pub(crate) enum MembersCommand {
     ///
     /// All leases end, and none is granted until the longest TTL of both sets has passed. A scheduled job may be repeated or
     /// skipped; if a single set keeps its members, it may only be skipped. Several sets become fewer if primaries are missing.
-    /// If the command is interrupted, run it again.
+    /// If the command is interrupted, run it again. If a move to another list has ended, running it again ends no lease.
     Move {
         #[command(flatten)]
         old: Endpoints,
@@ -81,7 +81,8 @@ pub(crate) enum MembersCommand {
         to: Vec<String>,
         /// A member of the old set that will never answer again, as `members show` prints it
         ///
-        /// Delete its data before you switch it on again: it would still vote in the old set.
+        /// Delete its data before you switch it on again: it would still vote in the old set. With --auto-create off, also name
+        /// the members whose servers were replaced by empty ones, if they are a majority.
         #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
         gone: Vec<String>,
     },
@@ -245,7 +246,8 @@ async fn move_set(old: &Endpoints, ttl: &MaxTtl, to: &[String], gone: &[String])
             format!("several sets allow 20 s at most. Request less, or go back to one set: {one_set}");
         return Err(AdminError::Endpoint { endpoint: listed.endpoint.clone(), reason }.into());
     }
-    if gone.is_empty() && reports.iter().all(is_blank) {
+    // With the setting off, the move refuses that.
+    if gone.is_empty() && reports.iter().all(is_blank) && !settings::reader(&old).never_creates {
         log!(
             "warning: the old endpoints have no set. If yours is on other servers, it keeps granting the same leases: \
              run this again at once, with those in --endpoints"
@@ -253,7 +255,11 @@ async fn move_set(old: &Endpoints, ttl: &MaxTtl, to: &[String], gone: &[String])
     }
     let new = if to.is_empty() { old.clone() } else { old.clone().endpoints(to) };
     let pause = OPERATOR.move_set(&old, &new, gone).await?;
-    say!("moved to the new endpoints; they grant leases in {} s", pause.as_secs() + 2);
+    if pause.is_zero() {
+        say!("the new endpoints grant leases");
+    } else {
+        say!("moved to the new endpoints; they grant leases in {} s", pause.as_secs() + 2);
+    }
     let reports = admin::members(&new).await?;
     if !tell_sets(&reports) {
         tell_max_ttl(&reports);

@@ -366,6 +366,7 @@ impl ClientBuilder {
     /// [`ConnectError`] if a setting is invalid.
     pub fn connect_lazy(self) -> Result<Client, ConnectError> {
         let config = self.check()?;
+        config.ignored_auto_create().iter().for_each(|warning| tracing::warn!("{warning}"));
         let no_thread = |error: io::Error| ConnectError::Thread(error.to_string());
         let runtimes = Runtimes::of(&self.endpoints).map_err(no_thread)?;
         let endpoints = {

@@ -164,6 +164,17 @@ def test_a_client_that_creates_no_set_says_what_to_check(start: Start, monkeypat
     assert "must be on or off" in refusal(Client(), kind=ConfigError)
 
 
+def test_a_client_that_creates_no_set_is_shown_no_way_around_a_quarantine(start: Start) -> None:
+    server = start()
+    creator = Client(server.url, connect_timeout=PATIENCE_S)
+    eventually(lambda: "fresh_namespace" in refusal(creator))
+    locks = Client(server.url, auto_create=False, connect_timeout=PATIENCE_S)
+    eventually(lambda: "Wait for longer than the quarantine" in refusal(locks))
+    with pytest.raises(Error, match="is not new") as raised:
+        locks.declare_new()
+    assert "fresh_namespace" not in refusal(locks) + str(raised.value)
+
+
 def test_a_ttl_beyond_the_servers_limit_names_the_argument(start: Start) -> None:
     server = start()
     declared(server, max_ttl=5)

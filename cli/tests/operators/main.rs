@@ -14,6 +14,7 @@ mod names;
 mod neighbours;
 mod patch_day;
 mod remedies;
+mod repeats;
 mod replacements;
 mod saves;
 mod searches;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use leasehold_proto::advice::Action;
-use leasehold_proto::job::carry::{Inventory, Item, Sources, keys_of};
-use leasehold_proto::job::records::Records;
+use leasehold_proto::job::carry::{Inventory, Item, KEYS_LEN, Sources, keys_of};
+use leasehold_proto::job::records::{Kind as Record, Records};
 use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::{JoinReply, JoinRequest, LeaseName, SetId, remedy};
 
@@ -32,6 +32,8 @@ struct Members {
     len: usize,
     /// Each one's [`Inventory::lost_us`] from before a move, whose quarantine would put all of them in doubt.
     lost_us: Option<Vec<u64>>,
+    /// Whether clients have used the targets since these members were left. They may have ended a job's `@open` there.
+    is_outdated: bool,
 }
 
 /// The sets that a move is about to replace.
@@ -95,8 +97,12 @@ impl Servers {
     }
 
     fn members_of(&self, set: SetId, replies: &[Option<&JoinReply>]) -> Members {
-        let mut members =
-            Members { servers: Self { endpoints: Vec::new(), ..self.clone() }, len: 0, lost_us: None };
+        let mut members = Members {
+            servers: Self { endpoints: Vec::new(), ..self.clone() },
+            len: 0,
+            lost_us: None,
+            is_outdated: false,
+        };
         for (endpoint, reply) in self.endpoints.iter().zip(replies) {
             if let Some(record) = reply.and_then(|reply| reply.record.as_ref()).filter(|own| own.set == set) {
                 members.servers.endpoints.push(Arc::clone(endpoint));
@@ -132,7 +138,8 @@ impl Origins {
     }
 
     /// Copies their records to the members of the new set. `Err` is a note for the operator.
-    pub(super) async fn carry_to(&self, new: &Servers) -> Result<(), String> {
+    pub(super) async fn carry_to(mut self, new: &Servers, is_in_use: bool) -> Result<(), String> {
+        self.0.iter_mut().for_each(|old| old.is_outdated = is_in_use);
         let carry = async |old: &Members| {
             let scan = async |endpoint: &Arc<dyn AdminEndpoint>| {
                 old.servers.scan(endpoint).await.map_err(|error| (endpoint.label().to_owned(), error))
@@ -177,6 +184,11 @@ impl Members {
             let gap_ms = targets.clock.now().ns_since(begun).div_ceil(1_000_000);
             for (inventory, &lost_us) in inventories.iter_mut().zip(self.lost_us.iter().flatten()) {
                 inventory.lost_us = lost_us;
+            }
+            for inventory in inventories.iter_mut().filter(|_| self.is_outdated) {
+                let records =
+                    inventory.entries.chunks_mut(KEYS_LEN).flat_map(|job| job.iter_mut().zip(Record::ALL));
+                records.filter(|(_, kind)| *kind == Record::Open).for_each(|(entry, _)| *entry = None);
             }
             let sources = Sources { keys: &keys, inventories: &inventories, members: self.len, gap_ms };
             let lacks_some = |target| {

@@ -35,11 +35,15 @@ const MAY_SKIP: &str = "all leases end, and a scheduled job with --on-unknown sk
 /// members. The records of scheduled jobs are carried over, except with several sets. The last start of a job without a record, or
 /// of one that is nearly due, becomes [unknown](crate::LeaseRequest::on_unknown).
 ///
+/// A move between different lists that has ended may be repeated: the new endpoints keep their set, and no lease ends. The
+/// result is then the rest of its quarantine.
+///
 /// Names stay [spread](super::spread()) over as many sets, with TTLs of up to 20 s, as far as the new endpoints' cluster has fit primaries.
 ///
 /// # Errors
 /// [`AdminError::Move`] unless every new endpoint answers, and every old one that is not `gone`. With
-/// [`auto_create`](ClientBuilder::auto_create) off, also if most members of an ordinary set are empty, and not `gone`. After an
+/// [`auto_create`](ClientBuilder::auto_create) off, also if most members of an ordinary set are empty, or no old endpoint
+/// has a set, unless they are `gone`. After an
 /// error, endpoints may not vote until the command has been run again and succeeds. [`AdminError::Endpoint`] if the new
 /// members' clocks are so far behind that tokens would fall, or so far apart that no majority would vote. Also if a server is in both
 /// lists with different namespaces or databases.
@@ -100,6 +104,7 @@ impl Operator {
         let sets = new.choose_sets_like(&old, self.tell).await;
         let (origins, targets) = (old.origins().await, new.clone());
         let doubts_empty = old.reader.never_creates;
+        let old_list = old.endpoints.iter().map(|endpoint| endpoint.label().into()).collect();
         let is_new = |label: &str| new.endpoints.iter().any(|other| is_same(other.label(), label));
         let left: Vec<_> = old.endpoints.into_iter().filter(|endpoint| !is_new(endpoint.label())).collect();
         let labels = left.iter().map(|endpoint| endpoint.label()).chain(gone.iter().map(String::as_str));
@@ -117,8 +122,9 @@ impl Operator {
             () => MAY_MISS,
         };
         let change = Change { price, ..Change::new(self, &servers) };
-        let pause = change.run(command.with_sets(sets).doubting_empty(doubts_empty)).await?;
-        if let Err(note) = origins.carry_to(&targets).await {
+        let pause =
+            change.run(command.with_sets(sets).with_old_list(old_list).doubting_empty(doubts_empty)).await?;
+        if let Err(note) = origins.carry_to(&targets, pause.is_zero()).await {
             (self.tell)(&note);
         }
         removal.iter().for_each(|note| (self.tell)(note));
@@ -312,7 +318,14 @@ impl<'a> Change<'a> {
                     self.save(&places).await?;
                     command.handle_saved();
                 }
-                Step::Done(record) => return self.end(&record).await,
+                Step::Done(record) => {
+                    if command.is_kept() {
+                        (self.tell)(
+                            "the new endpoints have this set already, so they keep it, and no lease ends",
+                        );
+                    }
+                    return self.end(&record).await;
+                }
             }
         }
     }

@@ -4,9 +4,10 @@ use std::io::ErrorKind;
 use std::{env, fs};
 
 use super::tls::TlsParts;
-use leasehold_proto::advice::Origin;
+use leasehold_proto::advice::{Origin, Setting};
+use leasehold_proto::remedy;
 
-use super::{Address, ClientBuilder, Credentials, Tls, text};
+use super::{Address, ClientBuilder, Config, Credentials, Tls, text};
 use crate::error::ConfigError;
 
 const ENDPOINTS: &str = "LEASEHOLD_ENDPOINTS";
@@ -135,6 +136,19 @@ impl ClientBuilder {
             builder.login = Some(Credentials { username: setting(USER)?, password });
         }
         Ok(Self { origin: Origin::Environment, tls: tls(setting, &warn)?, ..builder })
+    }
+}
+
+impl Config {
+    /// A warning if the environment forbids clients to create sets, and this one has not read it.
+    pub(crate) fn ignored_auto_create(&self) -> Option<String> {
+        let is_affected =
+            self.creates_sets() && !self.is_in_memory() && self.reader.origin != Origin::Environment;
+        let is_off =
+            || env::var(AUTO_CREATE).is_ok_and(|value| switch(text::unquoted(&value)) == Some(false));
+        let problem = "is off, but this client does not read the environment, so it creates a set on empty servers; use";
+        (is_affected && is_off())
+            .then(|| self.reader.word(&remedy![format!("{AUTO_CREATE} {problem} "), Setting::NoAutoCreate]))
     }
 }
 

@@ -25,6 +25,7 @@ pub(crate) const WAITING: &str = "waiting: ";
 pub(super) const SLOTS_TAKEN: &str = "slots are taken";
 pub(super) const NOT_TAKEN: &str = " (the caller was late)";
 pub(super) const RECORDING_START: &str = " (while recording the start)";
+const MUST_WAIT: &str = " (it votes by itself afterwards)";
 
 /// What a reason means for the message around it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +36,8 @@ pub(crate) enum Gist {
     Waits,
     /// It is in quarantine, and not because it evicts keys.
     LostData,
+    /// The same, and this client's reader must not be shown a way around the quarantine.
+    MustWait,
     /// It has answered lately, but not in time.
     Slow,
     HeldHere,
@@ -49,6 +52,11 @@ pub(crate) enum Gist {
 }
 
 impl Gist {
+    /// Marks a reason for a client that creates no set. Whoever prints its error cannot know of that setting.
+    pub(crate) fn without_shortcut(reason: String) -> String {
+        if Self::of(&reason) == Self::LostData { reason + MUST_WAIT } else { reason }
+    }
+
     pub(crate) fn of(reason: &str) -> Self {
         match reason {
             GRANTED | HELD | NOT_AWAITED | READY => Self::Works,
@@ -57,6 +65,7 @@ impl Gist {
             _ if reason.ends_with(SLOTS_TAKEN) => Self::SlotsTaken,
             _ if reason.ends_with(NOT_TAKEN) => Self::NotTaken,
             _ if reason.ends_with(RECORDING_START) => Self::RecordingStart,
+            _ if reason.ends_with(MUST_WAIT) => Self::MustWait,
             _ if reason.starts_with(WAITING) || reason.ends_with(&MembershipError::Unknown.to_string()) => {
                 Self::Waits
             }

@@ -91,6 +91,8 @@ pub(super) fn no_quorum(name: &str, endpoints: &EndpointReasons) -> Remedy {
         problem
             + ". Wait for longer than the quarantine"
             + remedy!["; ", Action::DeclareFreshNamespace].offered()
+    } else if endpoints.with_gist(Gist::MustWait).count() > endpoints.0.len() / 2 {
+        problem + ". Wait for longer than the quarantine"
     } else {
         problem
     }

@@ -11,11 +11,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use leasehold_proto::advice::Action;
+use leasehold_proto::advice::{Action, Setting};
 use leasehold_proto::engine::{
     Answer, Ask, Call, CallId, Command, DirectoryEvent, Engine, Event, LeaseId, NO_PERMIT, Refusal,
     SessionState, ValidationId,
 };
+use leasehold_proto::remedy;
 use leasehold_proto::trouble::Kind;
 use leasehold_proto::{AttemptFailure, EndpointId, LeaseEvent, LossReason, Moment};
 use tokio::sync::{oneshot, watch};
@@ -388,6 +389,7 @@ impl Driver {
                 tracing::warn!("{warning}");
                 self.reports.of_set.list_warning.get_or_init(|| warning);
             }
+            Event::SetCreated { members, was_declared } => self.tell_creation(&members, was_declared),
             Event::MissingState(at) => log_missing_state(at),
             Event::SetReplaced { old_ttl_ms, new_ttl_ms } => {
                 tracing::warn!(
@@ -403,6 +405,26 @@ impl Driver {
                 }
             }
         }
+    }
+
+    fn tell_creation(&self, members: &str, was_declared: bool) {
+        let reader = self.engine.reader();
+        // Endpoints in memory have no URLs, and no set elsewhere.
+        if reader.urls.is_empty() {
+            return;
+        }
+        if was_declared {
+            return tracing::info!("this client has created a set of {members}, which were declared new");
+        }
+        let warning = reader.word(&remedy![
+            format!(
+                "this client has created a set of {members}, because those servers were empty. If your set is on other servers, \
+                 both grant the same leases: correct the list. In production, prevent this with "
+            ),
+            Setting::NoAutoCreate
+        ]);
+        tracing::warn!("{warning}");
+        self.reports.of_set.creation_warning.get_or_init(|| warning);
     }
 
     fn dispatch_lease_event(&mut self, now: Moment, lease: LeaseId, event: LeaseEvent) {

@@ -313,6 +313,11 @@ impl Set {
                 (Some(None), _) => error::NOT_AWAITED.to_owned(),
                 (None, state) => state.to_string(),
             };
+            let reason = if self.common.config.creates_sets() {
+                reason
+            } else {
+                error::Gist::without_shortcut(reason)
+            };
             EndpointReason { endpoint: endpoint.server.label().to_owned(), reason }
         };
         EndpointReasons(self.endpoints.iter().enumerate().map(reason).collect())
@@ -347,6 +352,7 @@ impl Set {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let evictions = self.endpoints.iter().filter_map(|endpoint| endpoint.eviction.get());
         evictions
+            .chain(self.counters.creation_warning.get())
             .chain(self.counters.list_warning.get())
             .chain(self.counters.job_warning.get())
             .cloned()

@@ -141,6 +141,8 @@ pub enum Setting {
     Login,
     /// The namespace.
     Namespace,
+    /// The creation of sets, switched off.
+    NoAutoCreate,
     /// The consent to failovers, switched on.
     Failovers,
     /// The trusted roots.

@@ -72,6 +72,7 @@ impl Reader {
     const fn name(&self, setting: Setting) -> &'static str {
         let [variable, code, field] = match setting {
             Setting::Failovers if self.is_python => return "failovers=True",
+            Setting::NoAutoCreate if self.is_python => return "auto_create=False",
             Setting::TlsInsecure if self.is_python => return "tls_insecure=True",
             Setting::Login => [
                 "LEASEHOLD_USER and LEASEHOLD_PASSWORD",
@@ -80,6 +81,9 @@ impl Reader {
             ],
             Setting::Namespace => {
                 ["LEASEHOLD_NAMESPACE", "ClientBuilder::namespace", "the setting namespace"]
+            }
+            Setting::NoAutoCreate => {
+                ["LEASEHOLD_AUTO_CREATE=off", "ClientBuilder::auto_create(false)", "the setting auto_create"]
             }
             Setting::Failovers => {
                 ["LEASEHOLD_FAILOVERS=on", "ClientBuilder::failovers", "the setting failovers"]

@@ -332,6 +332,13 @@ pub enum Event {
     OwnClockFault,
     /// The set grants leases, but some listed endpoints are not its members. Somebody should know.
     ListDiffers(Trouble),
+    /// This client has found only empty endpoints, and has made a set of them.
+    SetCreated {
+        /// Their addresses.
+        members: Arc<str>,
+        /// Whether an operator had declared them new, and so expects this.
+        was_declared: bool,
+    },
     /// The endpoints belong to another set, after a move or a loss of all data. No lease is renewed any more.
     SetReplaced {
         /// The longest TTL of the old set.

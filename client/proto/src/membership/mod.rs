@@ -140,6 +140,8 @@ pub struct Membership {
     /// The set whose votes count.
     set: Option<SetRecord>,
     generation: u64,
+    /// The first set that this client has begun, until that is [reported](Self::poll_created).
+    begun: Option<SetId>,
     /// Whether any endpoint has voted for this client. Empty servers have then lost their data, and are not new.
     has_seen_votes: bool,
 }
@@ -168,6 +170,7 @@ impl Membership {
             clock: ClockOffset::default(),
             set: None,
             generation: 0,
+            begun: None,
             has_seen_votes: false,
         }
     }
@@ -224,6 +227,14 @@ impl Membership {
         self.set.as_ref()
     }
 
+    /// The members of a set that this client has created, once it has started, and whether they were declared new. It tells that
+    /// once, and not of a listed set.
+    pub fn poll_created(&mut self) -> Option<(Arc<str>, bool)> {
+        let set = self.set.as_ref().filter(|set| self.begun == Some(set.set) && self.listed_in.is_none())?;
+        self.begun = None;
+        Some((addresses(&set.members), self.replies().all(|(_, reply)| reply.quarantine.is_none())))
+    }
+
     /// Whether the set whose votes count is made for failovers.
     #[must_use]
     pub fn is_for_failovers(&self) -> bool {
@@ -277,6 +288,13 @@ impl Membership {
         self.has_seen_votes |= reply.has_voted || reply.voter.is_some() && reply.quarantine.is_none();
         // A directory's votes leave no trace.
         self.has_seen_votes |= reply.record.as_ref().is_some_and(|record| record.list.is_some());
+        // Whoever asks the later members may only be finishing the set.
+        if let JoinRequest::Accept { id, record } = &request
+            && is_in(&reply, record.set)
+            && record.members.iter().all(|member| *id <= member.id)
+        {
+            self.begun = Some(record.set);
+        }
         let known = &mut self.endpoints[endpoint.index()];
         let moved_on = known.reply.as_ref().is_some_and(|before| {
             (before.id, &before.record, &before.voter) != (reply.id, &reply.record, &reply.voter)

@@ -4,6 +4,8 @@
 //! So held leases end, and none is granted for the longest TTL. An interrupted command is run again, with the
 //! same old endpoints, and the same new ones or others.
 //!
+//! A move that has ended may be repeated by mistake. So the command can [keep](SetMove::with_old_list) the set that it would make.
+//!
 //! Clients keep running meanwhile, and give each empty server a set. If one does so after the command has looked, that
 //! server refuses the new set. The command then [starts over](SetMove::start_over) by itself.
 
@@ -34,7 +36,7 @@ pub enum Step {
     /// call [`SetMove::handle_saved`]. The first such step checks whether they can, before anything is
     /// changed.
     Save(Vec<usize>),
-    /// The new set has started.
+    /// The new set has started, or is [kept](SetMove::is_kept).
     Done(SetRecord),
 }
 
@@ -65,6 +67,8 @@ pub enum MoveError {
         /// The member's address.
         endpoint: Arc<str>,
     },
+    /// No old endpoint has a set, so the list of old endpoints is probably wrong.
+    NoOldSet,
     /// Other servers answer for most members of an old set. That does not prove that those members have left.
     Replaced {
         /// The addresses of those members.
@@ -118,6 +122,10 @@ impl fmt::Display for MoveError {
                     "endpoint {endpoint} belongs to the old set, and does not answer or is not listed. {remedy}"
                 )
             }
+            Self::NoOldSet => f.write_str(
+                "the old endpoints have no set. If yours is on other servers, a new one would grant the same leases: name those in \
+                 --endpoints, and check the namespace and the database. If your set is lost, see \"No set\" in docs/runbooks.md",
+            ),
             Self::Replaced { endpoints } => write!(
                 f,
                 "most members of the old set have lost their data, or their addresses lead to other servers: {}. The old servers may \
@@ -161,6 +169,10 @@ pub struct SetMove {
     gone: Vec<Arc<str>>,
     /// Whether `gone` must also name the members of an ordinary set if most of them are empty.
     doubts_empty: bool,
+    /// The addresses in the old list, if the command has one apart from the new list.
+    old_list: Vec<Arc<str>>,
+    /// Whether the new endpoints keep their set.
+    is_kept: bool,
     set: SetId,
     ttl_ms: u32,
     /// Whether the new set is made for failovers. `None` until the old endpoints have told whether theirs is.
@@ -225,6 +237,8 @@ impl SetMove {
             endpoints,
             gone,
             doubts_empty: false,
+            old_list: Vec::new(),
+            is_kept: false,
             set,
             ttl_ms,
             failovers,
@@ -253,10 +267,24 @@ impl SetMove {
     }
 
     /// For clients that create no set: an empty majority of an ordinary set has left only if the operator says that it is gone.
+    /// An [old list](Self::with_old_list) without any set needs that word too.
     #[must_use]
     pub const fn doubting_empty(mut self, doubts: bool) -> Self {
         self.doubts_empty |= doubts;
         self
+    }
+
+    /// Says which endpoints the operator has listed as the old ones. If those are not the new ones, and this move has been carried
+    /// out before, the new endpoints keep their set, and only save their data.
+    #[must_use]
+    pub fn with_old_list(self, old_list: Vec<Arc<str>>) -> Self {
+        Self { old_list, ..self }
+    }
+
+    /// Whether the new endpoints keep their set, so that no lease ends.
+    #[must_use]
+    pub const fn is_kept(&self) -> bool {
+        self.is_kept
     }
 
     /// Sets for whom errors are worded.
@@ -312,6 +340,19 @@ impl SetMove {
             self.answering().any(|(_, reply)| reply.record.as_ref().is_some_and(|record| record.failovers));
         self.failovers.get_or_insert(was);
         self.check_members()?;
+        if self.phase == MovePhase::Look && !self.old_list.is_empty() {
+            if let Some(record) = self.finished() {
+                (self.record, self.is_kept, self.phase) = (Some(record), true, MovePhase::Save);
+                return Ok(());
+            }
+            let is_blank = |old: &Listed| old.reply.as_ref().is_some_and(|reply| reply.record.is_none());
+            if self.doubts_empty
+                && self.gone.is_empty()
+                && self.endpoints.iter().filter(|one| self.is_old(one)).all(is_blank)
+            {
+                return Err(MoveError::NoOldSet);
+            }
+        }
         self.phase = match self.phase {
             MovePhase::Look | MovePhase::LookAgain => {
                 self.plan();
@@ -372,6 +413,7 @@ impl SetMove {
         self.phase = match self.phase {
             MovePhase::TrySave => MovePhase::LookAgain,
             MovePhase::SaveLeft => MovePhase::Accept,
+            MovePhase::Save if self.is_kept => MovePhase::Done,
             MovePhase::Save => MovePhase::Check,
             phase => phase,
         };
@@ -379,10 +421,19 @@ impl SetMove {
 
     /// How long the new set does not vote: the longest TTL of any old set, or the longest quarantine of any
     /// member if that is longer. If a replaced set has left no record, as after an interrupted command, it may have had any TTL.
+    /// For a set that is kept, the rest of its quarantine.
     #[must_use]
     pub fn quarantine_ms(&self) -> u32 {
         let left_ms = |reply: &JoinReply| reply.quarantine.as_ref().map_or(0, |found| found.left_ms);
         let reported = self.answering().map(|(_, reply)| u32::try_from(left_ms(reply)).unwrap_or(u32::MAX));
+        if self.is_kept {
+            // The members come to vote one by one, and a majority is enough.
+            let members = self.endpoints.iter().filter(|endpoint| endpoint.is_member);
+            let mut left =
+                Vec::from_iter(members.filter_map(|endpoint| endpoint.reply.as_ref()).map(left_ms));
+            left.sort_unstable();
+            return left.get(left.len() / 2).map_or(0, |&ms| u32::try_from(ms).unwrap_or(u32::MAX));
+        }
         let forgotten = self.replaced().any(|set| !self.knows(set)).then_some(TTL_MS_MAX);
         let sets = self.old.iter().chain(&self.record);
         sets.map(|set| set.ttl_ms).chain(reported).chain(forgotten).fold(self.ttl_ms, u32::max)
@@ -459,6 +510,42 @@ impl SetMove {
             }
         }
         Ok(())
+    }
+
+    /// The set of the new endpoints, if it is the one that this command would make, and no old endpoint may vote in another.
+    fn finished(&self) -> Option<SetRecord> {
+        let members = || self.endpoints.iter().filter(|endpoint| endpoint.is_member);
+        let set = members().next()?.reply.as_ref()?.record.as_ref()?;
+        let is_done = |endpoint: &Listed| match &endpoint.reply {
+            Some(reply) if endpoint.is_member => {
+                let is_it =
+                    |member: &Member| member.id == reply.id && is_same(&member.address, &endpoint.address);
+                reply.voter.is_some() && is_in(reply, set.set) && set.members.iter().any(is_it)
+            }
+            Some(reply) => {
+                reply.voter.is_none()
+                    && reply.record.as_ref().is_none_or(|later| !later.from.contains(&set.set))
+            }
+            // A first set has not waited for the leases of a silent server.
+            None => !set.from.is_empty() && self.gone.iter().any(|gone| is_same(gone, &endpoint.address)),
+        };
+        let list = SetList::new(set.set, self.ttl_ms, self.sets.clone());
+        let wanted = SetRecord {
+            ttl_ms: self.ttl_ms,
+            failovers: self.failovers == Some(true),
+            list: None,
+            ..set.clone()
+        };
+        let options = |set: &SetRecord| (set.lease_ttl_ms(), set.failovers, set.sets());
+        let is_wanted =
+            set.members.len() == members().count() && options(set) == options(&wanted.with_list(list));
+        // A move onto the same list is how an operator asks for a new set.
+        let is_other_list = self.endpoints.iter().any(|endpoint| self.is_old(endpoint) != endpoint.is_member);
+        (is_other_list && is_wanted && self.endpoints.iter().all(is_done)).then(|| set.clone())
+    }
+
+    fn is_old(&self, endpoint: &Listed) -> bool {
+        self.old_list.iter().any(|old| is_same(old, &endpoint.address))
     }
 
     /// Creates the record of the new set: its members, and every set that it replaces.

@@ -106,6 +106,8 @@ pub(crate) struct SetCounters {
     pub(super) is_denied: AtomicBool,
     /// The first warning of listed endpoints that are no members.
     pub(super) list_warning: OnceLock<String>,
+    /// The first warning that this client has created a set.
+    pub(super) creation_warning: OnceLock<String>,
     /// The first warning of a job's start without a copy.
     pub(super) job_warning: OnceLock<String>,
 }
@@ -130,6 +132,7 @@ impl SetCounters {
             majority: AtomicU64::new(endpoints as u64 / 2 + 1),
             is_denied: AtomicBool::default(),
             list_warning: OnceLock::new(),
+            creation_warning: OnceLock::new(),
             job_warning: OnceLock::new(),
         }
     }

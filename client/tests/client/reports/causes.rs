@@ -113,3 +113,18 @@ async fn a_refused_password_needs_an_operator_and_a_missing_server_does_not_what
         assert_eq!(client.is_denied(), needs_operator, "{client:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_creates_no_set_is_shown_no_way_around_a_quarantine() {
+    let servers = leasehold_test_servers::RedisServers::start().unwrap();
+    let builder = common::builder(&servers);
+    leasehold::admin::create_set(&builder).await.unwrap();
+    for creates in [true, false] {
+        let client = builder.clone().auto_create(creates).connect().await.unwrap();
+        let error = client.lease("job").wait(Duration::from_secs(1)).acquire().await.unwrap_err().to_string();
+        assert!(
+            error.contains("Wait for longer than") && error.contains("fresh namespace") == creates,
+            "{error}"
+        );
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_test_servers::Data;
+use leasehold_test_servers::{Data, RedisServers, isolated};
 
 use crate::{common, log_lines};
 
@@ -31,4 +31,61 @@ async fn one_line_for_each_change_of_an_endpoints_state_with_its_reason() {
     assert_eq!(told("endpoint is ready"), 1, "{lines:#?}");
     // While the process is replaced, its connection may end in several ways.
     assert!(lines.len() <= 6, "{lines:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_client_that_creates_a_set_says_so() {
+    let (log, servers) = (log_lines::record(), RedisServers::start().unwrap());
+    let told = || {
+        Vec::from_iter(
+            log.about(&servers.servers()[0]).into_iter().filter(|line| line.contains("has created a set")),
+        )
+    };
+    let _creator = common::builder(&servers).connect().await.unwrap();
+    common::eventually("the client has told of its set", || !told().is_empty()).await;
+    common::builder(&servers).connect().await.unwrap().shutdown(Duration::ZERO).await;
+    assert!(
+        matches!(&told()[..], [line] if line.starts_with("WARN") && line.contains("auto_create(false)")),
+        "{:?}",
+        told()
+    );
+}
+
+#[test]
+fn a_client_warns_if_it_ignores_that_the_environment_forbids_new_sets() {
+    let mut child = isolated(std::env::current_exe().unwrap());
+    child.args(["--exact", "--ignored", "reports::logs::helper::connects_in_each_way"]);
+    let output = child.env("LEASEHOLD_AUTO_CREATE", "off").output().unwrap();
+    let told = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && told.contains("1 passed"), "{told}");
+}
+
+mod helper {
+    use leasehold::memory::MemoryEndpoints;
+    use leasehold::{Client, ClientBuilder};
+    use leasehold_test_servers::ReservedPort;
+
+    use crate::log_lines;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "a child process of another test"]
+    async fn connects_in_each_way() {
+        let (log, port) = (log_lines::record(), ReservedPort::free().unwrap());
+        let url = format!("redis://127.0.0.1:{}", port.number());
+        let from_env =
+            ClientBuilder::from_env_and(|name| (name == "LEASEHOLD_ENDPOINTS").then(|| url.clone())).unwrap();
+        for (builder, warnings) in [
+            (Client::builder().endpoints([&url]).auto_create(false), 0),
+            (from_env.clone(), 0),
+            (from_env.auto_create(true), 0),
+            (Client::builder().memory(&MemoryEndpoints::new(3).unwrap()), 0),
+            (Client::builder().endpoints([&url]), 1),
+        ] {
+            let client = builder.connect_lazy().unwrap();
+            drop(client.lease("job").try_acquire().await);
+            client.shutdown(std::time::Duration::ZERO).await;
+            assert_eq!(log.with("does not read the environment").len(), warnings);
+        }
+        assert_eq!(log.with("has created a set"), [""; 0]);
+    }
 }

@@ -166,7 +166,7 @@ impl World<'_> {
             | Told::ListDiffers(_)) => {
                 self.note(|_| format!("host {host}: {told:?}"));
             }
-            Told::Cancelled(_) => {}
+            Told::Cancelled(_) | Told::SetCreated { .. } => {}
             Told::Directory(event) => self.take_directory_event(host, &event),
             Told::MissingState(at) => panic!("the engine lacks state that it relies on at {at}"),
         }

@@ -386,6 +386,8 @@ impl Links {
     /// Handles a possible change of who votes. Returns whether another set may have granted the same names as this one.
     pub(super) fn follow_membership(&mut self, now: Moment, events: &mut Events) -> bool {
         self.links.iter_mut().for_each(|link| link.follow_membership(now, &self.common, events));
+        let created = self.common.membership.poll_created();
+        events.extend(created.map(|(members, was_declared)| Event::SetCreated { members, was_declared }));
         let finding = self.roll_call.follow(now, &self.common.membership);
         self.publish_list(finding, events);
         finding == Some(Finding::Rival)
