@@ -11,6 +11,7 @@ mod degraded;
 mod directories;
 mod engine;
 mod hand_over;
+mod intervals;
 mod lease;
 mod lease_histories;
 mod limiter;
