@@ -18,7 +18,9 @@
 # Valkey instead of Redis. Remove the data first, as above: neither promises to read the other's files.
 #   echo LEASEHOLD_IMAGE=valkey/valkey:9 >>.env
 #
-# With passwords: create the users ("Passwords" in docs/deploy.md, with LEASEHOLD_ENDPOINTS as above; ACL SAVE fails here, which is fine). Then save them, also after each change:
+# With passwords: create the users ("Passwords" in docs/deploy.md, with LEASEHOLD_ENDPOINTS as above). These servers cannot save them:
+#   deploy/users.sh --no-save
+# So save them here, also after each change:
 #   users=$(REDISCLI_AUTH=$(sed -n 's/^ACL SETUSER admin .*>//p' ~/leasehold-users) redis-cli -p 7001 --user admin -e ACL LIST) && echo "$users" >deploy/users.acl
 # The servers run as another user, who must reach that file. It contains only hashes. On a host with SELinux, also run `chcon -R -t container_file_t deploy`:
 #   chmod a+x deploy && chmod a+r deploy/users.acl

@@ -49,6 +49,16 @@ pub(crate) fn the_set_is_created_once_more() -> Verdict {
     scene.end(&urls)
 }
 
+/// The scene's clients have the longer list already, and are never restarted.
+pub(crate) fn one_server_grows_to_three() -> Verdict {
+    let servers = RedisServers::start_with(lasting()).unwrap();
+    let urls = servers.urls().join(",");
+    let mut scene = Scene::begin(&urls, &format!("{CREATE} --endpoints {}", servers.urls()[0]));
+    let ports = servers.servers().each_ref().map(Server::port);
+    scene.follow(MAINTAIN, "## Grow from one server to three", &ports, &[("LEASEHOLD_AUTO_CREATE", "off")]);
+    scene.end_without_repeat(&urls)
+}
+
 /// A set behind three names, of which the last two have just been given to empty servers. The old servers come first.
 fn repointed() -> ([RedisServers; 2], [Proxy; 3], Scene) {
     let [old, new] = [(); 2].map(|()| RedisServers::start_with(lasting()).unwrap());

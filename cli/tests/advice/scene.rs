@@ -54,7 +54,7 @@ impl Scene {
         assert!(runs_job(urls), "the job's first start");
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let (urls, read, is_over) = (urls.to_owned(), String::new(), watch::Sender::new(false));
-        let (auto_create, history) = (declaration != CREATE, Arc::default());
+        let (auto_create, history) = (!declaration.starts_with(CREATE), Arc::default());
         let mut scene = Self { runtime, urls, auto_create, read, history, is_over, callers: Vec::new() };
 
         let holder = scene.connect(&scene.urls);

@@ -1,8 +1,11 @@
 //! Advice about a server's function library, memory and keys. None of it may end a lease.
 
-use leasehold_test_servers::{RedisServers, Server};
+use std::fs::File;
+use std::io::Write as _;
 
-use crate::printed::{options, three};
+use leasehold_test_servers::{Data, RedisServers, Server, wait_until};
+
+use crate::printed::{lasting, options, three};
 use crate::scene::{NEW, ROOT, Scene, Verdict, command};
 
 fn end_with_lease(mut scene: Scene) -> Verdict {
@@ -61,6 +64,32 @@ pub(crate) fn a_full_server_gets_more_memory() -> Verdict {
     servers.servers()[0].ask("CONFIG SET maxmemory 8mb").unwrap();
     let told = scene.ask("doctor", &scene.urls.clone());
     scene.paste(&told, "redis-cli");
+    end_with_lease(scene)
+}
+
+pub(crate) fn a_server_that_could_not_write_rewrites_its_file() -> Verdict {
+    let (mut servers, mut scene) = three(lasting().setting("save", "3600 1"));
+    let server = &servers.servers()[0];
+    // A folder in the snapshot's place stands for a full disk, which needs root. So does the damage that it leaves.
+    let (snapshot, file) = (
+        server.dir().join("data/dump.rdb"),
+        server.dir().join("data/appendonlydir/appendonly.aof.1.incr.aof"),
+    );
+    std::fs::create_dir(&snapshot).unwrap();
+    File::options().append(true).open(file).unwrap().write_all(b"half a command").unwrap();
+    server.ask("BGSAVE").unwrap();
+    wait_until("the save has failed", || server.says("INFO persistence", "rdb_last_bgsave_status:err"))
+        .unwrap();
+    let told = scene.ask("doctor", &scene.urls.clone());
+    let remedy = told.lines().find(|line| line.contains("BGREWRITEAOF"));
+    assert!(remedy.is_some_and(|remedy| !remedy.contains("restart")), "{told}");
+
+    std::fs::remove_dir(snapshot).unwrap();
+    server.ask("SAVE").unwrap();
+    scene.paste(&told, "redis-cli");
+    wait_until("the file is rewritten", || server.says("INFO persistence", "aof_rewrite_in_progress:0"))
+        .unwrap();
+    servers.server(0).restart(Data::Keep).unwrap();
     end_with_lease(scene)
 }
 

@@ -21,6 +21,8 @@ mod searches;
 mod sets;
 mod spares;
 mod unfinished;
+#[cfg(unix)]
+mod users;
 mod waiting;
 
 use std::process::Output;

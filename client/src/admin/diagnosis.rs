@@ -12,7 +12,7 @@ use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation;
 use leasehold_proto::{ClientId, LeaseName, Moment, Operation, OwnerId, Reply, remedy};
 
-use super::finding::{Checkup, Finding, server};
+use super::finding::{Checkup, Finding, redis_cli, server};
 use super::memory::check_memory;
 use super::servers::Servers;
 use super::votes::check_votes;
@@ -423,7 +423,7 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
             findings.push(Finding::fault(
                 checkup,
                 format!("it could not write its {what}, and may refuse every lock"),
-                "look at its log and its disk",
+                Action::RewriteFile(redis_cli(checkup, "")),
             ));
         }
     }

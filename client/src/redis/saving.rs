@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_proto::advice::Action;
+use leasehold_proto::advice::{Action, RedisCli};
 use leasehold_proto::remedy;
 use leasehold_proto::trouble::Trouble;
 use tokio::time::sleep;
@@ -81,7 +81,7 @@ impl RedisEndpoint {
             if !self.written(timeout_ms).await?.has(status) {
                 return Err(CallError::Refused(Trouble::new(
                     format!("{command} failed"),
-                    "look at its log and its disk",
+                    Action::RewriteFile(RedisCli::default()),
                 )));
             }
             return Ok(if has_file || takes_snapshots { Saved::AsConfigured } else { Saved::InDoubt });

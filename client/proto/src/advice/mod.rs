@@ -99,6 +99,8 @@ pub enum Action {
     StopEvicting,
     /// Change a setting of a server, which is given as for `CONFIG SET`.
     Configure(RedisCli, Arc<str>),
+    /// Make room on a server's disk, and let the server replace its append-only file, which a failed write may have damaged.
+    RewriteFile(RedisCli),
     /// Rename a key that is not a lock.
     MoveKeyAway {
         /// The server and the database.
@@ -166,7 +168,7 @@ impl Remedy {
     #[must_use]
     pub fn at(mut self, server: &RedisCli) -> Self {
         for part in &mut self.0 {
-            if let Part::Action(Action::Configure(meant, _)) = part {
+            if let Part::Action(Action::Configure(meant, _) | Action::RewriteFile(meant)) = part {
                 meant.clone_from(server);
             }
         }

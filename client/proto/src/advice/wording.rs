@@ -231,6 +231,14 @@ impl Text<'_> {
                 "run `redis-cli{server} CONFIG SET {setting}`, and change its configuration file too; a managed service has it among \
                  its settings instead"
             ),
+            Action::RewriteFile(RedisCli(server)) => {
+                let rewrite =
+                    if server.is_empty() { "send it BGREWRITEAOF".to_owned() } else { format!("run `redis-cli{server} BGREWRITEAOF`") };
+                format!(
+                    "read its log, and free space on its disk. If it has an append-only file, then {rewrite}: a full disk can damage \
+                     that file, so that the server's next start fails"
+                )
+            }
             Action::MoveKeyAway { server: RedisCli(server), key } => {
                 format!("move the data away: `redis-cli{server} RENAMENX {} {}`", quoted(key), quoted(&format!("moved:{key}")))
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::library_texts;
 use super::operation::Reply;
-use crate::advice::{Check, Reader, Setting};
+use crate::advice::{Action, Check, Reader, RedisCli, Setting};
 use crate::remedy;
 use crate::trouble::{Kind, Trouble};
 
@@ -96,7 +96,10 @@ impl CallError {
                 return Some(Self::Refused(Trouble::new(text, advice).of_kind(Kind::Login)));
             }
             "LOADING" => "wait until it has read its data",
-            "MISCONF" => "it cannot write its data: look at its log and its disk",
+            "MISCONF" => {
+                let advice = remedy!["it cannot write its data: ", Action::RewriteFile(RedisCli::default())];
+                return Some(Self::Refused(Trouble::new(text, advice)));
+            }
             "BUSY" => "end the script that it runs: SCRIPT KILL, FUNCTION KILL, or a restart",
             "NOREPLICAS" => {
                 "let its replicas reach it, or wait for its failover; if it is meant to have none, set its min-replicas-to-write to 0"

@@ -99,13 +99,13 @@ fn a_server_that_has_lost_its_passwords_is_not_healthy() {
 fn the_steps_for_passwords_leave_a_file_that_a_server_loads() {
     let (server, home) = (common::lone_server(), tempfile::tempdir().unwrap());
     std::fs::create_dir(home.path().join("deploy")).unwrap();
-    std::fs::copy(format!("{ROOT}/deploy/leasehold.acl"), home.path().join("deploy/leasehold.acl")).unwrap();
-    let read = |file: &str| std::fs::read_to_string(format!("{ROOT}/{file}")).unwrap();
-    let (page, compose) = (read("docs/deploy.md"), read("docker-compose.yml"));
-    let create = page.split("```").find_map(|block| block.strip_prefix("sh\numask")).unwrap();
-    let save = compose.lines().find(|line| line.contains("ACL LIST")).unwrap().trim_start_matches('#');
-    let port = server.port().to_string();
-    let script = format!("umask{create}{save}").replace("7001", &port);
+    for file in ["deploy/leasehold.acl", "deploy/users.sh"] {
+        std::fs::copy(format!("{ROOT}/{file}"), home.path().join(file)).unwrap();
+    }
+    let compose = std::fs::read_to_string(format!("{ROOT}/docker-compose.yml")).unwrap();
+    let step = |words| compose.lines().find(|line| line.contains(words)).unwrap().trim_start_matches('#');
+    let script =
+        format!("{} &&{}", step("users.sh"), step("ACL LIST")).replace("7001", &server.port().to_string());
     let mut shell = isolated("sh");
     shell.env("LEASEHOLD_ENDPOINTS", server.url());
     let output = shell.args(["-c", &script]).current_dir(&home).env("HOME", home.path()).output().unwrap();

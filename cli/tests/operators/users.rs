@@ -1,0 +1,173 @@
+//! `deploy/users.sh`, and the rotation of a password.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Output;
+use std::time::Duration;
+
+use leasehold::Client;
+use leasehold_test_servers::{Server, ServerOptions, isolated, wait_until};
+use tempfile::TempDir;
+
+use crate::lists::succeed;
+use crate::text;
+
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
+/// Three servers that can save their users, and an operator's home outside the clone.
+struct Site {
+    servers: [Server; 3],
+    home: TempDir,
+}
+
+impl Site {
+    fn start() -> Self {
+        let home = tempfile::tempdir().unwrap();
+        let servers = [1, 2, 3].map(|number| Self::server(&home, number));
+        Self { servers, home }
+    }
+
+    fn server(home: &TempDir, number: u8) -> Server {
+        let file = home.path().join(format!("{number}.acl"));
+        fs::write(&file, "").unwrap();
+        Server::start(ServerOptions::default().setting("aclfile", format!("\"{}\"", file.display()))).unwrap()
+    }
+
+    fn urls(&self, login: &str) -> String {
+        self.servers.each_ref().map(|server| server.url().replace("://", &format!("://{login}"))).join(",")
+    }
+
+    fn file(&self) -> PathBuf {
+        self.home.path().join("leasehold-users")
+    }
+
+    fn password(&self, user: &str) -> String {
+        let users = fs::read_to_string(self.file()).unwrap();
+        let line = users.lines().find(|line| line.starts_with(&format!("ACL SETUSER {user} "))).unwrap();
+        line.rsplit_once('>').unwrap().1.to_owned()
+    }
+
+    fn shell(&self, script: &str, urls: &str) -> Output {
+        let mut shell = isolated("bash");
+        shell.args(["-euc", script]).current_dir(&self.home).env("HOME", self.home.path());
+        shell.env("LEASEHOLD_ENDPOINTS", urls).env("ROOT", ROOT).output().unwrap()
+    }
+
+    /// Runs the script, which must end as expected. Returns its output.
+    #[track_caller]
+    fn create_users(&self, urls: &str, succeeds: bool) -> String {
+        let output = self.shell(r#""$ROOT/deploy/users.sh""#, urls);
+        assert_eq!(output.status.success(), succeeds, "{}", text(&output));
+        text(&output)
+    }
+
+    /// Runs commands in the operator's shell, whose `redis-cli` has this password of `admin`.
+    fn as_admin(&self, password: &str, script: &str) -> String {
+        let login = format!(
+            r#"export REDISCLI_AUTH={password}; redis-cli() {{ command redis-cli --user admin "$@"; }}"#
+        );
+        let output = self.shell(&format!("{login}\n{script}"), "");
+        assert!(output.status.success(), "{}", text(&output));
+        text(&output)
+    }
+
+    fn users(&self, admin: &str) -> [String; 3] {
+        self.servers
+            .each_ref()
+            .map(|server| self.as_admin(admin, &format!("redis-cli -p {} ACL LIST", server.port())))
+    }
+
+    fn closed(&self) -> usize {
+        let is_closed =
+            |server: &&Server| server.ask("PING").is_err_and(|error| error.to_string().contains("NOAUTH"));
+        self.servers.iter().filter(is_closed).count()
+    }
+}
+
+#[test]
+fn it_closes_the_servers_from_any_folder_and_after_a_failed_try() {
+    let site = Site::start();
+    let alone = site.shell(r#"cp "$ROOT/deploy/users.sh" . && ./users.sh"#, &site.urls(""));
+    assert!(!alone.status.success() && !site.file().exists(), "{}", text(&alone));
+    // The commands in the manual of 0.1.9 left this behind outside the clone.
+    fs::write(site.file(), "ACL SAVE\n").unwrap();
+    let told = site.create_users(&site.urls(""), true);
+    assert!(site.closed() == 3 && !told.contains(&site.password("admin")), "{told}");
+    assert!(fs::read_to_string(site.home.path().join("3.acl")).unwrap().contains("user default off"));
+    succeed(
+        "members new",
+        &site.urls(&format!("leasehold-operator:{}@", site.password("leasehold-operator"))),
+    );
+}
+
+#[test]
+fn it_replaces_no_password_and_no_right_and_gives_an_empty_server_the_same_users() {
+    let mut site = Site::start();
+    site.create_users(&site.urls(""), true);
+    let (admin, passwords) = (site.password("admin"), fs::read_to_string(site.file()).unwrap());
+    site.as_admin(
+        &admin,
+        &format!("redis-cli -p {} ACL SETUSER leasehold '>second' '~shop:*'", site.servers[2].port()),
+    );
+    let users = site.users(&admin);
+    site.servers[0] = Site::server(&site.home, 4);
+
+    let outdated = passwords.replace(&site.password("leasehold"), "outdated");
+    for (file, login) in [("", ""), ("", &*format!("admin:{admin}@")), (&*outdated, "")] {
+        fs::write(site.file(), file).unwrap();
+        let told = site.create_users(&site.urls(login), false);
+        assert!(told.contains("leasehold-users") && !told.contains(&admin), "{told}");
+        assert!(site.closed() == 2 && fs::read_to_string(site.file()).unwrap() == file, "{told}");
+    }
+    fs::write(site.file(), passwords).unwrap();
+    site.create_users(&site.urls(""), true);
+    assert_eq!((site.closed(), &site.users(&admin)[1..]), (3, &users[1..]));
+    // Each process lists a user's commands in its own order, so the new server is compared by its logins.
+    succeed(
+        "members new",
+        &site.urls(&format!("leasehold-operator:{}@", site.password("leasehold-operator"))),
+    );
+}
+
+#[test]
+fn it_fails_for_a_server_that_is_down_or_would_forget_its_users() {
+    let mut site = Site::start();
+    site.servers[2].kill().unwrap();
+    assert!(site.create_users(&site.urls(""), false).contains("does not answer") && !site.file().exists());
+    site.servers[2] = Server::start(ServerOptions::default()).unwrap();
+    let told = site.create_users(&site.urls(""), false);
+    assert!(told.contains(&format!("opens these servers again: {}.", site.servers[2].url())), "{told}");
+}
+
+#[test]
+fn it_names_a_client_that_is_still_connected_without_a_password() {
+    let site = Site::start();
+    let early = std::net::TcpStream::connect(("127.0.0.1", site.servers[0].port())).unwrap();
+    assert!(site.create_users(&site.urls(""), true).contains(&early.local_addr().unwrap().to_string()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rotation_finds_a_forgotten_client_which_keeps_its_lease() {
+    let site = Site::start();
+    succeed("members new", &site.urls(""));
+    site.create_users(&site.urls(""), true);
+    let (admin, old, patience) =
+        (site.password("admin"), site.password("leasehold"), Duration::from_secs(10));
+    let builder = Client::builder().endpoints(site.urls(&format!("leasehold:{old}@")).split(','));
+    let forgotten = builder.connect_timeout(patience).request_timeout(patience).connect().await.unwrap();
+    let lease = forgotten.lease("job").wait(patience).acquire().await.unwrap();
+
+    let first = site.servers[0].port();
+    site.as_admin(&admin, &format!("redis-cli -p {first} ACL SETUSER leasehold '>new' '<{old}'"));
+    let block = |number| {
+        let script = format!(
+            r#"cd "$ROOT"; scripts/doc-commands docs/deploy.md '## Rotate a password' {number} {number}"#
+        );
+        text(&site.shell(&script, "")).replace("7001", &first.to_string())
+    };
+    site.as_admin(&admin, &block(1));
+    let log = block(2);
+    wait_until("the log shows the client", || site.as_admin(&admin, &log).contains("addr=127.0.0.1:"))
+        .unwrap();
+    lease.renew().await.unwrap();
+}
