@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::Client;
 use leasehold_test_servers::{Proxy, RedisServers};
 
-use crate::lists::{advised, fail, paste, run, succeed};
+use crate::lists::{advised, fail, run, succeed};
 
 const OFF: &str = "--auto-create off";
 
@@ -55,7 +55,8 @@ fn nothing_restores_an_empty_majority_until_the_operator_says_that_the_old_serve
     }
     assert_eq!(set.count(" set=- "), 2);
 
-    paste(advised(&told), &[]);
+    let moved = succeed(advised(&told).strip_prefix("leasehold ").unwrap(), urls);
+    assert!(moved.contains("may be repeated") && moved.contains("keep any former servers of"), "{moved}");
     assert_eq!(set.count("started=1"), 2);
     assert!(set.new.servers()[1..].iter().all(|server| server.says("GET lh:started:report", "period=")));
 }

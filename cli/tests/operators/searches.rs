@@ -74,6 +74,20 @@ fn a_silent_server_leaves_that_search_incomplete() {
 }
 
 #[test]
+fn a_gone_member_that_is_not_listed_leaves_that_search_incomplete() {
+    let mut old = RedisServers::start().unwrap();
+    let [first, second, _] = old.urls();
+    succeed("members new", &old.urls().join(","));
+    old.server(2).kill().unwrap();
+    let words = format!("members move --gone 127.0.0.1:{} --to {first}", old.servers()[2].port());
+    let told = succeed(&words, &format!("{first},{second}"));
+    assert!(
+        told.contains(INCOMPLETE) && !told.contains("delete their data") && told.contains("Keep them off"),
+        "{told}"
+    );
+}
+
+#[test]
 fn an_applications_keys_are_no_sets_and_hide_none() {
     const KEYS: &str = r"for n = 1, 250 do redis.call('SET', 'group:' .. n .. ':member', '\255') end
         redis.call('SET', '\255\254:member', 'x')";

@@ -96,7 +96,9 @@ impl Operator {
         let (old, new) = (Servers::connect(from)?, Servers::connect(to)?);
         check_same_nodes(&old, &new)?;
         check_same_space(&old, &new)?;
-        let neighbours = old.find_neighbours(Some(&new)).await;
+        let mut neighbours = old.find_neighbours(Some(&new)).await;
+        let is_old = |label: &str| old.endpoints.iter().any(|other| is_same(other.label(), label));
+        gone.iter().filter(|label| !is_old(label)).for_each(|label| neighbours.miss(label));
         let doubt = neighbours
             .doubt()
             .map(|doubt| format!("{doubt}. Repeat this command for each that your clients use"));
@@ -109,6 +111,12 @@ impl Operator {
         let left: Vec<_> = old.endpoints.into_iter().filter(|endpoint| !is_new(endpoint.label())).collect();
         let labels = left.iter().map(|endpoint| endpoint.label()).chain(gone.iter().map(String::as_str));
         let removal = after_removal(&labels.filter(|label| !is_new(label)).collect(), &neighbours);
+
+        let replaced =
+            Vec::from_iter(gone.iter().map(String::as_str).filter(|label| is_new(label))).join(", ");
+        let replacement = (!replaced.is_empty()).then(|| {
+            format!("keep any former servers of {replaced} off: with their data, they could grant the same leases again")
+        });
 
         let members = new.endpoints.len();
         let servers = Servers { endpoints: new.endpoints.iter().cloned().chain(left).collect(), ..new };
@@ -127,7 +135,7 @@ impl Operator {
         if let Err(note) = origins.carry_to(&targets, pause.is_zero()).await {
             (self.tell)(&note);
         }
-        removal.iter().for_each(|note| (self.tell)(note));
+        removal.iter().chain(&replacement).for_each(|note| (self.tell)(note));
         Ok(pause)
     }
 

@@ -28,6 +28,11 @@ impl Neighbours {
         (!found.is_empty()).then(|| Vec::from_iter(found.iter().take(NAMED_MAX).map(name)).join(", ") + more)
     }
 
+    /// Notes a server that the search has not covered.
+    pub(super) fn miss(&mut self, label: &str) {
+        self.0.miss(format!("{label}: it is not in the old list").as_str());
+    }
+
     /// Says that there may be more, and why. `None` if the search is complete.
     pub(super) fn doubt(&self) -> Option<String> {
         let gap = self.0.gap.as_ref()?;
