@@ -83,6 +83,17 @@ impl Client {
 
     /// Connects with settings from the environment. See [`ClientBuilder::from_env`].
     ///
+    /// ```no_run
+    /// # use leasehold::Client;
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let locks = Client::from_env().await?; // LEASEHOLD_ENDPOINTS names the servers
+    /// let lease = locks.lease("account:7").acquire().await?; // waits while another client holds it
+    /// println!("fencing token {}", lease.fencing_token()); // your work goes here
+    /// lease.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     /// [`ConnectError`], as for [`ClientBuilder::connect`].
     pub async fn from_env() -> Result<Self, ConnectError> {
