@@ -280,7 +280,10 @@ async fn forget(endpoints: &Endpoints) -> Result<(), Failure> {
     }
     if settings::reader(&builder).never_creates {
         let failovers = reports.iter().any(|report| report.failovers);
-        say!("the endpoints forgot their set. If other members remain, a client restores these");
+        let doctor = word(&Check::Doctor.into());
+        say!(
+            "the endpoints forgot their set. If a majority remains, a client restores these; if fewer do, see {doctor}"
+        );
         say!("if none remains, {}", word(&Action::CreateSet { failovers }.into()));
         return Ok(());
     }

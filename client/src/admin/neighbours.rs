@@ -83,7 +83,8 @@ impl Servers {
         let found =
             join_all(self.endpoints.iter().map(async |endpoint| match self.wait_for(endpoint).await {
                 Ok(()) => endpoint.sets().await,
-                Err(error) => Search { found: Vec::new(), gap: Some(error.trouble()) },
+                // The command reports the cause by itself, unless the server is said to be gone.
+                Err(_) => Search { found: Vec::new(), gap: Some("there is no connection to it".into()) },
             }));
         let found = found.await;
         let gap = self.endpoints.iter().zip(&found).find_map(|(endpoint, search)| {
