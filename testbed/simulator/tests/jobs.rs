@@ -1,4 +1,4 @@
-//! Tests scheduled jobs under maintenance and faults. `LEASEHOLD_TEST_SEEDS` says how many plans each of the first three tests draws.
+//! Tests scheduled jobs under maintenance and faults. `LEASEHOLD_TEST_SEEDS` says how many plans the tests of rules draw.
 #![allow(missing_docs, reason = "a test")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
@@ -40,6 +40,12 @@ fn a_job_starts_once_for_each_tick_and_survives_maintenance() {
 fn a_job_starts_unless_it_has_started_within_its_interval() {
     let (seeds, JobOutcome { starts, refusals, unknown, copies, .. }) = pass(JobPlan::draw_uneven);
     assert!(starts > 5 * seeds && refusals > 5 * seeds && unknown > seeds / 10 && copies > seeds / 10);
+}
+
+/// A caller dies while it records a start, and the next one has a shorter interval.
+#[test]
+fn a_refused_call_does_not_make_an_unconfirmed_start_look_confirmed() {
+    assert_eq!(simulate(&JobPlan::draw_uneven(2_773), None).violations, []);
 }
 
 #[test]

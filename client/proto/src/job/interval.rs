@@ -84,7 +84,12 @@ impl IntervalStart {
         }
         let early_ms = interval_ms.saturating_sub(age_ms);
         self.remark = (1..=interval_ms / PARTS).contains(&early_ms).then_some(Remark::NearlyDue);
-        self.steps.extend(reading.start.missing_marks(period).map(Step::Write));
+        // `doctor` takes a mark for a sign of confirmation. So a majority must have a record that lasts about as long.
+        let is_confirmed = |write: &Write| {
+            let least_ms = write.ttl_ms - write.ttl_ms / 64;
+            reading.start.entries().filter(|(_, entry)| entry.left_ms >= least_ms).count() >= reading.majority
+        };
+        self.steps.extend(reading.start.missing_marks(period).filter(is_confirmed).map(Step::Write));
         Some(early_ms.min(left_ms))
     }
 

@@ -89,3 +89,14 @@ fn a_start_in_the_directory_refuses_only_within_the_interval() {
         assert_eq!(attempt(&mut call(), 0, false, &[reading]), [Step::Done(outcome)]);
     }
 }
+
+#[test]
+fn a_long_record_gets_a_mark_only_if_a_majority_has_it() {
+    for (lacking, marks) in [(0, 3), (1, 2), (2, 0)] {
+        let mut start = on_all(Reply::Held { left_ms: 600_000 }, Some("owner"));
+        start.replies[..lacking].fill(Some(Reply::Quarantined { left_ms: 0 }));
+        let steps = attempt(&mut call(), 0, false, &[Reading { start, ..nothing() }]);
+        assert_eq!(steps.last(), Some(&Step::Done(Outcome::AlreadyStarted { left_ms: 60_000 })));
+        assert_eq!(steps.len() - 1, marks, "{steps:?}");
+    }
+}
