@@ -98,8 +98,8 @@ pub(crate) fn the_holder_cannot_reach_that_standby() -> Verdict {
 
 /// The holder is cut off here too. Otherwise a renewal on the standby could warn it in time, and hide the early vote.
 pub(crate) fn that_standby_is_not_restarted() -> Verdict {
-    let (mut only, standby, scene) = with_standby();
-    only.server.kill().unwrap();
+    let (mut only, standby, mut scene) = with_standby();
+    scene.ask_after(&standby.url(), || only.server.kill().unwrap());
     scene.end(&standby.url())
 }
 

@@ -123,6 +123,16 @@ impl Scene {
         told
     }
 
+    /// Adds a rival with these endpoints, which begins to ask after `event`. It connects before, because on a busy machine that
+    /// can outlast the holder's lease.
+    pub(crate) fn ask_after(&mut self, urls: &str, event: impl FnOnce()) {
+        let rival = self.connect(urls);
+        drop(self.runtime.block_on(rival.lease("probe").wait(PATIENCE).acquire()).unwrap());
+        assert!(self.is_held(), "the holder has lost its lease too early");
+        event();
+        self.keep_asking(&rival);
+    }
+
     /// Whether the holder still has the lease that it began with.
     pub(crate) fn is_held(&self) -> bool {
         !self.callers[0].is_finished()
