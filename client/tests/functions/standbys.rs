@@ -1,6 +1,8 @@
 //! Tests that a standby waits from when it gets a set, however long it has been running. It may have just taken the
 //! address of a server whose leases are valid.
 
+use std::net::TcpListener;
+
 use leasehold_proto::server::library::LIBRARY;
 use leasehold_proto::{JoinReply, JoinRequest, MemberId, SetRecord};
 use leasehold_test_servers::{Server, ServerOptions};
@@ -107,7 +109,8 @@ fn a_promoted_server_is_offered_no_declaration_and_accepts_none() {
     for text in [LIBRARY, library::released(12).text] {
         let server = standby(text, &[]);
         // It need not have reached its primary to take that one's address.
-        server.ask(&format!("REPLICAOF 127.0.0.1 {}", server.port())).unwrap();
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        server.ask(&format!("REPLICAOF 127.0.0.1 {}", silent.local_addr().unwrap().port())).unwrap();
         server.ask("REPLICAOF NO ONE").unwrap();
         join(&server, &JoinRequest::DeclareNew);
         if text != LIBRARY {
