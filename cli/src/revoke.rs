@@ -35,7 +35,7 @@ pub(crate) struct RevokeArgs {
 pub(crate) async fn run(args: RevokeArgs) -> Result<ExitCode, AdminError> {
     let builder = args.endpoints.builder()?;
     let revoked = admin::revoke(&builder, &args.name, &args.reason).await;
-    for slot in status::find_slots(&builder, &args.name).await {
+    for slot in status::find_slots(&builder, &args.name, revoked.is_err()).await {
         log!("{} has a name of its own, and is not revoked", slot.name);
     }
     other_lease::warn(&args.endpoints, &builder, &args.name, 1).await;

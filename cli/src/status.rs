@@ -8,7 +8,7 @@ use clap::Args;
 use leasehold::ClientBuilder;
 use leasehold::admin::{self, AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Status};
 use leasehold::internal::hours_and_minutes;
-use leasehold::internal::terminal::{print_json, print_line, print_table, say, span};
+use leasehold::internal::terminal::{log, print_json, print_line, print_table, say, span};
 use serde_json::{Value, json};
 
 use crate::endpoints::Endpoints;
@@ -47,7 +47,11 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
     let name = args.name.as_deref();
     let mut status = admin::status(&builder, name, args.limit).await?;
     if let Some(name) = name {
-        status.leases.extend(find_slots(&builder, name).await);
+        // A job has no slots, and without a majority the output is in doubt anyway.
+        let seems_unused = |lease: &LeaseReport| !is_held(lease) && lease.last_run.is_none();
+        let tells_doubt =
+            !args.json && has_majorities(&status.endpoints) && status.leases.iter().all(seems_unused);
+        status.leases.extend(find_slots(&builder, name, tells_doubt).await);
     }
     if args.json {
         print_json(&format!("{:#}", in_json(&status)));
@@ -76,14 +80,19 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
     })
 }
 
-/// The held leases of `leasehold run NAME --holders`. Empty if this user may not list names.
-pub(crate) async fn find_slots(builder: &ClientBuilder, name: &str) -> Vec<LeaseReport> {
+/// The held leases of `leasehold run NAME --holders`. If `tells_doubt`, this says when it may have missed some.
+pub(crate) async fn find_slots(builder: &ClientBuilder, name: &str, tells_doubt: bool) -> Vec<LeaseReport> {
     let is_slot = |lease: &LeaseReport| {
         let number = lease.name.strip_prefix(name).and_then(|rest| rest.strip_prefix('.'));
         number.is_some_and(|number| number.parse::<u16>().is_ok())
     };
-    let all = admin::status(builder, None, SEARCHED_MAX).await.map(|status| status.leases);
-    all.unwrap_or_default().into_iter().filter(is_slot).collect()
+    let all = admin::status(builder, None, SEARCHED_MAX).await.ok();
+    if tells_doubt && all.as_ref().is_none_or(|all| all.is_cut) {
+        log!(
+            "not all leases could be listed, so slots of `--holders` may be held: name one, such as {name}.1"
+        );
+    }
+    all.into_iter().flat_map(|all| all.leases).filter(is_slot).collect()
 }
 
 fn print_leases(status: &Status) {

@@ -145,6 +145,7 @@ fn a_list_of_leases_from_a_minority_is_incomplete() {
     for (server, is_cut) in servers.servers().iter().zip([false, true]) {
         server.ask("ACL SETUSER default -scan").unwrap();
         assert!(succeed("status --json", &urls).contains(&format!("\"is_cut\": {is_cut}")));
+        assert_eq!(succeed("status import", &urls).contains("slots of `--holders` may be held"), is_cut);
     }
 }
 
