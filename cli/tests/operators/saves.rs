@@ -16,7 +16,9 @@ fn only_a_server_that_may_have_a_snapshot_writes_one() {
     let urls = servers.urls().join(",");
     assert!(run("members new --max-ttl 1", &urls).0);
     let saved = &servers.servers()[1];
-    wait_until("its first second is over", || !saved.says("INFO server", "uptime_in_seconds:0\r")).unwrap();
+    // Redis dates a save by a coarse clock, which can still show the first second when the uptime is 1.
+    let has_uptime = |seconds| saved.says("INFO server", &format!("uptime_in_seconds:{seconds}\r"));
+    wait_until("its first second is over", || !has_uptime(0) && !has_uptime(1)).unwrap();
     saved.ask("SAVE").unwrap();
     servers.servers().iter().for_each(|server| drop(server.ask("CONFIG RESETSTAT").unwrap()));
 
