@@ -79,7 +79,10 @@ fn on_a_cache_they_get_a_quarter_of_the_librarys_budget_and_leases_get_the_rest(
     let [control, subject] = [(); 2].map(|()| VotingServer::cache());
     (0..500).for_each(|number| _ = control.take_as(&format!("name:{number}"), HOLDER, 30_000));
     subject.server.ask("CONFIG SET maxmemory 9200000").unwrap();
+    let empty_bytes = lua_bytes(&subject);
     assert!((250..400).contains(&crowd(&subject, 500, 1)));
+    let copies_bytes = 500 * 300;
+    assert!(lua_bytes(&subject) - empty_bytes <= 500_000 + copies_bytes);
     let queues_bytes = lua_bytes(&subject) - lua_bytes(&control);
     assert!((300_000..=500_000).contains(&queues_bytes), "{queues_bytes}");
     subject.take("other");

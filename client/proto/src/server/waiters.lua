@@ -13,7 +13,7 @@
 --   kept_until_us   until when the free lock is kept for that waiter
 -- A waiter and a claim expire at their `until_us`. Only this file sees one that has expired.
 
-local QUEUE_BYTES = 900 -- what an empty queue with a claim takes, besides its name
+local QUEUE_BYTES = 1000 -- what an empty queue with a claim takes, besides its name
 local WAITER_BYTES = 700
 local SWEEP_STEPS = 1000 -- so many queues and waiters are looked at in one call, which takes under a millisecond
 

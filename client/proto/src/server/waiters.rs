@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::{ClientId, FencingToken, LeaseName, OwnerId};
 
 /// What an empty queue with a claim takes besides its name, and what a waiter takes.
-const QUEUE_BYTES: usize = 900;
+const QUEUE_BYTES: usize = 1_000;
 const WAITER_BYTES: usize = 700;
 
 /// What an endpoint stores of a waiter. Times are in microseconds of the server's clock.
