@@ -4,7 +4,7 @@
 //! ratios. Here, a lock's rate rises after a run that passes, and falls after any other. The result is its median rate
 //! in the last turns, which are the same for all locks.
 
-use loadgen_record::text::{DOUBT, Layout, UNDECIDED, percent};
+use loadgen_record::text::{DOUBT, Layout, MAY_BE_OFF, UNDECIDED, percent};
 use loadgen_record::{Exit, Run, disturbances, title};
 use loadgen_report::comparison::median;
 use loadgen_report::table::Table;
@@ -142,7 +142,7 @@ impl<'a> Turns<'a> {
             ]);
         }
         let warning = disturbances(self.runs)
-            .map(|because| format!("Warning: {because}. A rate with {DOUBT} may be too low."));
+            .map(|because| format!("Warning: {because}. A rate with {DOUBT} {MAY_BE_OFF}."));
         let bound_ms = self.runs[0].bounds.max_p99_us.unwrap_or_default() / 1e3;
         let method = format!(
             "With p99 up to {bound_ms} ms in half of the runs, by the median of the last {TURNS_COUNTED} turns:"
