@@ -169,7 +169,9 @@ impl AdminError {
                 " says how to move it away"
             ],
             Self::NoMajority { endpoints } => remedy![
-                format!("the lease is not revoked, because too few endpoints took note: {endpoints}. See "),
+                format!(
+                    "the holder may keep the lease, because too few endpoints took note: {endpoints}. See "
+                ),
                 Check::Doctor
             ],
             _ => self.to_string().into(),

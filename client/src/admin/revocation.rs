@@ -1,6 +1,7 @@
 //! Revocation: an operator takes a lease away from its holder.
 
 use futures::future::join_all;
+use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::wire::lock_record::{REVOCATION_MS, possible_holders};
 use leasehold_proto::{LeaseName, OwnerId};
 
@@ -14,6 +15,8 @@ use crate::error::{EndpointReason, EndpointReasons};
 /// The longest reason, in characters.
 const REASON_LEN_MAX: usize = 200;
 
+const DISPUTED: &str = "it does not count as a member yet, so the holder may use another server in its place";
+
 /// Forbids the current holder of the lease `name` to renew it.
 ///
 /// The holder learns of the revocation at its next renewal, and loses the lease with
@@ -25,7 +28,8 @@ const REASON_LEN_MAX: usize = 200;
 ///
 /// # Errors
 /// [`AdminError::NotHeld`] if nobody is known to hold the lease. [`AdminError::NoMajority`] if too few
-/// endpoints recorded the revocation; the holder may then keep the lease.
+/// members recorded the revocation; the holder may then keep the lease. A new primary counts only once the other members
+/// have accepted it.
 pub async fn revoke(builder: &ClientBuilder, name: &str, reason: &str) -> Result<LeaseReport, AdminError> {
     let name = LeaseName::from_text(name)?;
     let reason: String =
@@ -53,15 +57,30 @@ pub async fn revoke(builder: &ClientBuilder, name: &str, reason: &str) -> Result
         let key = servers.space.revoked_key(owner);
         let calls = servers.endpoints.iter().zip(replies).map(async |(endpoint, reply)| {
             reply.as_ref().map_err(Clone::clone)?;
-            endpoint.write(key.clone(), reason.clone(), REVOCATION_MS, servers.timeout_ms).await
+            endpoint.write(key.clone(), reason.clone(), REVOCATION_MS, servers.timeout_ms).await?;
+            // The first look may have reached the server that this one has replaced since.
+            servers.ask(endpoint, &JoinRequest::Look).await
         });
-        servers.check_majority(majority, &join_all(calls).await)?;
+        let noted = join_all(calls).await;
+        servers.check_majority(majority, &noted)?;
+        servers.check_majority(majority, &servers.undisputed(noted))?;
     }
     report.revocation = Some(reason);
     Ok(report)
 }
 
 impl Servers {
+    /// Turns a reply into an error if the holder may reach another server in its place, such as the old primary after a failover.
+    fn undisputed(&self, replies: Vec<Result<JoinReply, CallError>>) -> Vec<Result<JoinReply, CallError>> {
+        let membership = self.membership_after(replies.iter().map(|reply| reply.as_ref().ok()));
+        let undisputed = membership.undisputed(self.clock.now());
+        let check = |(id, reply): (_, Result<_, _>)| match reply {
+            Ok(_) if !undisputed.contains(id) => Err(CallError::Refused(DISPUTED.into())),
+            reply => reply,
+        };
+        membership.quorum().ids().zip(replies).map(check).collect()
+    }
+
     /// Checks that a majority succeeded.
     fn check_majority<T>(
         &self,

@@ -1,6 +1,6 @@
 //! Tests failovers behind stable addresses. Each client has its own proxies, so that the network can split.
 
-use leasehold::{Client, EndpointState, admin};
+use leasehold::{Client, EndpointState, LossReason, admin};
 use leasehold_test_servers::{LinkDirection, LinkFault, Proxy, RedisServers, Server, ServerOptions};
 
 use crate::common;
@@ -81,6 +81,31 @@ async fn a_new_primary_does_not_vote_while_the_old_one_may() {
     await_state(rival, 0, |state| matches!(state, EndpointState::Quarantined { .. })).await;
     fixture.cut(1, 1);
     contest.take_over().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
+async fn a_revocation_does_not_count_a_new_primary_while_the_holder_may_use_the_old_one() {
+    let mut fixture = Fixture::new().await;
+    // Drop the client on the operator's side. It would end the lease, by bringing in the new primary.
+    fixture.clients[1] = fixture.clients[0].clone();
+    // The holder keeps the old primary and the second member. The operator gets the new primary and the third.
+    let held = fixture.clients[0].lease("job").wait(PATIENCE).acquire().await.unwrap();
+    common::eventually("all three hold it", || held.votes() == 3).await;
+    fixture.promote(0);
+    fixture.cut(0, 2);
+    fixture.cut(1, 1);
+    fixture.redirect(1, 0);
+    let operator = builder(fixture.ways[1].each_ref().map(Proxy::url));
+    let refused = admin::revoke(&operator, "job", "it is stuck").await.unwrap_err().to_string();
+    assert!(refused.contains("the holder may keep the lease"), "{refused}");
+    assert!(refused.contains("does not count as a member yet"), "{refused}");
+    held.renew().await.unwrap();
+
+    // The second and the third member are a majority without either primary.
+    fixture.ways[1][1].end_all();
+    admin::revoke(&operator, "job", "it is stuck").await.unwrap();
+    assert_eq!(common::soon("the notice", held.lost()).await, LossReason::Revoked);
 }
 
 #[tokio::test(flavor = "multi_thread")]

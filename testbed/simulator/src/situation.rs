@@ -43,4 +43,6 @@ pub enum Situation {
     UnionInterrupted,
     /// A caller with seniority overtakes one of its own client that waits on the servers. The client has one place there.
     WaiterOvertaken,
+    /// A revocation is on most servers, but one is a new primary, and the holder renews with the old one. It must not count.
+    OldPrimaryRenewsRevoked,
 }

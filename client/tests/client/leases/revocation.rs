@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use leasehold::admin::{self, AdminError};
-use leasehold::{LossReason, ReleaseError, Renewal};
+use leasehold::{Client, LossReason, ReleaseError, Renewal};
+use leasehold_test_servers::{Server, ServerOptions};
 
 use crate::common;
 
@@ -58,6 +59,17 @@ async fn one_endpoint_that_is_away_hinders_no_revocation() {
 
     servers.server(1).kill().unwrap();
     let refused = admin::revoke(&common::builder(&servers), "job", "it is stuck").await.unwrap_err();
+    assert!(matches!(refused, AdminError::NoMajority { .. }), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_outside_the_set_does_not_count_towards_a_revocation() {
+    let (servers, client) = common::connected().await;
+    let held = client.lease("job").ttl(TTL).acquire().await.unwrap();
+    common::eventually("all three hold it", || held.votes() == 3).await;
+    let stranger = Server::start(ServerOptions::default()).unwrap();
+    let list = Client::builder().endpoints([servers.servers()[0].url(), stranger.url()]);
+    let refused = admin::revoke(&list, "job", "it is stuck").await.unwrap_err();
     assert!(matches!(refused, AdminError::NoMajority { .. }), "{refused}");
 }
 

@@ -17,7 +17,7 @@ use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::call::CallError;
 use leasehold_proto::wire::lock_record::REVOCATION_MS;
 use leasehold_proto::wire::operation::Operation;
-use leasehold_proto::{ClientId, JoinRequest, LockRecord, OwnerId, SetRecord, Space};
+use leasehold_proto::{ClientId, JoinReply, JoinRequest, LockRecord, OwnerId, SetRecord, Space};
 
 use crate::mutation::SimMutation;
 use crate::plan::{Data, ServerPlan};
@@ -124,10 +124,14 @@ impl Server {
         self.store.membership(&self.space).map(|(record, voter)| (record, voter.is_some()))
     }
 
-    /// Whether its process is confirmed in a roster. A copy is asked, because a look could start a quarantine.
+    /// Its reply to a look. A copy is asked, because a look could start a quarantine.
+    pub(crate) fn look(&self, now: At) -> Option<JoinReply> {
+        self.store.clone().join(&self.space, &JoinRequest::Look, self.time_us(now)).ok()
+    }
+
+    /// Whether its process is confirmed in a roster.
     pub(crate) fn is_confirmed(&self, now: At) -> bool {
-        let reply = self.store.clone().join(&self.space, &JoinRequest::Look, self.time_us(now));
-        reply.is_ok_and(|reply| reply.roster.is_some_and(|accepted| accepted.is_confirmed))
+        self.look(now).and_then(|reply| reply.roster).is_some_and(|accepted| accepted.is_confirmed)
     }
 
     /// The text that batches must name.

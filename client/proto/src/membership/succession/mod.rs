@@ -8,11 +8,12 @@
 mod peers;
 mod rosters;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use self::rosters::Rosters;
 use super::join::{JoinReply, JoinRequest, SetRecord};
-use super::{Membership, MembershipError, Next};
+use super::{Membership, MembershipError, Next, is_in};
 use crate::quorum::{EndpointId, EndpointSet};
 use crate::time::Moment;
 
@@ -79,6 +80,22 @@ impl Membership {
             Succession::Peers => self.contradicted_by_peers(now, endpoint),
             Succession::Rosters(rosters) => rosters.contradicted,
         }
+    }
+
+    /// The members whose processes count each other, one endpoint for each. If they are a majority, every round that
+    /// succeeds has a vote of one of these processes, until a successor's quarantine has ended. Any other endpoint may be a
+    /// second server of its member, which some clients do not reach.
+    #[must_use]
+    pub fn undisputed(&self, now: Moment) -> EndpointSet {
+        if let Succession::Rosters(rosters) = &self.succession {
+            return rosters.agreeing;
+        }
+        let member_of = |endpoint| {
+            let (reply, set) = (self.reply(endpoint)?, self.set.as_ref()?);
+            let votes = is_in(reply, set.set) && reply.voter.is_some();
+            (votes && self.rival_error(now, endpoint).is_none()).then_some((reply.id, endpoint))
+        };
+        self.quorum().ids().filter_map(member_of).collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
     /// The error if the other members of a set for failovers do not count this endpoint's process.
