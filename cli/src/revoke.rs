@@ -35,7 +35,9 @@ pub(crate) struct RevokeArgs {
 pub(crate) async fn run(args: RevokeArgs) -> Result<ExitCode, AdminError> {
     let builder = args.endpoints.builder()?;
     let revoked = admin::revoke(&builder, &args.name, &args.reason).await;
-    for slot in status::find_slots(&builder, &args.name, revoked.is_err()).await {
+    // After any other error, the name of a slot would fail in the same way.
+    let may_mean_slot = matches!(revoked, Err(AdminError::NotHeld { .. }));
+    for slot in status::find_slots(&builder, &args.name, may_mean_slot).await {
         log!("{} has a name of its own, and is not revoked", slot.name);
     }
     other_lease::warn(&args.endpoints, &builder, &args.name, 1).await;

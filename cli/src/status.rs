@@ -106,8 +106,10 @@ fn print_leases(status: &Status) {
         return;
     }
     print_held(&status.leases);
-    if status.is_cut {
-        say!("there are more: raise --limit, or name the lease");
+    if !has_majorities(&status.endpoints) {
+        say!("there may be more, because too few endpoints vote");
+    } else if status.is_cut {
+        say!("there may be more: raise --limit, or name the lease");
     }
 }
 

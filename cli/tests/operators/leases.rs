@@ -48,6 +48,28 @@ async fn a_stuck_lease_is_found_and_taken_away() {
     assert!(!again.status.success() && text(&again).contains("nobody is known to hold"), "{}", text(&again));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_majority_no_advice_leads_away_from_the_lost_servers() {
+    let mut servers = RedisServers::start().unwrap();
+    let urls = servers.urls().join(",");
+    let builder = Client::builder().endpoints(servers.urls()).ttl(Duration::from_secs(30));
+    admin::declare_new(builder.clone()).await.unwrap();
+    let held = builder.connect().await.unwrap().lease("job").acquire().await.unwrap();
+    let has_lock =
+        |&at: &usize| servers.servers()[at].command(&["EXISTS", "lh:lock:job"]).unwrap().to_string() == "1";
+    let kept = (0..3).find(has_lock).unwrap();
+    (0..3).filter(|&at| at != kept).for_each(|at| servers.server(at).kill().unwrap());
+
+    let listed = text(&leasehold(&["status"], &urls));
+    assert!(
+        listed.contains("may be more, because too few endpoints vote") && !listed.contains("--limit"),
+        "{listed}"
+    );
+    let refused = text(&leasehold(&["revoke", "job", "--reason", "it is stuck"], &urls));
+    assert!(refused.contains("start the server") && !refused.contains("--holders"), "{refused}");
+    drop(held);
+}
+
 #[test]
 fn the_doctor_finds_five_things_that_are_wrong_at_once() {
     let (mut servers, others) = (RedisServers::start().unwrap(), RedisServers::start().unwrap());

@@ -15,7 +15,8 @@ use crate::error::{EndpointReason, EndpointReasons};
 /// The longest reason, in characters.
 const REASON_LEN_MAX: usize = 200;
 
-const DISPUTED: &str = "it does not count as a member yet, so the holder may use another server in its place";
+const DISPUTED: &str = "it is no member, or has just restarted or taken over, so the holder may use another server in \
+     its place; wait until it votes";
 
 /// Forbids the current holder of the lease `name` to renew it.
 ///

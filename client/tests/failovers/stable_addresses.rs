@@ -99,7 +99,7 @@ async fn a_revocation_does_not_count_a_new_primary_while_the_holder_may_use_the_
     let operator = builder(fixture.ways[1].each_ref().map(Proxy::url));
     let refused = admin::revoke(&operator, "job", "it is stuck").await.unwrap_err().to_string();
     assert!(refused.contains("the holder may keep the lease"), "{refused}");
-    assert!(refused.contains("does not count as a member yet"), "{refused}");
+    assert!(refused.contains("another server in its place"), "{refused}");
     held.renew().await.unwrap();
 
     // The second and the third member are a majority without either primary.
