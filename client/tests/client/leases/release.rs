@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use leasehold::LossReason;
+use futures::future::join_all;
+use leasehold::{EndpointState, LossReason};
 
 use crate::common;
 
@@ -134,4 +135,32 @@ async fn a_release_that_a_full_disk_has_refused_is_repeated() {
 
     server.command(&["CONFIG", "SET", "save", ""]).unwrap();
     common::eventually("the release runs", || common::lock_value(&server, "job").is_none()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_hangs_for_longer_than_any_ttl_still_gets_its_releases() {
+    let ttl = Duration::from_secs(3);
+    let servers = common::lasting_servers_with_ttl(ttl).await;
+    let client = common::connect(common::builder(&servers).max_ttl(ttl).ttl(ttl)).await;
+    let hung = &servers.servers()[2];
+    hung.pause().unwrap();
+    // Some of these names ask the hung server first. It grants them when it resumes.
+    let leases = join_all((0..16).map(|job| client.lease(format!("job:{job}")).acquire())).await;
+    // From here on, releases wait in the client instead of following on the connection.
+    let is_silent = || matches!(client.endpoints()[2].state, EndpointState::Unreachable { .. });
+    common::eventually("it counts as unreachable", is_silent).await;
+    for lease in leases {
+        lease.unwrap().release().await.unwrap();
+    }
+    // The length of the fault.
+    tokio::time::sleep(ttl + ttl / 2).await;
+
+    hung.resume().unwrap();
+    let has_granted = || hung.command(&["KEYS", "lh:fence:*"]).unwrap().to_string() != "[]";
+    common::eventually("it has granted locks", has_granted).await;
+    // Reading a key that has expired makes the server count it.
+    let is_gone = |job| common::lock_value(hung, &format!("job:{job}")).is_none();
+    common::eventually("the locks are gone", || (0..16).all(is_gone)).await;
+    let stats = hung.command(&["INFO", "stats"]).unwrap().to_string();
+    assert!(stats.contains("expired_keys:0"), "they were not released: {stats}");
 }

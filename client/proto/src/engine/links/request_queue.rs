@@ -113,14 +113,11 @@ impl RequestQueue {
         }
     }
 
-    /// Releases that were kept during an outage come first, unless they have expired.
+    /// Releases that were kept during an outage come first, however old they are. A server that has hung runs the
+    /// acquisition only when it resumes, so the lock's TTL begins then.
     fn pop_other(&mut self, now: Moment, by_age: bool) -> Option<QueuedRequest> {
-        while self.late_from <= now
-            && let Some(request) = self.late.pop_front()
-        {
-            if request.expires > now {
-                return Some(request);
-            }
+        if self.late_from <= now && !self.late.is_empty() {
+            return self.late.pop_front();
         }
         match (self.holders.front(), self.acquisitions.front()) {
             (Some(holder), Some(other)) if by_age && other.number < holder.number => {
