@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use leasehold_sim::plan::{Assumptions, Bias, FaultKind, Plan};
+use leasehold_sim::plan::{Assumptions, Bias, Fault, FaultKind, Plan};
 use leasehold_sim::saved_plan::SavedPlan;
 use leasehold_sim::situation::Situation;
 use leasehold_sim::swarm::Swarm;
@@ -86,6 +86,25 @@ fn a_release_may_wait_for_its_connection() {
     for seed in [2_027_010_203_509, 2_027_010_209_605] {
         let plan = Plan::draw(seed);
         assert!(plan.network.reconnect_ms > 400, "seed {seed} draws another plan");
+        assert_eq!(simulate(&plan, Options::default()).violations, []);
+    }
+}
+
+/// A server hangs for longer than any TTL, and then grants a lock. Waiters starve behind it while another server is cut off.
+#[test]
+fn a_release_outlasts_the_hang_of_its_server() {
+    let plan = Plan::draw(20_270_105_000_048_809);
+    let hangs = |fault: &Fault| matches!(fault.kind, FaultKind::HangServer { endpoint: 2 });
+    assert!(plan.faults.iter().any(hangs) && plan.terms.ttl_ms_low == 17_040, "this seed draws another plan");
+    assert_eq!(simulate(&plan, Options::default()).violations, []);
+}
+
+/// A lock has the id of a waiting client. In one seed, it is that of a dead twin. In the other, faults lost its release twice.
+#[test]
+fn a_leftover_lock_is_not_taken_for_that_of_a_waiter() {
+    for (seed, ttl_ms_low) in [(20_270_105_000_012_562, 17_287), (20_270_105_000_041_661, 17_259)] {
+        let plan = Plan::draw(seed);
+        assert_eq!(plan.terms.ttl_ms_low, ttl_ms_low, "seed {seed} draws another plan");
         assert_eq!(simulate(&plan, Options::default()).violations, []);
     }
 }

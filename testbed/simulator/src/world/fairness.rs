@@ -1,5 +1,8 @@
 //! Checks that waiters get a free lock.
 
+use leasehold_proto::OwnerId;
+use leasehold_proto::wire::operation::{Action, Operation};
+
 use super::callers::bound_ns;
 use super::engines::ROOT;
 use super::{Event, World};
@@ -83,15 +86,28 @@ impl World<'_> {
             self.endpoint_was_well(*endpoint, calm_since)
                 && self.voted_since(*endpoint, calm_since)
                 && (0..self.hosts.len()).all(|host| self.is_member(host, *endpoint))
-                && self.nobody_holds(*endpoint, name)
+                && self.nobody_holds(*endpoint, name, calm_since)
         };
         let grantors = (0..self.plan.named_servers()).filter(can_grant).count();
         let majority = self.majority(0) as usize;
         (grantors >= majority).then(|| self.waits_since(name, calm_since)).flatten()
     }
 
-    /// Whether a name is free, or locked only by a pending attempt.
-    fn nobody_holds(&self, endpoint: usize, name: usize) -> bool {
+    /// Records a request that may take a lock, or that releases one.
+    pub(super) fn note_asked(&mut self, host: usize, endpoint: usize, operation: &Operation) {
+        let (asked, lock) = (&mut self.hosts[host].asked, (operation.owner, endpoint));
+        if operation.action.may_take_lock() {
+            asked.insert(lock, None);
+        } else if operation.action == Action::Release
+            && let Some(released_at) = asked.get_mut(&lock)
+        {
+            released_at.get_or_insert(self.now);
+        }
+    }
+
+    /// Whether a name is free, or locked only by a process that waits for it. A lock whose release was sent before
+    /// `calm_since` is a leftover: [`Rule::Litter`] judges whether a fault excuses it.
+    fn nobody_holds(&self, endpoint: usize, name: usize, calm_since: At) -> bool {
         let server = &self.servers[endpoint];
         if server.is_free(&self.names[name], self.now) {
             return true;
@@ -106,9 +122,11 @@ impl World<'_> {
         if self.hosts.iter().any(|host| host.leases.values().any(is_won)) {
             return false;
         }
+        let owner = lock.split(':').next().and_then(OwnerId::from_hex);
         let is_asking = |host: &super::host::Host| {
             let waits = host.leases.values().any(|lease| lease.name == name && lease.outcome.is_none());
-            waits && lock.starts_with(&host.client.to_string())
+            let asked = owner.and_then(|owner| host.asked.get(&(owner, endpoint)));
+            waits && asked.is_some_and(|released_at| released_at.is_none_or(|at| at >= calm_since))
         };
         self.hosts.iter().any(is_asking)
     }

@@ -1,7 +1,7 @@
 //! A host: its clocks, its client's engine, and the tasks that request leases. It can be paused, and it can
 //! die.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use leasehold_proto::engine::{Command, Engine, EngineParams, LeaseId, Notification, Smoothing};
@@ -59,6 +59,8 @@ pub(super) struct Host {
     pub(super) flood: HashSet<LeaseId>,
     /// Owners that have released their lock on any endpoint, or whose request was duplicated.
     pub(super) released: HashSet<OwnerId>,
+    /// The locks that this process has asked for, by owner and endpoint, and when it first sent their release there.
+    pub(super) asked: HashMap<(OwnerId, usize), Option<At>>,
     /// The connections for notifications, by server. Empty until the engine listens.
     pub(super) subscriptions: Vec<Subscription>,
     /// The state of the mutations between the client and its endpoints.
@@ -95,6 +97,7 @@ impl Host {
             tasks: (0..host.tasks).map(task).collect(),
             flood: HashSet::new(),
             released: HashSet::new(),
+            asked: HashMap::new(),
             subscriptions: Vec::new(),
             edge: Edge::default(),
         }
@@ -207,6 +210,7 @@ impl World<'_> {
             self.cut(host, endpoint);
         }
         self.hosts[host].edge = Edge::default();
+        self.hosts[host].asked.clear();
         self.hosts[host].flood.clear();
         self.hosts[host].missed.clear();
     }

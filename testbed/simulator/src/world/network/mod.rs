@@ -139,7 +139,7 @@ impl World<'_> {
         self.use_core_for_call();
         let Some(endpoint) = self.hosts[host].engines.server(set, endpoint) else { return };
         self.note(|_| format!("host {host}: call {} to {endpoint}: {}", id.0, words(&ask)));
-        self.note_operations(host, &ask);
+        self.note_operations(host, endpoint, &ask);
         let changed =
             self.options.mutation.and_then(|mutation| self.change_call(mutation, host, endpoint, &mut ask));
         self.use_raw_clock(host, &mut ask);
@@ -489,9 +489,10 @@ impl World<'_> {
     }
 
     /// Records what the checker must know about a call.
-    fn note_operations(&mut self, host: usize, ask: &Ask) {
+    fn note_operations(&mut self, host: usize, endpoint: usize, ask: &Ask) {
         let Ask::Run { operations, .. } = ask else { return };
         for operation in operations {
+            self.note_asked(host, endpoint, operation);
             match operation.action {
                 Action::Release => self.look_for_remains(host, operation),
                 Action::AdvanceToken { .. } => {
