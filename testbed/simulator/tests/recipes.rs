@@ -2,7 +2,9 @@
 #![allow(missing_docs, reason = "a test")]
 
 use leasehold_sim::plan::{Bias, Plan};
+use leasehold_sim::situation::Situation;
 use leasehold_sim::swarm::Swarm;
+use leasehold_sim::world::{Options, simulate};
 
 #[test]
 fn callers_with_seniority_and_several_names_leave_no_name_idle_and_break_no_other_rule() {
@@ -13,4 +15,14 @@ fn callers_with_seniority_and_several_names_leave_no_name_idle_and_break_no_othe
     assert!(report.failures.is_empty(), "{:#?}", report.failures);
     let counts = report.counts;
     assert!(counts.grants > 10_000 && counts.idleness_judged > 100, "{counts:?}");
+}
+
+/// A server that has hung knows only the earlier process of another. The client keeps its releases for that one back.
+#[test]
+fn a_release_may_wait_while_its_endpoint_is_asked_again() {
+    let plan = Plan::draw_from(Some(Bias::Recipes), 2_865);
+    assert_eq!(plan.terms.ttl_ms_low, 18_718, "this seed draws another plan");
+    let outcome = simulate(&plan, Options::default());
+    assert_eq!(outcome.violations, []);
+    assert!(outcome.situations.contains(&Situation::ReleaseKeptBack));
 }

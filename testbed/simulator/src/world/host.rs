@@ -61,6 +61,8 @@ pub(super) struct Host {
     pub(super) released: HashSet<OwnerId>,
     /// The locks that this process has asked for, by owner and endpoint, and when it first sent their release there.
     pub(super) asked: HashMap<(OwnerId, usize), Option<At>>,
+    /// When it last asked each endpoint about its membership.
+    pub(super) joined_at: BTreeMap<usize, At>,
     /// The connections for notifications, by server. Empty until the engine listens.
     pub(super) subscriptions: Vec<Subscription>,
     /// The state of the mutations between the client and its endpoints.
@@ -98,6 +100,7 @@ impl Host {
             flood: HashSet::new(),
             released: HashSet::new(),
             asked: HashMap::new(),
+            joined_at: BTreeMap::new(),
             subscriptions: Vec::new(),
             edge: Edge::default(),
         }

@@ -87,7 +87,12 @@ impl World<'_> {
         self.counts.remains_judged += 1;
         for endpoint in self.hosts[*host].list.clone() {
             // A client keeps its releases while an endpoint does not vote. A quarantine outlasts their locks.
-            let votes = self.is_member(*host, endpoint) && self.voted_since(endpoint, *since);
+            // While it asks such an endpoint again, that endpoint's state is briefly that of a member.
+            let reply_by = |at: &At| at.plus_ms(self.plan.terms.request_timeout_ms.into());
+            let is_asked_again =
+                self.hosts[*host].joined_at.get(&endpoint).is_some_and(|at| self.now <= reply_by(at));
+            let votes =
+                self.is_member(*host, endpoint) && !is_asked_again && self.voted_since(endpoint, *since);
             let could_go = votes && self.path_was_well(*host, endpoint, *since);
             let remains = endpoints & (1 << endpoint) != 0 && self.holds(endpoint, name, *owner);
             if remains && !votes {

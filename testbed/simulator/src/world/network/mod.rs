@@ -490,7 +490,10 @@ impl World<'_> {
 
     /// Records what the checker must know about a call.
     fn note_operations(&mut self, host: usize, endpoint: usize, ask: &Ask) {
-        let Ask::Run { operations, .. } = ask else { return };
+        let Ask::Run { operations, .. } = ask else {
+            self.hosts[host].joined_at.insert(endpoint, self.now);
+            return;
+        };
         for operation in operations {
             self.note_asked(host, endpoint, operation);
             match operation.action {
