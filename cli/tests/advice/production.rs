@@ -63,7 +63,7 @@ pub(crate) fn one_server_grows_to_three() -> Verdict {
 fn repointed() -> ([RedisServers; 2], [Proxy; 3], Scene) {
     let [old, new] = [(); 2].map(|()| RedisServers::start_with(lasting()).unwrap());
     let names = old.servers().each_ref().map(|server| Proxy::start(server.port()).unwrap());
-    let scene = Scene::begin(&names.each_ref().map(Proxy::url).join(","), CREATE);
+    let scene = Scene::begin_connected(&names.each_ref().map(Proxy::url).join(","), CREATE);
     (1..3).for_each(|index| names[index].set_target(new.servers()[index].port()));
     ([old, new], names, scene)
 }

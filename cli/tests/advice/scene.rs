@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use leasehold::{Client, Lease};
+use leasehold::{Client, EndpointState, Lease};
 use leasehold_splits::history::{History, now_ns};
 use leasehold_test_servers::isolated;
 use tokio::runtime::{Builder, Runtime};
@@ -49,6 +49,21 @@ pub(crate) struct Scene {
 impl Scene {
     /// Makes a set with this command, and puts it to use.
     pub(crate) fn begin(urls: &str, declaration: &str) -> Self {
+        Self::begin_with_clients(urls, declaration).0
+    }
+
+    /// The same, and waits until both clients have reached every endpoint. Names that change before then reach a client one by one.
+    pub(crate) fn begin_connected(urls: &str, declaration: &str) -> Self {
+        let (scene, clients) = Self::begin_with_clients(urls, declaration);
+        let begun = Instant::now();
+        while clients.iter().flat_map(Client::endpoints).any(|one| one.state != EndpointState::Ready) {
+            assert!(begun.elapsed() < PATIENCE, "the clients do not connect");
+            std::thread::sleep(LOOK_EVERY);
+        }
+        scene
+    }
+
+    fn begin_with_clients(urls: &str, declaration: &str) -> (Self, [Client; 2]) {
         let (is_made, told) = leasehold(declaration, urls);
         assert!(is_made, "{told}");
         assert!(runs_job(urls), "the job's first start");
@@ -61,8 +76,9 @@ impl Scene {
         let lease = scene.runtime.block_on(holder.lease(NAME).ttl(TTL).wait(PATIENCE).acquire()).unwrap();
         let holding = hold(0, lease, Arc::clone(&scene.history), scene.is_over.subscribe());
         scene.callers.push(scene.runtime.spawn(holding));
-        scene.keep_asking(&scene.connect(&scene.urls));
-        scene
+        let rival = scene.connect(&scene.urls);
+        scene.keep_asking(&rival);
+        (scene, [holder, rival])
     }
 
     /// Runs `leasehold` with these endpoints, whatever comes of it. Returns its output.
