@@ -54,7 +54,7 @@ trials: test-simulator ## Run the longer tests: simulator, loadgen under each fa
 long: ## Run the tests that take longer: hours of outage, millions of rows
 	@$(WITH) all -- scripts/test $@
 
-released: ## Build and run the programs that were written for released versions, with today's crates
+released: ## Build and run the programs that were written for the last release, with today's crates
 	@$(WITH) all -- scripts/released
 
 providers: ## Use TLS in a service outside the workspace that has rustls's other provider, and in one with both
@@ -63,15 +63,12 @@ providers: ## Use TLS in a service outside the workspace that has rustls's other
 python: ## Build the Python package's wheel, and run pytest on real servers, ruff and mypy; needs Python 3.10 and openssl
 	@$(WITH) redis -- scripts/python
 
-# The released commit that `make rollout` and `make semver` compare with: a folder in verify/released.
-RELEASE ?= a5cff275
-
-rollout: ## Replace running instances of a released version (RELEASE) by this one, and back again; needs git history
-	@old="$$(scripts/released restore "$(RELEASE)")" && new="$$(scripts/released build "$(RELEASE)")" && \
+rollout: ## Replace running instances of the last release by this one, and back again; needs git history
+	@old="$$(scripts/released restore)" && new="$$(scripts/released build)" && \
 		$(WITH) redis postgresql -- cargo run --locked --quiet -p leasehold-released -- rollout "$$old" "$$new"
 
-semver: ## Find what the interface lost since RELEASE; needs `cargo install cargo-semver-checks`
-	@exec scripts/semver "$(RELEASE)"
+semver: ## Find what the interface lost since the last release; needs `cargo install cargo-semver-checks`
+	@exec scripts/semver
 
 prove: ## The model in full, every negative control, ten minutes of fresh seeds in virtual time (results/example-prove)
 	@cargo build --release --locked -p loadgen && exec scripts/prove "$(TARGET)/release/loadgen"

@@ -1,11 +1,12 @@
-//! Released versions beside this one. Each has a folder here, called like its commit, which nobody edits. docs/compatibility.md
-//! lists them by version.
+//! Released versions beside this one. Each has a folder here, called like its commit. docs/compatibility.md lists them.
 //!
-//! * `programs/`: programs as users wrote them, outside of the workspace. `scripts/released` runs them with today's crates,
-//!   and gives each folder the manifest `programs.toml`.
+//! * `data/`: what that version wrote, unless an earlier one wrote the same formats. Nobody edits it, and tests open it.
+//!
+//! The last release has three more folders. They change only by an upgrade step of the changelog.
+//!
+//! * `programs/`: programs as users wrote them, outside of the workspace. `scripts/released` runs them with today's crates.
 //! * `python/`: the same for the Python package. `scripts/python` runs them.
 //! * `interfaces/`: names that users wrote into scripts, dashboards and alerts.
-//! * `data/`: what that version wrote, unless an earlier one wrote the same formats. The tests of this crate open it.
 //!
 //! `leasehold-released rollout OLD NEW` replaces running instances of one version by those of another, and back again. `leasehold-released write
 //! OLD DIR` writes the data of a version, and `write-failovers OLD DIR` its sets for failovers. OLD and NEW are folders with built programs: `scripts/released` builds them.
@@ -25,10 +26,7 @@ use leasehold_test_servers::{Discovery, Fsync, Persistence, PostgresServer, Redi
 type Outcome = Result<(), Box<dyn Error>>;
 
 /// The access control list that old instances were set up with.
-const RULES: &str = include_str!("../e3ac7e3/data/leasehold.acl");
-/// The releases that are also tried on a cluster, and whether they can use several sets there.
-const SPREAD: [(&str, bool); 4] =
-    [("d557f4f2", false), ("833402f3", true), ("5b1510a7", true), ("a5cff275", true)];
+const RULES: &str = include_str!("../5c1fb8ad/data/leasehold.acl");
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -36,10 +34,7 @@ fn main() -> ExitCode {
         ["rollout", old, new] => [Memory::Kept, Memory::Evicted]
             .into_iter()
             .try_for_each(|memory| rollout(Path::new(old), Path::new(new), memory))
-            .and_then(|()| match SPREAD.iter().find(|(commit, _)| old.contains(commit)) {
-                Some(&(_, knows_sets)) => spread(Path::new(old), Path::new(new), knows_sets),
-                None => Ok(()),
-            }),
+            .and_then(|()| spread(Path::new(old), Path::new(new))),
         ["write", old, to] => write(Path::new(old), Path::new(to)),
         ["write-failovers", old, to] => write_failovers(Path::new(old), Path::new(to)),
         _ => Err("rollout OLD NEW, write OLD DIR, or write-failovers OLD DIR".into()),
@@ -104,18 +99,23 @@ enum Memory {
     Evicted,
 }
 
-fn rollout(old: &Path, new: &Path, memory: Memory) -> Outcome {
+fn with_released_users() -> ServerOptions {
     let users = RULES.lines().filter_map(|line| line.strip_prefix("user leasehold"));
-    let rules = users
-        .fold(ServerOptions::default(), |all, user| all.setting("user", format!("leasehold{user} >word")));
+    users.fold(ServerOptions::default(), |all, user| all.setting("user", format!("leasehold{user} >word")))
+}
+
+/// Lets a version create the instances' tables, or check them.
+fn run_task(programs: &Path, task: &str, urls: &[String], database: &str) -> Outcome {
+    let mut command = Command::new(programs.join("instance"));
+    let status = command.args([database, task]).env("LEASEHOLD_ENDPOINTS", urls.join(",")).status()?;
+    if status.success() { Ok(()) } else { Err(format!("{task} failed").into()) }
+}
+
+fn rollout(old: &Path, new: &Path, memory: Memory) -> Outcome {
+    let rules = with_released_users();
     let rules = if memory == Memory::Evicted { rules.cache() } else { rules };
     let (servers, database) = (RedisServers::start_with(rules)?, PostgresServer::start()?);
-    let sql = |programs: &Path, task: &str| {
-        let mut command = Command::new(programs.join("instance"));
-        command.args([&database.url(), task]).env("LEASEHOLD_ENDPOINTS", servers.urls().join(","));
-        let status = command.status()?;
-        if status.success() { Ok(()) } else { Err(Box::<dyn Error>::from(format!("{task} failed"))) }
-    };
+    let sql = |programs, task| run_task(programs, task, &servers.urls(), &database.url());
     let caches = || servers.servers().iter().filter(|_| memory == Memory::Evicted);
     for server in caches() {
         server.command(&["FUNCTION", "LOAD", leasehold::functions::LIBRARY])?;
@@ -163,48 +163,26 @@ fn rollout(old: &Path, new: &Path, memory: Memory) -> Outcome {
     Ok(())
 }
 
-/// Spreads an old version's set in a cluster, which that version must then use or refuse, and goes back for a rollback.
-fn spread(old: &Path, new: &Path, knows_sets: bool) -> Outcome {
-    let rules = include_str!("../d557f4f2/data/leasehold.acl")
-        .lines()
-        .find_map(|line| line.strip_prefix("user leasehold "));
-    let options =
-        ServerOptions::default().setting("user", format!("leasehold {} >word", rules.ok_or("no user")?));
-    let (cluster, database) =
-        (start_set(Discovery::Cluster { sets: 2, spares: 0 }, &options)?, PostgresServer::start()?);
-    let old_error = |task: &str| {
-        let mut command = Command::new(old.join("instance"));
-        let output =
-            command.args([&database.url(), task]).env("LEASEHOLD_ENDPOINTS", &cluster.urls[0]).output()?;
-        std::io::Result::Ok(
-            (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned()),
-        )
-    };
+/// Spreads the old version's set in a cluster, and goes back to one set. Both versions work side by side each time.
+fn spread(old: &Path, new: &Path) -> Outcome {
+    let cluster = start_set(Discovery::Cluster { sets: 2, spares: 0 }, &with_released_users())?;
+    let database = PostgresServer::start()?;
     let (builder, runtime) = (Client::builder().endpoints(&cluster.urls), tokio::runtime::Runtime::new()?);
-    old_error("create")?.map_or(Ok(()), Err)?;
-    for (sets, second) in [(2, if knows_sets { old } else { new }), (1, old)] {
+    run_task(old, "create", &cluster.urls, &database.url())?;
+    for sets in [2, 1] {
         runtime.block_on(admin::spread(&builder, sets))?;
         runtime.block_on(async {
             builder.clone().connect().await?.wait_until_ready(Duration::from_secs(60)).await
         })?;
-        if sets > 1
-            && !knows_sets
-            && !old_error("old")?.is_some_and(|error| error.contains("does not follow the protocol"))
-        {
-            return Err("the old version has not refused several sets".into());
-        }
         let start = |programs, name| {
             Instance::start(programs, &format!("{name}-on-{sets}"), &cluster.urls, &database.url())
         };
-        let mut running = [start(new, "first")?, start(second, "second")?];
+        let mut running = [start(new, "new")?, start(old, "old")?];
         running.iter_mut().try_for_each(|instance| instance.work(100))?;
         running.into_iter().try_for_each(Instance::end)?;
     }
-    old_error("check")?.map_or(Ok(()), Err)?;
-    let verb = if knows_sets { "used" } else { "refused" };
-    println!(
-        "PASSED (several sets): the old version {verb} them, and worked again with one; nobody paid twice"
-    );
+    run_task(old, "check", &cluster.urls, &database.url())?;
+    println!("PASSED (several sets): both versions used them, and then one set; nobody paid twice");
     Ok(())
 }
 
@@ -280,10 +258,7 @@ fn write(old: &Path, to: &Path) -> Outcome {
     let sqlite = format!("sqlite:{}", to.join("sqlite.db").display());
     for url in [database.url(), sqlite] {
         let mut steps = writer(&url).output()?.stdout;
-        // Steps came with tables of version 2.
-        if old.join("write_steps").exists() {
-            steps.extend(Command::new(old.join("write_steps")).arg(url).output()?.stdout);
-        }
+        steps.extend(Command::new(old.join("write_steps")).arg(url).output()?.stdout);
         fs::write(to.join("steps.txt"), steps)?;
     }
     let dump = Command::new("pg_dump").args(["--inserts", "--no-owner", &database.url()]).output()?;
