@@ -29,7 +29,7 @@
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 15
+local LIBRARY_VERSION = 16
 
 -- Runs on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
 local function make_library()
@@ -1000,7 +1000,7 @@ end
 local function settle_token(lock, holder, fence, text, token, ttl, last)
   local has_counters = is_copying or is_cluster
   if has_counters then
-    -- Up to version 11, a counter was only expected.
+    -- Version 15 may have inherited the note on a counter without its value.
     if not (last or space.counters[fence]) and check_key(fence) then return delete(lock) end
     last = counter_of(fence, last)
   end
@@ -1656,7 +1656,7 @@ do -- fast_batch.lua
 --   W LOCK HOLDER FENCE              acquire or wait; the proposal is the ticket
 --   Q LOCK HOLDER FENCE TTL TICKET   acquire or wait; the ticket 0 means acquire only
 --   X LOCK OWNER:                    release
---   Y LOCK HOLDER FENCE              extend; HOLDER has the lease's token. Version 12 would take a letter before X for an acquisition
+--   Y LOCK HOLDER FENCE              extend; HOLDER has the lease's token
 -- Returns only the clock if each operation released its lock, or holds it with the token in HOLDER. Otherwise the same as lh_run.
 
 local ACQUIRE, WAIT, WITH_TERMS, RELEASE, EXTEND = byte('AWQXY', 1, 5) -- RELEASE follows the acquisitions, and EXTEND precedes all of batch.lua
@@ -1904,7 +1904,7 @@ end
 
 do -- join.lua
 -- lh_join SPACE, then one of:
---   look                                       only reply
+--   look [PROTOCOL]                            only reply. A client begins with this, and tells the version of its own library
 --   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it. A first set starts a
 --                                              quarantine, unless the server was declared new
 --   return NOW SET ID TTL MEMBERS FROM [MS]    become this member again after a loss of data; starts a quarantine. MS is the longest
@@ -2151,12 +2151,6 @@ local function read_lock(key)
   return text or '', left_ms
 end
 
--- Libraries before 14 kept a queue in a key. It soon expires, and its waiters rejoin meanwhile.
-local function count_earlier_waiters(name)
-  local waiters = pcall_redis('ZCARD', match(space.name, '^(.+)@') .. ':queue:' .. name)
-  return type(waiters) == 'number' and waiters or 0
-end
-
 local function show(arguments)
   read_clock()
   space = spaces[arguments[1]] or new_space(arguments[1])
@@ -2168,7 +2162,7 @@ local function show(arguments)
     local lock, lock_ms = read_lock(space.lock .. name)
     local grace, grace_ms = read_lock(space.grace .. name)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
-    local parts = {lock, lock_ms, grace, grace_ms, max(count_waiters(name), count_earlier_waiters(name)),
+    local parts = {lock, lock_ms, grace, grace_ms, count_waiters(name),
       read_text(space.revoked .. owner) or copy_of(space.revoked .. owner) or '', read_text(space.client .. client_of(owner)) or ''}
     for _, part in ipairs(parts) do reply[#reply + 1] = part end
   end
@@ -2213,6 +2207,8 @@ do -- upgrade.lua
 -- NONCE is random. Both functions return the number of spaces handed over.
 
 local HANDOVER_MS = 10000
+-- The memory of an older library is incomplete, and would lose votes without a quarantine. Its keys stay.
+local ARRIVING_VERSION_MIN = 15
 
 -- The fields of a space that are handed over. Key names are not, because another version may use different ones. Nor are
 -- wait queues: waiters ask again, and their tickets give them their places back.
@@ -2231,40 +2227,12 @@ local function depart(arguments)
     for _, field in ipairs(HANDED_OVER) do states[name][field] = of[field] end
   end
   local leaving = {version = LIBRARY_VERSION, nonce = arguments[2], spaces = states, has_voted = has_voted}
-  -- Up to version 11, a library would ignore the notes. So it finds no spaces, and starts a quarantine.
-  if is_copying or is_cluster then leaving.spaces, leaving.noted_spaces = {}, states end
   if is_copying then leaving.copies, leaving.job_copies = copies, job_copies end
   local to = new_space(arguments[1])
   call('SELECT', to.database)
   call('SET', to.handover, cmsgpack.pack(leaving), 'PX', HANDOVER_MS)
   forget_spaces() -- unless lh_arrive follows, the next batch starts a quarantine
   return count
-end
-
--- Fills in what earlier versions do not hand over.
-local function complete_space(state, arriving)
-  space.process = space.process or random_id() -- version 4 had no process id
-  -- Up to version 8, nothing tells how long its locks last.
-  space.locks_until_us = state.locks_until_us or now_us + space.ttl_ms * 1000
-  -- Up to version 8, only the reason tells.
-  if state.is_precaution == nil then space.is_precaution = find(space.quarantine_reason, 'has no record of earlier votes$') ~= nil end
-  -- A replica may have missed the upgrade too. Up to version 9, it began a wait by its own record's TTL.
-  if is_promoted and now_us < space.quarantine_until_us and not arriving.version then
-    start_quarantine(space, TTL_MS_MAX, 'it is a new primary, and may have missed a later set')
-  end
-  -- Up to version 11, only a declaration leaves a server outside a started set without the end of any quarantine.
-  if state.is_declared == nil then space.is_declared = space.started == '0' and space.quarantine_until_us == 0 end
-  -- Up to version 12, a promoted server accepted a declaration.
-  if state.is_promoted == nil and is_promoted then
-    space.is_promoted, space.is_declared = true, false
-    if space.is_precaution then space.quarantine_reason, space.is_precaution = PROMOTED, false end
-  end
-  if arriving.has_voted then return weigh_notes(space.expected) end
-  -- Up to version 11, nothing tells whether a member has voted since its first wait, and `expected` is one table.
-  local is_first_wait = space.is_unknown and now_us < space.quarantine_until_us
-  has_voted[space.name] = (space.voter or space.from ~= '-') and not is_first_wait or nil
-  space.expected = new_notes()
-  for key, until_us in pairs(state.expected or {}) do add_note(space.expected, key, nil, (until_us - now_us) / 1000) end
 end
 
 local function arrive(arguments)
@@ -2275,19 +2243,19 @@ local function arrive(arguments)
   local packed = read_text(from.handover)
   call('DEL', from.handover)
   local arriving = packed and cmsgpack.unpack(packed)
-  if not arriving or arriving.nonce ~= arguments[2] then return 0 end
-  for name in pairs(arriving.has_voted or {}) do has_voted[name] = true end
+  if not arriving or arriving.nonce ~= arguments[2] or (arriving.version or 0) < ARRIVING_VERSION_MIN then return 0 end
+  for name in pairs(arriving.has_voted) do has_voted[name] = true end
   if arriving.copies then
     if next(spaces) then return 0 end -- outside a transaction, other calls may have made copies of their own
     is_copying, copies, job_copies = true, weigh_notes(arriving.copies), weigh_notes(arriving.job_copies)
   end
   local count = 0
-  for name, state in pairs(arriving.noted_spaces or arriving.spaces) do
+  for name, state in pairs(arriving.noted_spaces or arriving.spaces) do -- version 15 uses both names
     if not spaces[name] then
       space = new_space(name)
       for field, value in pairs(state) do space[field] = value end
       space.failovers = is_for_failovers(space.members)
-      complete_space(state, arriving)
+      weigh_notes(space.expected)
       if is_copying and not arriving.copies then begin_copies(space) end
       if is_copying then space.touch_us = 0 end
       update_plain(space)

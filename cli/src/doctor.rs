@@ -4,8 +4,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use leasehold::admin::{AdminError, Finding};
-use leasehold::internal::Diagnosis;
+use leasehold::internal::admin::{AdminError, Diagnosis, Finding};
 use leasehold::internal::terminal::{log, print_json, say};
 use serde_json::json;
 

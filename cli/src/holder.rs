@@ -1,6 +1,6 @@
 //! Whether a lease is held, and by whom.
 
-use leasehold::admin::{Holder, LeaseReport, LeaseStanding};
+use leasehold::internal::admin::{Holder, LeaseReport, LeaseStanding};
 
 /// Whether somebody may be at work under the lease.
 pub(crate) const fn is_held(lease: &LeaseReport) -> bool {

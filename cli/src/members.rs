@@ -5,10 +5,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use leasehold::admin::{self, AdminError, EndpointReport};
+use leasehold::internal::admin::{self, AdminError, EndpointReport, Failure, Operator};
 use leasehold::internal::advice::{Action, Check};
 use leasehold::internal::terminal::{log, say};
-use leasehold::internal::{Failure, LISTED_TTL_MS_MAX, Operator, remedy, settings};
+use leasehold::internal::{LISTED_TTL_MS_MAX, remedy, settings};
+use leasehold::{ClientBuilder, ConfigError};
 
 use crate::endpoints::{Endpoints, word};
 
@@ -45,7 +46,7 @@ pub(crate) enum MembersCommand {
     /// Spread the names over several sets in a Redis Cluster, or go back to one
     ///
     /// All leases end, none is granted until a quarantine of about 31 s has passed, whatever the TTL is, and a scheduled job may be repeated or skipped. With several sets, TTLs longer
-    /// than 20 s fail, and clients older than 0.1.7 are refused. Clients need no restart. If the command is interrupted, run it again.
+    /// than 20 s fail. Clients need no restart. If the command is interrupted, run it again.
     Spread {
         /// How many sets; each needs three primaries of its own
         #[arg(long, value_name = "N")]
@@ -57,8 +58,8 @@ pub(crate) enum MembersCommand {
     },
     /// Make the set fit for failovers, so that its servers may have replicas, or undo that
     ///
-    /// All leases end, none is granted for the set's longest TTL, and a scheduled job with --on-unknown skip may be skipped. Clients older than 0.1.2 cannot use a set
-    /// for failovers. A set of one server may grant a lease twice while its old primary still serves clients.
+    /// All leases end, none is granted for the set's longest TTL, and a scheduled job with --on-unknown skip may be skipped.
+    /// A set of one server may grant a lease twice while its old primary still serves clients.
     Failovers {
         /// Whether the set is made for failovers
         #[arg(value_parser = ["on", "off"])]
@@ -108,9 +109,17 @@ pub(crate) struct FirstSet {
     failovers: bool,
     /// Spread the names over so many sets in a Redis Cluster, each on three primaries of its own
     ///
-    /// With several sets, TTLs longer than 20 s fail, and clients older than 0.1.7 are refused.
+    /// With several sets, TTLs longer than 20 s fail.
     #[arg(long, value_name = "N", default_value_t = 1)]
     sets: usize,
+}
+
+impl FirstSet {
+    fn builder(&self) -> Result<ClientBuilder, ConfigError> {
+        let builder = self.endpoints.builder()?.max_ttl(self.ttl.get()).sets(self.sets);
+        // Without the option, LEASEHOLD_FAILOVERS decides.
+        Ok(if self.failovers { builder.failovers(true) } else { builder })
+    }
 }
 
 /// The longest TTL of a set.
@@ -150,12 +159,10 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, Box<dyn Err
     Ok(ExitCode::SUCCESS)
 }
 
-async fn create(FirstSet { endpoints, ttl, failovers, sets }: FirstSet) -> Result<(), Failure> {
-    let builder = endpoints.builder()?.max_ttl(ttl.get());
-    // Without the option, LEASEHOLD_FAILOVERS decides.
-    let builder = if failovers { builder.failovers(true) } else { builder };
+async fn create(set: FirstSet) -> Result<(), Failure> {
+    let builder = set.builder()?;
     let wait = word(&Check::Wait.into());
-    match OPERATOR.create(&builder, sets).await? {
+    match OPERATOR.create(&builder).await? {
         Some(pause) => {
             say!("the set is made, and grants leases in {} s; {wait} returns then", pause.as_secs() + 1);
         }
@@ -165,9 +172,9 @@ async fn create(FirstSet { endpoints, ttl, failovers, sets }: FirstSet) -> Resul
     Ok(())
 }
 
-async fn declare_new(FirstSet { endpoints, ttl, failovers, sets }: FirstSet) -> Result<(), Failure> {
-    let builder = endpoints.builder()?.max_ttl(ttl.get());
-    let outcome = OPERATOR.declare_new(builder.clone(), failovers, sets).await;
+async fn declare_new(set: FirstSet) -> Result<(), Failure> {
+    let (builder, FirstSet { ttl, failovers, sets, .. }) = (set.builder()?, set);
+    let outcome = OPERATOR.declare_new(&builder).await;
     if !matches!(outcome, Ok(_) | Err(Failure { error: AdminError::NotNew { .. }, .. })) {
         return outcome.map(drop);
     }
@@ -334,9 +341,7 @@ fn show(reports: &[EndpointReport]) -> ExitCode {
 fn tell_sets(reports: &[EndpointReport]) -> bool {
     let Some(sets) = reports.last().and_then(|report| report.set) else { return false };
     let ttl_s = max_ttl(reports).unwrap_or_default().as_secs_f64();
-    say!(
-        "names are spread over {sets} sets: TTLs longer than {ttl_s} s fail, and clients older than 0.1.7 are refused"
-    );
+    say!("names are spread over {sets} sets: TTLs longer than {ttl_s} s fail");
     true
 }
 

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use leasehold::internal::admin;
 use leasehold::internal::terminal::log;
-use leasehold::{Client, ClientBuilder, admin};
+use leasehold::{Client, ClientBuilder};
 use tokio::time;
 
 use crate::endpoints::Endpoints;

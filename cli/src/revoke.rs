@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::admin::{self, AdminError, LeaseReport, LeaseStanding};
+use leasehold::internal::admin::{self, AdminError, LeaseReport, LeaseStanding};
 use leasehold::internal::terminal::{log, say, span};
 
 use crate::endpoints::Endpoints;

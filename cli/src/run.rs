@@ -7,9 +7,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Args, ValueEnum};
+use leasehold::internal::admin;
 use leasehold::internal::terminal::{log, print_error};
 use leasehold::internal::{check_start, request_now};
-use leasehold::{AcquireError, Client, LeaseRequest, OnUnknown, admin};
+use leasehold::{AcquireError, Client, LeaseRequest, OnUnknown};
 use tokio::time::{sleep, timeout};
 
 use crate::endpoints::Endpoints;
@@ -158,7 +159,7 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
             0
         }
         // The client's warning has said for how long.
-        Err(AcquireError::StartUnknown { name }) => {
+        Err(AcquireError::StartUnknown { name, .. }) => {
             log!(
                 "job {name:?} may have started already: the set is new, or endpoints have restarted, lost data or could not be \
                  read. To start it once, check that it has not run, and then run it without {}",

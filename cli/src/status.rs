@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use leasehold::ClientBuilder;
-use leasehold::admin::{self, AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Status};
+use leasehold::internal::admin::{
+    self, AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Status,
+};
 use leasehold::internal::hours_and_minutes;
 use leasehold::internal::terminal::{log, print_json, print_line, print_table, say, span};
 use serde_json::{Value, json};

@@ -236,7 +236,7 @@ mod tests {
         let shape = ClusterShape { primaries: 6, has_replicas: false, spares: 0, node_timeout: long };
         let cluster = RedisCluster::start(shape, &ServerOptions::default()).unwrap();
         let builder = Client::builder().endpoints([cluster.url()]).connect_timeout(Duration::from_secs(10));
-        leasehold::admin::declare_new_sets(builder.clone(), 2).await.unwrap();
+        leasehold::admin::declare_new(builder.clone().sets(2)).await.unwrap();
         // The first set is on the even nodes. The others have the second set, and the directory.
         for (down, expected) in [([2, 4], StatusCode::OK), ([3, 5], StatusCode::SERVICE_UNAVAILABLE)] {
             down.into_iter().for_each(|node| cluster.nodes()[node].pause().unwrap());

@@ -10,7 +10,7 @@ use leasehold_proto::{AttemptFailure, LeaseName, LossReason, Renewal};
 use tracing::Instrument as _;
 
 use crate::config;
-use crate::error::{AcquireError, EndpointReasons, HELD_HERE, LEFT_HERE};
+use crate::error::{AcquireError, EndpointReasons, HeldBy};
 use crate::lease::Lease;
 use crate::runtime::acquisition::Acquisition;
 use crate::runtime::router::Router;
@@ -106,19 +106,19 @@ impl Acquirer {
             waited = elapsed();
             if waited >= wait {
                 let was_late = matches!(loss, LossReason::Released | LossReason::Expired);
-                let error = self.too_late(name);
-                return Err(if was_late { error.of_late_caller() } else { error });
+                return Err(self.too_late(name, was_late));
             }
         }
     }
 
     /// The error for a lease that was over before its caller had it.
-    pub(crate) fn too_late(&self, name: &LeaseName) -> AcquireError {
+    pub(crate) fn too_late(&self, name: &LeaseName, caller_was_late: bool) -> AcquireError {
         match self.terms(name, Duration::ZERO, Duration::ZERO) {
             Err(error) => error,
             Ok(LeaseTerms { ttl, .. }) => AcquireError::ValidityExhausted {
                 name: name.to_string(),
                 ttl: Duration::from_millis(ttl.ms_min().into()),
+                caller_was_late,
                 endpoints: self.router.route(name).reasons(&[]),
             },
         }
@@ -175,11 +175,18 @@ impl Acquirer {
                     |reply: &Option<Reply>| matches!(reply, Some(Reply::Held { .. } | Reply::Waiting { .. }));
                 let held = endpoints.0.into_iter().zip(&replies).filter(|(_, reply)| is_held(reply));
                 let mut endpoints = EndpointReasons(held.map(|(reason, _)| reason).collect());
-                if let Some(lease) = own {
-                    let reason = if lease.is_abandoned() { LEFT_HERE } else { HELD_HERE };
-                    endpoints.0.iter_mut().for_each(|endpoint| reason.clone_into(&mut endpoint.reason));
+                let by = match own {
+                    Some(lease) if lease.is_abandoned() => HeldBy::DroppedWork,
+                    Some(_) => HeldBy::ThisClient,
+                    None => HeldBy::OtherClient,
+                };
+                if by != HeldBy::OtherClient {
+                    endpoints
+                        .0
+                        .iter_mut()
+                        .for_each(|endpoint| endpoint.reason = "held by this client".to_owned());
                 }
-                AcquireError::Held { name, left: Duration::from_millis(left_ms), endpoints }
+                AcquireError::Held { name, left: Duration::from_millis(left_ms), by, endpoints }
             }
             AttemptFailure::NotALock => AcquireError::NotALock { name, key, endpoints },
             AttemptFailure::TtlTooLong { max_ms } => {
@@ -188,11 +195,11 @@ impl Acquirer {
             }
             AttemptFailure::ValidityExhausted => {
                 let ttl = Duration::from_millis(ttl_ms.into());
-                AcquireError::ValidityExhausted { name, ttl, endpoints }
+                AcquireError::ValidityExhausted { name, ttl, caller_was_late: false, endpoints }
             }
             // A cancelled attempt has no caller left to notify.
             AttemptFailure::NoQuorum | AttemptFailure::Cancelled => {
-                AcquireError::NoQuorum { name, endpoints }
+                AcquireError::NoQuorum { name, endpoints, start_may_count: false }
             }
         }
     }

@@ -136,7 +136,7 @@ impl Client {
     /// Whether a majority of endpoints votes, as far as this client knows. It asks no server, so it notices a flush only
     /// at the next acquisition. False once a shutdown has begun.
     ///
-    /// With [several sets](crate::admin::spread), it is false if any of them lacks a majority, although the others grant
+    /// With [several sets](ClientBuilder::sets), it is false if any of them lacks a majority, although the others grant
     /// their names. So it alone is no readiness probe there: see the example `web_service`.
     #[must_use]
     pub fn is_ready(&self) -> bool {
@@ -235,7 +235,7 @@ impl Client {
     }
 
     /// The state of each endpoint as this client sees it, in the order of the configuration. If names are
-    /// [spread](crate::admin::spread), the three members of each listed set follow.
+    /// [spread](ClientBuilder::sets), the three members of each listed set follow.
     #[must_use]
     pub fn endpoints(&self) -> Vec<EndpointStatus> {
         self.router.sets().iter().flat_map(|set| set.status()).collect()

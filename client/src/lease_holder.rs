@@ -93,11 +93,8 @@ async fn read_holder(set: &Set, name: &LeaseName) -> Result<Option<LeaseHolder>,
     if records.iter().flatten().count() >= majority {
         return Ok(LeaseHolder::most_likely(&records, majority));
     }
-    reasons.sort_unstable();
-    let reason = |(place, reason): (usize, String)| EndpointReason {
-        endpoint: endpoints[place].label.clone(),
-        reason,
-    };
+    reasons.sort_unstable_by_key(|(place, _)| *place);
+    let reason = |(place, reason): (usize, _)| EndpointReason::new(&endpoints[place].label, reason);
     let endpoints = EndpointReasons(reasons.into_iter().map(reason).collect());
     Err(HolderError::NoQuorum { name: name.to_string(), endpoints })
 }

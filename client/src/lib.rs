@@ -84,7 +84,6 @@ mod error;
 pub mod internal;
 mod lease;
 mod lease_holder;
-mod loss_text;
 pub mod memory;
 mod observer;
 mod recipes;
@@ -100,8 +99,8 @@ pub use client::Client;
 pub use config::Settings;
 pub use config::{ClientBuilder, Credentials, Destination, Tls};
 pub use error::{
-    AcquireError, ConfigError, ConnectError, EndpointReason, EndpointReasons, HolderError,
-    ReauthenticateError, ReleaseError, RenewError, ValidateError, WorkLost,
+    AcquireError, ConfigError, ConnectError, EndpointReason, EndpointReasons, ExpiryCause, HeldBy,
+    HolderError, ReasonKind, ReauthenticateError, ReleaseError, RenewError, ValidateError, WorkLost,
 };
 pub use lease::{Lease, LeaseHandle, LeaseState};
 pub use lease_holder::LeaseHolder;
@@ -115,13 +114,6 @@ pub use request::LeaseRequest;
 pub use runtime::metrics::Metrics;
 pub use status::{EndpointState, EndpointStatus};
 pub use work::RunOutcome;
-
-/// Paths that released versions had. They only forward, and promise no stability.
-#[doc(hidden)]
-pub use {
-    internal::{PerProcess, settings},
-    leasehold_proto::{self as protocol, server::library as functions},
-};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -7,14 +7,13 @@ use leasehold_proto::Moment;
 use leasehold_proto::advice::Reader;
 use leasehold_proto::engine::SessionState;
 use leasehold_proto::membership::address::SLOT;
+use leasehold_proto::trouble::Kind;
 
-use crate::error::{Gist, IN_QUARANTINE, READY, WAITING};
+use crate::error::ReasonKind;
 
 /// Says what it costs that the endpoint with this label may evict keys.
-pub(crate) fn cost_of_cache(policy: &str, can_copy: bool, label: &str) -> String {
-    let cost = if !can_copy {
-        "with its old function library, it grants no leases once its memory is full"
-    } else if label.starts_with(SLOT) {
+pub(crate) fn cost_of_cache(policy: &str, label: &str) -> String {
+    let cost = if label.starts_with(SLOT) {
         "leases are safe there, but it serves a quarantine whenever it evicts its record, and a scheduled job may be repeated"
     } else {
         "leases are safe there, but its memory limits their number, and a scheduled job may be repeated"
@@ -54,10 +53,13 @@ pub enum EndpointState {
         /// What the endpoint is waiting for.
         reason: String,
     },
-    /// The endpoint does not answer in time. If it has answered in the last few seconds, it is displayed as slow.
+    /// The endpoint does not answer in time.
+    #[non_exhaustive]
     Unreachable {
         /// The last error.
         reason: String,
+        /// Whether it has answered in the last few seconds.
+        is_slow: bool,
     },
     /// The endpoint cannot vote until an operator fixes the problem, such as a wrong password or certificate.
     Refused {
@@ -70,13 +72,13 @@ impl fmt::Display for EndpointState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Connecting => f.write_str("no answer yet"),
-            Self::Ready => f.write_str(READY),
+            Self::Ready => f.write_str("ready"),
             Self::Quarantined { left, reason } => {
-                write!(f, "{IN_QUARANTINE} for {:.1} s: {reason}", left.as_secs_f64())
+                write!(f, "in quarantine for {:.1} s: {reason}", left.as_secs_f64())
             }
-            Self::Waiting { reason } => write!(f, "{WAITING}{reason}"),
-            Self::Unreachable { reason } if Gist::of(reason) == Gist::Slow => write!(f, "slow: {reason}"),
-            Self::Unreachable { reason } => write!(f, "unreachable: {reason}"),
+            Self::Waiting { reason } => write!(f, "waiting: {reason}"),
+            Self::Unreachable { reason, is_slow: true } => write!(f, "slow: {reason}"),
+            Self::Unreachable { reason, .. } => write!(f, "unreachable: {reason}"),
             Self::Refused { reason } => write!(f, "refused: {reason}"),
         }
     }
@@ -99,6 +101,18 @@ impl EndpointState {
         }
     }
 
+    /// The state as a reason in an error.
+    pub(crate) fn describe(&self) -> (ReasonKind, String) {
+        let kind = match self {
+            Self::Ready => ReasonKind::Works,
+            Self::Quarantined { .. } => ReasonKind::Quarantined,
+            Self::Waiting { .. } => ReasonKind::Waiting,
+            Self::Connecting | Self::Unreachable { .. } => ReasonKind::Unanswered,
+            Self::Refused { .. } => ReasonKind::Refused,
+        };
+        (kind, self.to_string())
+    }
+
     /// Converts the state of a session.
     pub(crate) fn new(session: &SessionState, now: Moment, reader: &Reader) -> Self {
         match session {
@@ -111,7 +125,7 @@ impl EndpointState {
                 },
             },
             SessionState::Unreachable(reason) if !reason.kind.is_denial() => {
-                Self::Unreachable { reason: reason.worded(reader) }
+                Self::Unreachable { reason: reason.worded(reader), is_slow: reason.kind == Kind::Slow }
             }
             SessionState::Unreachable(reason) | SessionState::Refused(reason) => {
                 Self::Refused { reason: reason.worded(reader) }

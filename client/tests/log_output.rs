@@ -66,7 +66,7 @@ async fn lines_have_their_level_module_and_fields_and_are_written_when_shutdown_
     common::eventually("the missing lock is logged", || log.text().contains("keeps another lock")).await;
     drop(short);
     let builder = common::builder(&servers).max_ttl(Duration::from_secs(20));
-    leasehold::admin::move_set(&builder, &builder, &[]).await.unwrap();
+    leasehold::internal::admin::Operator::LOG.move_set(&builder, &builder, &[]).await.unwrap();
     client.lease("job").try_acquire().await.unwrap_err();
     let changed = format!(
         "to restore it, run `leasehold members move --max-ttl 30 --endpoints {}` (this ends all leases, and a scheduled job may be \

@@ -16,12 +16,8 @@ groups:
       - alert: LeaseholdNoQuorum
         # This requires more than a quarter of the clients, because fewer have a problem of their own. An
         # endpoint in quarantine votes again within 31 s, so it only counts as missing after two minutes.
-        # The sum is for clients before 0.1.7. It would miss one of several sets.
         expr: |
           count by (job) (
-              sum by (job, instance) (leasehold_endpoint_state{state!~"unreachable|refused"})
-                < max by (job, instance) (leasehold_endpoints_needed)
-            or
               max by (job, instance) (leasehold_endpoints_answering)
                 < max by (job, instance) (leasehold_endpoints_needed)
             or

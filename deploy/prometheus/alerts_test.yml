@@ -8,6 +8,7 @@ tests:
     interval: 5s
     input_series:
       - { series: 'leasehold_endpoints_voting{job="shop", instance="a"}', values: "3x3 1x20" }
+      - { series: 'leasehold_endpoints_answering{job="shop", instance="a"}', values: "3x3 1x20" }
       - { series: 'leasehold_endpoints_needed{job="shop", instance="a"}', values: "2x24" }
       - { series: 'leasehold_endpoint_state{job="shop", instance="a", endpoint="r1", state="ready"}', values: "1x3 0x20" }
       - { series: 'leasehold_endpoint_state{job="shop", instance="a", endpoint="r2", state="ready"}', values: "1x3 0x20" }

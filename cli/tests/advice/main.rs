@@ -31,7 +31,7 @@ macro_rules! cases {
 
 cases! {
     printed::new_namespaces_beside_a_used_one
-        [Action::DeclareNew(Declaration::Blank | Declaration::Forced) | Action::DeclareFreshNamespace],
+        [Action::DeclareNew(Declaration::Blank | Declaration::Forced)],
     printed::a_new_namespace_on_a_server_with_a_replica [Action::DeclareNew(Declaration::ForFailovers)],
     printed::a_spare_whose_declaration_failed_takes_over,
     printed::a_declared_spare_is_restarted_and_takes_over [Action::RestartSpare],

@@ -24,7 +24,7 @@ fn keep_library(server: &Server) {
 pub(crate) fn an_old_library_is_upgraded() -> Verdict {
     let servers = RedisServers::start_with(options()).unwrap();
     let library =
-        std::fs::read_to_string(format!("{ROOT}/verify/released/5b1510a7/data/library.lua")).unwrap();
+        std::fs::read_to_string(format!("{ROOT}/verify/released/5c1fb8ad/data/library.lua")).unwrap();
     for server in servers.servers() {
         server.command(&["FUNCTION", "LOAD", &library]).unwrap();
         keep_library(server);

@@ -89,13 +89,16 @@ fn declared_servers_get_the_full_quarantine_and_are_saved() {
 }
 
 #[test]
-fn a_library_that_cannot_withdraw_a_declaration_is_refused() {
+fn a_library_that_is_too_old_and_cannot_be_replaced_is_refused() {
     let server = start();
-    let library = include_str!("../../../verify/released/833402f3/data/library.lua");
+    let library = include_str!("../../../verify/released/b795f8ed/data/library.lua");
     server.command(&["FUNCTION", "LOAD", library]).unwrap();
     server.ask("ACL SETUSER default -function|load").unwrap();
     let told = fail("members create", &server.url());
-    assert!(told.contains("too old to withdraw") && is_blank(&server), "{told}");
+    assert!(
+        told.contains("has version 8") && told.contains("`leasehold doctor") && is_blank(&server),
+        "{told}"
+    );
 }
 
 #[test]

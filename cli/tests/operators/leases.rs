@@ -3,7 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold::{Client, LossReason, admin};
+use leasehold::internal::admin;
+use leasehold::{Client, LossReason};
 use leasehold_test_servers::{Data, Delay, LinkDirection, LinkFault, Proxy, RedisServers, isolated};
 
 use crate::{leasehold, text};

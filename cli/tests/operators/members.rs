@@ -107,7 +107,7 @@ fn a_member_that_does_not_answer_must_be_declared_gone_before_the_others_move() 
 
 /// The operator's access control list as first released. It does not allow writing data to disk.
 const OPERATOR: &str = "leasehold-operator on >word resetkeys ~lh:* resetchannels &lh:* -@all +ping +select +client|id +info +fcall \
-    +function|load +multi +exec +time +get +set +del +exists +pttl +pexpire +zadd +zcard +zrange +zrank +zrem +zremrangebyrank +publish \
+    +function|load +multi +exec +time +get +set +del +exists +pttl +pexpire +publish \
     +subscribe +unsubscribe +scan +function|list +config|get";
 
 /// The URLs of three servers, and of the first two with another one, for the operator.

@@ -47,11 +47,7 @@ fn spreading_says_its_price_and_names_the_way_out_of_each_refusal() {
     set_policy("noeviction");
     expect("members new --sets 0", false, "1 to 32");
     expect("members new --sets 3", false, "use --sets 2");
-    expect(
-        "members new --sets 2",
-        true,
-        "TTLs longer than 20 s fail, and clients older than 0.1.7 are refused",
-    );
+    expect("members new --sets 2", true, "TTLs longer than 20 s fail");
     expect("members new --sets 2", false, "members spread --sets 2");
     expect("members move --max-ttl 25", false, "go back to one set: run `leasehold members spread --sets 1");
     expect("members show", true, "set 2: 3 of 3 members vote");

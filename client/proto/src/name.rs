@@ -19,7 +19,7 @@ const SLOT_DIGITS_MAX: usize = 5;
 /// The name of a lease: any text of 1 to 1,024 bytes. Clones are cheap.
 ///
 /// Names are compared byte by byte, so letter case and Unicode forms count. A *plain* name matches
-/// `[a-z0-9][a-z0-9_.:-]*`, and has at most 200 bytes. Versions before 0.1.2 accept only those.
+/// `[a-z0-9][a-z0-9_.:-]*`, and has at most 200 bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseName {
     text: Arc<str>,

@@ -46,8 +46,6 @@ pub enum Kind {
     Database,
     /// The server is a node of a cluster, and the URL is that of a single server.
     ClusterNode,
-    /// The server is a node of a cluster, and its function library is too old for that.
-    LibraryWithoutClusters,
     /// The function library cannot be loaded, because the server has it already.
     LibraryExists,
     /// Any other problem.

@@ -10,8 +10,8 @@ use super::servers::Servers;
 use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;
 
-/// Creates a set of the builder's endpoints, with its [longest TTL](ClientBuilder::max_ttl), and for
-/// [failovers](ClientBuilder::failovers) if it says so. Clients that [create none](ClientBuilder::auto_create) wait for this.
+/// Creates a set of the builder's endpoints, with the builder's options [`max_ttl`](ClientBuilder::max_ttl),
+/// [`failovers`](ClientBuilder::failovers) and [`sets`](ClientBuilder::sets). Clients that [create none](ClientBuilder::auto_create) wait for this.
 ///
 /// The set begins with the full quarantine, also on servers that were declared new. So this is safe after a loss of all data. It
 /// returns how long that quarantine lasts, without waiting for it, or `None` if the endpoints already have such a set.
@@ -23,21 +23,13 @@ use crate::config::ClientBuilder;
 /// [`AdminError`] unless every endpoint answers. [`AdminError::ListDiffers`] if they have separate sets, a set with other members,
 /// or an unfinished move. [`AdminError::OptionsDiffer`] if their set has other options.
 pub async fn create_set(builder: &ClientBuilder) -> Result<Option<Duration>, AdminError> {
-    create_sets(builder, 1).await
-}
-
-/// Like [`create_set`], but [spreads](super::spread()) the names over this many sets from the start.
-///
-/// # Errors
-/// [`AdminError`], as from both.
-pub async fn create_sets(builder: &ClientBuilder, sets: usize) -> Result<Option<Duration>, AdminError> {
-    Operator::LOG.create(builder, sets).await.map_err(Failure::logged)
+    Operator::LOG.create(builder).await.map_err(Failure::logged)
 }
 
 impl Operator {
-    /// See [`create_sets`].
-    pub async fn create(self, builder: &ClientBuilder, sets: usize) -> Result<Option<Duration>, Failure> {
-        let servers = Servers::connect(builder)?;
+    /// See [`create_set`].
+    pub async fn create(self, builder: &ClientBuilder) -> Result<Option<Duration>, Failure> {
+        let (servers, sets) = (Servers::connect(builder)?, builder.sets);
         let mut command = servers.first_set(Goal::Create { sets }, sets != 1);
         let is_needed = servers.drive(&mut command).await?;
         if is_needed {

@@ -15,7 +15,7 @@ use crate::config::ClientBuilder;
 use crate::endpoint::{AdminEndpoint, CallError};
 
 /// Declares that these servers have never voted, and creates their set. Clients then get their first lease at
-/// once instead of after a quarantine.
+/// once instead of after a quarantine. The set has the same options as from [`create_set`](super::create_set).
 ///
 /// Only use this for servers that are really new. If a set has lost its data, its leases may still be held.
 ///
@@ -24,46 +24,14 @@ use crate::endpoint::{AdminEndpoint, CallError};
 /// # Errors
 /// [`AdminError`] unless every endpoint answers and none belongs to a set. The error names any server that may remain declared.
 pub async fn declare_new(builder: ClientBuilder) -> Result<(), AdminError> {
-    declare_new_sets(builder, 1).await
-}
-
-/// Like [`declare_new`], but the set is [made for failovers](super::set_failovers).
-///
-/// # Errors
-/// [`AdminError`] unless every endpoint answers and none belongs to a set.
-pub async fn declare_new_for_failovers(builder: ClientBuilder) -> Result<(), AdminError> {
-    Operator::LOG.declare_new(builder, true, 1).await.map(drop).map_err(Failure::logged)
-}
-
-/// Like [`declare_new`], but [spreads](super::spread()) the names over this many sets from the start.
-///
-/// # Errors
-/// [`AdminError`], as from both.
-pub async fn declare_new_sets(builder: ClientBuilder, sets: usize) -> Result<(), AdminError> {
-    Operator::LOG.declare_new(builder, false, sets).await.map(drop).map_err(Failure::logged)
-}
-
-/// Like [`declare_new`], but also for servers on which a client has already created a set that is waiting for its
-/// first quarantine to end. Returns the set's longest TTL, which that client has chosen.
-///
-/// Servers that all lost their data look the same. Their leases may still be held, and would be granted again.
-///
-/// # Errors
-/// [`AdminError`] unless every endpoint answers, none was promoted, and none has a trace of an earlier vote or set.
-pub async fn force_new(builder: ClientBuilder) -> Result<Duration, AdminError> {
-    Operator::LOG.force_new(builder).await.map_err(Failure::logged)
+    Operator::LOG.declare_new(&builder).await.map(drop).map_err(Failure::logged)
 }
 
 impl Operator {
-    /// [`declare_new`] and its variants. Returns whether every set grants leases at once.
-    pub async fn declare_new(
-        self,
-        builder: ClientBuilder,
-        failovers: bool,
-        sets: usize,
-    ) -> Result<bool, Failure> {
-        let servers = Servers::connect(&builder)?;
-        let mut command = servers.first_set(Goal::Declare, failovers || sets != 1);
+    /// See [`declare_new`]. Returns whether every set grants leases at once.
+    pub async fn declare_new(self, builder: &ClientBuilder) -> Result<bool, Failure> {
+        let (servers, sets) = (Servers::connect(builder)?, builder.sets);
+        let mut command = servers.first_set(Goal::Declare, sets != 1);
         servers.drive(&mut command).await?;
         servers.check_never_spread(sets, self.tell).await?;
         let list = servers.choose_list(sets).await?;
@@ -85,7 +53,13 @@ impl Operator {
         Ok(waits.is_empty())
     }
 
-    /// See [`force_new`].
+    /// Like [`declare_new`], but also for servers on which a client has already created a set that is waiting for its
+    /// first quarantine to end. Returns the set's longest TTL, which that client has chosen.
+    ///
+    /// Servers that all lost their data look the same. Their leases may still be held, and would be granted again.
+    ///
+    /// # Errors
+    /// [`AdminError`] unless every endpoint answers, none was promoted, and none has a trace of an earlier vote or set.
     pub async fn force_new(self, builder: ClientBuilder) -> Result<Duration, Failure> {
         let servers = Servers::connect(&builder)?;
         let mut command = servers.first_set(Goal::Force, false);
@@ -145,10 +119,7 @@ impl Servers {
         let space = &self.space;
         let prefixes =
             [space.fence_prefix(), space.lock_prefix(), space.grace_prefix(), space.started_prefix()];
-        Ok(match self.names_on(endpoint, &prefixes, 0).await? {
-            (names, _) if !names.is_empty() => Some("it has tokens or locks of earlier leases"),
-            (_, true) if !endpoint.can_copy() => Some("it has too many keys to rule out earlier leases"),
-            _ => None,
-        })
+        let (names, _) = self.names_on(endpoint, &prefixes, 0).await?;
+        Ok((!names.is_empty()).then_some("it has tokens or locks of earlier leases"))
     }
 }

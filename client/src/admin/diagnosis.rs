@@ -21,13 +21,6 @@ use crate::config::{ClientBuilder, UNVERIFIED};
 use crate::endpoint::{AdminEndpoint, CallError, ClusterNode, ServerFacts, eviction_policy, field};
 use crate::system::clock;
 
-/// The first version of the function library that shortens no wait by a record that may be out of date.
-const RECORDS_DOUBTED_SINCE: u32 = 10;
-/// The first in which a blank server waits from when it gets a set.
-const SPARES_WAIT_SINCE: u32 = 12;
-/// The first in which a promoted replica cannot be declared new.
-const PROMOTED_WAIT_SINCE: u32 = 13;
-
 /// How far an endpoint's clock may be ahead of this machine's for a trial lease.
 const CLOCK_AHEAD_US_MAX: u64 = 1_000_000;
 
@@ -376,21 +369,9 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
     let Ok(reply) = &checkup.reply else { return };
     let failovers = reply.record.as_ref().is_some_and(|record| record.failovers);
     if reply.library_version < LIBRARY_VERSION {
-        let risk = match reply.library_version {
-            ..RECORDS_DOUBTED_SINCE => {
-                "; with it, a loss of data or a failover can give one lease to two holders"
-            }
-            RECORDS_DOUBTED_SINCE..SPARES_WAIT_SINCE => {
-                "; with it, a spare that takes a server's address can give one lease to two holders"
-            }
-            SPARES_WAIT_SINCE..PROMOTED_WAIT_SINCE => {
-                "; with it, declaring a promoted replica new can give one lease to two holders"
-            }
-            _ => "",
-        };
         findings.push(Finding::advice(
             checkup,
-            format!("its function library has version {}, this command has {LIBRARY_VERSION}{risk}", reply.library_version),
+            format!("its function library has version {}, this command has {LIBRARY_VERSION}", reply.library_version),
             if checkup.is_out_of_memory {
                 remedy!["first raise its maxmemory, which has no room for the upgrade, and then run this command again"]
             } else {

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use leasehold_proto::membership::first_set::{self, Answer, Cause, FirstSet, Goal, Step};
+use leasehold_proto::trouble::Kind;
 use leasehold_proto::{EndpointId, QuorumError, SetRecord};
 
 use super::operator::Effect;
 use super::servers::{Servers, addresses};
 use super::{AdminError, Failure};
-use crate::error::{ConfigError, ConnectError, EndpointReason, EndpointReasons};
+use crate::error::{ConfigError, ConnectError, EndpointReason, EndpointReasons, ReasonKind};
 use crate::system::clock;
 
 impl Servers {
@@ -88,9 +89,10 @@ impl Servers {
             Cause::ListDiffers(trouble) => AdminError::ListDiffers { problem: trouble.worded(&self.reader) },
             Cause::Even(endpoints) => ConfigError::from(QuorumError { endpoints }).into(),
             Cause::Unfit(troubles) => {
-                let reasons = troubles.into_iter().map(|(endpoint, trouble)| EndpointReason {
-                    endpoint: self.label(endpoint),
-                    reason: trouble.worded(&self.reader),
+                let reasons = troubles.into_iter().map(|(endpoint, trouble)| {
+                    let is_silent = matches!(trouble.kind, Kind::Unanswered | Kind::Slow | Kind::Absent);
+                    let kind = if is_silent { ReasonKind::Unanswered } else { ReasonKind::Refused };
+                    EndpointReason::new(&self.label(endpoint), (kind, trouble.worded(&self.reader)))
                 });
                 let endpoints = EndpointReasons(reasons.collect());
                 ConnectError::NoQuorum { after: Duration::ZERO, endpoints }.into()

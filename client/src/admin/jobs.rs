@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use leasehold_proto::advice::Action;
 use leasehold_proto::job::carry::{Inventory, Item, KEYS_LEN, Sources, keys_of};
 use leasehold_proto::job::records::{Kind as Record, Records};
 use leasehold_proto::trouble::{Kind, Trouble};
-use leasehold_proto::{JoinReply, JoinRequest, LeaseName, SetId, remedy};
+use leasehold_proto::{JoinReply, JoinRequest, LeaseName, SetId};
 
 use super::finding::{Checkup, Finding};
 use super::scan::Names;
@@ -67,11 +66,6 @@ impl Servers {
         let finding =
             format!("the records of scheduled jobs were not carried over: {}", error.trouble().problem);
         Some(match error {
-            CallError::NoLibrary => Finding::advice(
-                checkup,
-                "its function library cannot carry the records of scheduled jobs over",
-                Action::UpgradeLibrary,
-            ),
             CallError::Forbidden(_) => Finding::advice(checkup, finding, super::keys::AS_OPERATOR),
             CallError::Refused(Trouble { kind: Kind::Slow, remedy: Some(remedy), .. }) => {
                 Finding::advice(checkup, finding, remedy)
@@ -149,7 +143,6 @@ impl Origins {
         };
         try_join_all(self.0.iter().map(carry)).await.map(drop).map_err(|(label, error)| {
             let cause = match error {
-                CallError::NoLibrary => Trouble::new("its function library is too old", remedy![Action::UpgradeLibrary]),
                 // Not every move can be repeated without ending the leases again.
                 CallError::Refused(trouble) if trouble.kind == Kind::Slow => Trouble { remedy: None, ..trouble },
                 error => error.trouble(),

@@ -68,9 +68,6 @@ impl Servers {
                 let is_forbidden = matches!(error, CallError::Forbidden(_));
                 let Trouble { problem, remedy, .. } = match error {
                     CallError::Forbidden(trouble) => trouble.with_advice(AS_OPERATOR),
-                    CallError::NoLibrary => {
-                        Trouble::new("its function library cannot read jobs", advice::Action::UpgradeLibrary)
-                    }
                     CallError::Refused(trouble) if trouble.remedy.is_some() => trouble,
                     error => error.trouble().with_advice("run this command again"),
                 };

@@ -60,7 +60,7 @@ pub struct LeaseReport {
     pub revocation: Option<String>,
     /// The last run, if this is a scheduled job and was requested by name.
     pub last_run: Option<JobRun>,
-    /// How long until that job may start again. `None` if a version before 0.1.9 has started it last, or its records have ended.
+    /// How long until that job may start again. `None` if its records have no mark, or have ended.
     pub next_start: Option<Duration>,
 }
 

@@ -26,7 +26,7 @@ pub(super) fn check_memory(checkup: &Checkup, info: &str, findings: &mut Vec<Fin
     let (policy, endpoint) = (eviction_policy(info), &checkup.endpoint);
     if let Some(policy) = policy {
         let limit = if is_counted { "as a part of" } else { "on top of" };
-        let cost = cost_of_cache(policy, endpoint.can_copy(), endpoint.label());
+        let cost = cost_of_cache(policy, endpoint.label());
         findings.push(Finding::advice(
             checkup,
             format!("{cost}; {holds}, {limit} its maxmemory of {}", megabytes(most)),
@@ -41,7 +41,7 @@ pub(super) fn check_memory(checkup: &Checkup, info: &str, findings: &mut Vec<Fin
         findings.push(Finding::advice(checkup, finding, MORE_ROOM_FOR_JOBS));
     }
     // A cache is meant to be full, as long as it finds keys to evict.
-    let makes_room = policy.is_some() && endpoint.can_copy() && !checkup.is_out_of_memory;
+    let makes_room = policy.is_some() && !checkup.is_out_of_memory;
     if most > 0 && used >= most / 100 * USED_PERCENT_MAX && !makes_room {
         let setting = format!("maxmemory {}mb", (most.max(used) >> 20).max(1) * 2);
         let raise = Action::Configure(redis_cli(checkup, ""), setting.into());

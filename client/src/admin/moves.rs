@@ -26,67 +26,28 @@ const MAY_REPEAT: &str = "all leases end, and a scheduled job may be repeated or
 const MAY_MISS: &str = "all leases end, and a scheduled job may be repeated or skipped in its next period, because too few old members can tell its records; those that they have are carried over";
 const MAY_SKIP: &str = "all leases end, and a scheduled job with --on-unknown skip may be skipped in its next period, if it has never run or is nearly due";
 
-/// Moves a set from the endpoints of one builder to those of another. This replaces, adds or removes
-/// endpoints, or changes the longest TTL. Endpoints may be in both lists. `gone` names members of the old set
-/// that will never answer again, as [`members`](super::members) shows them.
-///
-/// All leases end. No lease is granted until the longest TTL of both sets has passed, or 30 s unless a majority of the old
-/// set answers. This function returns that time. Clients need the new list only if their old one does not contain a majority of the new
-/// members. The records of scheduled jobs are carried over, except with several sets. The last start of a job without a record, or
-/// of one that is nearly due, becomes [unknown](crate::LeaseRequest::on_unknown).
-///
-/// A move between different lists that has ended may be repeated: the new endpoints keep their set, and no lease ends. The
-/// result is then the rest of its quarantine.
-///
-/// Names stay [spread](super::spread()) over as many sets, with TTLs of up to 20 s, as far as the new endpoints' cluster has fit primaries.
-///
-/// # Errors
-/// [`AdminError::Move`] unless every new endpoint answers, and every old one that is not `gone`. With
-/// [`auto_create`](ClientBuilder::auto_create) off, also if most members of an ordinary set are empty, or no old endpoint
-/// has a set, unless they are `gone`. After an
-/// error, endpoints may not vote until the command has been run again and succeeds. [`AdminError::Endpoint`] if the new
-/// members' clocks are so far behind that tokens would fall, or so far apart that no majority would vote. Also if a server is in both
-/// lists with different namespaces or databases.
-pub async fn move_set(
-    from: &ClientBuilder,
-    to: &ClientBuilder,
-    gone: &[String],
-) -> Result<Duration, AdminError> {
-    Operator::LOG.move_set(from, to, gone).await.map_err(Failure::logged)
-}
-
-/// Makes a set fit for failovers, or an ordinary set again. In a set for failovers, members may have replicas, and a
-/// restarted or promoted server votes only after every other member has answered. Clients older than 0.1.2 cannot use it.
-///
-/// This [moves](move_set) the same endpoints to a new set, so all leases end. Returns how long no lease is granted, or
-/// `None` if the set already is as wanted. Endpoints without a set get one.
-///
-/// # Errors
-/// [`AdminError`] unless the builder lists every member, and all answer. An ordinary set can have no replicas, and no
-/// members in a cluster or under Sentinels. After [`AdminError::Move`], run the command again.
-pub async fn set_failovers(builder: &ClientBuilder, failovers: bool) -> Result<Option<Duration>, AdminError> {
-    Operator::LOG.set_failovers(builder, failovers).await.map_err(Failure::logged)
-}
-
-/// Makes these endpoints leave their set, so that they can join one. Use it only where [`diagnose`](super::diagnose)
-/// advises it; [`move_set`] does without members that are gone. A set that a client then creates waits 31 s, and the last
-/// start of a [scheduled job](crate::LeaseRequest::on_unknown) may become unknown.
-///
-/// List exactly the endpoints that the advice names. Without such advice, a running member that is left out keeps voting
-/// in the old set, which can give a lease to two holders. Never use this on a copy of a set's only member: switch that
-/// copy off instead.
-///
-/// The members of an ordinary set save their data. A restart would otherwise bring back that set, and its longest TTL.
-///
-/// # Errors
-/// [`AdminError::Endpoint`] if an endpoint does not answer, or cannot save its data. Both are tried before anything is
-/// changed. Run the command again after any error.
-pub async fn forget(builder: &ClientBuilder) -> Result<(), AdminError> {
-    Operator::LOG.forget(builder).await.map_err(Failure::logged)
-}
-
 impl Operator {
-    /// See [`move_set`].
+    /// Moves a set from the endpoints of one builder to those of another. This replaces, adds or removes
+    /// endpoints, or changes the longest TTL. Endpoints may be in both lists. `gone` names members of the old set
+    /// that will never answer again, as `members show` shows them.
+    ///
+    /// All leases end. No lease is granted until the longest TTL of both sets has passed, or 30 s unless a majority of the old
+    /// set answers. This function returns that time. Clients need the new list only if their old one does not contain a majority of the new
+    /// members. The records of scheduled jobs are carried over, except with several sets. The last start of a job without a record, or
+    /// of one that is nearly due, becomes [unknown](crate::LeaseRequest::on_unknown).
+    ///
+    /// A move between different lists that has ended may be repeated: the new endpoints keep their set, and no lease ends. The
+    /// result is then the rest of its quarantine.
+    ///
+    /// Names stay [spread](Self::spread) over as many sets, with TTLs of up to 20 s, as far as the new endpoints' cluster has fit primaries.
+    ///
+    /// # Errors
+    /// [`AdminError::Move`] unless every new endpoint answers, and every old one that is not `gone`. With
+    /// [`auto_create`](ClientBuilder::auto_create) off, also if most members of an ordinary set are empty, or no old endpoint
+    /// has a set, unless they are `gone`. After an
+    /// error, endpoints may not vote until the command has been run again and succeeds. [`AdminError::Endpoint`] if the new
+    /// members' clocks are so far behind that tokens would fall, or so far apart that no majority would vote. Also if a server is in both
+    /// lists with different namespaces or databases.
     pub async fn move_set(
         self,
         from: &ClientBuilder,
@@ -139,7 +100,15 @@ impl Operator {
         Ok(pause)
     }
 
-    /// See [`set_failovers`].
+    /// Makes a set fit for failovers, or an ordinary set again. In a set for failovers, members may have replicas, and a
+    /// restarted or promoted server votes only after every other member has answered.
+    ///
+    /// This [moves](Self::move_set) the same endpoints to a new set, so all leases end. Returns how long no lease is granted, or
+    /// `None` if the set already is as wanted. Endpoints without a set get one.
+    ///
+    /// # Errors
+    /// [`AdminError`] unless the builder lists every member, and all answer. An ordinary set can have no replicas, and no
+    /// members in a cluster or under Sentinels. After [`AdminError::Move`], run the command again.
     pub async fn set_failovers(
         self,
         builder: &ClientBuilder,
@@ -183,7 +152,19 @@ impl Operator {
         Change::new(self, &servers).run(command).await.map(Some)
     }
 
-    /// See [`forget`].
+    /// Makes these endpoints leave their set, so that they can join one. Use it only where `doctor`
+    /// advises it; [`move_set`](Self::move_set) does without members that are gone. A set that a client then creates waits 31 s, and the last
+    /// start of a [scheduled job](crate::LeaseRequest::on_unknown) may become unknown.
+    ///
+    /// List exactly the endpoints that the advice names. Without such advice, a running member that is left out keeps voting
+    /// in the old set, which can give a lease to two holders. Never use this on a copy of a set's only member: switch that
+    /// copy off instead.
+    ///
+    /// The members of an ordinary set save their data. A restart would otherwise bring back that set, and its longest TTL.
+    ///
+    /// # Errors
+    /// [`AdminError::Endpoint`] if an endpoint does not answer, or cannot save its data. Both are tried before anything is
+    /// changed. Run the command again after any error.
     pub async fn forget(self, builder: &ClientBuilder) -> Result<(), Failure> {
         let servers = Servers::connect(builder)?;
         let replies = servers.tell_all(&JoinRequest::Look).await?;

@@ -15,8 +15,8 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// The one behind the public functions.
-    pub(super) const LOG: Self = Self { tell: |note| tracing::warn!("{note}") };
+    /// The one that logs its notes, as the public functions do.
+    pub const LOG: Self = Self { tell: |note| tracing::warn!("{note}") };
 }
 
 /// Why a command failed, and in which state it has left the servers. No promise of stability.
@@ -70,8 +70,9 @@ impl Effect {
 }
 
 impl Failure {
-    /// Logs the effect, because the variants of the error are released, and have no room for it.
-    pub(super) fn logged(self) -> AdminError {
+    /// Logs the effect, and returns the cause.
+    #[must_use]
+    pub fn logged(self) -> AdminError {
         self.effect.into_iter().for_each(|effect| (Operator::LOG.tell)(&effect.message().to_string()));
         self.error
     }

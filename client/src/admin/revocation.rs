@@ -10,7 +10,7 @@ use super::servers::{Seen, Servers};
 use super::{AdminError, LeaseReport, LeaseStanding};
 use crate::config::ClientBuilder;
 use crate::endpoint::CallError;
-use crate::error::{EndpointReason, EndpointReasons};
+use crate::error::{EndpointReason, EndpointReasons, ReasonKind};
 
 /// The longest reason, in characters.
 const REASON_LEN_MAX: usize = 200;
@@ -92,8 +92,8 @@ impl Servers {
             return Ok(());
         }
         let failed = self.endpoints.iter().zip(outcomes).filter_map(|(endpoint, outcome)| {
-            let reason = outcome.as_ref().err()?.to_string();
-            Some(EndpointReason { endpoint: endpoint.label().to_owned(), reason })
+            let error = outcome.as_ref().err()?;
+            Some(EndpointReason::new(endpoint.label(), (ReasonKind::of_error(error), error.to_string())))
         });
         Err(AdminError::NoMajority { endpoints: EndpointReasons(failed.collect()) })
     }

@@ -21,24 +21,19 @@ use crate::endpoint::ClusterNode;
 /// The members of a listed set. Each has its own primary.
 const MEMBERS: usize = 3;
 
-/// Spreads the names over this many sets in a Redis Cluster, each on three primaries of its own. Clients need no setting
-/// and no restart. One set undoes that.
-///
-/// With several sets, the longest TTL is the builder's, but at most 20 s, and clients before 0.1.7 are refused. Each change
-/// ends all leases, and makes the last start of every [scheduled job](crate::LeaseRequest::on_unknown) unknown.
-///
-/// Returns how long no lease is granted, or `None` if the sets already are as wanted, and all their members vote.
-///
-/// # Errors
-/// [`AdminError::Sets`] unless enough primaries of a cluster accept writes, and no node may evict keys. The URL's three members
-/// must answer, but the present sets need not. After [`AdminError::Move`], run the command again. [`AdminError::Endpoint`] if
-/// the new sets' clocks are so far behind that tokens would fall.
-pub async fn spread(builder: &ClientBuilder, sets: usize) -> Result<Option<Duration>, AdminError> {
-    Operator::LOG.spread(builder, sets).await.map_err(Failure::logged)
-}
-
 impl Operator {
-    /// See [`spread`].
+    /// Spreads the names over this many sets in a Redis Cluster, each on three primaries of its own. Clients need no setting
+    /// and no restart. One set undoes that.
+    ///
+    /// With several sets, the longest TTL is the builder's, but at most 20 s. Each change
+    /// ends all leases, and makes the last start of every [scheduled job](crate::LeaseRequest::on_unknown) unknown.
+    ///
+    /// Returns how long no lease is granted, or `None` if the sets already are as wanted, and all their members vote.
+    ///
+    /// # Errors
+    /// [`AdminError::Sets`] unless enough primaries of a cluster accept writes, and no node may evict keys. The URL's three members
+    /// must answer, but the present sets need not. After [`AdminError::Move`], run the command again. [`AdminError::Endpoint`] if
+    /// the new sets' clocks are so far behind that tokens would fall.
     pub async fn spread(self, builder: &ClientBuilder, sets: usize) -> Result<Option<Duration>, Failure> {
         let servers = Servers::connect(builder)?;
         let replies = match servers.tell_all(&JoinRequest::Look).await {

@@ -67,16 +67,11 @@ impl ClientBuilder {
     /// [`ConfigError::File`] or [`ConfigError::Tls`] if a file cannot be read. [`ConfigError::Switch`] if
     /// `LEASEHOLD_AUTO_CREATE` is neither on nor off. No error contains a value.
     pub fn from_env() -> Result<Self, ConfigError> {
-        Self::from_env_and(|_| None)
+        Self::read_env(|_| None, |warning| tracing::warn!("{warning}"))
     }
 
-    /// Like [`from_env`](Self::from_env), but a command-line argument overrides its environment variable.
-    #[doc(hidden)]
-    pub fn from_env_and(argument: impl Fn(&str) -> Option<String>) -> Result<Self, ConfigError> {
-        Self::read_env(argument, |warning| tracing::warn!("{warning}"))
-    }
-
-    /// Like [`from_env_and`](Self::from_env_and), but tells `warn` of each line of the file that is ignored.
+    /// Like [`from_env`](Self::from_env), but a command-line argument overrides its variable. Tells `warn` of each line of the file
+    /// that is ignored.
     pub(crate) fn read_env(
         argument: impl Fn(&str) -> Option<String>,
         warn: impl Fn(&str),

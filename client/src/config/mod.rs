@@ -60,6 +60,7 @@ pub struct ClientBuilder {
     ttl_max: Duration,
     auto_create: bool,
     failovers: bool,
+    pub(crate) sets: usize,
     wait: Duration,
     request_timeout: Duration,
     connect_timeout: Duration,
@@ -170,6 +171,7 @@ impl Default for ClientBuilder {
             ttl_max: Duration::from_millis(TTL_MS_MAX.into()),
             auto_create: true,
             failovers: false,
+            sets: 1,
             wait: Duration::from_secs(10),
             request_timeout: Duration::from_millis(500),
             connect_timeout: Duration::from_secs(2),
@@ -198,7 +200,7 @@ impl ClientBuilder {
     /// * `redis[s]-cluster://[[user]:password@]host[:port]`, which alone stands for three members in a cluster.
     ///
     /// The last two take more servers to ask as `node=host:port`. Servers may have replicas only with these, or
-    /// after [`admin::set_failovers`](crate::admin::set_failovers). `docs/guarantees.md` says what is promised then.
+    /// after `leasehold members failovers on`. `docs/guarantees.md` says what is promised then.
     ///
     /// A URL may have the options `db`, `ssl_ca_certs`, `ssl_certfile`, `ssl_keyfile` and `ssl_cert_reqs` of redis-py.
     /// They apply to that URL alone, and win over [`tls`](Self::tls). Only `ssl_cert_reqs=none` or `CERT_NONE` is
@@ -256,7 +258,7 @@ impl ClientBuilder {
     /// Switch it off in production. A client with a wrong or outdated list then cannot make a second set, which would grant the same
     /// leases. It waits as in an outage instead, until an operator [creates the set](crate::admin::create_set). It still restores
     /// members that have lost their data. In an ordinary set, it does so only while a majority has kept its data; otherwise an
-    /// operator must [move the set](crate::admin::move_set). Endpoints in [memory](Self::memory) ignore this setting.
+    /// operator must run `leasehold members move`. Endpoints in [memory](Self::memory) ignore this setting.
     #[must_use]
     pub const fn auto_create(mut self, creates: bool) -> Self {
         self.auto_create = creates;
@@ -264,14 +266,23 @@ impl ClientBuilder {
     }
 
     /// Consents to failovers: if this client finds only empty servers, it creates a
-    /// [set for failovers](crate::admin::set_failovers), which grants after 31 s. So servers with replicas recover from a loss of
-    /// all data without an operator. An existing set stays as it is. Default: only for a cluster, or several primaries under
+    /// set for failovers, which grants after 31 s. So servers with replicas recover from a loss of
+    /// all data without an operator. The functions of [`admin`](crate::admin) create such a set too. An existing set stays as it
+    /// is. Default: only for a cluster, or several primaries under
     /// Sentinels.
     ///
     /// With a single primary, a failover can give a lease to two holders if the old primary keeps serving some clients.
     #[must_use]
     pub const fn failovers(mut self, consents: bool) -> Self {
         self.failovers = consents;
+        self
+    }
+
+    /// Over how many sets in a Redis Cluster the functions of [`admin`](crate::admin) spread the names. Each set needs three
+    /// primaries of its own, and with several, the longest TTL is at most 20 s. A client finds the sets by itself. Default: 1.
+    #[must_use]
+    pub const fn sets(mut self, count: usize) -> Self {
+        self.sets = count;
         self
     }
 

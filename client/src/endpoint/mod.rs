@@ -93,11 +93,6 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     /// Reads a text written by [`write`](Self::write), unless it has expired.
     fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>>;
 
-    /// Whether the server's function library keeps copies of votes where keys may be evicted.
-    fn can_copy(&self) -> bool {
-        true
-    }
-
     /// The reply to `INFO memory`. `None` if there is none, as for endpoints in memory.
     fn memory_info(&self, _timeout_ms: u32) -> BoxFuture<'_, Option<String>> {
         Box::pin(async { None })

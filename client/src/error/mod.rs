@@ -1,6 +1,6 @@
 //! Errors: one small enum per operation. Each variant says what the caller may assume, and what to do.
 
-mod gist;
+mod expiry;
 mod reasons;
 mod time;
 
@@ -11,13 +11,12 @@ use leasehold_proto::advice::Remedy;
 use leasehold_proto::membership::address::{SERVICE, SLOT};
 use leasehold_proto::{LeaseName, LossReason, NameError, QuorumError, debug_as_display};
 
-pub(crate) use self::gist::{Gist, HELD_HERE, IN_QUARANTINE, LEFT_HERE, NOT_AWAITED, READY, WAITING};
-use self::gist::{NOT_TAKEN, RECORDING_START, SLOTS_TAKEN};
+pub use self::expiry::ExpiryCause;
+pub(crate) use self::expiry::explain_loss;
 pub(crate) use self::reasons::describe;
 use self::reasons::{Causes, held, no_quorum, too_late, ttl_too_long};
-pub use self::reasons::{EndpointReason, EndpointReasons};
+pub use self::reasons::{EndpointReason, EndpointReasons, HeldBy, ReasonKind};
 use self::time::{exactly, exactly_ms};
-use crate::loss_text::explain;
 pub use time::hours_and_minutes;
 
 /// An invalid setting. Nothing has been sent.
@@ -153,6 +152,7 @@ pub enum ConnectError {
     Thread(String),
     /// No majority of endpoints was admitted, or [votes](crate::Client::wait_until_ready).
     #[error("{}no majority of endpoints after {} ms", Causes(endpoints), after.as_millis())]
+    #[non_exhaustive]
     NoQuorum {
         /// How long the client tried: the connect timeout, or less if too many endpoints refused.
         after: Duration,
@@ -162,6 +162,7 @@ pub enum ConnectError {
     /// A majority votes, but some endpoints do not yet
     /// ([`Client::wait_until_all_vote`](crate::Client::wait_until_all_vote)).
     #[error("{}not all endpoints vote after {} ms", Causes(endpoints), after.as_millis())]
+    #[non_exhaustive]
     NotAll {
         /// How long the client waited.
         after: Duration,
@@ -197,6 +198,7 @@ pub enum ReauthenticateError {
     /// Some endpoints did not accept the credentials, or no credentials were available. The other endpoints
     /// accepted them.
     #[error("could not reauthenticate: {endpoints}")]
+    #[non_exhaustive]
     Failed {
         /// The endpoints that failed, and why.
         endpoints: EndpointReasons,
@@ -217,19 +219,22 @@ pub enum AcquireError {
     /// The TTL, or the interval or period of a job, is invalid. Nothing has been sent.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The lease is held. Wait, or do something else. The message tells if this client is the holder:
-    /// another task has the lease, or a function acquires a lease that its caller already has.
-    #[error("{}", held(name, *left, endpoints))]
+    /// The lease is held. Wait, or do something else.
+    #[error("{}", held(name, *left, *by, endpoints))]
+    #[non_exhaustive]
     Held {
         /// The name.
         name: String,
         /// How long the holder's lock lasts if it is not renewed.
         left: Duration,
+        /// Who holds it.
+        by: HeldBy,
         /// The replies of the endpoints that voted for the holder.
         endpoints: EndpointReasons,
     },
     /// The endpoints do not grant a TTL this long. Waiting does not help.
     #[error("{}", ttl_too_long(name, *ttl, *max))]
+    #[non_exhaustive]
     TtlTooLong {
         /// The name.
         name: String,
@@ -243,6 +248,7 @@ pub enum AcquireError {
     #[error(
         "key {key:?} of lease {name:?} holds something that is not a lock and is not overwritten; {endpoints}"
     )]
+    #[non_exhaustive]
     NotALock {
         /// The name.
         name: String,
@@ -252,30 +258,35 @@ pub enum AcquireError {
         endpoints: EndpointReasons,
     },
     /// Too few endpoints voted, so nobody knows whether the lock is free. See each endpoint's reason.
-    ///
-    /// For a [scheduled job](crate::LeaseRequest::min_interval), endpoints may have recorded the start without confirming it. The
-    /// message then says that the start may count, although the job has not run.
-    #[error("{}", no_quorum(name, endpoints))]
+    #[error("{}", no_quorum(name, endpoints, *start_may_count))]
+    #[non_exhaustive]
     NoQuorum {
         /// The name.
         name: String,
         /// Each endpoint's reply.
         endpoints: EndpointReasons,
+        /// Whether endpoints may have recorded the start of a [scheduled job](crate::LeaseRequest::min_interval) without
+        /// confirming it. The job has not run, but every machine may skip it.
+        start_may_count: bool,
     },
     /// A majority granted the lease, but too late for it to be useful. Raise the TTL, or find out what is
-    /// slow. Or the caller was blocked, and did not take the lease in time; the message then says so.
-    #[error("{}", too_late(name, *ttl, endpoints))]
+    /// slow. Or the caller was blocked, and did not take the lease in time.
+    #[error("{}", too_late(name, *ttl, *caller_was_late, endpoints))]
+    #[non_exhaustive]
     ValidityExhausted {
         /// The name.
         name: String,
         /// The requested TTL.
         ttl: Duration,
+        /// Whether the lease was granted in time, and its caller did not take it.
+        caller_was_late: bool,
         /// Each endpoint's reply.
         endpoints: EndpointReasons,
     },
     /// The job has already started within its [interval](crate::LeaseRequest::min_interval), or in this
     /// [period](crate::LeaseRequest::once_per). There is nothing to do.
     #[error("job {name:?} has started already, and may start again in {}", hours_and_minutes(*left))]
+    #[non_exhaustive]
     AlreadyStarted {
         /// The name.
         name: String,
@@ -288,6 +299,7 @@ pub enum AcquireError {
         "job {name:?} is skipped: it may have started already, but a majority of endpoints is down, or has restarted, lost data or been replaced since, or could not be read. \
          The client's warning says how long that lasts. To start the job once, check that it has not run, and request it without a schedule"
     )]
+    #[non_exhaustive]
     StartUnknown {
         /// The name.
         name: String,
@@ -297,6 +309,7 @@ pub enum AcquireError {
     #[error(
         "lease {name:?} was not requested before its wait ended: endpoints or this machine are overloaded"
     )]
+    #[non_exhaustive]
     Overloaded {
         /// The name.
         name: String,
@@ -314,36 +327,16 @@ impl AcquireError {
     pub(crate) fn message(&self) -> Remedy {
         match self {
             Self::TtlTooLong { name, ttl, max } => ttl_too_long(name, *ttl, *max),
-            Self::NoQuorum { name, endpoints } => no_quorum(name, endpoints),
             _ => self.to_string().into(),
         }
     }
 
     /// Turns "this slot is held" into the error for a name whose `count` slots are all taken.
-    pub(crate) fn for_all_slots(mut self, of: &LeaseName, count: usize) -> Self {
-        if let Self::Held { name, endpoints, .. } = &mut self {
-            *name = of.to_string();
-            endpoints
-                .0
-                .iter_mut()
-                .for_each(|endpoint| endpoint.reason = format!("all {count} {SLOTS_TAKEN}"));
+    pub(crate) fn for_all_slots(mut self, of: &LeaseName, count: u16) -> Self {
+        if let Self::Held { name, by, .. } = &mut self {
+            (*name, *by) = (of.to_string(), HeldBy::AllSlots(count));
         }
         self
-    }
-
-    /// Turns "granted too late" into the error for a caller that did not take a timely grant.
-    pub(crate) fn of_late_caller(mut self) -> Self {
-        if let Self::ValidityExhausted { endpoints, .. } = &mut self {
-            endpoints.0.iter_mut().for_each(|endpoint| endpoint.reason.push_str(NOT_TAKEN));
-        }
-        self
-    }
-
-    /// The error for a start of a scheduled job that no majority has confirmed.
-    pub(crate) fn of_unconfirmed_start(name: &LeaseName, mut endpoints: EndpointReasons) -> Self {
-        // The variant's fields are public, so only the reasons can carry this.
-        endpoints.0.iter_mut().for_each(|endpoint| endpoint.reason.push_str(RECORDING_START));
-        Self::NoQuorum { name: name.to_string(), endpoints }
     }
 
     /// Whether somebody else has the lease: nothing is wrong, and there is nothing to report.
@@ -381,6 +374,7 @@ pub enum HolderError {
     Name(#[from] NameError),
     /// Too few endpoints can tell, so the lease may be held or free.
     #[error("{}no majority of endpoints can tell who holds lease {name:?}", Causes(endpoints))]
+    #[non_exhaustive]
     NoQuorum {
         /// The name.
         name: String,
@@ -405,16 +399,20 @@ impl HolderError {
 #[non_exhaustive]
 pub enum ValidateError {
     /// The lease is over. Stop working.
-    #[error("lease {name:?} is over: {}", explain(name, *reason))]
+    #[error("lease {name:?} is over: {}", explain_loss(*reason, cause.as_ref()))]
+    #[non_exhaustive]
     Lost {
         /// The name.
         name: String,
         /// The reason.
         reason: LossReason,
+        /// Why it has expired, if it has, and that is known.
+        cause: Option<ExpiryCause>,
     },
     /// No majority confirmed the lease. It may still be held, and stays valid until its deadline or until a
     /// loss is reported.
     #[error("{}no majority confirmed lease {name:?}", Causes(endpoints))]
+    #[non_exhaustive]
     NoQuorum {
         /// The name.
         name: String,
@@ -423,6 +421,7 @@ pub enum ValidateError {
     },
     /// The lease was acquired before this process was forked, and belongs to the parent.
     #[error("lease {name:?} belongs to the parent process; {FORKED}")]
+    #[non_exhaustive]
     Forked {
         /// The name.
         name: String,
@@ -442,23 +441,19 @@ impl ValidateError {
 #[non_exhaustive]
 pub enum ReleaseError {
     /// The lease was already lost. Work done since then may have overlapped with another holder's.
-    #[error("lease {name:?} was lost before it was released: {}", explain(name, *reason))]
+    #[error("lease {name:?} was lost before it was released: {}", explain_loss(*reason, cause.as_ref()))]
+    #[non_exhaustive]
     Lost {
         /// The name.
         name: String,
         /// The reason.
         reason: LossReason,
-    },
-    /// Never returned. The work was done under a valid lease, and the lock expires with its TTL; an error
-    /// would make callers repeat the work. The log and the metric `leasehold_unconfirmed_releases_total`
-    /// report unconfirmed releases.
-    #[error("no majority confirmed the release of lease {name:?}; its TTL removes what is left")]
-    Unconfirmed {
-        /// The name.
-        name: String,
+        /// Why it has expired, if it has, and that is known.
+        cause: Option<ExpiryCause>,
     },
     /// The lease was acquired before this process was forked, and belongs to the parent.
     #[error("lease {name:?} belongs to the parent process; {FORKED}")]
+    #[non_exhaustive]
     Forked {
         /// The name.
         name: String,
@@ -478,21 +473,26 @@ impl ReleaseError {
 #[non_exhaustive]
 pub enum RenewError {
     /// The lease is over. Stop working.
-    #[error("lease {name:?} is over: {}", explain(name, *reason))]
+    #[error("lease {name:?} is over: {}", explain_loss(*reason, cause.as_ref()))]
+    #[non_exhaustive]
     Lost {
         /// The name.
         name: String,
         /// The reason.
         reason: LossReason,
+        /// Why it has expired, if it has, and that is known.
+        cause: Option<ExpiryCause>,
     },
     /// No majority confirmed the renewal. The lease keeps its old deadline.
     #[error("no majority confirmed the renewal of lease {name:?}")]
+    #[non_exhaustive]
     NoQuorum {
         /// The name.
         name: String,
     },
     /// The lease was acquired before this process was forked, and belongs to the parent.
     #[error("lease {name:?} belongs to the parent process; {FORKED}")]
+    #[non_exhaustive]
     Forked {
         /// The name.
         name: String,

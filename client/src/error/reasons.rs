@@ -7,9 +7,8 @@ use leasehold_proto::advice::{Action, Remedy};
 use leasehold_proto::membership::directory::LISTED_TTL_MS_MAX;
 use leasehold_proto::remedy;
 use leasehold_proto::validity::TTL_MS_MAX;
+use leasehold_proto::wire::call::CallError;
 use leasehold_proto::wire::operation::Reply;
-
-use super::gist::{GRANTED, Gist, HELD, IN_QUARANTINE};
 
 /// Each endpoint's reply or state, in the order of the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,26 +16,62 @@ pub struct EndpointReasons(pub Vec<EndpointReason>);
 
 /// One endpoint's reply or state.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct EndpointReason {
     /// The endpoint's label: host and port, or the path of a socket.
     pub endpoint: String,
+    /// What kind of reply or state it is. Decide by this, because the words may change.
+    pub kind: ReasonKind,
     /// The reply or state, in words.
     pub reason: String,
 }
 
-impl EndpointReasons {
-    fn with_gist(&self, gist: Gist) -> impl Iterator<Item = &EndpointReason> {
-        self.0.iter().filter(move |endpoint| Gist::of(&endpoint.reason) == gist)
-    }
+/// Whether an endpoint has voted, and otherwise why not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ReasonKind {
+    /// Nothing is wrong with the endpoint: it has voted, or its vote was not needed.
+    Works,
+    /// It is not a voting member yet, and may only be waiting for the other endpoints.
+    Waiting,
+    /// It may have forgotten votes, and votes again after its quarantine.
+    Quarantined,
+    /// It has not answered in time, or could not be asked.
+    Unanswered,
+    /// It has answered with a refusal.
+    Refused,
+}
 
-    fn has(&self, gist: Gist) -> bool {
-        self.with_gist(gist).next().is_some()
+/// Who keeps a caller from getting a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum HeldBy {
+    /// Another client holds it.
+    OtherClient,
+    /// This client holds it: another task has the lease, or a function acquires a lease that its caller already has.
+    ThisClient,
+    /// This client has left its lock to expire, because the work under it panicked or was dropped.
+    DroppedWork,
+    /// The name has this many [holders](crate::LeaseRequest::holders), and no room for another.
+    AllSlots(u16),
+}
+
+impl EndpointReason {
+    pub(crate) fn new(endpoint: &str, (kind, reason): (ReasonKind, String)) -> Self {
+        Self { endpoint: endpoint.to_owned(), kind, reason }
+    }
+}
+
+impl ReasonKind {
+    /// The kind of a call that has failed.
+    pub(crate) fn of_error(error: &CallError) -> Self {
+        if error.is_silence() { Self::Unanswered } else { Self::Refused }
     }
 }
 
 impl fmt::Display for EndpointReasons {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, EndpointReason { endpoint, reason }) in self.0.iter().enumerate() {
+        for (index, EndpointReason { endpoint, reason, .. }) in self.0.iter().enumerate() {
             write!(f, "{}{endpoint}: {reason}", if index == 0 { "" } else { "; " })?;
         }
         Ok(())
@@ -49,17 +84,19 @@ pub(super) struct Causes<'a>(pub(super) &'a EndpointReasons);
 
 impl fmt::Display for Causes<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
-        for EndpointReason { endpoint, reason } in &self.0.0 {
-            match groups.iter_mut().find(|(shared, _)| shared == reason) {
-                Some((_, endpoints)) => endpoints.push(endpoint),
-                None => groups.push((reason, vec![endpoint])),
+        let mut groups: Vec<(&EndpointReason, Vec<&str>)> = Vec::new();
+        for own in &self.0.0 {
+            match groups.iter_mut().find(|(first, _)| first.reason == own.reason) {
+                Some((_, endpoints)) => endpoints.push(&own.endpoint),
+                None => groups.push((own, vec![&own.endpoint])),
             }
         }
         // Endpoints that work come last, and before them those that may only be waiting for the others.
-        groups.sort_by_key(|(reason, _)| [Gist::Works, Gist::Waits].map(|last| Gist::of(reason) == last));
-        for (reason, endpoints) in &groups {
-            write!(f, "{}: {reason}; ", endpoints.join(", "))?;
+        groups.sort_by_key(|(first, _)| {
+            [ReasonKind::Works, ReasonKind::Waiting].map(|last| first.kind == last)
+        });
+        for (first, endpoints) in &groups {
+            write!(f, "{}: {}; ", endpoints.join(", "), first.reason)?;
         }
         if groups.is_empty() { Ok(()) } else { f.write_str("so ") }
     }
@@ -80,43 +117,47 @@ pub(super) fn ttl_too_long(name: &str, ttl: Duration, max: Duration) -> Remedy {
     problem + format!(". Or, to raise the limit,{unless} ") + Action::ChangeMaxTtl(ttl_ms)
 }
 
-pub(super) fn no_quorum(name: &str, endpoints: &EndpointReasons) -> Remedy {
-    let problem = remedy![format!("{}no majority of endpoints voted on lease {name:?}", Causes(endpoints))];
-    if endpoints.has(Gist::RecordingStart) {
-        problem
-            + ". The job has not run, but its start may count, so that every machine skips this period; if they do, run it \
-               without a schedule"
-    } else if endpoints.with_gist(Gist::LostData).count() > endpoints.0.len() / 2 {
-        // Test suites restart and empty their servers all the time.
-        problem
-            + ". Wait for longer than the quarantine"
-            + remedy!["; ", Action::DeclareFreshNamespace].offered()
-    } else if endpoints.with_gist(Gist::MustWait).count() > endpoints.0.len() / 2 {
-        problem + ". Wait for longer than the quarantine"
+pub(super) fn no_quorum(name: &str, endpoints: &EndpointReasons, start_may_count: bool) -> String {
+    let quarantined = endpoints.0.iter().filter(|endpoint| endpoint.kind == ReasonKind::Quarantined);
+    let advice = if start_may_count {
+        ". The job has not run, but its start may count, so that every machine skips this period; if they do, run it without a \
+         schedule"
+    } else if quarantined.count() > endpoints.0.len() / 2 {
+        ". Wait for longer than the quarantine"
     } else {
-        problem
-    }
+        ""
+    };
+    format!("{}no majority of endpoints voted on lease {name:?}{advice}", Causes(endpoints))
 }
 
-pub(super) fn held(name: &str, left: Duration, endpoints: &EndpointReasons) -> String {
-    if let Some(slots) = endpoints.with_gist(Gist::SlotsTaken).next() {
-        return format!("lease {name:?} is held: {}; wait for one, or allow more holders", slots.reason);
-    }
-    if endpoints.has(Gist::HeldHere) {
-        return format!(
-            "lease {name:?} is held by this client: another task, or a caller of this one; {endpoints}"
-        );
-    }
-    if endpoints.has(Gist::LeftHere) {
-        return format!(
+pub(super) fn held(name: &str, left: Duration, by: HeldBy, endpoints: &EndpointReasons) -> String {
+    match by {
+        HeldBy::AllSlots(count) => {
+            format!(
+                "lease {name:?} is held: all {count} slots are taken; wait for one, or allow more holders"
+            )
+        }
+        HeldBy::ThisClient => {
+            format!("lease {name:?} is held by this client: another task, or a caller of this one")
+        }
+        HeldBy::DroppedWork => format!(
             "lease {name:?} is blocked for {left:?}, because this client's work under it panicked or was dropped; wait that long"
-        );
+        ),
+        HeldBy::OtherClient => {
+            format!(
+                "lease {name:?} is held by another client; it expires in {left:?} unless renewed; {endpoints}"
+            )
+        }
     }
-    format!("lease {name:?} is held by another client; it expires in {left:?} unless renewed; {endpoints}")
 }
 
-pub(super) fn too_late(name: &str, ttl: Duration, endpoints: &EndpointReasons) -> String {
-    if endpoints.has(Gist::NotTaken) {
+pub(super) fn too_late(
+    name: &str,
+    ttl: Duration,
+    caller_was_late: bool,
+    endpoints: &EndpointReasons,
+) -> String {
+    if caller_was_late {
         return format!(
             "lease {name:?} was granted in time, but its caller was late to take it, so it has ended unused; find what \
              blocks the caller's thread or event loop, or wait longer"
@@ -126,24 +167,25 @@ pub(super) fn too_late(name: &str, ttl: Duration, endpoints: &EndpointReasons) -
 }
 
 /// Describes a reply.
-pub(crate) fn describe(reply: &Reply) -> String {
+pub(crate) fn describe(reply: &Reply) -> (ReasonKind, String) {
+    use ReasonKind::{Quarantined, Refused, Unanswered, Waiting, Works};
     match reply {
-        Reply::Granted { .. } => GRANTED.to_owned(),
-        Reply::Released => "released".to_owned(),
-        Reply::Held { .. } | Reply::Waiting { .. } => HELD.to_owned(),
-        Reply::Missing => "no lock there".to_owned(),
-        Reply::NotALock => "the key holds something that is not a lock".to_owned(),
-        Reply::Superseded => "the lock expired and was acquired again".to_owned(),
+        Reply::Granted { .. } => (Works, "granted".to_owned()),
+        Reply::Released => (Works, "released".to_owned()),
+        Reply::Held { .. } | Reply::Waiting { .. } => (Works, "held by another client".to_owned()),
+        Reply::Missing => (Refused, "no lock there".to_owned()),
+        Reply::NotALock => (Refused, "the key holds something that is not a lock".to_owned()),
+        Reply::Superseded => (Refused, "the lock expired and was acquired again".to_owned()),
         Reply::Quarantined { left_ms } => {
-            format!("{IN_QUARANTINE} for {left_ms} ms, because it may have forgotten votes")
+            (Quarantined, format!("in quarantine for {left_ms} ms, because it may have forgotten votes"))
         }
-        Reply::TtlTooLong { max_ms } => format!("allows a TTL of {max_ms} ms at most"),
-        Reply::Revoked(reason) => format!("an operator revoked the lease: {reason}"),
-        Reply::Refused(reason) => format!("refused: {reason}"),
-        Reply::NotSent(reason) | Reply::Dropped(reason) => format!("not asked: {reason}"),
-        Reply::Unknown(reason) => format!("unknown: {reason}"),
+        Reply::TtlTooLong { max_ms } => (Refused, format!("allows a TTL of {max_ms} ms at most")),
+        Reply::Revoked(reason) => (Refused, format!("an operator revoked the lease: {reason}")),
+        Reply::Refused(reason) => (Refused, format!("refused: {reason}")),
+        Reply::NotSent(reason) | Reply::Dropped(reason) => (Unanswered, format!("not asked: {reason}")),
+        Reply::Unknown(reason) => (Unanswered, format!("unknown: {reason}")),
         Reply::Contradicted => {
-            "not counted: the endpoints count different processes as one member".to_owned()
+            (Waiting, "not counted: the endpoints count different processes as one member".to_owned())
         }
     }
 }

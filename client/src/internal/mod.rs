@@ -3,7 +3,6 @@
 //!
 //! Its users are the command (`cli/`), `once/`, `loadgen/`, `python/`, and the tests and fuzz targets.
 
-mod released;
 #[cfg(feature = "terminal")]
 pub mod terminal;
 
@@ -16,13 +15,23 @@ pub use leasehold_proto::engine::Smoothing;
 pub use leasehold_proto::membership::directory::LISTED_TTL_MS_MAX;
 pub use leasehold_proto::{advice, remedy};
 
-use crate::admin::AdminError;
-pub use crate::admin::diagnosis::Diagnosis;
-pub use crate::admin::operator::{Failure, Operator};
+use self::admin::{AdminError, Failure};
 pub use crate::config::settings;
 pub use crate::error::hours_and_minutes;
 pub use crate::system::fork::PerProcess;
 use crate::{AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, LeaseHandle, LeaseRequest};
+
+/// The work of the command `leasehold`, and the public part of [`crate::admin`].
+pub mod admin {
+    pub use crate::admin::diagnosis::{Diagnosis, diagnose};
+    pub use crate::admin::finding::Finding;
+    pub use crate::admin::leases::{LeaseReport, LeaseStanding, Status, status};
+    pub use crate::admin::members::{EndpointReport, members};
+    pub use crate::admin::operator::{Failure, Operator};
+    pub use crate::admin::revocation::revoke;
+    pub use crate::admin::runs::JobRun;
+    pub use crate::admin::{AdminError, Holder, create_set, declare_new};
+}
 
 /// The parsers of servers' replies, and a bare connection.
 #[cfg(feature = "fuzzing")]

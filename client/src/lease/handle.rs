@@ -14,8 +14,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
-use crate::error::{RenewError, ValidateError};
-use crate::loss_text;
+use crate::error::{ExpiryCause, RenewError, ValidateError, explain_loss};
 use crate::runtime::set::Set;
 use crate::runtime::shared_lease::{SharedLease, View};
 use crate::system::clock::Clock;
@@ -235,7 +234,11 @@ impl LeaseHandle {
         if self.set().common.is_forked() {
             return Err(ValidateError::Forked { name: self.name().to_owned() });
         }
-        let lost = |reason| ValidateError::Lost { name: self.name_for_loss(), reason };
+        let lost = |reason| ValidateError::Lost {
+            name: self.name().to_owned(),
+            reason,
+            cause: self.expiry_cause(reason),
+        };
         if let Some(reason) = self.loss() {
             return Err(lost(reason));
         }
@@ -278,7 +281,13 @@ impl LeaseHandle {
             match lease.until(ended).await {
                 Ok(true) => {}
                 Ok(false) => return Err(RenewError::NoQuorum { name: lease.name.to_string() }),
-                Err(reason) => return Err(RenewError::Lost { name: self.name_for_loss(), reason }),
+                Err(reason) => {
+                    return Err(RenewError::Lost {
+                        name: self.name().to_owned(),
+                        reason,
+                        cause: self.expiry_cause(reason),
+                    });
+                }
             }
         }
         Ok(())
@@ -288,18 +297,13 @@ impl LeaseHandle {
     /// missed, or that keys were evicted. `None` while the lease is held.
     #[must_use]
     pub fn explain_loss(&self) -> Option<String> {
-        Some(loss_text::describe(self.loss()?, self.expiry_cause().as_deref()))
+        self.loss().map(|reason| explain_loss(reason, self.expiry_cause(reason).as_ref()))
     }
 
-    /// The cause for the name that expires first.
-    fn expiry_cause(&self) -> Option<Arc<str>> {
-        self.each().iter().min_by_key(|lease| lease.read(View::ends_at))?.read(View::expiry_cause)
-    }
-
-    /// The name for an error about the lease's loss, whose text then has the cause.
-    pub(super) fn name_for_loss(&self) -> String {
-        loss_text::remember(self.name(), self.expiry_cause());
-        self.name().to_owned()
+    /// For a lease that has expired: the cause for the name that expires first.
+    pub(super) fn expiry_cause(&self, reason: LossReason) -> Option<ExpiryCause> {
+        let first = self.each().iter().min_by_key(|lease| lease.read(View::ends_at))?;
+        first.read(View::expiry_cause).filter(|_| reason == LossReason::Expired)
     }
 
     /// Reports progress. With [`Renewal::OnHeartbeat`](crate::Renewal::OnHeartbeat), the lease is renewed

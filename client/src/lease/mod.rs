@@ -113,7 +113,6 @@ impl Lease {
 
     /// Returns a [`handle`](Self::handle), not a second lease. The lease is still released when `self` is dropped.
     #[deprecated(
-        since = "0.1.2",
         note = "this is only a handle, which does not keep the lease: move the `Lease` into the task, share an \
                 `Arc<Lease>`, or call `handle()`"
     )]
@@ -140,7 +139,11 @@ impl Lease {
         if self.set().common.is_forked() {
             return Err(ReleaseError::Forked { name: self.name().to_owned() });
         }
-        let lost = |reason| ReleaseError::Lost { name: self.name_for_loss(), reason };
+        let lost = |reason| ReleaseError::Lost {
+            name: self.name().to_owned(),
+            reason,
+            cause: self.expiry_cause(reason),
+        };
         if let Some(reason) = self.begin_release() {
             if self.joined.is_some() {
                 // The other names were kept until the holder has stopped, which it says here.

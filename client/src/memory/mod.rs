@@ -41,8 +41,6 @@ mod server;
 
 use std::sync::Arc;
 
-#[doc(hidden)]
-pub use leasehold_proto::server::store;
 use leasehold_proto::{Quorum, QuorumError, Space};
 
 use self::endpoint::MemoryEndpoint;

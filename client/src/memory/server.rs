@@ -127,11 +127,8 @@ impl ServerProcess {
         let incarnation = ((index as u64) << 48) + 1;
         let set_at = clock.now();
         let set_us = clock.wall_us();
-        let mut store = Store::new(incarnation);
-        // `evict` and `flush` promise a quarantine.
-        store.set_lacks_copies(true);
         Self {
-            store,
+            store: Store::new(incarnation),
             clock: ServerClock { clock: clock.clone(), set_at, set_us, rate_ppm: 0 },
             epoch: 0,
             incarnation,
@@ -419,7 +416,7 @@ impl MemoryServer {
     }
 
     /// `FLUSHALL`. The server forgets all votes and goes into quarantine before it votes again, unless it
-    /// [keeps copies](Self::keep_copies).
+    /// [may evict keys](Self::set_may_evict).
     pub fn flush(&self) {
         let mut process = lock(&self.process);
         process.store.flush();
@@ -440,24 +437,16 @@ impl MemoryServer {
         lock(&self.process).store.set_role(role);
     }
 
-    /// Sets whether the server may evict keys when its memory is full. Such a server votes, and notices each
-    /// [eviction](Self::evict) before its next vote.
+    /// Sets whether the server may evict keys when its memory is full. Like a real cache, it then keeps a copy of each vote,
+    /// so that [`evict`](Self::evict) and [`flush`](Self::flush) cost no quarantine.
+    ///
+    /// Call it before the first lease. Otherwise they still do, until the votes without a copy have ended.
     pub fn set_may_evict(&self, may_evict: bool) {
         lock(&self.process).store.set_may_evict(may_evict);
     }
 
-    /// Makes the server a cache for good. Like a real server that may evict keys, it then keeps a copy of each vote, so
-    /// that [`evict`](Self::evict) and [`flush`](Self::flush) cost no quarantine.
-    ///
-    /// Call it before the first lease. Otherwise they still do, until the votes without a copy have ended.
-    pub fn keep_copies(&self) {
-        let store = &mut lock(&self.process).store;
-        store.set_lacks_copies(false);
-        store.set_may_evict(true);
-    }
-
-    /// Evicts a key, as a server with full memory does. If the key existed, the server goes into quarantine,
-    /// unless it [keeps copies](Self::keep_copies).
+    /// Evicts a key, as a server with full memory does. The server then keeps copies of its votes, as one that
+    /// [may evict keys](Self::set_may_evict) does. It goes into quarantine if it has voted without them.
     pub fn evict(&self, key: &str) {
         let mut process = lock(&self.process);
         let now_us = process.now_us();

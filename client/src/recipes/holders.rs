@@ -43,7 +43,7 @@ pub(crate) async fn take_slot(
     } else {
         caller.take_any(&caller.slots(names, count)?, wait).await
     };
-    outcome.map_err(|error| error.for_all_slots(&names.first, count.into()))
+    outcome.map_err(|error| error.for_all_slots(&names.first, count))
 }
 
 impl Caller<'_> {
@@ -65,7 +65,7 @@ impl Caller<'_> {
                 Turn::Granted(offer) => match offer.accept() {
                     _ if common.is_closed() => return Err(AcquireError::Shutdown),
                     Some(lease) => return Ok(lease),
-                    None if left().is_zero() => return Err(acquirer.too_late(&last).of_late_caller()),
+                    None if left().is_zero() => return Err(acquirer.too_late(&last, true)),
                     None => {}
                 },
                 // The engine knows why a slot is not granted. It tells a caller that waits behind the slot's request.

@@ -237,7 +237,7 @@ impl StartRequest {
             Outcome::Unknown => Err(AcquireError::StartUnknown { name }),
             Outcome::NoQuorum { is_directory, replies } => {
                 let set = if is_directory { Arc::clone(&self.router.root) } else { self.set() };
-                Err(AcquireError::NoQuorum { name, endpoints: set.reasons(&replies) })
+                Err(AcquireError::NoQuorum { name, endpoints: set.reasons(&replies), start_may_count: false })
             }
         }
     }
@@ -262,8 +262,8 @@ impl StartRequest {
             if lease.is_valid() && Instant::now() < until {
                 sleep(WRITE_EVERY).await;
             } else {
-                *failure =
-                    Some(AcquireError::of_unconfirmed_start(&self.name, lease.set().reasons(&replies)));
+                let (name, endpoints) = (self.name.to_string(), lease.set().reasons(&replies));
+                *failure = Some(AcquireError::NoQuorum { name, endpoints, start_may_count: true });
             }
         }
     }

@@ -80,7 +80,7 @@ async fn take_each(
                 parts.sort_by_key(|&(place, _)| place);
                 // The first one may have been lost while the others were not granted yet.
                 match parts.iter().find(|(_, part)| !part.is_valid()).map(|&(place, _)| place) {
-                    Some(place) => (place, acquirer.too_late(names[place])),
+                    Some(place) => (place, acquirer.too_late(names[place], false)),
                     None => return Ok(parts.into_iter().map(|(_, part)| part.take()).collect()),
                 }
             }

@@ -3,7 +3,7 @@
 use fred::types::Value;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use leasehold_proto::job::carry::{self, Inventory, Item};
+use leasehold_proto::job::carry::{Inventory, Item};
 use leasehold_proto::job::records::Entry;
 
 use super::finder::Finder;
@@ -13,9 +13,7 @@ use super::scan::{self, SCAN_LEN};
 use super::spaces;
 use super::{RedisEndpoint, deadline, notifications};
 use crate::endpoint::search::{Page, Search};
-use crate::endpoint::{
-    AdminEndpoint, CallError, ClusterNode, Endpoint as _, KeySource, Saved, ServerFacts, Spaces,
-};
+use crate::endpoint::{AdminEndpoint, CallError, ClusterNode, KeySource, Saved, ServerFacts, Spaces};
 
 impl AdminEndpoint for RedisEndpoint {
     fn stored_key(&self, key: &str) -> String {
@@ -34,7 +32,6 @@ impl AdminEndpoint for RedisEndpoint {
             let pattern = format!("{prefix}*");
             let words = match source {
                 KeySource::Data => ["SCAN", &cursor, "MATCH", &pattern, "COUNT", SCAN_LEN],
-                KeySource::Copies if !self.can_copy() => return Ok((0, Vec::new())),
                 KeySource::Copies => ["FCALL", "lh_copies", NO_KEYS, &self.space_text, &cursor, &prefix],
             };
             let (cursor, keys) = scan::page(&self.call(&words, timeout_ms).await?)?;
@@ -52,9 +49,6 @@ impl AdminEndpoint for RedisEndpoint {
         timeout_ms: u32,
     ) -> BoxFuture<'a, Result<Inventory, CallError>> {
         async move {
-            if self.library_version() < carry::SINCE {
-                return Err(CallError::NoLibrary);
-            }
             let words =
                 |item: &Item| [self.stored_key(&item.key), item.text.clone(), item.until_ms.to_string()];
             let arguments: Vec<String> = items.iter().flat_map(words).collect();

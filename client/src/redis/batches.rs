@@ -4,7 +4,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use fred::prelude::Value;
@@ -58,7 +57,7 @@ impl Batches for InFlight {
             return self.failed.push(async { (batch, Err(CallError::Unknown(closed()))) }.boxed());
         };
         let end = deadline(batch.timeout_ms);
-        let function = self.endpoint.encode(&batch.voter, &batch.operations, &mut self.arguments);
+        let function = self.arguments.set_shortest(&self.endpoint.space, &batch.voter, &batch.operations);
         let reply = queue(&open, function, &self.arguments, &batch.operations, end);
         self.sent.push_back(Sent { batch, open, end, reply });
         self.is_flushed = false;
@@ -113,19 +112,13 @@ impl RedisEndpoint {
     pub(super) async fn run_batch(&self, voter: &str, operations: &[Operation], timeout_ms: u32) -> Outcome {
         let end = deadline(timeout_ms);
         let open = self.wait_for_connection(end).await?;
-        let mut arguments = Arguments::default();
-        let function = self.encode(voter, operations, &mut arguments);
+        let (function, arguments) = Arguments::encode_shortest(&self.space, voter, operations);
         let reply = queue(&open, function, &arguments, operations, end);
         open.pipeline.flush();
         match reply.await {
             Ok(reply) => read(&open, &reply, operations),
             Err(error) => self.recover(&open, error, end, voter, operations, timeout_ms).await,
         }
-    }
-
-    /// Chooses the function for a batch, and replaces `arguments` with its arguments.
-    fn encode(&self, voter: &str, operations: &[Operation], arguments: &mut Arguments) -> Function {
-        arguments.set_shortest(self.library_version(), &self.space, voter, operations)
     }
 
     /// Handles the error of a batch that was due by `end`. A server that is out of memory still renews and releases
@@ -139,10 +132,6 @@ impl RedisEndpoint {
         operations: &[Operation],
         timeout_ms: u32,
     ) -> Outcome {
-        // Somebody may have put an older library back, which fails on a renewal. The next admission tells its version.
-        if matches!(&error, Failure::Server(text) if text.contains("user_function")) {
-            self.library_version.fetch_min(wire::FAST_RENEWAL_SINCE - 1, Ordering::Relaxed);
-        }
         let error = self.handle_error(open, error, end).await;
         if !matches!(error, CallError::OutOfMemory(_)) {
             return Err(error);

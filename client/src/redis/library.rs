@@ -1,14 +1,14 @@
 //! Calls the endpoint's functions that carry no batch, and loads their library.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fred::prelude::Value;
-use leasehold_proto::advice::Action;
+use leasehold_proto::advice::{Action, Remedy};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
+use leasehold_proto::server::library::LIBRARY_VERSION_MIN;
 use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::{self, Arguments};
-use leasehold_proto::{LeaseName, LockRecord};
+use leasehold_proto::{LeaseName, LockRecord, remedy};
 use tokio::time::Instant;
 
 use super::RedisEndpoint;
@@ -22,7 +22,7 @@ pub(super) const NO_KEYS: &str = "0";
 
 /// The pause after an upgrade that has failed. The older library works meanwhile.
 const UPGRADE_PAUSE: Duration = Duration::from_secs(600);
-/// The pause after a server without a working library has refused it for a lasting reason.
+/// The pause after a server without a usable library has refused it for a lasting reason.
 const LOAD_PAUSE: Duration = Duration::from_secs(2);
 
 /// The last uploads that have failed. The library is large, so an admission does not repeat them.
@@ -33,12 +33,14 @@ pub(super) struct Uploads {
     load: Option<(Instant, CallError)>,
 }
 
-impl RedisEndpoint {
-    /// The version of the server's library, as it last said. Zero until then.
-    pub(super) fn library_version(&self) -> u32 {
-        self.library_version.load(Ordering::Relaxed)
-    }
+/// A library's answer to a request to join.
+enum Joined {
+    Reply(Box<JoinReply>),
+    /// The version of a library with which no client votes. A restored dump brings its library along.
+    TooOld(u32),
+}
 
+impl RedisEndpoint {
     /// Sends a request to join a set. Loads the function library if it is missing, or replaces an older
     /// version.
     pub(super) async fn join_set(
@@ -47,7 +49,6 @@ impl RedisEndpoint {
         timeout_ms: u32,
     ) -> Result<JoinReply, CallError> {
         let reply = self.join_with_library(request, timeout_ms).await?;
-        self.library_version.store(reply.library_version, Ordering::Relaxed);
         let open = self.command_connection.borrow().clone();
         open.iter().for_each(|open| open.activity.handle_admission());
         let is_named = open.is_none_or(|open| open.is_named());
@@ -59,56 +60,48 @@ impl RedisEndpoint {
         request: &JoinRequest,
         timeout_ms: u32,
     ) -> Result<JoinReply, CallError> {
-        let reply = match self.try_join(request, timeout_ms).await {
+        let mut joined = match self.try_join(request, timeout_ms).await {
             Err(CallError::NoLibrary) => {
-                self.load_library(timeout_ms).await?;
-                self.try_join(request, timeout_ms).await
+                self.unless_refused(self.load_library(timeout_ms)).await?;
+                self.try_join(request, timeout_ms).await?
             }
-            // Such a library refuses every call, so it has nothing to hand over.
-            Err(CallError::Unfit(trouble))
-                if trouble.kind == Kind::LibraryWithoutClusters && self.may_upgrade(LOAD_PAUSE) =>
-            {
-                drop(self.upgrade_library(timeout_ms).await);
-                self.try_join(request, timeout_ms).await
-            }
-            reply => reply,
+            joined => joined?,
         };
-        let reply = reply.map_err(|error| match error {
-            CallError::Unfit(trouble)
-                if matches!(trouble.kind, Kind::ClusterNode | Kind::LibraryWithoutClusters)
-                    && self.dialer.address.lookup.is_none() =>
-            {
-                let advice =
-                    format!("name the whole cluster with the single URL {}", self.dialer.url_as("cluster"));
-                CallError::Unfit(trouble.with_advice(advice))
-            }
-            error => error,
-        })?;
-        if reply.library_version >= self.library.version || !self.may_upgrade(UPGRADE_PAUSE) {
-            return Ok(reply);
-        }
-        match self.upgrade_library(timeout_ms).await {
-            Ok(()) => {
-                tracing::info!(
+        if let Joined::TooOld(version) = joined {
+            self.unless_refused(self.replace_unusable(version, timeout_ms)).await?;
+            joined = self.try_join(request, timeout_ms).await?;
+        } else if matches!(&joined, Joined::Reply(reply) if reply.library_version < self.library.version)
+            && lock(&self.uploads).upgrade.is_none_or(|at| at.elapsed() >= UPGRADE_PAUSE)
+        {
+            if let Err(error) = self.upgrade_library(timeout_ms).await {
+                let remedy = self.dialer.reader.word(&self.upgrade_remedy(timeout_ms).await);
+                tracing::warn!(
                     endpoint = self.label,
-                    to = self.library.version,
-                    "upgraded the function library"
+                    error = %error.trouble().problem,
+                    "the function library is old, and this client cannot replace it; {remedy}"
                 );
             }
-            Err(_) if self.is_out_of_memory(timeout_ms).await => tracing::warn!(
-                endpoint = self.label,
-                "the function library is old, and the server has no memory for the new one; first raise its maxmemory, and then {}",
-                self.dialer.reader.word(&Action::UpgradeLibrary.into())
-            ),
-            // The older library still works as before.
-            Err(error) => tracing::warn!(
-                endpoint = self.label,
-                error = %error.trouble().problem,
-                "the function library is old, and this client cannot replace it; {}",
-                self.dialer.reader.word(&Action::UpgradeLibrary.into())
-            ),
+            joined = self.try_join(&JoinRequest::Look, timeout_ms).await?;
         }
-        self.try_join(&JoinRequest::Look, timeout_ms).await
+        match joined {
+            Joined::Reply(reply) => Ok(*reply),
+            Joined::TooOld(version) => Err(too_old(version, Action::UpgradeLibrary.into())),
+        }
+    }
+
+    /// Replaces a library with which no client votes.
+    async fn replace_unusable(&self, version: u32, timeout_ms: u32) -> Result<(), CallError> {
+        match self.upgrade_library(timeout_ms).await {
+            Err(error) if !is_passing(&error) => Err(too_old(version, self.upgrade_remedy(timeout_ms).await)),
+            outcome => outcome,
+        }
+    }
+
+    /// What to do after an upgrade has failed.
+    async fn upgrade_remedy(&self, timeout_ms: u32) -> Remedy {
+        let is_full = self.is_out_of_memory(timeout_ms).await;
+        let first = "first raise its maxmemory, which has no room for the new library, and then ";
+        remedy![if is_full { first } else { "" }, Action::UpgradeLibrary]
     }
 
     /// A refused transaction does not say why. This empty batch needs memory too, and is for no voter.
@@ -117,9 +110,22 @@ impl RedisEndpoint {
         matches!(reply, Err(CallError::OutOfMemory(_)))
     }
 
-    async fn try_join(&self, request: &JoinRequest, timeout_ms: u32) -> Result<JoinReply, CallError> {
-        let reply = self.call_function("lh_join", &Arguments::encode_join(request), timeout_ms).await?;
-        decode(&reply, |fields| wire::decode_join(fields))
+    async fn try_join(&self, request: &JoinRequest, timeout_ms: u32) -> Result<Joined, CallError> {
+        let reply = self.call_function("lh_join", &Arguments::encode_join(request), timeout_ms).await;
+        let reply = reply.map_err(|error| match error {
+            CallError::Unfit(trouble)
+                if trouble.kind == Kind::ClusterNode && self.dialer.address.lookup.is_none() =>
+            {
+                let advice =
+                    format!("name the whole cluster with the single URL {}", self.dialer.url_as("cluster"));
+                CallError::Unfit(trouble.with_advice(advice))
+            }
+            error => error,
+        })?;
+        match decode(&reply, |fields| wire::decode_library_version(fields))? {
+            version @ ..LIBRARY_VERSION_MIN => Ok(Joined::TooOld(version)),
+            _ => decode(&reply, |fields| wire::decode_join(fields)).map(Box::new).map(Joined::Reply),
+        }
     }
 
     /// Reads the record of each name.
@@ -132,7 +138,7 @@ impl RedisEndpoint {
         decode(&reply, |fields| wire::decode_lock_records(fields, names.len()))
     }
 
-    /// Sets a stored key that expires. The library writes those that must outlast an eviction, if it can.
+    /// Sets a stored key that expires. The library writes those that must outlast an eviction.
     pub(super) async fn write_key(
         &self,
         key: &str,
@@ -141,7 +147,7 @@ impl RedisEndpoint {
         timeout_ms: u32,
     ) -> Result<(), CallError> {
         let ttl_ms = ttl_ms.to_string();
-        if self.space.is_copied(key) && self.library_version() >= wire::COPIES_SINCE {
+        if self.space.is_copied(key) {
             match self
                 .call(&["FCALL", "lh_write", NO_KEYS, &self.space_text, key, text, &ttl_ms], timeout_ms)
                 .await
@@ -165,29 +171,33 @@ impl RedisEndpoint {
         self.call_all(&[Command { arguments: Some(arguments), ..Command::new(&words) }], timeout_ms).await
     }
 
-    async fn load_library(&self, timeout_ms: u32) -> Result<(), CallError> {
+    /// Runs an upload, or repeats the server's recent refusal of the last one.
+    async fn unless_refused(
+        &self,
+        upload: impl Future<Output = Result<(), CallError>>,
+    ) -> Result<(), CallError> {
         if let Some((_, refusal)) =
             lock(&self.uploads).load.as_ref().filter(|(at, _)| at.elapsed() < LOAD_PAUSE)
         {
             return Err(refusal.clone());
         }
-        let refusal = match self
-            .call(&["FUNCTION", "LOAD", self.library.text], self.upload_ms(timeout_ms))
-            .await
-        {
-            Ok(_) => return Ok(()),
+        upload.await.inspect_err(|error| {
+            if !is_passing(error) {
+                lock(&self.uploads).load = Some((Instant::now(), error.clone()));
+            }
+        })
+    }
+
+    async fn load_library(&self, timeout_ms: u32) -> Result<(), CallError> {
+        match self.call(&["FUNCTION", "LOAD", self.library.text], self.upload_ms(timeout_ms)).await {
             // Another client loaded it first.
-            Err(CallError::Refused(trouble)) if trouble.kind == Kind::LibraryExists => return Ok(()),
-            Err(CallError::Forbidden(_)) => CallError::Forbidden(Trouble::new(
+            Err(CallError::Refused(trouble)) if trouble.kind == Kind::LibraryExists => Ok(()),
+            Err(CallError::Forbidden(_)) => Err(CallError::Forbidden(Trouble::new(
                 "it has no function library, and this user may not load it",
                 Action::LoadLibrary(redis_cli("", &self.server().unwrap_or_else(|| self.label.clone()))),
-            )),
-            // The next connection may do better.
-            Err(error) if error.is_silence() || error.trouble().kind == Kind::Replica => return Err(error),
-            Err(error) => error,
-        };
-        lock(&self.uploads).load = Some((Instant::now(), refusal.clone()));
-        Err(refusal)
+            ))),
+            reply => reply.map(drop),
+        }
     }
 
     /// The timeout for a call that carries the library.
@@ -195,12 +205,8 @@ impl RedisEndpoint {
         timeout_ms.max(self.dialer.timeout.as_millis().try_into().unwrap_or(u32::MAX))
     }
 
-    fn may_upgrade(&self, pause: Duration) -> bool {
-        lock(&self.uploads).upgrade.is_none_or(|at| at.elapsed() >= pause)
-    }
-
     /// Replaces the library in one transaction. The old library passes its memory on, which avoids a
-    /// quarantine.
+    /// quarantine unless it is too old.
     async fn upgrade_library(&self, timeout_ms: u32) -> Result<(), CallError> {
         let nonce = format!("{:016x}", rand::random::<u64>());
         let transaction: [&[&str]; 5] = [
@@ -214,6 +220,19 @@ impl RedisEndpoint {
         lock(&self.uploads).upgrade = Some(Instant::now());
         self.call_all(&transaction.map(Command::new), self.upload_ms(timeout_ms)).await?;
         lock(&self.uploads).upgrade = None;
+        tracing::info!(endpoint = self.label, to = self.library.version, "upgraded the function library");
         Ok(())
     }
+}
+
+/// Whether the next connection may do better.
+fn is_passing(error: &CallError) -> bool {
+    error.is_silence() || error.trouble().kind == Kind::Replica
+}
+
+fn too_old(version: u32, remedy: Remedy) -> CallError {
+    let problem = format!(
+        "its function library has version {version}, and this client needs {LIBRARY_VERSION_MIN} or later, but cannot replace it"
+    );
+    CallError::Unfit(Trouble::new(problem, remedy))
 }

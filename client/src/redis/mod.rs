@@ -54,7 +54,6 @@ mod tls;
 #[cfg(any(feature = "tls", feature = "tls-aws-lc"))]
 mod verifier;
 
-use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -66,8 +65,8 @@ use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::server::library::Library;
 use leasehold_proto::trouble::Trouble;
+use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation::Operation;
-use leasehold_proto::wire::{BatchReply, COPIES_SINCE};
 use leasehold_proto::{ClientId, LeaseName, LockRecord, Space};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
@@ -110,7 +109,6 @@ pub(crate) struct RedisEndpoint {
     space_text: String,
     /// The library to load if the server has none, or an older one.
     library: Library,
-    library_version: AtomicU32,
     uploads: Mutex<Uploads>,
     dialer: Dialer,
     cluster: Option<Arc<Cluster>>,
@@ -223,7 +221,6 @@ impl RedisEndpoint {
             namespace,
             space,
             library,
-            library_version: AtomicU32::new(0),
             uploads: Mutex::default(),
             dialer,
             cluster: cluster.clone(),
@@ -382,10 +379,6 @@ impl Endpoint for RedisEndpoint {
     fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>> {
         let key = self.stored_key(&key);
         async move { Ok(self.call(&["GET", &key], timeout_ms).await?.into_string()) }.boxed()
-    }
-
-    fn can_copy(&self) -> bool {
-        self.library_version() >= COPIES_SINCE
     }
 
     fn memory_info(&self, timeout_ms: u32) -> BoxFuture<'_, Option<String>> {

@@ -1,7 +1,7 @@
 //! The second connection to a server, which wakes a client's waiters. It is opened for the first waiter.
 //!
 //! It ends with the first connection, whose successor may lead to another server. The old one would pass on the new one's
-//! messages, and function libraries before version 9 take back a vote that they sent to no listener of their own.
+//! messages.
 //!
 //! After the subscription, nothing is written to this connection, so a dead one would go unnoticed. The
 //! client therefore regularly sends itself an empty message through the first connection.

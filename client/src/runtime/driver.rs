@@ -473,7 +473,7 @@ impl Driver {
     fn note_outage(&self, lease: &SharedLease) {
         let now = self.clock.now();
         if self.engine.lacks_permit(now) {
-            return lease.note_outage(format!("{NO_PERMIT}; so {}", LossReason::Expired).into());
+            return lease.note_outage(NO_PERMIT.into());
         }
         let is_quarantined = |session: &watch::Sender<SessionState>| matches!(*session.borrow(), SessionState::Member { quarantined_until, .. } if quarantined_until > now);
         if !self.sessions.iter().any(is_quarantined) {
@@ -487,7 +487,7 @@ impl Driver {
         let absent: Vec<_> =
             absent.map(|(state, endpoint)| format!("{}: {state}", endpoint.label())).collect();
         if absent.len() > self.engine.quorum().spare() as usize {
-            lease.note_outage(format!("{}; so {}", absent.join("; "), LossReason::Expired).into());
+            lease.note_outage(absent.join("; ").into());
         }
     }
 

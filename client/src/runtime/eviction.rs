@@ -1,6 +1,6 @@
 //! Warns of a server that may evict keys. What that costs shows only once its memory is full, and so in no test.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{OnceLock, Weak};
 
 use leasehold_proto::engine::SessionState;
 use leasehold_proto::wire::BatchReply;
@@ -11,24 +11,18 @@ use tokio::sync::watch;
 use crate::endpoint::{Endpoint, eviction_policy};
 use crate::status::{MORE_ROOM_FOR_JOBS, cost_of_cache};
 
-/// Asks an endpoint once, when it is first admitted. Logs the warning. If the library keeps no copies, it also keeps the text in
-/// `warning`, for the command. Otherwise cron would mail it after every job.
+/// Asks an endpoint once, when it is first admitted. The warning is only logged, or cron would mail it after every job.
 pub(super) async fn check(
     server: Weak<dyn Endpoint>,
     mut session: watch::Receiver<SessionState>,
     timeout_ms: u32,
-    warning: Arc<OnceLock<String>>,
 ) -> Option<()> {
     session.wait_for(|state| matches!(state, SessionState::Member { .. })).await.ok()?;
     let server = server.upgrade()?;
     let info = server.memory_info(timeout_ms).await?;
     let (label, policy) = (server.label(), eviction_policy(&info)?);
-    let cost = cost_of_cache(policy, server.can_copy(), label);
-    let text = format!("{label}: {cost}; if you can, {}", remedy![advice::Action::StopEvicting]);
-    tracing::warn!("{text}");
-    if !server.can_copy() {
-        warning.get_or_init(|| text);
-    }
+    let cost = cost_of_cache(policy, label);
+    tracing::warn!("{label}: {cost}; if you can, {}", remedy![advice::Action::StopEvicting]);
     Some(())
 }
 

@@ -10,7 +10,7 @@ use leasehold_proto::engine::{AttemptSummary, Engine, LeaseId, LeaseStatus};
 use leasehold_proto::limiter::Delays;
 use leasehold_proto::{AttemptFailure, EndpointId, LossReason, Moment, validity};
 
-use crate::loss_text;
+use crate::error::explain_loss;
 use crate::observer::{AttemptOutcome, AttemptReport, LossReport, RenewalReport};
 use crate::runtime::metrics::{Copied, Counters, Outcome, RenewalOutcome, SetCounters};
 use crate::runtime::observer_queue::{ObserverQueue, Report};
@@ -228,7 +228,7 @@ impl Reports {
         let after_deadline = Duration::from_nanos(now.ns_since(deadline));
         let name = || lease.name.to_string();
         self.observer.send(|| Report::Loss(LossReport { name: name(), reason, after_deadline }));
-        let reason = loss_text::describe(first_reason, lease.read(View::expiry_cause).as_deref());
+        let reason = explain_loss(first_reason, lease.read(View::expiry_cause).as_ref());
         log!(warn, self, lease, %reason, ?after_deadline, "lease lost");
     }
 

@@ -1,8 +1,8 @@
 //! One set of a client, as its handles see it.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -19,8 +19,8 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::config::Config;
-use crate::endpoint::{AdminEndpoint, Endpoint};
-use crate::error::{self, ConnectError, EndpointReason, EndpointReasons};
+use crate::endpoint::{AdminEndpoint, CallError, Endpoint};
+use crate::error::{self, ConnectError, EndpointReason, EndpointReasons, ReasonKind};
 use crate::runtime::common::Common;
 use crate::runtime::driver::Driver;
 use crate::runtime::inbox::{Inbox, Input, Validated};
@@ -51,8 +51,6 @@ pub(crate) struct Set {
 struct EndpointHandle {
     server: Arc<dyn Endpoint>,
     session: watch::Receiver<SessionState>,
-    /// The warning, if the server may evict keys and its library keeps no copies.
-    eviction: Arc<OnceLock<String>>,
 }
 
 impl Set {
@@ -112,12 +110,11 @@ impl Set {
         let handle = |(server, session): (&Arc<dyn Endpoint>, _)| EndpointHandle {
             server: Arc::clone(server),
             session,
-            eviction: Arc::default(),
         };
         let handles: Vec<_> = endpoints.iter().zip(receivers).map(handle).collect();
-        for EndpointHandle { server, session, eviction } in &handles {
+        for EndpointHandle { server, session } in &handles {
             let (server, timeout_ms) = (Arc::downgrade(server), limits.request_timeout_ms);
-            tasks.spawn(eviction::check(server, session.clone(), timeout_ms, Arc::clone(eviction)));
+            tasks.spawn(eviction::check(server, session.clone(), timeout_ms));
         }
         let of_set = Arc::new(SetCounters::new(endpoints.len()));
         let driver = {
@@ -232,7 +229,7 @@ impl Set {
     pub(crate) fn show(
         &self,
         name: &LeaseName,
-    ) -> impl Stream<Item = (usize, Result<LockRecord, String>)> + use<> {
+    ) -> impl Stream<Item = (usize, Result<LockRecord, (ReasonKind, String)>)> + use<> {
         let timeout_ms = self.common.config.limits.request_timeout_ms;
         let connect_timeout_ms = self.common.config.limits.connect_timeout_ms;
         let connect_timeout = Duration::from_millis(connect_timeout_ms.into());
@@ -249,27 +246,27 @@ impl Set {
                 let mut votes = match state {
                     EndpointState::Ready => true,
                     EndpointState::Quarantined { .. } => false,
-                    _ => return Err(state.to_string()),
+                    _ => return Err(state.describe()),
                 };
+                let failed = |error: CallError| (ReasonKind::of_error(&error), error.worded(&reader));
                 let connection = server.connection().borrow().clone();
                 let mut records = server.show(&names, timeout_ms).await;
                 if records.is_err() && *server.connection().borrow() != connection {
                     // The connection has closed, perhaps because the server has restarted.
-                    let look = server
-                        .join(&JoinRequest::Look, connect_timeout_ms)
-                        .await
-                        .map_err(|error| error.worded(&reader))?;
+                    let look = server.join(&JoinRequest::Look, connect_timeout_ms).await.map_err(failed)?;
                     votes &= look.voter.is_some() && look.quarantine.is_none();
                     records = server.show(&names, timeout_ms).await;
                 }
-                let mut records = records.map_err(|error| error.worded(&reader))?;
+                let mut records = records.map_err(failed)?;
                 // An endpoint in quarantine may have forgotten the lock.
                 records
                     .pop()
                     .filter(|record| votes || record.exists())
-                    .ok_or_else(|| EndpointState::new(&session.borrow(), clock.now(), &reader).to_string())
+                    .ok_or_else(|| EndpointState::new(&session.borrow(), clock.now(), &reader).describe())
             });
-            reply.map(move |reply| (place, reply.unwrap_or_else(|error| Err(error.to_string()))))
+            reply.map(move |reply| {
+                (place, reply.unwrap_or_else(|error| Err((ReasonKind::Unanswered, error.to_string()))))
+            })
         };
         self.endpoints.iter().enumerate().map(show).collect::<FuturesUnordered<_>>()
     }
@@ -308,17 +305,19 @@ impl Set {
                     state @ (EndpointState::Unreachable { .. }
                     | EndpointState::Waiting { .. }
                     | EndpointState::Refused { .. }),
-                ) => state.to_string(),
+                ) => state.describe(),
+                // The request has waited for the admission.
+                (Some(Some(reply @ Reply::NotSent(_))), EndpointState::Connecting) => {
+                    (ReasonKind::Waiting, error::describe(reply).1)
+                }
+                (Some(Some(reply @ Reply::NotSent(_))), EndpointState::Quarantined { .. }) => {
+                    (ReasonKind::Quarantined, error::describe(reply).1)
+                }
                 (Some(Some(reply)), _) => error::describe(reply),
-                (Some(None), _) => error::NOT_AWAITED.to_owned(),
-                (None, state) => state.to_string(),
+                (Some(None), _) => (ReasonKind::Works, "not waited for: the others had decided".to_owned()),
+                (None, state) => state.describe(),
             };
-            let reason = if self.common.config.creates_sets() {
-                reason
-            } else {
-                error::Gist::without_shortcut(reason)
-            };
-            EndpointReason { endpoint: endpoint.server.label().to_owned(), reason }
+            EndpointReason::new(endpoint.server.label(), reason)
         };
         EndpointReasons(self.endpoints.iter().enumerate().map(reason).collect())
     }
@@ -350,20 +349,17 @@ impl Set {
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let evictions = self.endpoints.iter().filter_map(|endpoint| endpoint.eviction.get());
-        evictions
-            .chain(self.counters.creation_warning.get())
-            .chain(self.counters.list_warning.get())
-            .chain(self.counters.job_warning.get())
-            .cloned()
+        let SetCounters { creation_warning, list_warning, job_warning, .. } = &*self.counters;
+        [creation_warning, list_warning, job_warning]
+            .into_iter()
+            .filter_map(|warning| warning.get().cloned())
             .collect()
     }
 
     /// The endpoints in certain states, with their states as reasons.
     pub(crate) fn endpoints_where(&self, is_listed: impl Fn(&EndpointState) -> bool) -> EndpointReasons {
         let listed = self.status().into_iter().filter(|status| is_listed(&status.state));
-        let reason =
-            |EndpointStatus { label, state }| EndpointReason { endpoint: label, reason: state.to_string() };
+        let reason = |EndpointStatus { label, state }| EndpointReason::new(&label, state.describe());
         EndpointReasons(listed.map(reason).collect())
     }
 
@@ -399,7 +395,7 @@ impl Set {
         let status = |endpoint: &EndpointHandle| EndpointStatus {
             label: endpoint.server.label().to_owned(),
             state: if self.common.is_forked() {
-                EndpointState::Unreachable { reason: ConnectError::Forked.to_string() }
+                EndpointState::Unreachable { reason: ConnectError::Forked.to_string(), is_slow: false }
             } else {
                 endpoint.state(&self.common.config)
             },
@@ -429,7 +425,7 @@ impl Set {
         let outcomes = join_all(self.endpoints.iter().map(reauthenticate)).await;
         let failed = self.endpoints.iter().zip(outcomes).filter_map(|(endpoint, outcome)| {
             let reason = outcome.err()?.to_string();
-            Some(EndpointReason { endpoint: endpoint.server.label().to_owned(), reason })
+            Some(EndpointReason::new(endpoint.server.label(), (ReasonKind::Refused, reason)))
         });
         EndpointReasons(failed.collect())
     }

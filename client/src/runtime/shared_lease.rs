@@ -9,7 +9,7 @@ use leasehold_proto::{EndpointSet, FencingToken, LeaseName, LossReason, Moment};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::loss_text;
+use crate::error::ExpiryCause;
 use crate::system::sync::lock;
 
 /// How long after the client's thread the watchdog notifies a holder. This is less than the head start of the
@@ -88,8 +88,9 @@ impl View {
     }
 
     /// Why the lease has expired, or is about to, if the client knows.
-    pub(crate) fn expiry_cause(&self) -> Option<Arc<str>> {
-        loss_text::own_cause(&self.status, self.was_paused).map(Arc::from).or_else(|| self.outage.clone())
+    pub(crate) fn expiry_cause(&self) -> Option<ExpiryCause> {
+        ExpiryCause::own(&self.status, self.was_paused)
+            .or_else(|| self.outage.clone().map(ExpiryCause::Outage))
     }
 
     fn end(&mut self, now: Moment, reason: LossReason) -> LossReason {

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::thread;
 
-use leasehold::internal::Operator;
+use leasehold::internal::admin::Operator;
 use leasehold::{ClientBuilder, EndpointState, EndpointStatus};
 
 use crate::common;

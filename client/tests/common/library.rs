@@ -148,7 +148,7 @@ pub fn all_released() -> &'static [Library] {
     &ALL
 }
 
-/// The library of a released version: 4, or from 6 on.
+/// The library of a release whose servers are frozen: 4, 6, 8 or 15.
 pub fn released(version: u32) -> Library {
     *all_released().iter().find(|library| library.version == version).expect("the version was released")
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use leasehold::{Client, Credentials, EndpointState, LeaseHandle, RenewError, admin};
+use leasehold::internal::admin;
+use leasehold::{Client, Credentials, EndpointState, LeaseHandle, RenewError};
 use leasehold_test_servers::{RedisCluster, isolated};
 
+use crate::common;
 use crate::support::{Contest, await_state, await_successor, builder, command, start_cluster};
-use crate::{common, library};
 
 async fn clients(cluster: &RedisCluster) -> [Client; 2] {
     let builder = builder([cluster.url()]);
@@ -62,8 +63,6 @@ async fn a_lease_continues_while_a_slot_moves_away_and_back() {
 async fn commands_work_on_a_single_node_under_the_shipped_rights_and_warn_of_it() {
     let cluster = start_cluster(1, false, 0);
     let server = &cluster.nodes()[0];
-    // A released client has tried this node.
-    server.command(&["FUNCTION", "LOAD", library::released(6).text]).unwrap();
     command(server, "CONFIG SET cluster-require-full-coverage yes");
     crate::support::create_users(server, crate::support::LIST);
     let url = |user: &str| cluster.url().replace("://", &format!("://{user}:word@"));
@@ -93,12 +92,12 @@ async fn commands_work_on_a_single_node_under_the_shipped_rights_and_warn_of_it(
 
     // A move changes the longest TTL, and one of the slots.
     let other_node = builder([url("leasehold-operator").replace("127.0.0.1", "localhost")]);
-    let refused = admin::move_set(&operator, &other_node, &[]).await.unwrap_err().to_string();
+    let refused = admin::Operator::LOG.move_set(&operator, &other_node, &[]).await.unwrap_err().to_string();
     assert!(refused.contains("under different nodes"), "{refused}");
     let second = Duration::from_secs(1);
     let to =
         builder([url("leasehold-operator") + "?slot=0&slot=5460&slot=10922"]).ttl(second).max_ttl(second);
-    admin::move_set(&operator, &to, &[]).await.unwrap();
+    admin::Operator::LOG.move_set(&operator, &to, &[]).await.unwrap();
     let reports = admin::members(&to).await.unwrap();
     assert!(reports.iter().all(|report| report.failovers && report.members[0] == "slot/0"), "{reports:?}");
 }

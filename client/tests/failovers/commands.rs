@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, EndpointState, admin};
+use leasehold::internal::admin;
+use leasehold::{Client, EndpointState};
 use leasehold_proto::Member;
 use leasehold_test_servers::{Data, RedisServers};
 
@@ -26,11 +27,13 @@ async fn failovers_are_switched_on_for_a_set_with_a_replica_and_off_without() {
     let newcomer = builder.clone().connect().await.unwrap();
     await_state(&newcomer, 0, names_command).await;
 
-    let partial = admin::set_failovers(&builder.clone().endpoints([servers.servers()[0].url()]), true).await;
+    let partial = admin::Operator::LOG
+        .set_failovers(&builder.clone().endpoints([servers.servers()[0].url()]), true)
+        .await;
     assert!(partial.unwrap_err().to_string().contains("list exactly the members"));
-    let pause = admin::set_failovers(&builder.clone().max_ttl(5 * TTL), true).await.unwrap();
+    let pause = admin::Operator::LOG.set_failovers(&builder.clone().max_ttl(5 * TTL), true).await.unwrap();
     assert!(pause.unwrap() < 2 * TTL, "the set keeps its longest TTL: {pause:?}");
-    assert_eq!(admin::set_failovers(&builder, true).await.unwrap(), None);
+    assert_eq!(admin::Operator::LOG.set_failovers(&builder, true).await.unwrap(), None);
     let record = command(&replica, "GET lh:member");
     assert!(record.contains("started=1"), "the replica has the new set when the command returns: {record}");
     // Released clients parse each part of the list as a member.
@@ -39,7 +42,7 @@ async fn failovers_are_switched_on_for_a_set_with_a_replica_and_off_without() {
     grant(&client).await;
     await_state(&client, 0, |state| *state == EndpointState::Ready).await;
 
-    let refused = admin::set_failovers(&builder, false).await.unwrap_err().to_string();
+    let refused = admin::Operator::LOG.set_failovers(&builder, false).await.unwrap_err().to_string();
     assert!(refused.contains("it has a replica"), "{refused}");
     grant(&client).await;
     drop(replica);
@@ -47,19 +50,20 @@ async fn failovers_are_switched_on_for_a_set_with_a_replica_and_off_without() {
         command(&servers.servers()[0], "INFO replication").contains("slaves:0")
     })
     .await;
-    admin::set_failovers(&builder, false).await.unwrap().unwrap();
+    admin::Operator::LOG.set_failovers(&builder, false).await.unwrap().unwrap();
     assert!(admin::members(&builder).await.unwrap().iter().all(|report| !report.failovers));
     grant(&client).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-failovers"]
-async fn an_upgrade_of_the_library_keeps_the_roster_and_an_old_library_is_refused() {
+async fn an_upgrade_of_the_library_keeps_the_roster() {
     let servers = RedisServers::start().unwrap();
     let builder = builder(servers.urls());
-    let old = admin::declare_new_for_failovers(builder.clone().function_library(library::released(6))).await;
-    assert!(old.unwrap_err().to_string().contains("too old for failovers"));
-    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+    admin::declare_new(builder.clone().failovers(true).function_library(library::released(15)))
+        .await
+        .unwrap();
+    common::connect(builder.clone()).await.lease("job").acquire().await.unwrap().release().await.unwrap();
     let next = common::connect(builder.function_library(library::next_version())).await;
     next.lease("job").acquire().await.unwrap().release().await.unwrap();
     assert!(servers.servers().iter().all(|server| command(server, "FCALL lh_ready 0") == "ready"));
@@ -68,7 +72,7 @@ async fn an_upgrade_of_the_library_keeps_the_roster_and_an_old_library_is_refuse
 /// A set in which the third member is gone, and the second has become a new process.
 async fn waiting_set() -> (RedisServers, Client) {
     let mut servers = RedisServers::start().unwrap();
-    admin::declare_new_for_failovers(builder(servers.urls())).await.unwrap();
+    admin::declare_new(builder(servers.urls()).failovers(true)).await.unwrap();
     let client = common::connect(builder(servers.urls())).await;
     servers.server(2).kill().unwrap();
     library::load(&servers.servers()[1]);
@@ -100,7 +104,10 @@ async fn a_move_without_a_missing_member_ends_the_wait() {
     command(&other, "FCALL lh_new 0");
     let [first, second, third] = servers.urls();
     let to = builder([first, second, other.url()]);
-    admin::move_set(&builder(servers.urls()), &to, &[third.replace("redis://", "")]).await.unwrap();
+    admin::Operator::LOG
+        .move_set(&builder(servers.urls()), &to, &[third.replace("redis://", "")])
+        .await
+        .unwrap();
     assert!(
         admin::members(&to).await.unwrap().iter().all(|report| report.failovers),
         "it stays as it was made"

@@ -2,8 +2,8 @@
 //! passes the new one's messages on.
 
 use futures::future::{Either, select};
-use leasehold::{Client, admin};
-use leasehold_proto::server::library::Library;
+use leasehold::Client;
+use leasehold::internal::admin;
 use leasehold_test_servers::{Proxy, Server};
 
 use crate::support::{self, PATIENCE, await_successor, builder, command, replica_of};
@@ -19,12 +19,14 @@ async fn wait_once(holder: &Client, waiter: &Client, server: &Server, listeners:
     }
 }
 
-async fn hand_over_after_a_failover(library: Library) {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
+async fn one_waiter_gets_the_lease() {
     let old = Server::start(support::options()).unwrap();
     let new = replica_of(&old);
     let address = Proxy::start(old.port()).unwrap();
-    let builder = builder([address.url()]).function_library(library);
-    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+    let builder = builder([address.url()]);
+    admin::declare_new(builder.clone().failovers(true)).await.unwrap();
     let (holder, idle) = (common::connect(builder.clone()).await, common::connect(builder.clone()).await);
     wait_once(&holder, &idle, &old, 1).await;
 
@@ -47,32 +49,4 @@ async fn hand_over_after_a_failover(library: Library) {
     assert!(lease.renew().await.is_ok() && !next.is_finished(), "two hold it: {:?}", next.await);
     lease.release().await.unwrap();
     next.await.unwrap().unwrap().renew().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: make test-failovers"]
-async fn one_waiter_gets_the_lease() {
-    hand_over_after_a_failover(Library::CURRENT).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: make test-failovers"]
-async fn one_waiter_gets_the_lease_from_a_library_that_takes_votes_back() {
-    hand_over_after_a_failover(library::released(8)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: make test-failovers"]
-async fn doctor_names_a_member_with_such_a_library() {
-    let server = common::lone_server();
-    let builder = builder([server.url()]);
-    admin::declare_new_for_failovers(builder.clone().function_library(library::released(8))).await.unwrap();
-    let warned = async || {
-        let findings = admin::diagnose(&builder).await.unwrap();
-        findings.into_iter().find(|found| found.finding.contains("one lease to two holders"))?.endpoint
-    };
-    command(&server, "ACL SETUSER default -function");
-    assert_eq!(warned().await, Some(format!("127.0.0.1:{}", server.port())));
-    command(&server, "ACL SETUSER default +function");
-    assert_eq!(warned().await, None);
 }

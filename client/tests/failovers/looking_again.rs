@@ -1,11 +1,10 @@
 //! Tests servers that answer, but serve no writes for now. The client keeps looking for the primary.
 
 use leasehold::{EndpointState, admin};
-use leasehold_proto::server::library::Library;
 use leasehold_test_servers::{Proxy, Server};
 
+use crate::common;
 use crate::support::{self, PATIENCE, await_state, builder, command, replica_of, start_cluster};
-use crate::{common, library};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-failovers"]
@@ -13,7 +12,7 @@ async fn a_client_starts_although_its_address_lags_behind_a_failover() {
     let primary = Server::start(support::options()).unwrap();
     let replica = replica_of(&primary);
     let address = Proxy::start(primary.port()).unwrap();
-    admin::declare_new_for_failovers(builder([address.url()])).await.unwrap();
+    admin::declare_new(builder([address.url()]).failovers(true)).await.unwrap();
 
     address.set_target(replica.port());
     let client = builder([address.url()]).connect_lazy().unwrap();
@@ -33,7 +32,7 @@ async fn a_client_follows_its_address_away_from_a_primary_that_has_lost_its_repl
     let old = Server::start(support::options()).unwrap();
     let new = replica_of(&old);
     let address = Proxy::start(old.port()).unwrap();
-    admin::declare_new_for_failovers(builder([address.url()])).await.unwrap();
+    admin::declare_new(builder([address.url()]).failovers(true)).await.unwrap();
     let client = common::connect(builder([address.url()])).await;
     common::eventually("the replica has the set", || command(&new, "GET lh:member").contains("started=1"))
         .await;
@@ -44,29 +43,27 @@ async fn a_client_follows_its_address_away_from_a_primary_that_has_lost_its_repl
     client.lease("job").wait(PATIENCE).acquire().await.unwrap().release().await.unwrap();
 }
 
-/// Such a node runs functions. Library 8 refuses only their writes, inside the reply.
+/// Such a node runs functions.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-failovers"]
 async fn a_client_leaves_a_node_that_is_down_and_allows_reads() {
-    for library in [Library::CURRENT, library::released(8)] {
-        let cluster = start_cluster(1, false, 0);
-        let node = &cluster.nodes()[0];
-        let builder = builder([cluster.url()]).function_library(library);
-        admin::declare_new(builder.clone()).await.unwrap();
-        let client = common::connect(builder).await;
-        command(node, "CONFIG SET cluster-allow-reads-when-down yes cluster-require-full-coverage yes");
-        command(node, "CLUSTER DELSLOTS 0");
-        common::eventually("it is down", || command(node, "CLUSTER INFO").contains("state:fail")).await;
+    let cluster = start_cluster(1, false, 0);
+    let node = &cluster.nodes()[0];
+    let builder = builder([cluster.url()]);
+    admin::declare_new(builder.clone()).await.unwrap();
+    let client = common::connect(builder).await;
+    command(node, "CONFIG SET cluster-allow-reads-when-down yes cluster-require-full-coverage yes");
+    command(node, "CLUSTER DELSLOTS 0");
+    common::eventually("it is down", || command(node, "CLUSTER INFO").contains("state:fail")).await;
 
-        command(node, "CONFIG RESETSTAT");
-        let told = client.lease("job").try_acquire().await.unwrap_err().to_string();
-        assert!(told.contains("cluster is down"), "{told}");
-        // Only a new connection asks for its id.
-        let has_reconnected = || command(node, "INFO commandstats").contains("cmdstat_client|id");
-        common::eventually("it looks for the primary", has_reconnected).await;
+    command(node, "CONFIG RESETSTAT");
+    let told = client.lease("job").try_acquire().await.unwrap_err().to_string();
+    assert!(told.contains("cluster is down"), "{told}");
+    // Only a new connection asks for its id.
+    let has_reconnected = || command(node, "INFO commandstats").contains("cmdstat_client|id");
+    common::eventually("it looks for the primary", has_reconnected).await;
 
-        command(node, "CLUSTER ADDSLOTS 0");
-        await_state(&client, 0, |state| *state == EndpointState::Ready).await;
-        client.lease("job").wait(PATIENCE).acquire().await.unwrap().release().await.unwrap();
-    }
+    command(node, "CLUSTER ADDSLOTS 0");
+    await_state(&client, 0, |state| *state == EndpointState::Ready).await;
+    client.lease("job").wait(PATIENCE).acquire().await.unwrap().release().await.unwrap();
 }

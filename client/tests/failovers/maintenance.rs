@@ -14,7 +14,7 @@ const TTL_MAX: Duration = Duration::from_secs(30);
 async fn start(change: impl FnOnce(ClientBuilder) -> ClientBuilder) -> (RedisServers, ClientBuilder) {
     let servers = RedisServers::start().unwrap();
     let builder = change(builder(servers.urls()).max_ttl(TTL_MAX));
-    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+    admin::declare_new(builder.clone().failovers(true)).await.unwrap();
     (servers, builder)
 }
 
@@ -45,27 +45,13 @@ async fn a_new_process_waits_for_the_locks_of_the_others_and_not_for_the_longest
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-failovers"]
-async fn locks_that_an_older_library_wrote_count_as_the_longest() {
-    for is_upgraded in [false, true] {
-        let (servers, old) = start(|builder| builder.function_library(library::released(8))).await;
-        let client = common::connect(old.clone()).await;
-        if is_upgraded {
-            common::connect(builder(servers.urls())).await;
-        }
-        library::load(&servers.servers()[0]);
-        assert!(quarantine(&client, 0).await > Duration::from_secs(15));
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: make test-failovers"]
 async fn an_idle_client_finds_the_successor_of_a_primary_that_keeps_its_connections() {
     let servers = RedisServers::start_with(support::options()).unwrap();
     let (old, new) = (&servers.servers()[0], replica_of(&servers.servers()[0]));
     let address = Proxy::start(old.port()).unwrap();
     let [_, second, third] = servers.urls();
     let builder = builder([address.url(), second, third]);
-    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+    admin::declare_new(builder.clone().failovers(true)).await.unwrap();
     let client = common::connect(builder).await;
     command(old, "FAILOVER");
     old.await_following(&new).unwrap();
@@ -96,7 +82,7 @@ async fn the_probe_passes_on_all_nodes_of_a_cluster_except_while_their_member_do
 async fn the_probe_fails_on_a_replica_without_its_primary_and_on_a_server_that_is_down() {
     let mut primary = Server::start(support::options()).unwrap();
     let replica = replica_of(&primary);
-    admin::declare_new_for_failovers(builder([primary.url()])).await.unwrap();
+    admin::declare_new(builder([primary.url()]).failovers(true)).await.unwrap();
     assert_eq!([probe(&primary), probe(&replica)], [Ok(()), Ok(())]);
     primary.kill().unwrap();
     assert!(probe(&primary).unwrap_err().contains("refused"));

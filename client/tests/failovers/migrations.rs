@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold::{Client, admin};
+use leasehold::Client;
+use leasehold::internal::admin;
 use leasehold_proto::LeaseName;
 use leasehold_test_servers::{RedisCluster, Reply, Server};
 
@@ -164,7 +165,7 @@ async fn tokens_grow_after_a_member_has_lost_a_counter() {
 async fn a_member_still_expects_the_keys_that_it_wrote_before_an_upgrade() {
     let cluster = start_cluster(1, false, 1);
     let builder = Client::builder().endpoints([cluster.url()]).connect_timeout(PATIENCE);
-    let old = builder.clone().function_library(library::released(11));
+    let old = builder.clone().function_library(library::released(15));
     admin::declare_new(old.clone()).await.unwrap();
     let lease = common::connect(old).await.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     let key = format!("lh:{TAG}:lock:job");
@@ -211,7 +212,7 @@ async fn slots_that_return_without_their_records_wait_for_the_leases_of_a_later_
     let (short, long) = (builder([cluster.url()]), Duration::from_secs(30));
     admin::declare_new(short.clone()).await.unwrap();
     move_slots(home, away);
-    admin::move_set(&short, &short.clone().max_ttl(long), &[]).await.unwrap();
+    admin::Operator::LOG.move_set(&short, &short.clone().max_ttl(long), &[]).await.unwrap();
     away.evict_all().unwrap();
     let returned = Instant::now();
     move_slots(away, home);

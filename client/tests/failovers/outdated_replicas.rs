@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::{ClientBuilder, EndpointState, admin};
+use leasehold::internal::admin;
+use leasehold::{ClientBuilder, EndpointState};
 use leasehold_test_servers::{Data, Proxy, RedisServers, Server};
 
 use crate::common;
@@ -23,7 +24,7 @@ impl Fixture {
         let replicas: Vec<Server> = primaries.servers()[..behind].iter().map(replica_of).collect();
         let addresses = primaries.servers().each_ref().map(|server| Proxy::start(server.port()).unwrap());
         let builder = builder(addresses.each_ref().map(Proxy::url)).failovers(true);
-        admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+        admin::declare_new(builder.clone().failovers(true)).await.unwrap();
         for replica in &replicas {
             common::eventually("it has the set", || command(replica, "GET lh:member").contains("started=1"))
                 .await;
@@ -33,7 +34,10 @@ impl Fixture {
     }
 
     async fn move_set(&self, max_ttl: Duration) -> Duration {
-        admin::move_set(&self.builder, &self.builder.clone().max_ttl(max_ttl), &[]).await.unwrap()
+        admin::Operator::LOG
+            .move_set(&self.builder, &self.builder.clone().max_ttl(max_ttl), &[])
+            .await
+            .unwrap()
     }
 
     /// Lets all primaries restart empty, and a client create a new set.
@@ -123,7 +127,9 @@ async fn two_from_before_a_loss_of_all_data_need_the_move_that_doctor_advises() 
 #[ignore = "slow: make test-failovers"]
 async fn one_that_missed_the_upgrade_and_the_change_for_failovers_waits_for_any_ttl() {
     let primary = Server::start(support::options()).unwrap();
-    admin::declare_new(builder([primary.url()]).function_library(crate::library::released(9))).await.unwrap();
+    admin::declare_new(builder([primary.url()]).function_library(crate::library::released(15)))
+        .await
+        .unwrap();
     let replica = replica_of(&primary);
     command(&replica, "REPLICAOF NO ONE");
     let client = builder([replica.url()]).connect().await.unwrap();

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::{ClientBuilder, EndpointState, admin};
+use leasehold::internal::admin;
+use leasehold::{ClientBuilder, EndpointState};
 use leasehold_test_servers::{Data, Server};
 
 use crate::common;
@@ -17,7 +18,7 @@ async fn findings(builder: &ClientBuilder) -> String {
 async fn with_consent_a_client_makes_a_set_of_an_empty_primary_that_waits_for_any_ttl() {
     let mut primary = Server::start(support::options()).unwrap();
     let replica = replica_of(&primary);
-    admin::declare_new_for_failovers(builder([primary.url()])).await.unwrap();
+    admin::declare_new(builder([primary.url()]).failovers(true)).await.unwrap();
     primary.restart(Data::Discard).unwrap();
     replica.await_following(&primary).unwrap();
 
@@ -45,7 +46,7 @@ async fn consent_is_not_advised_once_a_client_has_made_an_ordinary_set() {
     let refused = consenting.connect().await.unwrap_err().to_string();
     assert!(refused.contains("`leasehold members failovers on --endpoints "), "{refused}");
     assert!(!refused.contains("ClientBuilder::failovers") && !refused.contains("members new"), "{refused}");
-    admin::set_failovers(&builder, true).await.unwrap();
+    admin::Operator::LOG.set_failovers(&builder, true).await.unwrap();
     let client = common::connect(builder).await;
     drop(client.lease("job").wait(support::PATIENCE).acquire().await.unwrap());
 }
@@ -76,7 +77,7 @@ async fn doctor_names_a_member_without_a_replica_and_a_user_without_channels() {
     let primary = Server::start(support::options()).unwrap();
     let replica = replica_of(&primary);
     let builder = builder([primary.url()]);
-    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+    admin::declare_new(builder.clone().failovers(true)).await.unwrap();
     assert_eq!(findings(&builder).await, "[]");
 
     drop(replica);

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use leasehold::ClientBuilder;
-use leasehold::admin::{self, Finding};
+use leasehold::internal::admin::{self, Finding};
 use leasehold_proto::wire::decode_lock_records;
 use leasehold_test_servers::{Reply, Sentinel, Server};
 
@@ -74,7 +74,7 @@ impl GuardedPrimary {
         common::eventually("the Sentinels have logged in", have_logged_in).await;
         command(&primary, "ACL SETUSER default off");
         let this = Self { primary, sentinels };
-        admin::declare_new_for_failovers(this.builder()).await.unwrap();
+        admin::declare_new(this.builder().failovers(true)).await.unwrap();
         this
     }
 

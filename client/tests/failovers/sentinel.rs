@@ -73,7 +73,7 @@ async fn mistakes_are_refused_with_the_way_out() {
         let told = common::refused(builder([url])).await.to_string();
         assert!(told.contains(&remedy) && !told.contains("w&rd"), "{remedy}: {told}");
     }
-    admin::declare_new_for_failovers(builder([sentinel.url("a")])).await.unwrap();
+    admin::declare_new(builder([sentinel.url("a")]).failovers(true)).await.unwrap();
     common::connect(builder([sentinel.url("a")]))
         .await
         .lease("job")

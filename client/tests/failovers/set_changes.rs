@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::admin::{self, AdminError};
+use leasehold::internal::admin::{self, AdminError};
 use leasehold::{AcquireError, Client, ClientBuilder, OnUnknown};
 use leasehold_test_servers::{Data, RedisCluster};
 
@@ -58,7 +58,7 @@ async fn one_set_is_spread() {
     let spread = async |cluster: &mut RedisCluster| {
         assert!(FIRST.iter().all(|&node| support::is_untouched(&cluster.nodes()[node])));
         assert_eq!(command(&cluster.nodes()[DIRECTORY[0]], "EXISTS lh:{41402}:run:report"), "1");
-        assert!(admin::spread(&builder, 2).await.unwrap().unwrap() >= Duration::from_secs(30));
+        assert!(admin::Operator::LOG.spread(&builder, 2).await.unwrap().unwrap() >= Duration::from_secs(30));
     };
     assert_eq!(change_behind_a_holder(&mut cluster, &builder, spread).await.metrics().sets(), 2);
     // After a way back, `status` would take that for the job's last run.
@@ -74,9 +74,9 @@ async fn the_way_back_needs_no_bgsave() {
             command(node, "BGSAVE");
             command(node, "ACL SETUSER default -bgsave -bgrewriteaof -config");
         }
-        let refusal = admin::move_set(&builder, &builder, &[]).await.unwrap_err().to_string();
+        let refusal = admin::Operator::LOG.move_set(&builder, &builder, &[]).await.unwrap_err().to_string();
         assert!(refusal.contains("BGSAVE did not run"), "{refusal}");
-        admin::spread(&builder.clone().max_ttl(support::TTL), 1).await.unwrap().unwrap();
+        admin::Operator::LOG.spread(&builder.clone().max_ttl(support::TTL), 1).await.unwrap().unwrap();
     };
     assert_eq!(change_behind_a_holder(&mut cluster, &builder, go_back).await.metrics().sets(), 1);
 }
@@ -86,7 +86,7 @@ async fn the_way_back_needs_no_bgsave() {
 async fn a_move_keeps_the_list_and_gives_its_ttl_only_to_the_listed_sets() {
     let (mut cluster, builder) = two_sets(false).await;
     let shorten = async |cluster: &mut RedisCluster| {
-        admin::move_set(&builder, &builder.clone().max_ttl(support::TTL), &[]).await.unwrap();
+        admin::Operator::LOG.move_set(&builder, &builder.clone().max_ttl(support::TTL), &[]).await.unwrap();
         let record = command(&cluster.nodes()[DIRECTORY[0]], "GET lh:{41402}:member");
         assert!(record.contains(" ttl=30000 members=failovers;sets=3900:"), "{record}");
     };
@@ -97,7 +97,7 @@ async fn a_move_keeps_the_list_and_gives_its_ttl_only_to_the_listed_sets() {
 #[ignore = "slow: make test-failovers"]
 async fn a_directory_is_forgotten() {
     let (mut cluster, builder) = two_sets(false).await;
-    let forget = async |_: &mut RedisCluster| admin::forget(&builder).await.unwrap();
+    let forget = async |_: &mut RedisCluster| admin::Operator::LOG.forget(&builder).await.unwrap();
     assert_eq!(change_behind_a_holder(&mut cluster, &builder, forget).await.metrics().sets(), 1);
 }
 
@@ -105,7 +105,7 @@ async fn a_directory_is_forgotten() {
 #[ignore = "slow: make test-failovers"]
 async fn a_forgotten_directory_is_spread_although_a_client_makes_a_set_meanwhile() {
     let (_cluster, builder) = two_sets(false).await;
-    admin::forget(&builder).await.unwrap();
+    admin::Operator::LOG.forget(&builder).await.unwrap();
     let pause = interrupt(builder.clone(), |operator| operator.spread(&builder, 2)).await.unwrap();
     assert!(pause >= Some(Duration::from_secs(30)), "{pause:?}");
     // The command has made the sets of its last list, so no client has to come for their wait to begin.
@@ -143,7 +143,9 @@ async fn a_directory_loses_its_data() {
     let (mut cluster, builder) = two_sets(false).await;
     let lose = async |cluster: &mut RedisCluster| {
         empty_directory(cluster).await;
-        assert_names_spread(admin::force_new(builder.clone()).await.err());
+        assert_names_spread(
+            admin::Operator::LOG.force_new(builder.clone()).await.err().map(admin::Failure::logged),
+        );
     };
     assert_eq!(change_behind_a_holder(&mut cluster, &builder, lose).await.metrics().sets(), 1);
 }
@@ -157,11 +159,11 @@ async fn an_empty_directory_is_not_declared_new_but_spread() {
     for step in ["ACL SETUSER default -scan", "ACL SETUSER default +scan", "FUNCTION FLUSH"] {
         FIRST.iter().for_each(|&node| drop(command(&cluster.nodes()[node], step)));
         assert_names_spread(admin::declare_new(builder.clone()).await.err());
-        assert_names_spread(admin::declare_new_for_failovers(builder.clone()).await.err());
-        assert_names_spread(admin::declare_new_sets(builder.clone(), 2).await.err());
+        assert_names_spread(admin::declare_new(builder.clone().failovers(true)).await.err());
+        assert_names_spread(admin::declare_new(builder.clone().sets(2)).await.err());
     }
     admin::declare_new(builder.clone().namespace("l")).await.unwrap();
-    admin::spread(&builder, 2).await.unwrap().unwrap();
+    admin::Operator::LOG.spread(&builder, 2).await.unwrap().unwrap();
     // No client has to come for the wait to begin.
     assert_all_wait(&builder).await;
 }
@@ -189,11 +191,11 @@ async fn no_set_is_listed_that_cannot_be_made() {
         ("ACL SETUSER default -fcall", "ACL SETUSER default +fcall"),
     ] {
         command(&cluster.nodes()[FIRST[1]], fault);
-        admin::spread(&shorter, 2).await.expect_err(fault);
+        admin::Operator::LOG.spread(&shorter, 2).await.expect_err(fault);
         lease.renew().await.unwrap();
         command(&cluster.nodes()[FIRST[1]], repair);
     }
     cluster.nodes_mut()[FIRST[1]].kill().unwrap();
-    admin::move_set(&shorter, &shorter, &[]).await.unwrap();
+    admin::Operator::LOG.move_set(&shorter, &shorter, &[]).await.unwrap();
     assert_eq!(admin::members(&shorter).await.unwrap().len(), 3, "five primaries have room for one set");
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use leasehold::admin::{self, LeaseStanding};
+use leasehold::internal::admin::{self, LeaseStanding};
 use leasehold::{AcquireError, Client, ClientBuilder, ConnectError, Lease, LeaseName, LossReason, OnUnknown};
 use leasehold_test_servers::{Data, RedisCluster};
 use tokio::time::{Instant, timeout};
@@ -19,7 +19,7 @@ pub(crate) const DIRECTORY: [usize; 3] = [1, 3, 5];
 pub(crate) async fn two_sets(has_replicas: bool) -> (RedisCluster, ClientBuilder) {
     let cluster = start_cluster(6, has_replicas, 0);
     let builder = builder([cluster.url()]).max_ttl(Duration::from_secs(30));
-    admin::declare_new_sets(builder.clone(), 2).await.unwrap();
+    admin::declare_new(builder.clone().sets(2)).await.unwrap();
     (cluster, builder)
 }
 
@@ -94,11 +94,11 @@ async fn names_holders_elections_and_jobs_work_across_sets() {
 #[ignore = "slow: make test-failovers"]
 async fn operators_see_and_revoke_leases_in_every_set_under_the_released_rights() {
     let cluster = start_cluster(6, false, 0);
-    let rights = include_str!("../../../verify/released/d557f4f2/data/leasehold.acl");
+    let rights = include_str!("../../../verify/released/5c1fb8ad/data/leasehold.acl");
     cluster.nodes().iter().for_each(|node| support::create_users(node, rights));
     let user = |user: &str| builder([cluster.url().replace("://", &format!("://{user}:word@"))]);
     let operator = user("leasehold-operator");
-    admin::declare_new_sets(operator.clone(), 2).await.unwrap();
+    admin::declare_new(operator.clone().sets(2)).await.unwrap();
     let client = common::connect(user("leasehold")).await;
     let both = one_in_each_set(&client).await;
 
@@ -107,7 +107,7 @@ async fn operators_see_and_revoke_leases_in_every_set_under_the_released_rights(
     assert_eq!((status.endpoints.len(), &*status.endpoints[3].endpoint), (9, "slot/2730/set1"));
     assert!(admin::status(&operator, None, 1).await.unwrap().is_cut);
     assert!(admin::diagnose(&operator).await.unwrap().iter().all(|found| !found.is_fault));
-    assert_eq!(admin::spread(&operator, 2).await.unwrap(), None);
+    assert_eq!(admin::Operator::LOG.spread(&operator, 2).await.unwrap(), None);
     admin::revoke(&operator, &names()[1], "a test").await.unwrap();
     assert_eq!(common::soon("both names end", both.lost()).await, LossReason::Revoked);
     assert!(cluster.nodes().iter().all(|node| command(node, "ACL LOG") == "[]"));
@@ -169,8 +169,15 @@ async fn a_set_without_a_majority_stops_only_its_own_names() {
     let findings = admin::diagnose(&builder).await.unwrap();
     let outage = findings.iter().find(|finding| finding.endpoint.as_deref() == Some("set 1"));
     assert!(outage.is_some_and(|outage| outage.remedy.contains("members spread")), "{findings:?}");
-    assert!(admin::spread(&builder, 2).await.unwrap_err().to_string().contains("and 4 accept writes"));
-    assert!(admin::spread(&builder, 1).await.unwrap().is_some());
+    assert!(
+        admin::Operator::LOG
+            .spread(&builder, 2)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("and 4 accept writes")
+    );
+    assert!(admin::Operator::LOG.spread(&builder, 1).await.unwrap().is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]

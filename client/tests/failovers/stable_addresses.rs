@@ -1,6 +1,7 @@
 //! Tests failovers behind stable addresses. Each client has its own proxies, so that the network can split.
 
-use leasehold::{Client, EndpointState, LossReason, admin};
+use leasehold::internal::admin;
+use leasehold::{Client, EndpointState, LossReason};
 use leasehold_test_servers::{LinkDirection, LinkFault, Proxy, RedisServers, Server, ServerOptions};
 
 use crate::common;
@@ -27,7 +28,7 @@ impl Fixture {
         let ways = [(); 2]
             .map(|()| primaries.servers().each_ref().map(|server| Proxy::start(server.port()).unwrap()));
         let [one, two] = ways.each_ref().map(|ways| builder(ways.each_ref().map(Proxy::url)));
-        admin::declare_new_for_failovers(one.clone()).await.unwrap();
+        admin::declare_new(one.clone().failovers(true)).await.unwrap();
         let clients = [common::connect(one).await, common::connect(two).await];
         // Replicas must have the record, as they do after a moment.
         let has_set = |replica: &Server| command(replica, "GET lh:member").contains("started=1");
@@ -153,7 +154,7 @@ async fn a_single_primary_that_was_a_replica_unnoticed_does_not_grant_its_succes
     let mut second = replica_of(&first);
     let refused = builder([first.url()]).connect().await.unwrap_err().to_string();
     assert!(refused.contains("`leasehold members new --failovers --endpoints "), "{refused}");
-    admin::declare_new_for_failovers(builder([first.url()])).await.unwrap();
+    admin::declare_new(builder([first.url()]).failovers(true)).await.unwrap();
 
     // Nobody calls the first server while it is a replica. Its link then leads nowhere.
     command(&first, "FAILOVER");

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, EndpointState, admin};
+use leasehold::internal::admin;
+use leasehold::{Client, EndpointState};
 use leasehold_test_servers::{Data, LinkDirection, LinkFault, Proxy, ReservedPort, Sentinel, Server};
 
 use crate::support::{PATIENCE, await_state, builder, command, is_untouched};
@@ -28,7 +29,7 @@ async fn a_majority_of_the_urls_sentinels_decides_and_fewer_only_if_they_agree()
     let (stale, good) = (naming(&old), [naming(&new), naming(&new)]);
     let ways = good.each_ref().map(|sentinel| Proxy::start(sentinel.port()).unwrap());
     let ports = ways.each_ref().map(Proxy::port);
-    admin::declare_new_for_failovers(builder(url(&stale, &ports))).await.unwrap();
+    admin::declare_new(builder(url(&stale, &ports)).failovers(true)).await.unwrap();
     take_lease(&common::connect(builder(url(&stale, &ports))).await).await;
 
     // Listing a Sentinel twice gives it no second vote.
@@ -49,7 +50,7 @@ async fn a_majority_of_the_urls_sentinels_decides_and_fewer_only_if_they_agree()
 async fn doctor_names_sentinels_that_are_stale_gone_or_too_few() {
     let (old, new) = (common::lone_server(), common::lone_server());
     let (stale, good, gone) = (naming(&old), [naming(&new), naming(&new)], ReservedPort::free().unwrap());
-    admin::declare_new_for_failovers(builder(url(&good[0], &[]))).await.unwrap();
+    admin::declare_new(builder(url(&good[0], &[])).failovers(true)).await.unwrap();
     let cases = [
         (vec![good[1].port(), stale.port()], format!("{}: it names another primary", stale.port())),
         (vec![good[1].port(), gone.number()], format!("{}: Connection refused", gone.number())),
@@ -73,7 +74,7 @@ async fn a_client_that_had_only_the_stale_sentinel_leaves_its_primary_when_the_o
     let ways = good.each_ref().map(|sentinel| Proxy::start(sentinel.port()).unwrap());
     for (way, sentinel) in ways.iter().zip([&stale, &good[0]]) {
         way.begin(LinkDirection::Both, LinkFault::Reset);
-        admin::declare_new_for_failovers(builder(url(sentinel, &[]))).await.unwrap();
+        admin::declare_new(builder(url(sentinel, &[])).failovers(true)).await.unwrap();
     }
     let _client = common::connect(builder(url(&stale, &ways.each_ref().map(Proxy::port)))).await;
     let is_used = |server: &Server| command(server, "CLIENT LIST").contains("cmd=fcall");
@@ -90,7 +91,7 @@ async fn without_sentinels_a_client_reconnects_only_to_the_same_process_and_give
     let way = Proxy::start(sentinel.port()).unwrap();
     let builder =
         builder([sentinel.url("a").replace(&format!(":{}?", sentinel.port()), &format!(":{}?", way.port()))]);
-    admin::declare_new_for_failovers(builder.clone()).await.unwrap();
+    admin::declare_new(builder.clone().failovers(true)).await.unwrap();
     let client = common::connect(builder).await;
     let says = |words: &'static str| move |state: &EndpointState| state.to_string().contains(words);
 

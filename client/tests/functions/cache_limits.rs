@@ -270,14 +270,13 @@ fn a_quiet_namespace_uses_its_record_beside_a_busy_one() {
     }
 }
 
-/// Library 12 may have more copies than its successor would make.
 #[test]
 #[ignore = "trial: make trials"]
 fn an_upgrade_with_a_quarter_of_a_million_copies_loses_no_vote_and_no_start() {
     let server =
         Server::start(ServerOptions { own_clock: true, ..ServerOptions::default().cache() }).unwrap();
     server.set_clock_rate(-1_000_000).unwrap();
-    let subject = voting_with(server, library::released(12).text);
+    let subject = voting_with(server, library::released(15).text);
     let start = |name: &str| operation(name, Action::RecordStart { period_ms: 60_000 });
     fill(&subject, 50, |name| vec![acquire(name), start(name)]);
     fill(&subject, 150, |name| vec![acquire(name)]);

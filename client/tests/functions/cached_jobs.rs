@@ -1,7 +1,6 @@
 //! Tests the starts and marks of scheduled jobs on a server that evicts keys, also beside clients that write marks by `SET`.
 
 use leasehold_proto::name::marked;
-use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{Action, FencingToken, Operation, Reply};
 use leasehold_test_servers::ServerOptions;
 
@@ -60,10 +59,9 @@ fn a_start_and_its_marks_outlast_evictions_until_they_are_written_again() {
 #[test]
 fn a_copy_does_not_bring_back_a_mark_that_an_old_client_has_deleted() {
     let subject = started();
-    let read = library::run_by(&subject.server, "lh_run", &subject.voter, &[mark("open")]).unwrap();
-    assert!(
-        matches!(read, BatchReply::Done { replies, .. } if replies == [Reply::Held { left_ms: 1_900_000 }])
-    );
+    // Such a client reads with `l`, which today's never sends.
+    let read = format!("FCALL lh_run 0 {SPACE} {} l job@open {:032x} {START_MS}", subject.voter, 7);
+    assert!(subject.server.ask(&read).unwrap().ends_with(", 1900000]"));
     subject.command(&["SET", "lh:started:job@open", "1", "PX", "1"]);
     subject.server.step_clock(2).unwrap();
     assert_eq!(subject.ask(mark("open")), ABSENT);

@@ -124,27 +124,13 @@ fn the_quarantine_for_earlier_votes_ends_although_evictions_go_on() {
 }
 
 #[test]
-fn a_lock_that_predates_the_upgrade_costs_a_quarantine_only_if_keys_are_evicted() {
-    let subject = evicting_server("noeviction");
-    upgrade(&subject.server, library::released(11).text);
-    subject.command(&["CONFIG", "SET", "maxmemory-policy", "volatile-ttl"]);
-    subject.take("job");
-    upgrade(&subject.server, LIBRARY);
-    assert_eq!(subject.ask(rival("job")), HELD);
-    evict(&subject, "lh:lock:job");
-    assert_eq!(subject.ask(rival("job")), Reply::Quarantined { left_ms: QUARANTINE_MS });
-}
-
-#[test]
-fn the_next_library_gets_the_copies_and_one_that_would_ignore_them_starts_a_quarantine() {
+fn the_next_library_gets_the_copies() {
     let subject = VotingServer::cache();
     subject.take("job");
     subject.server.evict_all().unwrap();
     subject.command(&["CONFIG", "SET", "maxmemory-policy", "noeviction"]);
     upgrade(&subject.server, library::next_version().text);
     assert_eq!(subject.ask(rival("job")), HELD);
-    upgrade(&subject.server, library::released(11).text);
-    assert!(subject.quarantine().is_some());
 }
 
 #[test]

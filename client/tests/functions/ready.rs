@@ -74,7 +74,7 @@ async fn the_probe_takes_a_password_in_every_way_of_redis_cli_and_never_prints_i
         .setting("user", format!("probe on >{PASSWORD} ~* +@all"));
     let [primary, replica] = [(); 2].map(|()| Server::start(options.clone()).unwrap());
     replica.follow(&primary).unwrap();
-    admin::declare_new_for_failovers(Client::builder().endpoints([primary.url()])).await.unwrap();
+    admin::declare_new(Client::builder().endpoints([primary.url()]).failovers(true)).await.unwrap();
     for server in [&primary, &replica] {
         server.ask("ACL SETUSER default -fcall").unwrap();
     }

@@ -17,6 +17,7 @@ mod modules;
 mod processes;
 #[cfg(target_os = "linux")]
 mod programs;
+mod released;
 mod runs;
 mod servers;
 mod shards;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use leasehold::admin::{self, AdminError};
+use leasehold::internal::admin::{self, AdminError};
 use leasehold::internal::{for_python, settings};
 use leasehold::{ClientBuilder, OnUnknown, Renewal, Settings};
 use pyo3::prelude::*;
@@ -230,11 +230,7 @@ impl Client {
 
     fn declare_new(&self, failovers: bool) -> PyResult<Pending> {
         self.administer(async move |builder| {
-            if failovers {
-                admin::declare_new_for_failovers(builder).await
-            } else {
-                admin::declare_new(builder).await
-            }
+            admin::declare_new(if failovers { builder.failovers(true) } else { builder }).await
         })
     }
 
@@ -247,6 +243,6 @@ impl Client {
     }
 
     fn allow_failovers(&self) -> PyResult<Pending> {
-        self.administer(async |builder| admin::set_failovers(&builder, true).await.map(drop))
+        self.administer(async |builder| admin::Operator::LOG.set_failovers(&builder, true).await.map(drop).map_err(admin::Failure::logged))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::error::Error as StdError;
 
-use leasehold::admin::{self, AdminError};
+use leasehold::internal::admin::{self, AdminError};
 use leasehold::internal::advice::Reader;
 use leasehold::internal::{settings, worded};
 use leasehold::{AcquireError, ClientBuilder, ConfigError as Wrong, ConnectError, HolderError};
@@ -59,7 +59,7 @@ pub(crate) fn of_acquiring(error: AcquireError) -> PyErr {
         AcquireError::Held { .. } => Held::new_err(error.to_string()),
         AcquireError::AlreadyStarted { .. } => AlreadyStarted::new_err(error.to_string()),
         AcquireError::StartUnknown { .. } => StartUnknown::new_err(error.to_string()),
-        AcquireError::TtlTooLong { name, ttl, max } => wrong_setting(format!(
+        AcquireError::TtlTooLong { name, ttl, max, .. } => wrong_setting(format!(
             "lease {name:?} has a ttl of {ttl:?}, but the servers were set up with a max_ttl of {max:?}; pass a smaller \
              ttl, which does not limit how long the work may take"
         )),

@@ -99,7 +99,7 @@ pub enum SimMutation {
     HandOverInQuarantine,
     /// An endpoint lets the owner of a revoked lease renew it.
     RevocationIgnored,
-    /// An endpoint does not report its process, like a library before version 5.
+    /// An endpoint does not report the other members' processes.
     ProcessesUnknown,
     /// A new primary does not wait again after every member has given up the old one.
     ConfirmedVotesAtOnce,
@@ -107,13 +107,13 @@ pub enum SimMutation {
     VotesUnnamed,
     /// An endpoint keeps running batches of clients that do not know its new roster.
     RosterUnannounced,
-    /// An endpoint sends a hand-over, and deletes the lock if it counts no listener, like a library before version 9.
+    /// An endpoint sends a hand-over, and deletes the lock if it counts no listener.
     VoteTakenBack,
     /// A client never resets a connection that it gives up, so its kernel keeps sending the requests in it.
     NoReset,
-    /// A blank server that returns to an ordinary set waits only for that set's TTL, like a library before version 10.
+    /// A blank server that returns to an ordinary set waits only for that set's TTL.
     ReturnIgnoresQuarantines,
-    /// A new primary waits at most for the TTL in its record, like a library before version 10.
+    /// A new primary waits at most for the TTL in its record.
     SuccessorTrustsRecord,
     /// A promoted replica never leaves the set in its record.
     OutdatedStays,
@@ -139,19 +139,19 @@ pub enum SimMutation {
     PermitIgnored,
     /// A permit counts from its reply instead of from before its request.
     PermitFromReply,
-    /// No waiter is far, as with clients and libraries up to 0.1.8, so a backlog keeps the servers overloaded.
+    /// No waiter is far, so a backlog keeps the servers overloaded.
     NobodyFar,
-    /// A declaration that has led to no set is not withdrawn, as with 0.1.7.
+    /// A declaration that has led to no set is not withdrawn.
     NotWithdrawn,
-    /// A promoted replica can be declared new, like one with a library before version 13.
+    /// A promoted replica can be declared new.
     PromotedDeclared,
     /// Clients create sets although only an operator should.
     ClientsCreate,
     /// `members create` leaves earlier declarations in place.
     CreatedOnDeclared,
-    /// A minority restores empty servers although only an operator should, as with 0.1.9.
+    /// A minority restores empty servers although only an operator should.
     MinorityRestores,
-    /// A move takes an empty majority for the old members, as with 0.1.9.
+    /// A move takes an empty majority for the old members.
     EmptyMajorityMoved,
 }
 

@@ -1,4 +1,4 @@
-//! Released versions beside this one. Each has a folder here, called like its commit. docs/compatibility.md lists them.
+//! Released versions beside this one. Each has a folder here, called like its commit.
 //!
 //! * `data/`: what that version wrote, unless an earlier one wrote the same formats. Nobody edits it, and tests open it.
 //!
@@ -19,7 +19,9 @@ use std::process::{Child, ChildStdout, Command, ExitCode, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
-use leasehold::{Client, LeaseName, admin};
+use leasehold::internal::admin;
+use leasehold::{Client, LeaseName};
+use leasehold_proto::server::library::LIBRARY;
 use leasehold_released::{CLUSTER, SENTINEL, start_set};
 use leasehold_test_servers::{Discovery, Fsync, Persistence, PostgresServer, RedisServers, ServerOptions};
 
@@ -118,7 +120,7 @@ fn rollout(old: &Path, new: &Path, memory: Memory) -> Outcome {
     let sql = |programs, task| run_task(programs, task, &servers.urls(), &database.url());
     let caches = || servers.servers().iter().filter(|_| memory == Memory::Evicted);
     for server in caches() {
-        server.command(&["FUNCTION", "LOAD", leasehold::functions::LIBRARY])?;
+        server.command(&["FUNCTION", "LOAD", LIBRARY])?;
     }
     sql(old, "create")?;
     let mut running = Vec::new();
@@ -170,7 +172,7 @@ fn spread(old: &Path, new: &Path) -> Outcome {
     let (builder, runtime) = (Client::builder().endpoints(&cluster.urls), tokio::runtime::Runtime::new()?);
     run_task(old, "create", &cluster.urls, &database.url())?;
     for sets in [2, 1] {
-        runtime.block_on(admin::spread(&builder, sets))?;
+        runtime.block_on(admin::Operator::LOG.spread(&builder, sets))?;
         runtime.block_on(async {
             builder.clone().connect().await?.wait_until_ready(Duration::from_secs(60)).await
         })?;

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use leasehold::admin::{self, LeaseReport, LeaseStanding};
+use leasehold::internal::admin::{self, LeaseReport, LeaseStanding};
 use leasehold::{AcquireError, Client, ClientBuilder};
 use leasehold_proto::server::library::LIBRARY;
 use leasehold_released::{CLUSTER, SENTINEL, key, start_set};
@@ -63,6 +63,12 @@ fn value<'a>(text: &'a str, name: &str) -> &'a str {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).unwrap()
 }
 
+/// By how much to move the expiries of the data with this `servers.txt`, so that its time is this far ahead.
+fn later_ms(written: &str, ahead_ms: u64) -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+    u64::try_from(now.as_millis()).unwrap() - value(written, "at").parse::<u64>().unwrap() + ahead_ms
+}
+
 async fn lease(builder: &ClientBuilder, name: &str) -> LeaseReport {
     admin::status(builder, Some(name), 1).await.unwrap().leases.remove(0)
 }
@@ -71,7 +77,7 @@ fn start(kind: Discovery) -> ReplicatedSet {
     start_set(kind, &ServerOptions::default()).unwrap()
 }
 
-/// The first client loads today's library, to which the released one hands its memory over.
+/// The first client replaces the library that has come with the data.
 fn keep_library(_: &Server) {}
 
 /// An operator loads it after a restart, as in docs/deploy.md. Nothing but the data is left then.
@@ -82,13 +88,13 @@ fn load_library(server: &Server) {
 #[tokio::test]
 async fn released_servers_keep_leases_tokens_starts_and_their_set() {
     let kept = |release| assert_kept(start(Discovery::Addresses), release, "", keep_library);
-    tokio::join!(kept("e3ac7e3"), kept("56c2a7f"));
+    tokio::join!(kept("e3ac7e3"), kept("56c2a7f"), kept("5c1fb8ad"));
 }
 
 #[tokio::test]
 async fn todays_library_reads_released_records() {
     let kept = |release| assert_kept(start(Discovery::Addresses), release, "", load_library);
-    tokio::join!(kept("e3ac7e3"), kept("56c2a7f"));
+    tokio::join!(kept("e3ac7e3"), kept("56c2a7f"), kept("5c1fb8ad"));
 }
 
 #[tokio::test]
@@ -119,9 +125,7 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
     let failovers = !folder.is_empty();
     let left_ms = if failovers { FAILOVERS_LEFT_MS } else { LEFT_MS };
     let patience = Duration::from_millis(2 * left_ms);
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    let later_ms =
-        u64::try_from(now.as_millis()).unwrap() - value(&written, "at").parse::<u64>().unwrap() + left_ms;
+    let later_ms = later_ms(&written, left_ms);
     for (index, server) in set.nodes.iter().enumerate() {
         // In the data of e3ac7e3, each file has the library.
         if let Ok(library) = std::fs::read_to_string(data.join("library.lua")) {
@@ -155,10 +159,7 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
     }
     let held = lease(&builder, "held").await;
     let holder = held.holder.unwrap();
-    assert_eq!(
-        (held.standing, held.votes, held.waiters, &*holder.application),
-        (LeaseStanding::Held, 3, 1, "shop")
-    );
+    assert_eq!((held.standing, held.votes, &*holder.application), (LeaseStanding::Held, 3, "shop"));
     assert_eq!(held.fencing_token.unwrap().to_string(), value(&written, "held"));
     assert_eq!(lease(&builder, "degraded").await.standing, LeaseStanding::Degraded);
     assert_eq!(lease(&builder, "revoked").await.revocation.as_deref(), Some("maintenance"));
@@ -174,9 +175,40 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
     let month = Duration::from_secs(31 * 24 * 3_600);
     let refused = locks.lease("nightly").once_per(month).acquire().await;
     assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "{refused:?}");
+    if release == "5c1fb8ad" {
+        let refused = locks.lease("monthly").min_interval(month / 2).acquire().await;
+        assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "{refused:?}");
+    }
     locks.wait_until_all_vote(Duration::from_secs(15)).await.unwrap();
     // They end when their TTL is over.
     drop(locks.lease("held").wait(patience).acquire().await.unwrap());
+}
+
+/// The first release's library has run on its data, and so has memory to hand over.
+#[tokio::test]
+async fn the_first_releases_library_is_refused_until_it_is_replaced_and_its_keys_stay() {
+    let set = start(Discovery::Addresses);
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("e3ac7e3/data");
+    let read = |file: &str| std::fs::read_to_string(data.join(file)).unwrap();
+    for (index, server) in set.nodes.iter().enumerate() {
+        replay(server, &read(&format!("server-{index}.aof")), later_ms(&read("servers.txt"), 600_000));
+        server.ask("FCALL lh_join 0 lh@0 look").unwrap();
+        server.ask("ACL SETUSER service on >word ~* &* +@all -function").unwrap();
+    }
+    let urls = set.urls.iter().map(|url| url.replacen("://", "://service:word@", 1));
+    let locks = Client::builder().endpoints(urls).max_ttl(Duration::from_secs(3)).connect_lazy().unwrap();
+    let refused = locks.lease("free").try_acquire().await.unwrap_err().to_string();
+    assert!(refused.contains("has version 4") && refused.contains("`leasehold doctor"), "{refused}");
+
+    let findings = admin::diagnose(&Client::builder().endpoints(&set.urls)).await.unwrap();
+    assert_eq!(
+        findings.iter().filter(|found| found.finding.contains("it restarted")).count(),
+        3,
+        "{findings:?}"
+    );
+    let free = locks.lease("free").wait(Duration::from_secs(30)).acquire().await.unwrap();
+    assert_eq!(free.fencing_token().get(), TOKEN_OF_FREE + 1);
+    assert!(locks.lease("held").try_acquire().await.unwrap_err().is_held());
 }
 
 /// Each line of the file has the index of a primary, one of its keys, and that key's value.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 
-use leasehold::admin::{self, AdminError};
+use leasehold::internal::admin::{self, AdminError};
 use leasehold::{Client, ClientBuilder};
 use leasehold_test_servers::{Data, Host, Network, Server};
 
@@ -56,7 +56,7 @@ impl Run {
         self.servers.settle(&self.clients.hosts())?;
         match self.servers.kind.sets() {
             1 => self.clients.declare()?,
-            sets => self.administer(|builder| admin::declare_new_sets(builder, sets))?,
+            sets => self.administer(|builder| admin::declare_new(builder.sets(sets)))?,
         }
         self.clients.begin()?;
         for round in rounds {
@@ -138,8 +138,10 @@ impl Run {
             sleep(round.length);
         }
         let sets = self.servers.kind.sets();
-        self.administer(async |builder| admin::spread(&builder, sets).await)?
-            .ok_or("`spread` changed nothing")?;
+        self.administer(async |builder| {
+            admin::Operator::LOG.spread(&builder, sets).await.map_err(admin::Failure::logged)
+        })?
+        .ok_or("`spread` changed nothing")?;
         self.note("the names are spread anew")?;
         if round.fault == Fault::Spread {
             sleep(round.length);

@@ -68,7 +68,7 @@ impl Worker {
     async fn obey(&self, order: &str) -> Outcome {
         if order == "declare" {
             return Ok(
-                admin::declare_new_for_failovers(self.builder.clone().connect_timeout(PATIENCE)).await?
+                admin::declare_new(self.builder.clone().connect_timeout(PATIENCE).failovers(true)).await?
             );
         }
         let client = self.client.get_or_try_init(async || self.builder.clone().connect_lazy()).await?;

@@ -42,8 +42,6 @@ pub enum Action {
     },
     /// Skip the first quarantine. Only for servers that have never voted.
     DeclareNew(Declaration),
-    /// Do that for a namespace that nobody has used. Only for tests.
-    DeclareFreshNamespace,
     /// Make the set one for failovers.
     AllowFailovers,
     /// Make one new set of the endpoints `to`.

@@ -64,7 +64,6 @@ impl Reader {
     const fn should_take(&self, action: &Action) -> bool {
         match action {
             Action::DeclareNew(_) => !self.is_python && !self.never_creates,
-            Action::DeclareFreshNamespace => !self.never_creates,
             _ => true,
         }
     }
@@ -147,12 +146,6 @@ impl Text<'_> {
                     Declaration::Forced => " --force",
                 };
                 format!("run {}{UNSAFE}", self.command(&format!("members new{flag}")))
-            }
-            Action::DeclareFreshNamespace if self.reader.is_python => {
-                "for tests only, use leasehold.fresh_namespace() after each flush or restart".to_owned()
-            }
-            Action::DeclareFreshNamespace => {
-                "for tests only, declare a fresh namespace new (\"Test your service\" in docs/guide.md)".to_owned()
             }
             Action::AllowFailovers if self.reader.is_python => format!("call allow_failovers() once{PRICE}"),
             Action::AllowFailovers => format!("run {}{PRICE}", self.command("members failovers on")),

@@ -127,8 +127,6 @@ pub struct Waiting {
     try_at: Moment,
     /// When a far waiter would ask if it were not far.
     near_at: Option<Moment>,
-    /// How many were ahead when an endpoint last said so.
-    ahead: u32,
 }
 
 impl Waiting {
@@ -149,7 +147,6 @@ impl Waiting {
             was_far: false,
             try_at: Moment::from_nanos(0),
             near_at: None,
-            ahead: 0,
         }
     }
 
@@ -165,13 +162,12 @@ impl Waiting {
         self.asked = self.asked.saturating_add(1);
     }
 
-    /// The waiter is queued for a lock with this TTL. `replies` has each endpoint's reply, in order. It is [far](self#far-waiters)
-    /// only if it `may_be_far`.
-    pub fn handle_queued(&mut self, now: Moment, replies: &[Option<Reply>], ttl_ms: u32, may_be_far: bool) {
+    /// The waiter is queued for a lock with this TTL. `replies` has each endpoint's reply, in order.
+    pub fn handle_queued(&mut self, now: Moment, replies: &[Option<Reply>], ttl_ms: u32) {
         let position = self.position(replies);
         let near_at = self.at_position(now, position, ttl_ms);
         let far = replies.iter().filter(|reply| matches!(reply, Some(Reply::Waiting { is_far: true, .. })));
-        let is_far = may_be_far && !self.is_reminded && far.count() >= self.quorum.majority() as usize;
+        let is_far = !self.is_reminded && far.count() >= self.quorum.majority() as usize;
         self.was_far |= is_far;
         self.near_at = is_far.then_some(near_at);
         self.try_at = if is_far { self.with_far_ones(near_at, ttl_ms) } else { near_at };
@@ -197,12 +193,10 @@ impl Waiting {
         self.try_at = self.with_far_ones(now.plus_ns(1), ttl_ms);
     }
 
-    /// An endpoint has kept the place, behind `ahead` others, and its lock lasts `left_ms`. Libraries before 15 say that nobody
-    /// is ahead, which is never true of a far waiter.
+    /// An endpoint has kept the place, behind `ahead` others, and its lock lasts `left_ms`.
     pub fn handle_kept(&mut self, now: Moment, ahead: u32, left_ms: u64) {
-        self.ahead = if ahead > 0 { ahead } else { self.ahead };
-        if self.is_far() && self.ahead < WATCHERS_END {
-            let expired = self.after_expiry(now, Position { ahead: self.ahead, left_ms });
+        if self.is_far() && ahead < WATCHERS_END {
+            let expired = self.after_expiry(now, Position { ahead, left_ms });
             self.try_at = self.try_at.min(expired.max(now.plus_ns(POLL_NS)));
         }
     }

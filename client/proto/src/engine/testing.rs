@@ -10,7 +10,7 @@ use crate::wire::BatchReply;
 use crate::wire::call::Connection;
 use crate::{
     Action, ClientId, EndpointId, FencingToken, JoinReply, LeaseName, Member, MemberId, Moment, OwnerId,
-    Renewal, Reply, Round, SetId, SetRecord,
+    Peer, ProcessId, Renewal, Reply, Round, SetId, SetRecord,
 };
 
 pub(super) const T0: Moment = Moment::from_nanos(1_000_000_000_000);
@@ -84,22 +84,14 @@ pub(super) fn answer_all(cx: &mut Context, reply: &Reply) -> Vec<Delivery> {
 
 fn member(now: Moment, endpoint: EndpointId) -> JoinReply {
     let members = (0..3).map(|id| Member { id: MemberId::new(id + 1), address: format!("redis{id}").into() });
+    let peer =
+        |id| Peer { id: MemberId::new(id), process: ProcessId::new(0), next: None, addresses: Vec::new() };
     JoinReply {
         server_time_us: now.as_nanos() / 1_000,
-        library_version: 4,
         voter: Some("voter".into()),
-        id: MemberId::new(endpoint.index() as u64 + 1),
         record: Some(SetRecord::first(SetId::new(1), 30_000, members.collect())),
-        quarantine: None,
-        trouble: None,
-        process: None,
-        peers: Vec::new(),
-        roster: None,
-        has_voted: false,
-        is_declared: false,
-        is_promoted: false,
-        uncopied_start_ms: 0,
-        is_named: true,
+        peers: (1..=3).map(peer).collect(),
+        ..JoinReply::blank(MemberId::new(endpoint.index() as u64 + 1))
     }
 }
 

@@ -8,8 +8,6 @@
 use super::records::{Entry, FIRST_OPEN_TENTHS, Kind, Period, TICK_TENTHS};
 use crate::{LeaseName, Space};
 
-/// The first library with `lh_carry`.
-pub const SINCE: u32 = 14;
 /// How many keys a job has: its three records, and its last run.
 pub const KEYS_LEN: usize = 4;
 /// A copy is older than its original by the time between the two reads. That must be this much shorter than the job's period.

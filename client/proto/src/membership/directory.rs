@@ -12,7 +12,7 @@
 //! * Without a permit, a client sends only releases to a listed set.
 //! * Leases and grace locks in listed sets last 20 s at most.
 //! * The directory's record has a TTL of 30 s. So whatever replaces it waits out a permit and a lease.
-//! * A directory grants no lease. Clients before 0.1.7 cannot parse its record.
+//! * A directory grants no lease.
 
 use std::fmt;
 

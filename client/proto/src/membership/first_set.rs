@@ -10,7 +10,6 @@ use super::address::is_same;
 use super::directory::{LISTED_TTL_MS_MAX, SetList};
 use super::join::{JoinReply, JoinRequest, SetRecord};
 use super::{Membership, MembershipError, NextStep};
-use crate::advice::Action;
 use crate::quorum::EndpointId;
 use crate::time::Moment;
 use crate::trouble::Trouble;
@@ -18,8 +17,6 @@ use crate::wire::call::CallError;
 
 /// The most rounds of requests to join. A set of seven for failovers needs about twenty.
 const ROUNDS_MAX: u32 = 200;
-/// The first version of the function library that can withdraw a declaration.
-const WITHDRAWS_SINCE: u32 = 13;
 /// The pause before an endpoint is asked again after an error.
 const RETRY_MS: u64 = 250;
 
@@ -199,7 +196,7 @@ impl FirstSet {
         }
         match self.phase {
             Phase::Look if matches!(self.goal, Goal::Create { .. }) => {
-                self.advance(self.check_libraries(), Phase::Retract);
+                self.advance(self.check_answered(), Phase::Retract);
             }
             Phase::Retract if self.membership.has_heard_majority() => {
                 self.advance(self.check_wanted(), Phase::Done);
@@ -319,15 +316,6 @@ impl FirstSet {
         Some(Vec::from_iter(unfit))
             .filter(|unfit| !unfit.is_empty())
             .map_or(Ok(()), |unfit| Err(Cause::Unfit(unfit)))
-    }
-
-    fn check_libraries(&self) -> Result<(), Cause> {
-        self.check_answered()?;
-        let old = self.replies().find(|(_, reply)| reply.library_version < WITHDRAWS_SINCE);
-        let problem = "it may be declared new, and its function library is too old to withdraw that";
-        old.map_or(Ok(()), |(endpoint, _)| {
-            Err(Cause::Endpoint(endpoint, Trouble::new(problem, Action::UpgradeLibrary)))
-        })
     }
 
     /// Checks that any set, begun or started, has exactly these endpoints and the wanted options.

@@ -10,16 +10,14 @@ use super::address::is_same;
 use super::directory::SetList;
 pub use super::ids::{MemberId, ProcessId, SetId};
 use super::roster::{AcceptedRoster, Roster};
-use crate::advice::Action;
+use crate::server::library::LIBRARY_VERSION;
 use crate::trouble::Trouble;
 use crate::validity::TTL_MS_MAX;
 
-/// The members of a set for failovers begin with this in a record. Released clients cannot parse it, and so stay out.
+/// The members of a set for failovers begin with this in a record.
 const FAILOVERS: &str = "failovers;";
 /// In a directory, this follows, and then its list and a semicolon.
 const LIST: &str = "sets=";
-/// The first version of the function library that has rosters.
-const ROSTERS_SINCE: u32 = 7;
 
 /// A member of a set, as listed in the set's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,7 +136,7 @@ pub enum JoinRequest {
     /// endpoint contradicts it, and the endpoint was not promoted from a replica.
     DeclareNew,
     /// From an operator: take that declaration back, unless the endpoint has started in a set since. It leaves a first set
-    /// that it has only accepted, and waits like any empty server. Libraries before version 13 answer with an error.
+    /// that it has only accepted, and waits like any empty server.
     Withdraw,
     /// From an operator: forget every set. The endpoint then has no set, and is in quarantine.
     Forget,
@@ -188,20 +186,19 @@ pub struct JoinReply {
     pub quarantine: Option<Quarantine>,
     /// The problem that keeps the endpoint from voting in an ordinary set until somebody fixes it, with the remedy.
     pub trouble: Option<Trouble>,
-    /// The process id. `None` if the function library is older than version 5.
-    pub process: Option<ProcessId>,
+    /// The process id.
+    pub process: ProcessId,
     /// The other members of its set that clients have introduced to it.
     pub peers: Vec<Peer>,
     /// In a set for failovers, the last roster that the process has accepted.
     pub roster: Option<Box<AcceptedRoster>>,
-    /// Whether the process remembers a vote, whatever keys it has lost, or was promoted. Always `false` before library
-    /// version 12.
+    /// Whether the process remembers a vote, whatever keys it has lost, or was promoted.
     pub has_voted: bool,
-    /// Whether it is declared new, and has not started in a set since. Always `false` before library version 13.
+    /// Whether it is declared new, and has not started in a set since.
     pub is_declared: bool,
-    /// Whether its data came from a replica, so that it cannot be declared new. Always `false` before library version 13.
+    /// Whether its data came from a replica, so that it cannot be declared new.
     pub is_promoted: bool,
-    /// For how long a job's start or mark lasts that had no room for a copy. Always zero before library version 13.
+    /// For how long a job's start or mark lasts that had no room for a copy.
     pub uncopied_start_ms: u64,
     /// `false` if the client reached the server without the word of its Sentinels, which may have replaced it. The
     /// connection adds this to the reply. Such a server keeps a place that it has, and gets none.
@@ -214,13 +211,13 @@ impl JoinReply {
     pub const fn blank(id: MemberId) -> Self {
         Self {
             server_time_us: 0,
-            library_version: 0,
+            library_version: LIBRARY_VERSION,
             voter: None,
             id,
             record: None,
             quarantine: None,
             trouble: None,
-            process: None,
+            process: ProcessId::new(0),
             peers: Vec::new(),
             roster: None,
             has_voted: false,
@@ -234,11 +231,7 @@ impl JoinReply {
     /// What keeps the endpoint from voting in a set that is made for failovers, or is not.
     #[must_use]
     pub fn obstacle(&self, failovers: bool) -> Option<Trouble> {
-        if !failovers {
-            return self.trouble.clone();
-        }
-        (self.library_version < ROSTERS_SINCE)
-            .then(|| Trouble::new("its function library is too old for failovers", Action::UpgradeLibrary))
+        self.trouble.clone().filter(|_| !failovers)
     }
 }
 

@@ -51,8 +51,7 @@ impl KnownEndpoint {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Voter {
     pub(super) id: MemberId,
-    /// `None` if the server's library is older than version 5.
-    pub(super) process: Option<ProcessId>,
+    pub(super) process: ProcessId,
     pub(super) endpoint: EndpointId,
     /// The end of the quarantine in which the server was first seen. It did not vote before.
     pub(super) votes_from: Moment,

@@ -50,7 +50,7 @@
 //! |---|---|---|
 //! | a running process, after a loss of keys without copies, a wrong clock or `members forget` | its set's TTL | It has been in this set since it began to vote there, and no running wait is shortened. |
 //! | a member of an ordinary set that restarts with its record | the same, or the end of the quarantine in the record | `members move` and `members forget` save the data, so the disk holds no earlier set. A promoted replica, or the record of a set that had not started, waits 31 s. |
-//! | a blank server that returns to an ordinary set | the same, or the longest quarantine of the other members | A majority names the set, so no later one grants. Their quarantines outlast the leases of earlier sets. Without a majority, or with a client that sends no time, it waits 31 s from its return. |
+//! | a blank server that returns to an ordinary set | the same, or the longest quarantine of the other members | A majority names the set, so no later one grants. Their quarantines outlast the leases of earlier sets. Without a majority, it waits 31 s from its return. |
 //! | a new process in a set for failovers | the time that all other members name, and at least 5 s | All of them are confirmed, and have given up its predecessor. One is not enough: it may be an old primary that has missed a move. |
 //! | the processes that create a set for failovers | no more than the set's start | They have no predecessors in it. |
 //! | a first set | the longest quarantine of its members | Each was declared new. Any other waits 31 s from when it accepts the set: it may have just taken another server's address. |
@@ -330,13 +330,7 @@ impl Membership {
 
     /// Records the server behind an endpoint as a voter if it votes, and ends the votes of servers that it
     /// replaced.
-    fn recount_voters(
-        &mut self,
-        received: Moment,
-        endpoint: EndpointId,
-        id: MemberId,
-        process: Option<ProcessId>,
-    ) {
+    fn recount_voters(&mut self, received: Moment, endpoint: EndpointId, id: MemberId, process: ProcessId) {
         if matches!(
             self.next(received, endpoint),
             Ok(Next::Votes(_) | Next::Join(JoinRequest::Introduce { .. }))
@@ -389,8 +383,7 @@ impl Membership {
         }
     }
 
-    /// Whether a batch has shown a quarantine that the last look did not. Only another look tells its reason. Before
-    /// library 12, a full cache extends its quarantine with every call, and so costs one look a second.
+    /// Whether a batch has shown a quarantine that the last look did not. Only another look tells its reason.
     #[must_use]
     pub fn is_reason_wanted(&self, endpoint: EndpointId) -> bool {
         let known = self.known(endpoint);

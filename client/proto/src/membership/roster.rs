@@ -31,8 +31,7 @@ pub struct AcceptedRoster {
     pub is_confirmed: bool,
     /// How long ago the process accepted the roster.
     pub age_ms: u64,
-    /// How long a lease may last that has a vote of the process's member. `None` if it is not confirmed, or its function
-    /// library is older than version 9.
+    /// How long a lease may last that has a vote of the process's member. `None` if it is not confirmed.
     pub votes_left_ms: Option<u64>,
 }
 

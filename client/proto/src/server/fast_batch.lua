@@ -4,7 +4,7 @@
 --   W LOCK HOLDER FENCE              acquire or wait; the proposal is the ticket
 --   Q LOCK HOLDER FENCE TTL TICKET   acquire or wait; the ticket 0 means acquire only
 --   X LOCK OWNER:                    release
---   Y LOCK HOLDER FENCE              extend; HOLDER has the lease's token. Version 12 would take a letter before X for an acquisition
+--   Y LOCK HOLDER FENCE              extend; HOLDER has the lease's token
 -- Returns only the clock if each operation released its lock, or holds it with the token in HOLDER. Otherwise the same as lh_run.
 
 local ACQUIRE, WAIT, WITH_TERMS, RELEASE, EXTEND = byte('AWQXY', 1, 5) -- RELEASE follows the acquisitions, and EXTEND precedes all of batch.lua

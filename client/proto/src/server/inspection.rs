@@ -42,8 +42,6 @@ pub(super) struct Server {
     pub(super) promotions: u64,
     /// How often its replication id has changed. Unlike the trace of a promotion, that is never undone.
     pub(super) history: u64,
-    /// Whether each eviction starts a quarantine, as with a library before version 12.
-    pub(super) lacks_copies: bool,
 }
 
 /// The memory of the library. A restart loses it.
@@ -139,12 +137,7 @@ impl LibraryMemory {
     /// Begins to copy votes if the server may evict keys, or has evicted some.
     fn inspect_evictions(&mut self, server: Server, now_us: u64) {
         let has_lost = server.evicted_keys != self.seen.evicted_keys && self.inspected_us.is_some();
-        if server.lacks_copies {
-            self.counts_evictions = server.may_evict;
-            for admission in self.spaces.values_mut().filter(|_| has_lost) {
-                admission.start_quarantine(now_us, admission.ttl_ms().max(1), EVICTED);
-            }
-        } else if self.copies.is_some() || has_lost || server.may_evict {
+        if self.copies.is_some() || has_lost || server.may_evict {
             self.counts_evictions = false;
             for (space, admission) in &mut self.spaces {
                 if self.copies.is_none() && self.voted.contains(space) {

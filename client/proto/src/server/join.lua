@@ -1,5 +1,5 @@
 -- lh_join SPACE, then one of:
---   look                                       only reply
+--   look [PROTOCOL]                            only reply. A client begins with this, and tells the version of its own library
 --   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it. A first set starts a
 --                                              quarantine, unless the server was declared new
 --   return NOW SET ID TTL MEMBERS FROM [MS]    become this member again after a loss of data; starts a quarantine. MS is the longest

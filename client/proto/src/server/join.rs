@@ -5,7 +5,7 @@ use super::keyspace::Keyspace;
 use super::library::LIBRARY_VERSION;
 use super::record::{AdmissionRecord, QUARANTINE_MS_MAX};
 use crate::Space;
-use crate::membership::join::{JoinReply, JoinRequest, MemberId, ProcessId};
+use crate::membership::join::{JoinReply, JoinRequest, MemberId, ProcessId, Quarantine};
 use crate::membership::roster::AcceptedRoster;
 use crate::validity::TTL_MS_MAX;
 use crate::wire::library_texts;
@@ -184,16 +184,16 @@ impl LibraryMemory {
             _ => {}
         }
         let left_ms = admission.quarantine_left_ms(now_us);
-        let (reason, is_precaution) = (admission.quarantine_reason.into(), Some(admission.is_precaution));
+        let (reason, is_precaution) = (admission.quarantine_reason.into(), admission.is_precaution);
         JoinReply {
             server_time_us: now_us,
             library_version: LIBRARY_VERSION,
             voter: admission.voter.as_deref().map(Into::into),
             id: admission.id,
             record: admission.set.clone(),
-            quarantine: library_texts::quarantine(left_ms, reason, is_precaution),
+            quarantine: (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution }),
             trouble: trouble.map(library_texts::trouble),
-            process: Some(admission.process),
+            process: admission.process,
             peers: admission.peers.list(now_us),
             roster: admission.roster.clone().map(|(accepted, at_us)| {
                 let age_ms = now_us.saturating_sub(at_us) / 1_000;

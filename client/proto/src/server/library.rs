@@ -69,9 +69,12 @@ pub const LIBRARY: &str = concat!(
 
 /// The version of the text: a client replaces an older one, and leaves a newer one alone.
 ///
-/// Clients of one version and the next share a set, so a new version only adds (`head.lua`). Where a client may not replace an older one, it
-/// does without what is new.
-pub const LIBRARY_VERSION: u32 = 15;
+/// Clients of one version and the next share a set, so a new version only adds (`head.lua`). A client tells this number
+/// when it joins, so that a later library can refuse clients that are too old.
+pub const LIBRARY_VERSION: u32 = 16;
+
+/// The oldest version with which a client votes, if it may not replace it. `upgrade.lua` has the same number.
+pub const LIBRARY_VERSION_MIN: u32 = 15;
 
 /// A function library, as a client loads it. Tests of upgrades have others than the current one.
 #[derive(Clone, Copy, Debug)]

@@ -117,7 +117,7 @@ end
 local function settle_token(lock, holder, fence, text, token, ttl, last)
   local has_counters = is_copying or is_cluster
   if has_counters then
-    -- Up to version 11, a counter was only expected.
+    -- Version 15 may have inherited the note on a counter without its value.
     if not (last or space.counters[fence]) and check_key(fence) then return delete(lock) end
     last = counter_of(fence, last)
   end

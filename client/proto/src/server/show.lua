@@ -12,12 +12,6 @@ local function read_lock(key)
   return text or '', left_ms
 end
 
--- Libraries before 14 kept a queue in a key. It soon expires, and its waiters rejoin meanwhile.
-local function count_earlier_waiters(name)
-  local waiters = pcall_redis('ZCARD', match(space.name, '^(.+)@') .. ':queue:' .. name)
-  return type(waiters) == 'number' and waiters or 0
-end
-
 local function show(arguments)
   read_clock()
   space = spaces[arguments[1]] or new_space(arguments[1])
@@ -29,7 +23,7 @@ local function show(arguments)
     local lock, lock_ms = read_lock(space.lock .. name)
     local grace, grace_ms = read_lock(space.grace .. name)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
-    local parts = {lock, lock_ms, grace, grace_ms, max(count_waiters(name), count_earlier_waiters(name)),
+    local parts = {lock, lock_ms, grace, grace_ms, count_waiters(name),
       read_text(space.revoked .. owner) or copy_of(space.revoked .. owner) or '', read_text(space.client .. client_of(owner)) or ''}
     for _, part in ipairs(parts) do reply[#reply + 1] = part end
   end

@@ -229,9 +229,9 @@ impl Store {
 
     /// Restarts the server with all its data.
     pub fn restart(&mut self, incarnation: u64) {
-        let Self { server: Server { role, may_evict, limit, lacks_copies, .. }, .. } = *self;
+        let Self { server: Server { role, may_evict, limit, .. }, .. } = *self;
         let keys = std::mem::take(&mut self.keys);
-        let server = Server { role, may_evict, limit, lacks_copies, ..Server::default() };
+        let server = Server { role, may_evict, limit, ..Server::default() };
         *self = Self { keys, server, ..Self::new(incarnation) };
     }
 
@@ -283,11 +283,6 @@ impl Store {
     /// Sets `maxmemory`, which bounds the copies of a server that may evict keys. It evicts nothing by itself.
     pub const fn set_memory_limit(&mut self, limit: MemoryLimit) {
         self.server.limit = Some(limit);
-    }
-
-    /// Makes each eviction start a quarantine, as with a library before version 12, or undoes that.
-    pub const fn set_lacks_copies(&mut self, lacks_copies: bool) {
-        self.server.lacks_copies = lacks_copies;
     }
 
     /// Whether the library has noticed that the server may evict keys.

@@ -4,6 +4,7 @@ use super::operation::{Action, Operation};
 use super::space::Space;
 use crate::membership::join::{Encoded, Introduction, JoinRequest, MemberId, SetRecord};
 use crate::name::LeaseName;
+use crate::server::library::LIBRARY_VERSION;
 
 /// Stands for the missing address of an introduced process.
 const NO_ADDRESS: &str = "-";
@@ -27,17 +28,6 @@ pub enum Function {
     Release,
 }
 
-/// The first version of the library with functions for one operation.
-pub const SINGLE_SINCE: u32 = 5;
-/// The first that keeps copies of votes if its server may evict keys.
-pub const COPIES_SINCE: u32 = 12;
-/// The first with [`Function::Batch`].
-const FAST_BATCH_SINCE: u32 = 12;
-/// The first in which that has a fast path for renewals.
-pub const FAST_RENEWAL_SINCE: u32 = 13;
-/// The first that keeps the places of far waiters, and reminds them.
-pub const REMINDERS_SINCE: u32 = 14;
-
 /// The arguments of a batch, in one buffer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Arguments {
@@ -51,30 +41,23 @@ impl Arguments {
     #[must_use]
     pub fn encode(space: &Space, voter: &str, operations: &[Operation]) -> Self {
         let mut arguments = Self::with_capacity(operations.len());
-        arguments.push_batch(0, space, voter, operations);
+        arguments.push_batch(space, voter, operations);
         arguments
     }
 
-    /// The function that costs a server least for a batch, and its arguments, with the latest library.
+    /// The function that costs a server least for a batch, and its arguments.
     #[must_use]
     pub fn encode_shortest(space: &Space, voter: &str, operations: &[Operation]) -> (Function, Self) {
         let mut arguments = Self::with_capacity(operations.len());
-        (arguments.set_shortest(u32::MAX, space, voter, operations), arguments)
+        (arguments.set_shortest(space, voter, operations), arguments)
     }
 
-    /// Like [`encode_shortest`](Self::encode_shortest), but for this version of the library. Reuses this buffer.
-    pub fn set_shortest(
-        &mut self,
-        version: u32,
-        space: &Space,
-        voter: &str,
-        operations: &[Operation],
-    ) -> Function {
+    /// Like [`encode_shortest`](Self::encode_shortest), but reuses this buffer.
+    pub fn set_shortest(&mut self, space: &Space, voter: &str, operations: &[Operation]) -> Function {
         self.bytes.clear();
         self.ends.clear();
-        let since = if operations.len() == 1 { SINGLE_SINCE } else { FAST_BATCH_SINCE };
-        if version < since || !operations.iter().any(|operation| has_fast_path(version, operation.action)) {
-            self.push_batch(version, space, voter, operations);
+        if !operations.iter().any(|operation| has_fast_path(operation.action)) {
+            self.push_batch(space, voter, operations);
             return Function::Run;
         }
         self.add_space(space);
@@ -83,7 +66,7 @@ impl Arguments {
         let only = match operations {
             [only] if !matches!(only.action, Action::Extend { .. }) => only,
             _ => {
-                self.push_fast_batch(version, space, operations);
+                self.push_fast_batch(space, operations);
                 return Function::Batch;
             }
         };
@@ -102,7 +85,10 @@ impl Arguments {
     pub fn encode_join(request: &JoinRequest) -> Self {
         let mut arguments = Self::default();
         match request {
-            JoinRequest::Look => arguments.push(b"look"),
+            JoinRequest::Look => {
+                arguments.push(b"look");
+                arguments.push_numbers([LIBRARY_VERSION.into()]);
+            }
             JoinRequest::Accept { id, record } => {
                 arguments.push(b"accept");
                 arguments.push_record(*id, record);
@@ -187,33 +173,29 @@ impl Arguments {
         self.ends.iter().map(move |&end| &self.bytes[std::mem::replace(&mut start, end)..end])
     }
 
-    fn push_batch(&mut self, version: u32, space: &Space, voter: &str, operations: &[Operation]) {
+    fn push_batch(&mut self, space: &Space, voter: &str, operations: &[Operation]) {
         self.add_space(space);
         self.end();
         self.push(voter.as_bytes());
         for operation in operations {
-            self.push(&[letter(version, operation.action)]);
+            self.push(&[letter(operation.action)]);
             self.push_operation(operation);
         }
     }
 
-    fn push_fast_batch(&mut self, version: u32, space: &Space, operations: &[Operation]) {
+    fn push_fast_batch(&mut self, space: &Space, operations: &[Operation]) {
         // Only an acquisition stays on the fast path with another TTL, so renewals choose first.
-        let fast = || {
-            operations
-                .iter()
-                .map(|operation| operation.action)
-                .filter(|&action| has_fast_path(version, action))
-        };
+        let fast =
+            || operations.iter().map(|operation| operation.action).filter(|&action| has_fast_path(action));
         let renewed = fast()
             .find_map(|action| if let Action::Extend { ttl_ms, .. } = action { Some(ttl_ms) } else { None });
         let shared_ttl_ms = renewed.or_else(|| Some(fast().find_map(acquires)?.0)).unwrap_or_default();
         let letter = |&Operation { action, .. }: &Operation| match action {
-            _ if !has_fast_path(version, action) => letter(version, action),
+            _ if !has_fast_path(action) => letter(action),
             Action::Extend { ttl_ms, .. } if ttl_ms == shared_ttl_ms => EXTEND,
-            Action::Extend { .. } => letter(version, action),
+            Action::Extend { .. } => letter(action),
             _ if acquires(action).is_some_and(|(ttl_ms, ..)| ttl_ms != shared_ttl_ms) => WITH_TERMS,
-            _ => letter(version, action).to_ascii_uppercase(),
+            _ => letter(action).to_ascii_uppercase(),
         };
         self.bytes.extend(operations.iter().map(letter));
         self.end();
@@ -331,12 +313,11 @@ impl Arguments {
     }
 }
 
-const fn has_fast_path(version: u32, action: Action) -> bool {
-    match action {
-        Action::Acquire { .. } | Action::AcquireOrWait { .. } | Action::Release => true,
-        Action::Extend { .. } => version >= FAST_RENEWAL_SINCE,
-        _ => false,
-    }
+const fn has_fast_path(action: Action) -> bool {
+    matches!(
+        action,
+        Action::Acquire { .. } | Action::AcquireOrWait { .. } | Action::Extend { .. } | Action::Release
+    )
 }
 
 /// The token in the lock after an acquisition or a renewal that does exactly what was asked.
@@ -348,8 +329,8 @@ pub(super) const fn expected_token(action: Action) -> Option<u64> {
     }
 }
 
-/// An action's letter for this version of the library.
-const fn letter(version: u32, action: Action) -> u8 {
+/// An action's letter in a batch.
+const fn letter(action: Action) -> u8 {
     match action {
         Action::Acquire { .. } => b'a',
         // A new waiter needs no ticket: it equals the proposal.
@@ -360,11 +341,9 @@ const fn letter(version: u32, action: Action) -> u8 {
         Action::Restore { .. } => b'h',
         Action::AdvanceToken { .. } => b'r',
         Action::Grace { .. } => b's',
-        Action::KeepPlace if version >= REMINDERS_SINCE => b'k',
-        // An older library may have been put back. Its reply to a validation makes the waiter ask again.
-        Action::KeepPlace | Action::Validate => b'v',
-        Action::LastStart { .. } if version >= COPIES_SINCE => b'm',
-        Action::LastStart { .. } => b'l',
+        Action::KeepPlace => b'k',
+        Action::Validate => b'v',
+        Action::LastStart { .. } => b'm',
         Action::RecordStart { .. } => b't',
     }
 }

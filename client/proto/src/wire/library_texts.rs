@@ -3,8 +3,6 @@
 //! Released libraries never change, and released clients match their texts, so later libraries keep those. A library cannot
 //! know who asks, nor what the other servers say. So none of its commands reaches a reader as it is.
 
-use std::sync::Arc;
-
 use crate::advice::{Action, Check, RedisCli};
 use crate::membership::join::Quarantine;
 use crate::remedy;
@@ -30,11 +28,7 @@ pub fn trouble(text: &str) -> Trouble {
         }
         None => remedy![words],
     };
-    let kind = match text.strip_prefix("cluster mode is on") {
-        Some(rest) if rest.ends_with("set cluster-enabled no") => Kind::LibraryWithoutClusters,
-        Some(_) => Kind::ClusterNode,
-        None => Kind::Other,
-    };
+    let kind = if text.starts_with("cluster mode is on") { Kind::ClusterNode } else { Kind::Other };
     Trouble::new(problem, remedy).of_kind(kind)
 }
 
@@ -42,14 +36,6 @@ pub fn trouble(text: &str) -> Trouble {
 #[must_use]
 pub fn advising_refusal(text: &str) -> Option<Trouble> {
     (text.starts_with(REPLICA) || text.contains("`leasehold ")).then(|| trouble(text))
-}
-
-/// Translates the reason for a quarantine. `None` if no time is left. Libraries before version 9 do not say whether it
-/// `is_precaution`.
-#[must_use]
-pub fn quarantine(left_ms: u64, reason: Arc<str>, is_precaution: Option<bool>) -> Option<Quarantine> {
-    let is_precaution = is_precaution.unwrap_or_else(|| reason.ends_with("has no record of earlier votes"));
-    (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution })
 }
 
 impl Quarantine {

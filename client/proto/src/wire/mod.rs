@@ -15,13 +15,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use self::arguments::expected_token;
-pub use self::arguments::{
-    Arguments, COPIES_SINCE, FAST_RENEWAL_SINCE, Function, REMINDERS_SINCE, SINGLE_SINCE,
-};
+pub use self::arguments::{Arguments, Function};
 use self::lock_record::{Lock, LockRecord};
 use self::operation::{Action, HandOver, Notification, Operation, Reply};
 use super::fence::{FencingToken, OwnerId};
-use super::membership::join::{JoinReply, MemberId, Peer, ProcessId, SetRecord};
+use super::membership::join::{JoinReply, MemberId, Peer, ProcessId, Quarantine, SetRecord};
 use super::membership::roster::AcceptedRoster;
 use super::name::LeaseName;
 
@@ -118,6 +116,14 @@ pub fn decode_number(number: i64, operations: &[Operation]) -> Result<BatchReply
     Ok(BatchReply::Done { server_time_us, replies })
 }
 
+/// Decodes the version of the library from its reply to a [`JoinRequest`](crate::JoinRequest). Every version begins that reply alike.
+///
+/// # Errors
+/// [`WireError`] if the reply does not follow the protocol.
+pub fn decode_library_version<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<u32, WireError> {
+    narrow(fields.nth(1))
+}
+
 /// Decodes the reply to a [`JoinRequest`](crate::JoinRequest).
 ///
 /// # Errors
@@ -138,31 +144,19 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     let left_ms = unsigned(fields.next())?;
     let reason = text(fields.next())?;
     let trouble = text_or_none(fields.next())?.map(|text| library_texts::trouble(&text));
-    // The reply of library version 4 ends here.
-    let process = match fields.next() {
-        None => None,
-        process => Some(ProcessId::from_hex(&text(process)?).ok_or(WireError)?),
-    };
-    let peers = match fields.next() {
-        None => Vec::new(),
-        peers => Peer::parse_all(&text(peers)?).ok_or(WireError)?,
-    };
-    // That of version 6 ends here.
-    let roster = fields.next().map(|roster| text_or_none(Some(roster))).transpose()?.flatten();
+    let process = ProcessId::from_hex(&text(fields.next())?).ok_or(WireError)?;
+    let peers = Peer::parse_all(&text(fields.next())?).ok_or(WireError)?;
+    let roster = text_or_none(fields.next())?;
     let mut roster =
         roster.map(|text| AcceptedRoster::parse(&text).map(Box::new).ok_or(WireError)).transpose()?;
-    // That of version 8 ends here.
-    let is_precaution = fields.next().map(|code| integer(Some(code))).transpose()?.map(|code| code == 1);
-    if let (Some(accepted), left_ms @ Some(_)) = (&mut roster, fields.next()) {
-        accepted.votes_left_ms = u64::try_from(integer(left_ms)?).ok();
-    }
-    // That of version 11 ends here.
-    let has_voted = fields.next() == Some(Field::Int(1));
-    // That of version 12 ends here.
-    let is_declared = fields.next() == Some(Field::Int(1));
-    let is_promoted = fields.next() == Some(Field::Int(1));
-    let uncopied_start_ms = unsigned(fields.next()).unwrap_or_default();
-    let quarantine = library_texts::quarantine(left_ms, reason, is_precaution);
+    let is_precaution = flag(fields.next())?;
+    let votes_left_ms = u64::try_from(integer(fields.next())?).ok();
+    roster.iter_mut().for_each(|accepted| accepted.votes_left_ms = votes_left_ms);
+    let has_voted = flag(fields.next())?;
+    let is_declared = flag(fields.next())?;
+    let is_promoted = flag(fields.next())?;
+    let uncopied_start_ms = unsigned(fields.next())?;
+    let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
     Ok(JoinReply {
         server_time_us,
         library_version,
@@ -208,7 +202,7 @@ pub fn decode_lock_records<'a>(
     (0..names).map(|_| record()).collect()
 }
 
-/// Decodes a message to a waiting client. A reminder is only a name, which clients up to 0.1.8 ignore.
+/// Decodes a message to a waiting client. A reminder is only a name.
 ///
 /// # Errors
 /// [`WireError`] if the text is neither a hand-over nor a reminder.
@@ -249,7 +243,6 @@ fn decode_reply(code: i64, value: Option<Field<'_>>) -> Result<Reply, WireError>
         8 => Reply::TtlTooLong { max_ms: unsigned(value)? },
         9 => {
             let reason = text(value)?;
-            // Older clients treat this as an ordinary refusal.
             reason
                 .strip_prefix("REVOKED ")
                 .map(|why| Reply::Revoked(why.into()))
@@ -281,6 +274,10 @@ fn integer(field: Option<Field<'_>>) -> Result<i64, WireError> {
 
 fn unsigned(field: Option<Field<'_>>) -> Result<u64, WireError> {
     u64::try_from(integer(field)?).map_err(|_| WireError)
+}
+
+fn flag(field: Option<Field<'_>>) -> Result<bool, WireError> {
+    integer(field).map(|value| value == 1)
 }
 
 fn narrow(field: Option<Field<'_>>) -> Result<u32, WireError> {

@@ -43,7 +43,7 @@ pub enum Action {
         ticket: u64,
     },
     /// Keep the place of a far waiter for another TTL. The reply is [`Reply::Waiting`] only if the waiter is still far and the
-    /// lock is held. Libraries before 15 leave out the number ahead.
+    /// lock is held.
     KeepPlace,
     /// Make the owner's lock last at least `ttl_ms`. Never shortens it.
     Extend {

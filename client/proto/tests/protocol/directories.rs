@@ -38,7 +38,7 @@ fn a_move_from_a_directory_waits_30_s_with_or_without_a_new_list() {
     {
         let endpoints = vec![("slot/2".into(), true), ("slot/1".into(), false)];
         let mut command = SetMove::new(SetId::new(7), 5_000, endpoints, Vec::new()).unwrap().with_sets(sets);
-        let blank = |id| JoinReply { library_version: 12, ..JoinReply::blank(MemberId::new(id)) };
+        let blank = |id| JoinReply::blank(MemberId::new(id));
         let old = JoinReply { record: parse(MEMBERS), voter: Some("voter".into()), ..blank(1) };
         for _ in 0..2 {
             command.handle_replies(vec![Some(blank(2)), Some(old.clone())]).unwrap();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leasehold_proto::membership::address::is_same;
+use leasehold_proto::membership::join::{Introduction, Peer};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, MemberId, Quarantine, SetRecord};
 use leasehold_proto::membership::{Membership, MembershipError, NextStep};
 use leasehold_proto::validity::VOTE_MS_MAX;
@@ -28,7 +29,7 @@ impl Servers {
 
     pub(crate) fn lose_data(&mut self, address: &'static str) {
         self.blank += 1;
-        let reply = JoinReply { library_version: 4, ..JoinReply::blank(MemberId::new(self.blank)) };
+        let reply = JoinReply::blank(MemberId::new(self.blank));
         self.servers.insert(address, reply);
     }
 
@@ -48,6 +49,12 @@ impl Servers {
             JoinRequest::Start { set, .. } => {
                 if let Some(record) = server.record.clone().filter(|record| record.set == *set) {
                     server.voter = votes(server, &record);
+                }
+            }
+            JoinRequest::Introduce { processes, .. } => {
+                for Introduction { id, process, address } in processes.iter().cloned() {
+                    server.peers.retain(|peer| peer.id != id);
+                    server.peers.push(Peer { id, process, next: None, addresses: Vec::from_iter(address) });
                 }
             }
             JoinRequest::Abandon { set }

@@ -29,7 +29,7 @@ fn servers() -> Servers {
         let record = (id <= 3).then(|| old.clone());
         let voter = record.as_ref().map(|_| "voter".into());
         let id = MemberId::new(id);
-        let reply = JoinReply { library_version: 1, voter, record, ..JoinReply::blank(id) };
+        let reply = JoinReply { voter, record, ..JoinReply::blank(id) };
         (address, reply)
     };
     [("a", 1), ("b", 2), ("c", 3), ("d", 4), ("e", 5)].into_iter().map(server).collect()
@@ -261,7 +261,6 @@ fn if_clients_create_no_set_an_empty_majority_must_be_named_as_gone() {
             if empty.contains(address) {
                 *server = JoinReply::blank(MemberId::new(address.as_bytes()[0].into()));
             }
-            server.library_version = 14;
             server.record.iter_mut().for_each(|record| record.failovers = failovers);
         }
         let before = servers.clone();

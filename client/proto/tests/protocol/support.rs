@@ -1,5 +1,6 @@
 //! Helpers for these tests: constructors, and permutations.
 
+use leasehold_proto::membership::join::{MemberId, Peer, ProcessId};
 use leasehold_proto::quorum::EndpointId;
 use leasehold_proto::slots::Slots;
 use leasehold_proto::validity::deadline;
@@ -149,4 +150,9 @@ pub(crate) fn assignments<T: Clone>(choices: &[T], count: usize) -> Vec<Vec<T>> 
 /// A moment `ms` milliseconds after the clock's origin.
 pub(crate) const fn at_ms(ms: u64) -> Moment {
     Moment::from_nanos(ms * 1_000_000)
+}
+
+/// A member with the process of [`JoinReply::blank`](leasehold_proto::JoinReply::blank), as the others know it.
+pub(crate) fn peer(id: u64) -> Peer {
+    Peer { id: MemberId::new(id), process: ProcessId::new(0), next: None, addresses: Vec::new() }
 }

@@ -73,10 +73,6 @@ fn a_servers_text_gets_its_kind_where_it_is_read() {
         ("ERR ACL failure in script: No permissions to access a key", Kind::Permission),
         ("MASTERDOWN Link with MASTER is down", Kind::Replica),
         ("NOTREADY cluster mode is on: name the whole cluster with the single URL", Kind::ClusterNode),
-        (
-            "NOTREADY cluster mode is on; leasehold needs independent servers: set cluster-enabled no",
-            Kind::LibraryWithoutClusters,
-        ),
         ("ERR Library 'leasehold' already exists", Kind::LibraryExists),
         ("LOADING a certificate, NOAUTH", Kind::Other),
     ] {

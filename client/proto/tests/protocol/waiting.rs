@@ -25,7 +25,7 @@ const TTL_MS: u32 = 30_000;
 fn queued(replies: [Reply; 3]) -> Waiting {
     let mut waiter = Waiting::new(three(), SEED, PHASE_NS);
     waiter.handle_start();
-    waiter.handle_queued(T0, &replies.map(Some), TTL_MS, true);
+    waiter.handle_queued(T0, &replies.map(Some), TTL_MS);
     waiter
 }
 
@@ -49,7 +49,6 @@ fn queued_at_a_majority_it_waits_to_be_woken_and_polls_seldom() {
                 T0,
                 &[waiting(9_000, ahead), waiting(9_000, ahead), held(9_000)].map(Some),
                 TTL_MS,
-                true,
             );
             let pause_ms = pause_ms(&waiter);
             assert!((least_ms..=most_ms).contains(&pause_ms), "{pause_ms} ms with {ahead} before it");
@@ -76,12 +75,7 @@ fn waiters_of_one_client_ask_together_and_those_of_two_clients_do_not() {
             let mut waiter = Waiting::new(three(), seed, phase_ns);
             // The waiters arrive at different times.
             let now = T0.plus_ns(seed * 777_777);
-            waiter.handle_queued(
-                now,
-                &[waiting(9_000, 0), waiting(9_000, 0), unknown()].map(Some),
-                TTL_MS,
-                true,
-            );
+            waiter.handle_queued(now, &[waiting(9_000, 0), waiting(9_000, 0), unknown()].map(Some), TTL_MS);
             waiter.poll_timeout()
         });
         moments.collect::<BTreeSet<_>>()
@@ -111,7 +105,6 @@ fn one_wake_up_alone_sets_it_going_after_a_while() {
             T0,
             &[waiting(9_000, 0), waiting(9_000, 0), waiting(9_000, 0)].map(Some),
             TTL_MS,
-            true,
         );
         waiter.handle_wake(T0, id(1), LATE_NS);
         assert!((50..=100).contains(&pause_ms(&waiter)), "{}", pause_ms(&waiter));
@@ -125,12 +118,12 @@ fn wake_ups_during_an_attempt_count_for_the_next_and_those_before_it_do_not() {
     waiter.handle_wake(T0, id(0), LATE_NS);
     waiter.handle_start();
     waiter.handle_wake(T0, id(1), LATE_NS);
-    waiter.handle_queued(T0, &replies, TTL_MS, true);
+    waiter.handle_queued(T0, &replies, TTL_MS);
     assert!(pause_ms(&waiter) >= 50, "one of the two is old");
     waiter.handle_start();
     waiter.handle_wake(T0, id(1), LATE_NS);
     waiter.handle_wake(T0, id(2), LATE_NS);
-    waiter.handle_queued(T0, &replies, TTL_MS, true);
+    waiter.handle_queued(T0, &replies, TTL_MS);
     assert!(waiter.poll_timeout() <= T0);
 }
 
@@ -150,7 +143,7 @@ fn what_is_queued_is_asked_for_again_before_a_quarter_of_its_ttl_is_over() {
         for seed in 0..200 {
             let mut waiter = Waiting::new(three(), seed, PHASE_NS);
             let reply = Some(waiting(9_000, 40));
-            waiter.handle_queued(T0, &[reply.clone(), reply.clone(), reply], ttl_ms, true);
+            waiter.handle_queued(T0, &[reply.clone(), reply.clone(), reply], ttl_ms);
             assert!((most_ms * 3 / 4 - 1..=most_ms).contains(&pause_ms(&waiter)), "{}", pause_ms(&waiter));
         }
     }
@@ -172,7 +165,7 @@ fn a_waiter_that_gains_and_loses_its_place_again_and_again_asks_less_and_less_of
     let mut waiter = Waiting::new(three(), SEED, PHASE_NS);
     for _ in 0..6 {
         waiter.handle_start();
-        waiter.handle_queued(T0, &[waiting(9_000, 0), waiting(9_000, 0), unknown()].map(Some), TTL_MS, true);
+        waiter.handle_queued(T0, &[waiting(9_000, 0), waiting(9_000, 0), unknown()].map(Some), TTL_MS);
         waiter.handle_start();
         waiter.handle_failure(T0);
     }
@@ -182,7 +175,7 @@ fn a_waiter_that_gains_and_loses_its_place_again_and_again_asks_less_and_less_of
 #[test]
 fn a_single_endpoint_is_its_own_majority() {
     let mut waiter = Waiting::new(Quorum::new(1).unwrap(), SEED, PHASE_NS);
-    waiter.handle_queued(T0, &[Some(waiting(9_000, 0))], TTL_MS, true);
+    waiter.handle_queued(T0, &[Some(waiting(9_000, 0))], TTL_MS);
     assert!(pause_ms(&waiter) >= 375);
     waiter.handle_wake(T0, id(0), LATE_NS);
     assert!(waiter.poll_timeout() <= T0);
@@ -261,7 +254,7 @@ proptest! {
                     prop_assert!(waiter.poll_timeout() == before);
                 }
                 Input::Queued(replies, ttl_ms) => {
-                    waiter.handle_queued(now, &replies, ttl_ms, true);
+                    waiter.handle_queued(now, &replies, ttl_ms);
                     prop_assert!(waiter.poll_timeout().ns_since(now) <= 4_000 * NS_PER_MS);
                 }
                 Input::Failure => {
@@ -283,12 +276,9 @@ fn far(left_ms: u64) -> Reply {
 }
 
 #[test]
-fn a_waiter_is_far_only_if_a_majority_says_so_and_every_library_reminds() {
+fn a_waiter_is_far_only_if_a_majority_says_so() {
     assert!(queued([far(9_000), far(9_000), waiting(9_000, 0)]).is_far());
     assert!(!queued([far(9_000), waiting(9_000, 1), unknown()]).is_far());
-    let mut waiter = Waiting::new(three(), SEED, PHASE_NS);
-    waiter.handle_queued(T0, &[far(9_000), far(9_000)].map(Some), TTL_MS, false);
-    assert!(!waiter.is_far());
 }
 
 #[test]
@@ -301,7 +291,7 @@ fn a_reminder_restores_the_usual_pace_even_if_it_overtakes_the_reply() {
     let mut earlier = Waiting::new(three(), SEED, PHASE_NS);
     earlier.handle_start();
     earlier.handle_reminder();
-    earlier.handle_queued(T0, &replies.map(Some), TTL_MS, true);
+    earlier.handle_queued(T0, &replies.map(Some), TTL_MS);
     assert_eq!([later, earlier].map(|waiter| (waiter.is_far(), waiter.poll_timeout())), [(false, usual); 2]);
 }
 
@@ -311,13 +301,9 @@ fn only_the_first_few_far_waiters_look_when_the_lock_would_expire_and_at_most_tw
     assert!(usual_ms > 2_000, "{usual_ms}");
     let third = Reply::Waiting { left_ms: 1_000, ahead: 2, is_far: true };
     assert!((1_100..1_110).contains(&pause_ms(&queued([third.clone(), third, unknown()]))));
-    // Library 14 says that nobody is ahead.
-    for (ahead, left_ms, pauses_ms) in [
-        (7, 1_000, 1_350..1_360),
-        (2, 10, 500..501),
-        (8, 1_000, usual_ms..usual_ms + 1),
-        (0, 1_000, usual_ms..usual_ms + 1),
-    ] {
+    for (ahead, left_ms, pauses_ms) in
+        [(7, 1_000, 1_350..1_360), (2, 10, 500..501), (8, 1_000, usual_ms..usual_ms + 1)]
+    {
         let mut waiter = queued([far(1_000), far(1_000), unknown()]);
         waiter.handle_kept(T0, ahead, left_ms);
         assert!(waiter.is_far() && pauses_ms.contains(&pause_ms(&waiter)), "{ahead}: {}", pause_ms(&waiter));
@@ -342,9 +328,10 @@ proptest! {
     ) {
         let half_ns = u64::from(ttl_ms / 2) * NS_PER_MS;
         let [one, other] = seeds.map(|seed| {
-            let [far, near] = [true, false].map(|may_be_far| {
+            let [far, near] = [true, false].map(|is_far| {
+                let reply = Some(Reply::Waiting { left_ms, ahead: 9, is_far });
                 let mut waiter = Waiting::new(three(), seed, phase_ns);
-                waiter.handle_queued(T0, &[far(left_ms), far(left_ms)].map(Some), ttl_ms, may_be_far);
+                waiter.handle_queued(T0, &[reply.clone(), reply], ttl_ms);
                 waiter
             });
             assert!((near.poll_timeout()..near.poll_timeout().plus_ns(half_ns)).contains(&far.poll_timeout()));

@@ -145,7 +145,7 @@ fn read(arguments: &[String]) -> Vec<Operation> {
             ("r", [token, found, ..]) if *found == stripe => {
                 (Action::AdvanceToken { fence: FencingToken::new(number(token)) }, 5)
             }
-            ("l", [period, ..]) => (Action::LastStart { period_ms: ttl_ms(period) }, 4),
+            ("m", [period, ..]) => (Action::LastStart { period_ms: ttl_ms(period) }, 4),
             ("t", [period, ..]) => (Action::RecordStart { period_ms: ttl_ms(period) }, 4),
             ("v", _) => (Action::Validate, 3),
             ("x", _) => (Action::Release, 3),
@@ -332,6 +332,15 @@ fn joined() -> Vec<Owned> {
         Owned::Int(20),
         reason,
         trouble,
+        Owned::text("000000000000000c"),
+        Owned::text("-"),
+        Owned::text(""),
+        Owned::Int(0),
+        Owned::Int(-1),
+        Owned::Int(0),
+        Owned::Int(0),
+        Owned::Int(0),
+        Owned::Int(0),
     ]
 }
 
@@ -362,17 +371,14 @@ fn an_endpoint_says_to_which_set_it_belongs_and_whether_it_votes() {
 }
 
 #[test]
-fn a_code_says_whether_a_quarantine_is_a_precaution_and_only_without_one_the_reason_does() {
-    let is_precaution = |reason: &str, code: Option<i64>| {
+fn a_code_says_whether_a_quarantine_is_a_precaution() {
+    let is_precaution = |reason: &str, code: i64| {
         let mut fields = joined();
         fields[9] = Owned::text(reason);
-        fields.extend(["000000000000000c", "-", ""].map(Owned::text));
-        fields.extend(code.map(Owned::Int));
+        fields[14] = Owned::Int(code);
         decode(&fields).unwrap().quarantine.unwrap().is_precaution
     };
-    let released = "it has no record of earlier votes";
-    assert!(is_precaution("any words", Some(1)) && !is_precaution(released, Some(0)));
-    assert!(is_precaution(released, None) && !is_precaution("any words", None));
+    assert!(is_precaution("any words", 1) && !is_precaution("it has no record of earlier votes", 0));
 }
 
 #[test]
@@ -400,24 +406,20 @@ proptest! {
 }
 
 #[test]
-fn a_batch_has_complete_keys_unless_the_library_is_too_old() {
+fn a_batch_has_complete_keys() {
     let name = LeaseName::new("job").unwrap();
     let actions = [Action::Release, Action::Acquire { ttl_ms: 9, proposal: 7 }, Action::Validate];
     let batch = actions.map(|action| Operation { name: name.clone(), owner: OwnerId::new(0), action });
-    let (function, mut arguments) = Arguments::encode_shortest(&space(), VOTER, &batch);
+    let (function, arguments) = Arguments::encode_shortest(&space(), VOTER, &batch);
     let words = texts(&arguments).join("|").replace(&"0".repeat(32), "ME");
     let expected = "lh@0 5e7:1d|XAv|9|lh:lock:job|ME:|lh:lock:job|ME:7|lh:fence:2065|job|ME";
     assert_eq!((function, &*words), (Function::Batch, expected));
     let replies = vec![Reply::Released, Reply::Granted { fence: FencingToken::new(7) }];
     assert_eq!(decode_number(5, &batch[..2]), Ok(BatchReply::Done { server_time_us: Some(5), replies }));
-    for (version, batch) in [(11, &batch[..]), (4, &batch[..1])] {
-        assert_eq!(arguments.set_shortest(version, &space(), VOTER, batch), Function::Run);
-        assert_eq!(arguments, Arguments::encode(&space(), VOTER, batch));
-    }
 }
 
 #[test]
-fn renewals_with_one_ttl_take_the_fast_path_from_library_13_on() {
+fn renewals_with_one_ttl_take_the_fast_path() {
     let (name, fence) = (LeaseName::new("job").unwrap(), FencingToken::new(7));
     let actions = [
         Action::Acquire { ttl_ms: 8, proposal: 6 },
@@ -427,14 +429,12 @@ fn renewals_with_one_ttl_take_the_fast_path_from_library_13_on() {
     let batch = actions.map(|action| Operation { name: name.clone(), owner: OwnerId::new(0), action });
     let (fast, general) = ("lh:lock:job|ME:7|lh:fence:2065", "job|ME|7|2065");
     let acquire = "lh:lock:job|ME:6|lh:fence:2065";
-    for (version, batch, function, expected) in [
-        (13, &batch[..], Function::Batch, format!(" 5e7:1d|QYe|9|{acquire}|8|0|{fast}|{general}|8")),
-        (13, &batch[1..2], Function::Batch, format!(" 5e7:1d|Y|9|{fast}")),
-        (12, &batch[..], Function::Batch, format!(" 5e7:1d|Aee|8|{acquire}|{general}|9|{general}|8")),
-        (12, &batch[1..2], Function::Run, format!("|5e7:1d|e|{general}|9")),
+    for (batch, expected) in [
+        (&batch[..], format!(" 5e7:1d|QYe|9|{acquire}|8|0|{fast}|{general}|8")),
+        (&batch[1..2], format!(" 5e7:1d|Y|9|{fast}")),
     ] {
         let mut arguments = Arguments::default();
-        assert_eq!(arguments.set_shortest(version, &space(), VOTER, batch), function);
+        assert_eq!(arguments.set_shortest(&space(), VOTER, batch), Function::Batch);
         assert_eq!(texts(&arguments).join("|").replace(&"0".repeat(32), "ME"), format!("lh@0{expected}"));
     }
     let replies = vec![Reply::Granted { fence }];

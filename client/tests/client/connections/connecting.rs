@@ -27,7 +27,7 @@ async fn refused(servers: &RedisServers, missing: &[usize]) -> Vec<String> {
     let error = common::builder(servers).connect_timeout(TIMEOUT).connect().await.unwrap_err();
     let took = begun.elapsed();
     assert!(took < TIMEOUT + LATE, "{took:?}");
-    let ConnectError::NoQuorum { after, endpoints } = &error else { panic!("{error}") };
+    let ConnectError::NoQuorum { after, endpoints, .. } = &error else { panic!("{error}") };
     assert_eq!(*after, TIMEOUT);
     let named: Vec<_> = endpoints.0.iter().map(|endpoint| endpoint.endpoint.clone()).collect();
     assert_eq!(named, missing.iter().map(|&index| label(servers, index)).collect::<Vec<_>>());
@@ -42,7 +42,7 @@ async fn one_endpoint_down_at_the_start_is_no_hindrance_and_is_told_of() {
     let lease = client.lease("job").acquire().await.unwrap();
     assert_eq!(lease.votes(), 2);
     let told = || match &client.endpoints()[2].state {
-        EndpointState::Unreachable { reason } => reason.contains("refused"),
+        EndpointState::Unreachable { reason, .. } => reason.contains("refused"),
         _ => false,
     };
     common::eventually("the client says that it is refused", told).await;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, ClientBuilder, admin};
+use leasehold::internal::admin;
+use leasehold::{Client, ClientBuilder};
 use leasehold_proto::JoinRequest;
 use leasehold_test_servers::{RedisServers, Server};
 
@@ -24,8 +25,8 @@ async fn fails_and_can_be_repeated(request: &'static str, way: &str) {
     let (servers, proxy, builder) = failing_at(request).await;
     let declare = async || match way {
         "plain" => admin::declare_new(builder.clone()).await,
-        "failovers" => admin::declare_new_for_failovers(builder.clone()).await,
-        _ => admin::force_new(builder.clone()).await.map(drop),
+        "failovers" => admin::declare_new(builder.clone().failovers(true)).await,
+        _ => admin::Operator::LOG.force_new(builder.clone()).await.map(drop).map_err(admin::Failure::logged),
     };
     let error = declare().await.unwrap_err();
     for server in servers.servers() {
@@ -48,14 +49,17 @@ async fn a_failed_declaration_is_withdrawn_and_can_be_repeated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_error_names_the_servers_that_remain_declared() {
-    let (servers, _proxy, builder) = failing_at("accept").await;
-    // This library cannot withdraw, and nobody may replace it.
-    let old = &servers.servers()[1];
-    old.command(&["FUNCTION", "LOAD", library::released(12).text]).unwrap();
-    old.ask("ACL SETUSER default -function").unwrap();
+    let (servers, accepting, _) = failing_at("accept").await;
+    let withdrawing = CommandProxy::start(servers.servers()[1].port()).await;
+    withdrawing.fail("withdraw", Fault::Error, u32::MAX);
+    let urls = [servers.servers()[0].url(), withdrawing.url(), accepting.url()];
+    let builder = Client::builder().endpoints(urls).connect_timeout(Duration::from_secs(3));
     let error = admin::declare_new(builder).await.unwrap_err().to_string();
     assert!(
-        error.starts_with(&format!("endpoint 127.0.0.1:{}: it may remain declared new", old.port())),
+        error.starts_with(&format!(
+            "endpoint {}: it may remain declared new",
+            &withdrawing.url()["redis://".len()..]
+        )),
         "{error}"
     );
 }

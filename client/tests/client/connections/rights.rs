@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use leasehold::admin;
+use leasehold::internal::admin;
 use leasehold::{ClientBuilder, Credentials, EndpointState};
 use leasehold_test_servers::{RedisServers, Server, ServerOptions};
 

@@ -136,7 +136,7 @@ async fn a_connection_that_refuses_the_new_password_keeps_the_old() {
     set_user(&servers.servers()[1], "ann", "too-soon-for-the-others");
     vault.put("ann", "too-soon-for-the-others");
     let error = client.reauthenticate().await.unwrap_err();
-    let ReauthenticateError::Failed { endpoints } = &error else { panic!("{error}") };
+    let ReauthenticateError::Failed { endpoints, .. } = &error else { panic!("{error}") };
     let named: Vec<_> = endpoints.0.iter().map(|endpoint| endpoint.endpoint.clone()).collect();
     let label = |index: usize| format!("127.0.0.1:{}", servers.servers()[index].port());
     assert_eq!(named, [label(0), label(2)]);

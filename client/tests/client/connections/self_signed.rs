@@ -4,7 +4,8 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::{Client, ClientBuilder, ConfigError, ConnectError, Tls, admin};
+use leasehold::internal::admin;
+use leasehold::{Client, ClientBuilder, ConfigError, ConnectError, Tls};
 use leasehold_test_servers::{Server, ServerOptions, TlsFiles};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd};
 use rustls::pki_types::pem::PemObject as _;

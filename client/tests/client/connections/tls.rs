@@ -246,7 +246,7 @@ async fn advice_names_the_setting_where_the_client_reads_it() {
     let servers = Encrypted::start("localhost", false);
     let url = format!("rediss://localhost:{}", servers.servers.servers()[0].tls_port().unwrap());
     let variable = |name: &str| Some(if name == "LEASEHOLD_ENDPOINTS" { url.clone() } else { String::new() });
-    let by_variables = ClientBuilder::from_env_and(variable);
+    let by_variables = leasehold::internal::builder_from_env(variable, |warning| panic!("{warning}"));
     let by_settings = serde_json::from_value::<Settings>(url.as_str().into()).unwrap().builder();
     let names = ["LEASEHOLD_TLS_CA", "tls_ca", "Tls::roots_file"];
     let builders = [by_variables.unwrap(), by_settings.unwrap(), Client::builder().endpoints([url])];

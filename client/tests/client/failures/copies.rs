@@ -3,7 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold::{Client, ClientBuilder, Lease, admin};
+use leasehold::internal::admin;
+use leasehold::{Client, ClientBuilder, Lease};
 use leasehold_test_servers::{Data, Fsync, Persistence, Proxy, RedisServers, Server, ServerOptions};
 
 use crate::common;

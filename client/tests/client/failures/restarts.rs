@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold::admin;
+use leasehold::internal::admin;
 use leasehold_proto::JoinRequest;
 use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions, isolated};
 
@@ -105,7 +105,7 @@ async fn members_that_lose_their_data_again_keep_waiting_for_the_leases_of_the_l
 async fn a_forgotten_set_does_not_come_back_from_disk() {
     let mut servers = servers(Persistence::None).await;
     servers.servers()[0].command(&["SAVE"]).unwrap();
-    admin::forget(&common::builder(&servers)).await.unwrap();
+    admin::Operator::LOG.forget(&common::builder(&servers)).await.unwrap();
     servers.server(0).restart(Data::Keep).unwrap();
     assert_eq!(library::join(&servers.servers()[0], &JoinRequest::Look).unwrap().record, None);
 }

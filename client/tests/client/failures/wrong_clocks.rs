@@ -3,7 +3,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use leasehold::{EndpointState, LossReason, admin};
+use leasehold::internal::admin;
+use leasehold::{EndpointState, LossReason};
 use leasehold_test_servers::{Data, RedisServers, ServerOptions};
 
 use crate::common;

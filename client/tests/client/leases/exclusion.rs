@@ -21,7 +21,7 @@ async fn a_held_lease_is_refused_to_others_and_free_after_release() {
     lease.validate().await.unwrap();
 
     let refused = other.lease("job").try_acquire().await.unwrap_err();
-    let AcquireError::Held { name, left, endpoints } = &refused else { panic!("{refused}") };
+    let AcquireError::Held { name, left, endpoints, .. } = &refused else { panic!("{refused}") };
     assert_eq!(name, "job");
     assert!(*left <= Duration::from_secs(10) && *left > Duration::from_secs(6), "{left:?}");
     assert!(endpoints.0.len() >= 2 && endpoints.0.iter().all(|one| one.reason.contains("held")), "{refused}");
@@ -120,7 +120,7 @@ async fn a_second_look_sees_locks_that_are_gone() {
         server.command(&["DEL", "lh:lock:job"]).unwrap();
     }
     let error = lease.validate().await.unwrap_err();
-    let ValidateError::NoQuorum { name, endpoints } = &error else { panic!("{error}") };
+    let ValidateError::NoQuorum { name, endpoints, .. } = &error else { panic!("{error}") };
     assert_eq!(name, "job");
     let gone = endpoints.0.iter().filter(|endpoint| endpoint.reason == "no lock there").count();
     assert_eq!(gone, 2, "{error}");

@@ -93,20 +93,3 @@ async fn it_joins_again_when_an_upgrade_drops_the_queue() {
     held.release().await.unwrap();
     Backlog::assert_granted(waiting).await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn it_keeps_asking_while_any_member_has_an_older_library() {
-    let (servers, _) = common::connected().await;
-    let older = library::released(13);
-    let builder = common::builder(&servers).function_library(older);
-    let last = &servers.servers()[2];
-    last.ask("FCALL lh_depart 0 lh@0 nonce").unwrap();
-    last.command(&["FUNCTION", "LOAD", "REPLACE", older.text]).unwrap();
-    last.ask("FCALL lh_arrive 0 lh@0 nonce").unwrap();
-    let (holder, waiter) = (common::connect(builder.clone()).await, common::connect(builder).await);
-    let backlog = Backlog::behind(servers, &holder, &waiter).await;
-    // That takes longer than a far waiter would pause.
-    common::eventually("it has asked ten times", || calls(&backlog.servers.servers()[0], ", 2000") >= 10)
-        .await;
-    assert_eq!(backlog.keeping(), 0);
-}

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use leasehold::admin::{self, LeaseStanding};
+use leasehold::internal::admin::{self, LeaseStanding};
 use leasehold::memory::MemoryEndpoints;
 use leasehold::{AcquireError, Client, LeaseName, LossReason, NameError};
-use leasehold_test_servers::{RedisServers, Server};
+use leasehold_test_servers::Server;
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
 use crate::{common, library};
@@ -133,25 +133,6 @@ async fn a_waiter_is_told_when_such_a_name_is_handed_to_it() {
         next.await.unwrap().unwrap().release().await.unwrap();
     }
     assert!(other.metrics().hand_overs() >= 1, "{}", other.metrics());
-}
-
-#[tokio::test]
-async fn released_function_libraries_need_no_change_for_such_names() {
-    for version in [4, 6] {
-        let servers = RedisServers::start().unwrap();
-        let builder = common::builder(&servers).function_library(library::released(version));
-        admin::declare_new(builder.clone()).await.unwrap();
-        let (client, other) = (common::connect(builder.clone()).await, common::connect(builder).await);
-        for id in IDS {
-            let lease = client.lease(id).acquire().await.unwrap();
-            lease.renew().await.unwrap();
-            assert!(other.lease(id).try_acquire().await.unwrap_err().is_held(), "{id:?} on {version}");
-            let token = lease.fencing_token();
-            let (next, released) = tokio::join!(other.lease(id).acquire(), lease.release());
-            released.unwrap();
-            assert!(next.unwrap().fencing_token() > token, "{id:?} on {version}");
-        }
-    }
 }
 
 #[tokio::test]

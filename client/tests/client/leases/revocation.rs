@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold::admin::{self, AdminError};
+use leasehold::internal::admin::{self, AdminError};
 use leasehold::{Client, LossReason, ReleaseError, Renewal};
 use leasehold_test_servers::{Server, ServerOptions};
 

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use leasehold::internal::admin;
 use leasehold::memory::MemoryEndpoints;
-use leasehold::{AcquireError, Client, ConfigError, LeaseRequest, OnUnknown, admin};
+use leasehold::{AcquireError, Client, ConfigError, LeaseRequest, OnUnknown};
 use tokio::time::sleep;
 
 use crate::log_lines;
@@ -218,7 +219,7 @@ async fn the_mark_has_the_released_format_and_tells_the_status_of_the_next_start
 #[tokio::test(start_paused = true)]
 async fn a_start_outlasts_its_eviction() {
     let endpoints = MemoryEndpoints::with_seed(3, 1).unwrap();
-    endpoints.servers().iter().for_each(|server| server.keep_copies());
+    endpoints.servers().iter().for_each(|server| server.set_may_evict(true));
     let machine = client(&endpoints).await;
     for _ in 0..2 {
         assert_eq!(start(job(&machine, MINUTE)).await, Ok(()));

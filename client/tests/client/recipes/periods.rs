@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use leasehold::internal::admin;
 use leasehold::memory::MemoryEndpoints;
-use leasehold::{AcquireError, Client, admin};
+use leasehold::{AcquireError, Client};
 use tokio::time::sleep;
 
 const MINUTE: Duration = Duration::from_secs(60);

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
-use leasehold::{Client, ConnectError, LossReason, Renewal};
+use leasehold::{
+    AcquireError, Client, ConnectError, ExpiryCause, HeldBy, LossReason, ReasonKind, ReleaseError, Renewal,
+};
 use leasehold_test_servers::{Server, ServerOptions};
 
 use crate::common;
@@ -61,25 +63,26 @@ async fn an_expired_lease_names_its_cause_even_when_that_has_passed() {
 async fn each_new_quarantine_is_named_by_the_first_error() {
     let (endpoints, client) = in_memory().await;
     let faults: [(fn(&MemoryServer), _); 3] = [
-        (evict, "keys were evicted"),
         (MemoryServer::flush, "its data was deleted"),
+        (MemoryServer::restart, "it restarted"),
         (evict, "keys were evicted"),
     ];
-    endpoints.servers().iter().for_each(|server| server.set_may_evict(true));
     for (fault, reason) in faults {
-        // No call sees the last quarantine end.
+        // No call sees the first quarantine end.
         tokio::time::sleep(Duration::from_secs(40)).await;
+        if reason.contains("evicted") {
+            // Only a vote without a copy makes an eviction matter.
+            client.lease("job").acquire().await.unwrap().release().await.unwrap();
+            // A server that must not evict reads its count only every 0.1 s.
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
         for server in endpoints.servers() {
             server.set_latency(Duration::from_millis(20)..=Duration::from_millis(20));
             fault(server);
         }
         let error = client.lease("job").try_acquire().await.unwrap_err().to_string();
         assert!(error.split("; ").next().unwrap().contains(reason), "{error}");
-        let is_eviction = reason.contains("evicted");
-        assert_eq!(
-            (error.contains("noeviction"), error.contains("fresh namespace")),
-            (is_eviction, !is_eviction)
-        );
+        assert_eq!(error.contains("noeviction"), reason.contains("evicted"));
     }
 }
 
@@ -115,16 +118,61 @@ async fn a_refused_password_needs_an_operator_and_a_missing_server_does_not_what
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_creates_no_set_is_shown_no_way_around_a_quarantine() {
+async fn no_client_is_shown_a_way_around_a_quarantine() {
     let servers = leasehold_test_servers::RedisServers::start().unwrap();
     let builder = common::builder(&servers);
     leasehold::admin::create_set(&builder).await.unwrap();
     for creates in [true, false] {
         let client = builder.clone().auto_create(creates).connect().await.unwrap();
         let error = client.lease("job").wait(Duration::from_secs(1)).acquire().await.unwrap_err().to_string();
-        assert!(
-            error.contains("Wait for longer than") && error.contains("fresh namespace") == creates,
-            "{error}"
-        );
+        assert!(error.contains("Wait for longer than") && !error.contains("fresh namespace"), "{error}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_endpoint_has_the_kind_of_its_reason_whatever_its_words_are() {
+    let (endpoints, client) = in_memory().await;
+    endpoints.servers()[0].refuse("granted in quarantine (while recording the start)");
+    endpoints.servers()[1].disconnect();
+    endpoints.servers()[2].restart();
+    let error = client.lease("job").wait(Duration::from_secs(1)).acquire().await.unwrap_err();
+    let AcquireError::NoQuorum { endpoints, start_may_count: false, .. } = &error else { panic!("{error}") };
+    let kinds = Vec::from_iter(endpoints.0.iter().map(|endpoint| endpoint.kind));
+    assert_eq!(kinds[1..], [ReasonKind::Unanswered, ReasonKind::Quarantined], "{error}");
+    assert!(
+        !error.to_string().contains("Wait for longer") && !error.to_string().contains("may count"),
+        "{error}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_held_lease_says_by_whom() {
+    let (endpoints, client) = in_memory().await;
+    let other = Client::builder().memory(&endpoints).connect().await.unwrap();
+    let _held = (
+        client.lease("job").acquire().await.unwrap(),
+        client.lease("import.1").and("import.2").acquire().await.unwrap(),
+    );
+    for (request, expected) in [
+        (client.lease("job"), HeldBy::ThisClient),
+        (other.lease("job"), HeldBy::OtherClient),
+        (other.lease("import").holders(2), HeldBy::AllSlots(2)),
+    ] {
+        let error = request.try_acquire().await.unwrap_err();
+        assert!(matches!(error, AcquireError::Held { by, .. } if by == expected), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_keeps_its_own_cause_when_the_name_is_lost_again() {
+    let (_endpoints, client) = in_memory().await;
+    let mut errors = Vec::new();
+    for renewal in [Renewal::OnHeartbeat, Renewal::Manual] {
+        let lease = client.lease("job").renewal(renewal).acquire().await.unwrap();
+        lease.lost().await;
+        errors.push(lease.release().await.unwrap_err());
+    }
+    assert!(matches!(errors[0], ReleaseError::Lost { cause: Some(ExpiryCause::NoHeartbeat), .. }));
+    assert!(matches!(errors[1], ReleaseError::Lost { cause: Some(ExpiryCause::NoRenewal), .. }));
+    assert!(errors[0].to_string().contains("heartbeat()"), "{errors:?}");
 }

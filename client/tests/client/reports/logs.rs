@@ -61,8 +61,8 @@ fn a_client_warns_if_it_ignores_that_the_environment_forbids_new_sets() {
 }
 
 mod helper {
+    use leasehold::Client;
     use leasehold::memory::MemoryEndpoints;
-    use leasehold::{Client, ClientBuilder};
     use leasehold_test_servers::ReservedPort;
 
     use crate::log_lines;
@@ -72,8 +72,11 @@ mod helper {
     async fn connects_in_each_way() {
         let (log, port) = (log_lines::record(), ReservedPort::free().unwrap());
         let url = format!("redis://127.0.0.1:{}", port.number());
-        let from_env =
-            ClientBuilder::from_env_and(|name| (name == "LEASEHOLD_ENDPOINTS").then(|| url.clone())).unwrap();
+        let from_env = leasehold::internal::builder_from_env(
+            |name| (name == "LEASEHOLD_ENDPOINTS").then(|| url.clone()),
+            |_| {},
+        )
+        .unwrap();
         for (builder, warnings) in [
             (Client::builder().endpoints([&url]).auto_create(false), 0),
             (from_env.clone(), 0),

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::{AcquireError, Client, ConnectError, EndpointState, admin};
+use leasehold::internal::admin;
+use leasehold::{AcquireError, Client, ConnectError, EndpointState};
 use leasehold_test_servers::{RedisServers, Server};
 
 use crate::common::{self, quarantined, refused_for};

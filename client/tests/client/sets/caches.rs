@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use leasehold::admin::{self, AdminError, LeaseStanding};
+use leasehold::internal::admin::{self, AdminError, LeaseStanding};
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
 use leasehold::{AcquireError, Client, ClientBuilder, LossReason, RenewError};
 use leasehold_proto::server::library::LIBRARY_VERSION;
@@ -62,28 +62,28 @@ async fn a_cache_that_has_voted_cannot_be_forced_new() {
     let (server, builder, client) = cache(ServerOptions::default().cache()).await;
     client.lease("job").acquire().await.unwrap().release().await.unwrap();
     server.evict_all().unwrap();
-    let refusal = admin::force_new(builder).await;
+    let refusal = admin::Operator::LOG.force_new(builder).await.map_err(admin::Failure::logged);
     assert!(matches!(refusal, Err(AdminError::HasVoted { .. })), "{refusal:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_under_a_held_lease_gives_no_second_holder_when_its_lock_is_evicted() {
+async fn an_upgrade_under_a_held_lease_keeps_it_when_its_lock_is_evicted() {
     let servers = RedisServers::start_with(ServerOptions::default().cache()).unwrap();
     let builder = common::builder(&servers).max_ttl(Duration::from_secs(4));
-    let old = builder.clone().function_library(library::released(11));
+    let old = builder.clone().function_library(library::released(15));
     admin::declare_new(old.clone()).await.unwrap();
     let old = common::connect(old).await;
     let held = old.lease("job").acquire().await.unwrap();
     let new = common::connect(builder).await;
     servers.servers().iter().for_each(|server| server.evict_all().unwrap());
-    let next = new.lease("job").wait(Duration::from_secs(30)).acquire().await.unwrap();
-    assert!(!held.is_valid() && next.fencing_token() > held.fencing_token());
+    assert!(new.lease("job").try_acquire().await.unwrap_err().is_held());
+    held.renew().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn servers_in_memory_that_keep_copies_lose_no_lease_and_no_tick() {
     let endpoints = MemoryEndpoints::with_seed(3, 1).unwrap();
-    endpoints.servers().iter().for_each(MemoryServer::keep_copies);
+    endpoints.servers().iter().for_each(|server| server.set_may_evict(true));
     let client = Client::builder().memory(&endpoints).connect().await.unwrap();
     let held = client.lease("kept").acquire().await.unwrap();
     // The second start is late, so only the marks allow the third.
@@ -123,7 +123,7 @@ async fn a_cache_without_memory_for_the_upgrade_names_its_remedy() {
     let (log, server) = (log_lines::record(), Server::start(ServerOptions::default().cache()).unwrap());
     let builder = Client::builder().endpoints([server.url()]).connect_timeout(Duration::from_secs(10));
     let builder = builder.request_timeout(common::REQUEST_TIMEOUT);
-    admin::declare_new(builder.clone().function_library(library::released(12))).await.unwrap();
+    admin::declare_new(builder.clone().function_library(library::released(15))).await.unwrap();
     server.ask("CONFIG SET maxmemory 1").unwrap();
     let told = format!("{:?}", admin::diagnose(&builder).await.unwrap());
     assert!(told.contains("first raise its maxmemory"), "{told}");
@@ -143,7 +143,7 @@ async fn a_cache_without_memory_for_the_upgrade_names_its_remedy() {
 async fn an_upgrade_with_a_quarter_of_a_million_copies_loses_no_lease_with_the_default_ttl() {
     let server = Server::start(ServerOptions::default().cache()).unwrap();
     let builder = Client::builder().endpoints([server.url()]).connect_timeout(Duration::from_secs(30));
-    let old = builder.clone().function_library(library::released(12));
+    let old = builder.clone().function_library(library::released(15));
     admin::declare_new(old.clone()).await.unwrap();
     let old = common::connect(old).await;
     let voter = library::join(&server, &JoinRequest::Look).unwrap().voter.unwrap();

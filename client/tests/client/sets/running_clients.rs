@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::admin::{self, AdminError};
+use leasehold::internal::admin::{self, AdminError};
 use leasehold::{Client, ClientBuilder};
 use leasehold_proto::{JoinReply, JoinRequest};
 use leasehold_test_servers::{
@@ -70,15 +70,18 @@ async fn overtake<T>(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failovers_are_switched_on_in_the_set_that_a_client_creates_meanwhile() {
-    let switch_on = async |builder: ClientBuilder| admin::set_failovers(&builder, true).await;
+    let switch_on = async |builder: ClientBuilder| admin::Operator::LOG.set_failovers(&builder, true).await;
     let (outcome, failovers) = overtake(switch_on, |server| server.says("EXISTS lh:member", "1")).await;
     assert!(matches!(outcome, Ok(Some(_))) && failovers, "{outcome:?}, failovers: {failovers}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_declaration_for_failovers_fails_if_a_client_has_made_an_ordinary_set() {
-    let (outcome, failovers) =
-        overtake(admin::declare_new_for_failovers, |server| look(server).is_declared).await;
+    let (outcome, failovers) = overtake(
+        |builder: ClientBuilder| admin::declare_new(builder.failovers(true)),
+        |server| look(server).is_declared,
+    )
+    .await;
     let is_refused = matches!(outcome, Err(AdminError::NotNew { .. }));
     assert!(if failovers { outcome.is_ok() } else { is_refused }, "{outcome:?}, failovers: {failovers}");
 }
@@ -90,7 +93,7 @@ async fn a_client_with_the_list_from_before_a_move_founds_no_rival_on_its_emptie
         (common::builder(&servers), common::builder(&servers).endpoints([servers.servers()[0].url()]));
     admin::declare_new(first.clone()).await.unwrap();
     let earlier = first.clone().connect().await.unwrap();
-    admin::move_set(&first, &all, &[]).await.unwrap();
+    admin::Operator::LOG.move_set(&first, &all, &[]).await.unwrap();
     let later = first.connect_lazy().unwrap();
     let until_refused = async |client: &Client, words: &str| {
         while !client.lease("job").try_acquire().await.unwrap_err().to_string().contains(words) {}

@@ -5,7 +5,7 @@ use crate::interruption::admit_all;
 
 use std::time::Duration;
 
-use leasehold::admin::{self, AdminError};
+use leasehold::internal::admin::{self, AdminError};
 use leasehold::{Client, ClientBuilder};
 use leasehold_proto::server::library::LIBRARY;
 use leasehold_test_servers::{Data, RedisServers};
@@ -45,7 +45,7 @@ async fn an_endpoint_is_replaced_and_held_leases_end_before_others_are_granted()
     let replaced = [urls[0].clone(), urls[1].clone(), urls[3].clone()];
     let before = common::connect(builder(&urls[..3])).await;
     let held = before.lease("job").acquire().await.unwrap();
-    admin::move_set(&builder(&urls[..3]), &builder(&replaced), &[]).await.unwrap();
+    admin::Operator::LOG.move_set(&builder(&urls[..3]), &builder(&replaced), &[]).await.unwrap();
 
     let after = builder(&replaced).connect().await.unwrap();
     let next = after.lease("job").wait(Duration::from_secs(20)).acquire().await.unwrap();
@@ -65,7 +65,7 @@ async fn a_moved_set_votes_again_after_all_its_servers_have_restarted() {
         server.command(&["CONFIG", "SET", "save", "3600 1"]).unwrap();
     }
     let moved = builder(&[urls[0].clone(), urls[1].clone(), urls[3].clone()]);
-    admin::move_set(&builder(&urls[..3]), &moved, &[]).await.unwrap();
+    admin::Operator::LOG.move_set(&builder(&urls[..3]), &moved, &[]).await.unwrap();
     for server in [old.server(0), new.server(0)] {
         server.restart(Data::Keep).unwrap();
     }
@@ -77,12 +77,12 @@ async fn a_moved_set_votes_again_after_all_its_servers_have_restarted() {
 async fn a_set_grows_and_shrinks_and_no_minority_lives_on() {
     let (_old, _new, urls) = six().await;
     let three = common::connect(builder(&urls[..3])).await;
-    admin::move_set(&builder(&urls[..3]), &builder(&urls[..5]), &[]).await.unwrap();
+    admin::Operator::LOG.move_set(&builder(&urls[..3]), &builder(&urls[..5]), &[]).await.unwrap();
     let five = builder(&urls[..5]).connect().await.unwrap();
     let token = five.lease("job").wait(Duration::from_secs(20)).acquire().await.unwrap().fencing_token();
     // Three of five votes are a majority, but two of three members are missing in the other list.
     grants(&three, "other").await;
-    admin::move_set(&builder(&urls[..5]), &builder(&urls[2..5]), &[]).await.unwrap();
+    admin::Operator::LOG.move_set(&builder(&urls[..5]), &builder(&urls[2..5]), &[]).await.unwrap();
     let moved = builder(&urls[2..5]).connect().await.unwrap();
     let next = moved.lease("job").wait(Duration::from_secs(20)).acquire().await.unwrap();
     assert!(next.fencing_token() > token);
@@ -102,8 +102,9 @@ async fn nothing_moves_while_too_few_members_answer() {
     old.server(0).kill().unwrap();
     old.server(1).kill().unwrap();
     let quick = |urls: &[String]| builder(urls).connect_timeout(Duration::from_secs(3));
-    let error = admin::move_set(&quick(&urls[..3]), &quick(&urls[2..5]), &[]).await.unwrap_err();
-    assert!(matches!(error, AdminError::Move(_)) && error.to_string().contains("--gone"), "{error}");
+    let error =
+        admin::Operator::LOG.move_set(&quick(&urls[..3]), &quick(&urls[2..5]), &[]).await.unwrap_err();
+    assert!(matches!(error.error, AdminError::Move(_)) && error.to_string().contains("--gone"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,7 +114,7 @@ async fn dead_endpoints_are_replaced_by_the_operators_word() {
     let gone = [format!("127.0.0.1:{}", old.servers()[2].port())];
     let replaced = [urls[0].clone(), urls[1].clone(), urls[3].clone()];
     let quick = |urls: &[String]| builder(urls).connect_timeout(Duration::from_secs(3));
-    admin::move_set(&quick(&urls[..3]), &quick(&replaced), &gone).await.unwrap();
+    admin::Operator::LOG.move_set(&quick(&urls[..3]), &quick(&replaced), &gone).await.unwrap();
     grants(&builder(&replaced).connect().await.unwrap(), "job").await;
 }
 
@@ -139,9 +140,9 @@ async fn a_move_that_reaches_no_old_member_needs_the_operators_word_and_waits_fo
     let gone = old.servers().each_ref().map(|server| format!("127.0.0.1:{}", server.port()));
     (0..3).for_each(|index| old.server(index).kill().unwrap());
     let quick = |urls: &[String]| builder(urls).connect_timeout(Duration::from_secs(3));
-    let error = admin::move_set(&quick(&urls[..3]), &quick(&urls[3..]), &[]).await.unwrap_err();
+    let error = admin::Operator::LOG.move_set(&quick(&urls[..3]), &quick(&urls[3..]), &[]).await.unwrap_err();
     assert!(error.to_string().contains("--gone"), "{error}");
-    let pause = admin::move_set(&quick(&urls[..3]), &quick(&urls[3..]), &gone).await.unwrap();
+    let pause = admin::Operator::LOG.move_set(&quick(&urls[..3]), &quick(&urls[3..]), &gone).await.unwrap();
     assert!(pause >= Duration::from_secs(30), "{pause:?}");
 }
 
@@ -150,7 +151,7 @@ async fn a_server_that_cannot_save_does_not_forget_its_set() {
     let (old, _new, urls) = six().await;
     old.servers()[0].command(&["SAVE"]).unwrap();
     old.servers()[0].command(&["ACL", "SETUSER", "default", "-bgsave"]).unwrap();
-    let error = admin::forget(&builder(&urls[..3])).await.unwrap_err();
+    let error = admin::Operator::LOG.forget(&builder(&urls[..3])).await.unwrap_err();
     assert!(error.to_string().contains("a restart could bring back older data"), "{error}");
     assert!(admin::members(&builder(&urls[..3])).await.unwrap().iter().all(|report| report.votes));
 }
@@ -160,6 +161,6 @@ async fn a_set_whose_other_members_are_gone_is_forgotten_and_made_anew() {
     let (mut old, _new, urls) = six().await;
     old.server(0).kill().unwrap();
     old.server(1).kill().unwrap();
-    admin::forget(&builder(&urls[2..3])).await.unwrap();
+    admin::Operator::LOG.forget(&builder(&urls[2..3])).await.unwrap();
     admit_all(builder(&urls[2..5])).await;
 }

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold::{AcquireError, Client, ClientBuilder, LossReason, admin};
+use leasehold::internal::admin;
+use leasehold::{AcquireError, Client, ClientBuilder, LossReason};
 use leasehold_test_servers::{Delay, LinkDirection, LinkFault, Proxy, RedisServers};
 
 use crate::common;
@@ -125,7 +126,7 @@ async fn one_client_follows_the_set_from_one_server_to_three_and_back() {
     let client = three.clone().connect().await.unwrap();
     for (from, to, needed) in [(&one, &three, 2), (&three, &one, 1)] {
         let lease = client.lease("job").acquire().await.unwrap();
-        admin::move_set(from, to, &[]).await.unwrap();
+        admin::Operator::LOG.move_set(from, to, &[]).await.unwrap();
         assert_ne!(lease.lost().await, LossReason::RivalSet, "a successor is no rival");
         drop(client.lease("other").wait(Duration::from_secs(20)).acquire().await.unwrap());
         assert_eq!(client.metrics().endpoints_needed(), needed);
@@ -136,7 +137,7 @@ async fn one_client_follows_the_set_from_one_server_to_three_and_back() {
 async fn a_client_whose_only_server_has_joined_two_others_is_told_to_list_them() {
     let (servers, _links, three) = used_alone(&[0]).await;
     let client = common::builder(&servers).endpoints([&servers.urls()[0]]).connect().await.unwrap();
-    admin::move_set(&three, &three, &[]).await.unwrap();
+    admin::Operator::LOG.move_set(&three, &three, &[]).await.unwrap();
     let error = client.lease("job").try_acquire().await.unwrap_err().to_string();
     assert!(error.contains("name more of them"), "{error}");
 }

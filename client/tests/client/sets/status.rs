@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use leasehold::admin::{self, LeaseStanding};
+use leasehold::internal::admin::{self, LeaseStanding};
 use leasehold::{Client, ConnectError, EndpointState};
 use leasehold_test_servers::Data;
 

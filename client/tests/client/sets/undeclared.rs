@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::admin::{self, AdminError};
+use leasehold::internal::admin::{self, AdminError};
 use leasehold::{Client, EndpointState};
 use leasehold_test_servers::{Data, RedisServers};
 
@@ -31,7 +31,7 @@ async fn the_error_names_the_command_that_ends_the_wait() {
     let waiting = tokio::spawn(client.lease("job").wait(Duration::from_secs(15)).acquire());
     let refused = admin::declare_new(common::builder(&servers)).await;
     assert!(matches!(refused, Err(AdminError::NotNew { .. })), "{refused:?}");
-    admin::force_new(common::builder(&servers)).await.unwrap();
+    admin::Operator::LOG.force_new(common::builder(&servers)).await.unwrap();
     let lease = waiting.await.unwrap().unwrap();
     lease.renew().await.unwrap();
     let is_ready = || client.endpoints().iter().all(|status| status.state == EndpointState::Ready);
@@ -53,7 +53,7 @@ async fn force_changes_nothing_if_one_endpoint_has_a_trace_or_is_silent() {
     let client = common::builder(&servers).connect().await.unwrap();
     refusal(&client).await;
     let force = async |servers: &RedisServers| {
-        let error = admin::force_new(common::builder(servers)).await.unwrap_err();
+        let error = admin::Operator::LOG.force_new(common::builder(servers)).await.unwrap_err();
         assert!(
             servers.servers()[0].command(&["FCALL", "lh_ready", "0"]).is_err(),
             "it is still in quarantine"
@@ -92,7 +92,7 @@ async fn waiting_until_ready_ends_when_somebody_declares_the_servers_new() {
     refusal(&client).await;
     let (ready, forced) = tokio::join!(
         client.wait_until_ready(Duration::from_secs(20)),
-        admin::force_new(common::builder(&servers))
+        admin::Operator::LOG.force_new(common::builder(&servers))
     );
     assert!(ready.is_ok() && forced.is_ok(), "{ready:?} {forced:?}");
 }

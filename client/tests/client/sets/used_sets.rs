@@ -2,7 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use leasehold::{Client, admin};
+use leasehold::Client;
+use leasehold::internal::admin;
 
 use crate::common;
 

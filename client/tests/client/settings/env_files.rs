@@ -1,6 +1,5 @@
 //! Tests that settings are read from a file as people and their tools write it.
 
-use leasehold::ClientBuilder;
 use leasehold::internal::settings::{decode, odd_line, urls, value_of};
 
 const NAME: &str = "LEASEHOLD_ENDPOINTS";
@@ -67,7 +66,7 @@ fn a_file_may_name_a_cluster_or_sentinels() {
             "LEASEHOLD_CONFIG" => Some(file.path().display().to_string()),
             _ => Some(String::new()),
         };
-        let builder = format!("{:?}", ClientBuilder::from_env_and(argument).unwrap());
+        let builder = format!("{:?}", leasehold::internal::builder_from_env(argument, |_| {}).unwrap());
         assert!(builder.contains(&format!(", \"{last}\"]")), "{builder}");
     }
 }
@@ -93,4 +92,14 @@ fn a_line_that_cannot_be_read_is_named_and_not_shown() {
     }
     assert_eq!(value_of(NAME, "A=1\nLEASEHOLD_ENDPOINTS="), Ok(None));
     assert_eq!(odd_line("; a comment\nA=1\nredis://:secret@host"), Some(3));
+}
+
+#[test]
+fn the_first_releases_file_is_read_whole() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../verify/released/e3ac7e3/data/leasehold.env");
+    // An empty argument hides the developer's variable.
+    let argument = |name: &str| Some(if name == "LEASEHOLD_CONFIG" { path } else { "" }.to_owned());
+    let builder = leasehold::internal::builder_from_env(argument, |warning| panic!("{warning}")).unwrap();
+    let expected = r#"endpoints: ["10.0.0.1:6379", "10.0.0.2:6380", "10.0.0.3:6379"], namespace: "shop""#;
+    assert!(format!("{builder:?}").contains(expected), "{builder:?}");
 }

@@ -231,7 +231,7 @@ impl Pair {
         };
         let told = |reply: &JoinReply| {
             let voter = reply.voter.clone().map(|voter| voter.replace(&reply.id.to_string(), "ID"));
-            let process = reply.process.unwrap();
+            let process = reply.process;
             let voter = voter.map(|voter| voter.replace(&process.to_string(), "PROCESS"));
             let mut roster = reply.roster.clone();
             for entry in roster.iter_mut().flat_map(|accepted| &mut accepted.roster.entries) {
@@ -240,14 +240,14 @@ impl Pair {
             JoinReply {
                 voter: voter.map(Into::into),
                 id: MemberId::new(0),
-                process: None,
+                process: ProcessId::new(0),
                 roster,
                 ..reply.clone()
             }
         };
         assert_eq!(told(&reply), told(&answer), "to {join:?}");
         self.counts.quarantines += u64::from(reply.quarantine.is_some());
-        self.ids = [&reply, &answer].map(|reply| (reply.id, reply.process.unwrap()));
+        self.ids = [&reply, &answer].map(|reply| (reply.id, reply.process));
         let text = |reply: &JoinReply| reply.voter.as_deref().unwrap_or("none").to_owned();
         self.voters = (text(&reply), text(&answer));
     }

@@ -35,7 +35,6 @@ impl Server {
         let request = &self.hastened(mutation, request);
         let mut reply = self.store.join(&self.space, request, time_us)?;
         if mutation == SimMutation::ProcessesUnknown {
-            reply.process = None;
             reply.peers = Vec::new();
         }
         if let Some(accepted) = reply.roster.as_mut().filter(|_| mutation == SimMutation::VotesUnnamed) {

@@ -214,7 +214,6 @@ impl Script<'_> {
         let reason = Arc::from("it restarted");
         JoinReply {
             server_time_us: self.time_us(),
-            library_version: 1,
             voter: (byte & 4 == 0).then(|| "voter".into()),
             record: (byte & 8 == 0).then_some(record),
             quarantine: (byte & 16 != 0).then_some(Quarantine {

@@ -379,12 +379,7 @@ impl Caller {
             }
             None if machine.is_queued() => {
                 let backoff = self.enqueue(cx, &mut common.queues);
-                backoff.handle_queued(
-                    cx.now,
-                    machine.replies(),
-                    attempt.subject.ttl_ms,
-                    cx.links.all_remind(),
-                );
+                backoff.handle_queued(cx.now, machine.replies(), attempt.subject.ttl_ms);
                 common.attempts.listen(cx);
                 return None;
             }

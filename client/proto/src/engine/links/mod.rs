@@ -44,7 +44,7 @@ use crate::quorum::{EndpointId, EndpointSet, Quorum};
 use crate::time::Moment;
 use crate::wire::call::{CallError, Connection};
 use crate::wire::operation::{Action, Operation, Reply, Request};
-use crate::wire::{BATCH_LEN_MAX, BatchReply, REMINDERS_SINCE};
+use crate::wire::{BATCH_LEN_MAX, BatchReply};
 
 /// The links of one client.
 #[derive(Debug)]
@@ -128,12 +128,6 @@ impl Links {
 
     pub(super) fn is_for_failovers(&self) -> bool {
         self.common.membership.is_for_failovers()
-    }
-
-    /// Whether every endpoint that has told its version reminds far waiters. Any of them may be needed for a majority.
-    pub(super) fn all_remind(&self) -> bool {
-        let mut replies = self.links.iter().filter_map(|link| self.common.membership.reply(link.id()));
-        replies.all(|reply| reply.library_version >= REMINDERS_SINCE)
     }
 
     /// Whether these votes may grant a lease. The set may have turned out to be small, or to have more members than this

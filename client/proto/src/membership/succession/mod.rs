@@ -2,7 +2,7 @@
 //!
 //! | rule | set | a new process votes when | why not the other rule |
 //! |---|---|---|---|
-//! | `peers` | ordinary | each member that is asked has given up the old one | rosters replace no member while another is down, and released clients need peers |
+//! | `peers` | ordinary | each member that is asked has given up the old one | rosters replace no member while another is down |
 //! | `rosters` | for failovers | all members have accepted a roster that names it | with peers, two members may keep different primaries of the third |
 
 mod peers;

@@ -70,8 +70,7 @@ impl Membership {
         })
     }
 
-    /// The other members of the set that answer, and what each knows of member `id`. Older libraries know
-    /// nothing.
+    /// The other members of the set that answer, and what each knows of member `id`.
     fn witnesses(
         &self,
         now: Moment,
@@ -95,8 +94,7 @@ impl Membership {
         reply: &JoinReply,
         record: &SetRecord,
     ) -> Result<Option<JoinRequest>, MembershipError> {
-        let Some(process) = reply.process else { return Ok(None) };
-        let known = self.known(endpoint);
+        let (process, known) = (reply.process, self.known(endpoint));
         let is_replaced = self.is_copy(now, endpoint);
         let is_being_introduced = |witness| self.is_being_introduced(now, witness, reply.id, record);
         if is_replaced && self.is_at_home(endpoint) && self.quorum().ids().any(is_being_introduced) {
@@ -151,7 +149,7 @@ impl Membership {
     #[must_use]
     pub fn rival_error(&self, now: Moment, endpoint: EndpointId) -> Option<MembershipError> {
         let reply = self.reply(endpoint)?;
-        let (process, record) = (reply.process?, reply.record.as_ref()?);
+        let (process, record) = (reply.process, reply.record.as_ref()?);
         self.witnesses(now, endpoint, reply.id, record).find(|(_, member)| member.process != process)?;
         let own = record.members.iter().find(|member| member.id == reply.id);
         let original = own.map_or_else(|| "-".into(), |own| Arc::clone(&own.address));
@@ -163,12 +161,11 @@ impl Membership {
     }
 
     /// Whether a majority votes without this endpoint, and without others that the witnesses do not know yet. If not,
-    /// a quarantine would stop clients that have worked with these processes all along, for example those of an
-    /// older version, which introduce nobody. Only this client waits then.
+    /// a quarantine would stop clients that have worked with these processes all along. Only this client waits then.
     fn can_spare(&self, now: Moment, endpoint: EndpointId, record: &SetRecord) -> bool {
         let is_known = |id: EndpointId, reply: &JoinReply| {
             self.witnesses(now, id, reply.id, record)
-                .all(|(_, member)| member.next.is_none_or(|(next, _)| reply.process != Some(next)))
+                .all(|(_, member)| member.next.is_none_or(|(next, _)| reply.process != next))
         };
         let votes = |id: &EndpointId| {
             let known = self.known(*id);
@@ -183,7 +180,7 @@ impl Membership {
     pub(in crate::membership) fn is_copy(&self, now: Moment, endpoint: EndpointId) -> bool {
         let reply = self.reply(endpoint);
         let Some((id, process, record)) =
-            reply.and_then(|reply| Some((reply.id, reply.process?, reply.record.as_ref()?)))
+            reply.and_then(|reply| Some((reply.id, reply.process, reply.record.as_ref()?)))
         else {
             return false;
         };
@@ -201,13 +198,12 @@ impl Membership {
         reply: &JoinReply,
         record: &SetRecord,
     ) -> Option<JoinRequest> {
-        reply.process?;
         let known = self.known(endpoint);
         let all_answer = self.all_answer(record);
         let introduce = |(place, other): (usize, &JoinReply)| {
             let member =
                 record.members.iter().find(|member| member.id == other.id && member.id != reply.id)?;
-            let process = other.process.filter(|_| other.voter.is_some() && is_in(other, record.set))?;
+            let process = (other.voter.is_some() && is_in(other, record.set)).then_some(other.process)?;
             let address = &self.addresses[place];
             let peer = reply.peers.iter().find(|peer| peer.id == other.id);
             let is_written = is_same(address, &member.address)
@@ -282,7 +278,7 @@ impl Membership {
         reply: &JoinReply,
         record: &SetRecord,
     ) -> Option<JoinRequest> {
-        let process = reply.process?;
+        let process = reply.process;
         let address = &self.addresses[endpoint.index()];
         let (copied, others): (Vec<&Member>, Vec<&Member>) =
             record.members.iter().partition(|member| member.id == reply.id);
@@ -311,11 +307,10 @@ impl Membership {
             let peer = reply.peers.iter().find(|peer| peer.id == voter.id);
             let Some(member) = peer.map(|peer| MemberProcess::of(known, now, peer)) else { return false };
             let is_recent = voter.departure.is_none_or(|at| now < at.plus_ms(ROUND_MS));
-            match (voter.process, member.next) {
-                (Some(process), None) => is_recent && member.process != process,
+            match member.next {
+                None => is_recent && member.process != voter.process,
                 // The replacement does not count yet.
-                (Some(process), Some((next, _))) => voter.departure.is_none() && next != process,
-                (None, _) => false,
+                Some((next, _)) => voter.departure.is_none() && next != voter.process,
             }
         });
         contradicted.map(|voter| voter.endpoint).collect()

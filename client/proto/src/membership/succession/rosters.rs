@@ -56,8 +56,6 @@ use crate::time::{Moment, NS_PER_MS};
 const PAUSE_MS: u64 = 5_000;
 /// How long a change of the roster may take before it is a problem. It needs a few round trips to each member.
 const CHANGE_MS: u64 = 2_000;
-/// The first version of the function library in which a process that leaves its set waits for the TTL of any set.
-const LONG_LEAVE_SINCE: u32 = 9;
 
 /// What a client has concluded from the rosters in the latest replies.
 #[derive(Clone, Debug, Default)]
@@ -145,13 +143,12 @@ impl Membership {
         reply: &JoinReply,
         voter: &Arc<str>,
     ) -> Result<Next, MembershipError> {
-        let request = match (&rosters.progress, reply.process, &reply.roster) {
+        let request = match (&rosters.progress, &reply.roster) {
             (Progress::Checking { since, .. }, ..) if self.known(endpoint).asked_at < *since => {
                 return Ok(Next::Confirm);
             }
-            (Progress::Proposing { roster, missing: None }, Some(process), Some(own))
-                if !own.is_confirmed =>
-            {
+            (Progress::Proposing { roster, missing: None }, Some(own)) if !own.is_confirmed => {
+                let process = reply.process;
                 let wait_ms = self.set.as_ref().and_then(|record| self.wait_ms(record, roster, process));
                 (own.roster == *roster).then_some(JoinRequest::Confirm {
                     process,
@@ -159,7 +156,7 @@ impl Membership {
                     wait_ms,
                 })
             }
-            (Progress::Proposing { roster, .. }, _, own)
+            (Progress::Proposing { roster, .. }, own)
                 if own.as_ref().is_none_or(|own| own.roster != *roster) =>
             {
                 Some(JoinRequest::Propose(roster.clone()))
@@ -204,7 +201,7 @@ impl Membership {
         let (own, present) = (reply.record.as_ref()?, self.set.as_ref()?);
         let is_unconfirmed = reply.roster.as_ref().is_none_or(|accepted| !accepted.is_confirmed);
         let may_be_behind = own.set != present.set && !own.from.contains(&present.set);
-        if !(may_be_behind && reply.is_named && reply.library_version >= LONG_LEAVE_SINCE) {
+        if !(may_be_behind && reply.is_named) {
             return None;
         }
         let is_majority = |count: usize| count > present.members.len() / 2;
@@ -215,7 +212,7 @@ impl Membership {
         let may_leave = is_trusted
             && is_majority(self.started_since(self.known(endpoint).changed_at, present))
             && self.members_at(&self.addresses[endpoint.index()], present).next().is_some();
-        may_leave.then_some(JoinRequest::Leave { process: reply.process? })
+        may_leave.then_some(JoinRequest::Leave { process: reply.process })
     }
 
     /// The error if the other members do not count this endpoint's process.
@@ -281,10 +278,9 @@ impl Membership {
     fn present<'a>(&'a self, record: &'a SetRecord) -> impl Iterator<Item = (usize, Present<'a>)> {
         self.quorum().ids().filter_map(move |endpoint| {
             let is_member = |reply: &&JoinReply| is_in(reply, record.set) && reply.voter.is_some();
-            let reply =
-                self.reply(endpoint).filter(is_member).filter(|reply| reply.obstacle(true).is_none())?;
+            let reply = self.reply(endpoint).filter(is_member)?;
             let member = record.members.iter().position(|member| member.id == reply.id)?;
-            let (process, accepted) = (reply.process?, reply.roster.as_deref());
+            let (process, accepted) = (reply.process, reply.roster.as_deref());
             Some((member, Present { endpoint, process, accepted, is_named: reply.is_named }))
         })
     }

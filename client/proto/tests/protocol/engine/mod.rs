@@ -160,24 +160,15 @@ impl World {
             set.first().map(|&first| SetRecord::first(SetId::new(first), 30_000, members)).map(self.record);
         JoinReply {
             server_time_us: self.now.as_nanos() / 1_000,
-            library_version: 4,
             voter: record.is_some().then(|| "voter".into()),
-            id: MemberId::new(endpoint.index() as u64 + 1),
             record,
             quarantine: (self.quarantined == Some(endpoint)).then(|| Quarantine {
                 left_ms: QUARANTINE_MS,
                 reason: "it lost its data".into(),
                 is_precaution: false,
             }),
-            trouble: None,
-            process: None,
-            peers: Vec::new(),
-            roster: None,
-            has_voted: false,
-            is_declared: false,
-            is_promoted: false,
-            uncopied_start_ms: 0,
-            is_named: true,
+            peers: set.iter().copied().map(crate::support::peer).collect(),
+            ..JoinReply::blank(MemberId::new(endpoint.index() as u64 + 1))
         }
     }
 

@@ -158,7 +158,7 @@ impl Lock for Quorum {
                 EndpointState::Quarantined { reason, .. } => format!("in quarantine: {reason}"),
                 EndpointState::Waiting { reason } | EndpointState::Refused { reason } => reason,
                 // Nobody else knows which server to ask.
-                EndpointState::Unreachable { reason } if self.is_looked_up => reason,
+                EndpointState::Unreachable { reason, .. } if self.is_looked_up => reason,
                 _ => return None,
             };
             Some(Cause { endpoint, reason })

@@ -23,15 +23,9 @@ pub(in crate::locks) async fn prepare(setup: &Setup) -> Result<(), ConnectError>
         return await_votes(setup).await;
     }
     // The servers have never voted, except in an earlier run of this command.
-    let builder = builder(setup, &setup.urls())?;
-    let declared = if let Some(sets @ 2..) = setup.topology.cluster_sets() {
-        admin::declare_new_sets(builder, sets).await
-    } else if setup.topology.has_replicas() {
-        admin::declare_new_for_failovers(builder).await
-    } else {
-        admin::declare_new(builder).await
-    };
-    match declared {
+    let sets = setup.topology.cluster_sets().unwrap_or(1);
+    let builder = builder(setup, &setup.urls())?.sets(sets).failovers(setup.topology.has_replicas());
+    match admin::declare_new(builder).await {
         Ok(()) | Err(AdminError::NotNew { .. }) => Ok(()),
         Err(error) => Err(ConnectError::of(error)),
     }

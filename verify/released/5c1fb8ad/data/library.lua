@@ -10,8 +10,9 @@
 --   lh_run     runs a batch of operations on locks (batch.lua)
 --   lh_run_oom the same while the server is out of memory
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
---   lh_batch   runs a batch, in less server time if it acquires or releases locks (fast_batch.lua)
+--   lh_batch   runs a batch, in less server time if it acquires, extends or releases locks (fast_batch.lua)
 --   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
+--   lh_carry   reads the records of scheduled jobs, and adds those of other members, for operators (carry.lua)
 --   lh_show, lh_copies, lh_spaces   show who holds which lock, and which spaces are in use, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)
 --
@@ -19,27 +20,25 @@
 --   lh:lock:NAME      OWNER:TOKEN. Expires with the lease
 --   lh:fence:STRIPE   the largest token drawn for any name in the stripe. Never expires
 --   lh:grace:NAME     the owner. Keeps a lease alive while its renewals fail. Expires
---   lh:queue:NAME     the wait queue: clients, sorted by ticket. Expires
---   lh:waiter:CLIENT:NAME   a waiter's request: owner, proposal, stripe, TTL. Expires
---   lh:started:NAME   the owner that last started the scheduled job. Expires when the job may start again
+--   lh:started:NAME   the owner that last started the scheduled job, and then that job's period. Expires when the job may start again
 --   lh:member         this server's admission record, see record.lua. Expires after 100,000 years
---   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock
+--   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock, or reaches the front of a queue
 --   lh:revoked:OWNER  why an operator revoked this owner's lease, which can no longer be renewed. Expires
 --   lh:client:CLIENT  a client's host, process id and application, for operators. Expires
 -- In a cluster, each member is a space of its own, whose namespace ends with a hash tag: lh:{42}@0.
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 12
+local LIBRARY_VERSION = 15
 
--- Defines everything below, once, on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
+-- Runs on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
 local function make_library()
 local call, pcall_redis = redis.call, redis.pcall
 local sub, byte, find, match, gmatch, format = string.sub, string.byte, string.find, string.match, string.gmatch, string.format
 local concat = table.concat
 local max, min, floor = math.max, math.min, math.floor
 
--- The functions that clients call. Lua allows 200 local names at a time, so each file that no other needs is a block of its own.
+-- The functions that clients call.
 local functions = {}
 
 local TTL_MS_MAX = 30000 -- the longest TTL that any set allows
@@ -67,6 +66,8 @@ local function read_text(key)
   return type(value) == 'string' and value or nil
 end
 
+local read_peers, peers_text, introduce
+do -- peers.lua
 -- Tracks which process votes as each of the other members. Two servers may have the data of one member: after a data folder was
 -- copied, or while an upgraded server starts before the old one has stopped. Clients introduce the processes that they reach to
 -- the other members. A client counts a member's vote together with this server's only if this server knows the same process.
@@ -78,7 +79,7 @@ end
 local OBJECTION_US = 5000000 -- how long other processes cannot apply after an objection or an application
 local ADDRESSES_MAX = 8 -- how many addresses to remember for each member
 
-local function read_peers(text)
+function read_peers(text)
   local peers = {}
   for id, process, addresses in gmatch(text, '(%x+):(%x+):([^,]*)') do
     local peer = {process = process, addresses = {}}
@@ -95,7 +96,7 @@ end
 
 -- Returns the peers, sorted by id, or `-` if there are none. A record has ID:PROCESS:ADDRESS|...,... and a
 -- reply has ID:PROCESS:NEXT:MS:ADDRESS|...,... NEXT replaces PROCESS in MS milliseconds, and may be empty.
-local function peers_text(is_answer)
+function peers_text(is_answer)
   local texts = {}
   for id, peer in pairs(space.peers) do
     update_peer(peer)
@@ -120,7 +121,7 @@ local function add_address(peer, address)
 end
 
 -- Handles a client's report that this process acts as the member `id` at this address. The address is `-` if it may not be the member's.
-local function introduce(id, process, address)
+function introduce(id, process, address)
   local peer = space.peers[id] or {process = process, addresses = {}}
   space.peers[id] = peer
   update_peer(peer)
@@ -141,22 +142,26 @@ local function introduce(id, process, address)
     space.view = space.view + 1
   end
 end
+end
 
+local SHARDS, new_notes, note_name, note_on, add_note, drop_note, sweep_notes, weigh_notes
+do -- notes.lua
 -- A table of notes on keys, in this library's memory. A note is {end in us, value}, and expires like its key.
 --
 -- Lua rebuilds a whole table when it runs out of slots, which just below a power of two is at nearly every insertion. So many notes are
 -- spread over small tables.
 
-local SHARDS = 256
+SHARDS = 256
 local UNSPREAD_MAX = 100 -- so few stay in the first shard, which saves the hash
 local SWEEP_US = 25000 -- each shard's part of a sweep, which takes 6.4 s
+local NOTE_BYTES = 280 -- what a note takes besides its name: its table, its slot, and a value such as OWNER:TOKEN
 
-local function new_notes()
-  return {len = 0, shards = {}, is_spread = false, swept = 0}
+function new_notes()
+  return {len = 0, bytes = 0, shards = {}, is_spread = false, swept = 0}
 end
 
 -- Returns the name of a key's note. Spaces in different databases have the same keys.
-local function note_name(key)
+function note_name(key)
   return space.database == '0' and key or space.database .. ' ' .. key
 end
 
@@ -169,7 +174,7 @@ local function shard_of(notes, name)
 end
 
 -- Returns the note on a key, unless it has expired.
-local function note_on(notes, key)
+function note_on(notes, key)
   if notes.len == 0 then return nil end
   local shard, name = shard_of(notes, note_name(key))
   local note = shard[name]
@@ -177,27 +182,31 @@ local function note_on(notes, key)
 end
 
 -- Notes a value for ttl ms. Never shortens a note: an earlier, longer promise still counts.
-local function add_note(notes, key, value, ttl)
+function add_note(notes, key, value, ttl)
   local shard, name = shard_of(notes, note_name(key))
   local note, until_us = shard[name], now_us + ttl * 1000
   if note then
     note[1], note[2] = max(note[1], until_us), value
   else
-    shard[name], notes.len = {until_us, value}, notes.len + 1
+    shard[name], notes.len, notes.bytes = {until_us, value}, notes.len + 1, notes.bytes + NOTE_BYTES + #name
   end
   if notes.len <= UNSPREAD_MAX or notes.is_spread then return end
   notes.shards, notes.is_spread = {}, true
   for other, its_note in pairs(shard) do shard_of(notes, other)[other] = its_note end
 end
 
-local function drop_note(notes, key)
+local function remove_note(notes, shard, name)
+  shard[name], notes.len, notes.bytes = nil, notes.len - 1, notes.bytes - NOTE_BYTES - #name
+end
+
+function drop_note(notes, key)
   if notes.len == 0 then return end
   local shard, name = shard_of(notes, note_name(key))
-  if shard[name] then shard[name], notes.len = nil, notes.len - 1 end
+  if shard[name] then remove_note(notes, shard, name) end
 end
 
 -- Frees the expired notes of as many shards as are due after this time.
-local function sweep_notes(notes, elapsed_us)
+function sweep_notes(notes, elapsed_us)
   if not next(notes.shards) then return end
   if notes.len == 0 then notes.shards, notes.is_spread = {}, false end
   for _ = 1, min(math.ceil(elapsed_us / SWEEP_US), SHARDS) do
@@ -205,12 +214,25 @@ local function sweep_notes(notes, elapsed_us)
     local number = format('%02x', notes.swept)
     local shard = notes.shards[number] or {}
     for name, note in pairs(shard) do
-      if note[1] < now_us then shard[name], notes.len = nil, notes.len - 1 end
+      if note[1] < now_us then remove_note(notes, shard, name) end
     end
     if not next(shard) then notes.shards[number] = nil end -- an empty table keeps its slots
   end
 end
 
+-- Completes notes that another version of this library has made.
+function weigh_notes(notes)
+  local bytes = notes.len * NOTE_BYTES
+  for _, shard in pairs(notes.shards) do
+    for name in pairs(shard) do bytes = bytes + #name end
+  end
+  notes.bytes = bytes
+  return notes
+end
+end
+
+local QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, FAILOVERS, is_for_failovers, spaces, callers, has_voted, new_space, read_record, random_id, clock_by_record, write_record, update_plain, hold_votes, outlasting_ms, start_quarantine, quarantine_left_ms
+do -- record.lua
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
 -- W is a random text, replaced whenever memory and data disagree. Memory is lost on a restart, and when another server's data replaces
@@ -219,27 +241,28 @@ end
 -- US is the end of a running quarantine, which may outlast that new one. For `view` and `peers`, see peers.lua.
 -- In a set that is made for failovers (roster.lua), the members begin with `failovers;`. Clients that do not know its rules cannot read that.
 
-local QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its last one, if clocks differ by less than 2 s
-local QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
+QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its last one, if clocks differ by less than 2 s
+QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
 
-local FAILOVERS = 'failovers;'
+PROMOTED = 'it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases'
 
-local function is_for_failovers(members)
+FAILOVERS = 'failovers;'
+
+function is_for_failovers(members)
   return find(members, FAILOVERS, 1, true) == 1
 end
 
-local spaces = {}
-local callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
-local has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
+spaces = {}
+callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
+has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
 
-local function new_space(name)
+function new_space(name)
   local namespace, database = match(name, '^(.+)@(%d+)$')
   if not namespace then error({err = 'ERR the first argument must be a space, for example lh@0'}) end
   return {
     name = name, database = database,
     lock = namespace .. ':lock:', fence = namespace .. ':fence:', grace = namespace .. ':grace:',
-    queue = namespace .. ':queue:', waiter = namespace .. ':waiter:', revoked = namespace .. ':revoked:',
-    client = namespace .. ':client:', wake = namespace .. ':wake:',
+    revoked = namespace .. ':revoked:', client = namespace .. ':client:', wake = namespace .. ':wake:',
     member = namespace .. ':member', handover = namespace .. ':handover',
     last_start = namespace .. ':started:',
     record = nil,             -- the record that the data must hold; nil until this process has written it
@@ -250,11 +273,10 @@ local function new_space(name)
     is_unknown = false,       -- whether the quarantine is only a precaution, without a record of earlier votes: lh_new ends it
     is_precaution = false,    -- whether that is also its reason, which `members new --force` asks
     is_declared = false,      -- whether an operator has declared it new, and it has not started in a set since
-    plain_from_us = 0,        -- from this time on, there is no quarantine, no grace lock, and no queue except those in `queued`
+    is_promoted = false,      -- whether its data came from a replica. It may then lack the record of a set, so it is never new
+    plain_from_us = 0,        -- from this time on, there is no quarantine and no grace lock
     grace_until_us = 0,       -- no grace lock exists after this time
-    queue_until_us = 0,       -- no wait queue exists after this time
-    queued = {}, queued_len = 0, -- the names that have a wait queue: true, or the claim on the lock
-    any_queued_until_us = 0,  -- until this time, other names may have one too
+    queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua
     process = nil,            -- a random id of this process; a server with a copy of the data has another
     voted_us = now_us,        -- when the last batch ran, or when this process started
     view = 0, peers = {},     -- which processes vote as the other members: see peers.lua
@@ -265,18 +287,22 @@ local function new_space(name)
     is_founder = false,       -- whether this process accepted the set itself
     expected = new_notes(),   -- in a cluster, until when each key must exist: see migration.lua
     needs_notes = true,       -- false once a further lock would change nothing in this library's memory
-    counters = {},            -- in a cluster or with copies, the last token written to each stripe: see copies.lua
+    counters = {},            -- in a cluster or with copies, the last token of each stripe that was written lately: see counters.lua
+    old_counter = nil,        -- the largest of the other stripes' tokens
+    folded_us = 0,            -- when tokens last moved from the first to the second
+    touch_us = math.huge,     -- with copies, when to use the record again, so that the server does not take it for unused
     copied_from_us = 0,       -- with copies, every vote that counts after this time has one
     uncopied_job_us = 0,      -- with copies, no record of a job was written without one after this time
+    uncopied_until_us = 0,    -- when the last of those that found no room ends
     lost_job_us = 0,          -- the same, as of the last loss of keys
     history = nil,            -- with copies, the server's replication id when the record was last compared
-    eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not known yet
+    eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not counted since the last inspection
   }
 end
 
 -- Reads a record from the data into `space`. A newer version may have added fields at its
 -- end. If the text is not a valid record, the server belongs to no set.
-local function read_record(text)
+function read_record(text)
   local id, set, started, ttl, members, from, until_us =
     match(text, '^v=4 witness=%x+ id=(%x+) set=([%x-]+) started=([01]) ttl=(%d+) members=(%S+) from=(%S+) until=(%-?%d+)')
   if not id or #id ~= 16 then return end
@@ -290,7 +316,7 @@ end
 
 local drawn = 0
 -- Returns 16 hexadecimal digits that no server has drawn before: INFO includes the server's random run id.
-local function random_id()
+function random_id()
   drawn = drawn + 1
   return sub(redis.sha1hex(call('INFO') .. format('%.0f %d', now_us, drawn)), 1, 16)
 end
@@ -302,12 +328,12 @@ end
 
 -- Returns this server's clock in microseconds if the data holds the record that is in memory,
 -- and a time that is far off otherwise. The record's remaining TTL tells both in one call.
-local function clock_by_record()
+function clock_by_record()
   return (space.expires_ms - call('PTTL', space.member)) * 1000
 end
 
 -- Writes the space's record to the data and to memory.
-local function write_record()
+function write_record()
   callers, space.needs_notes = {}, true
   space.failovers = is_for_failovers(space.members)
   space.is_declared = space.is_declared and space.started == '0'
@@ -323,13 +349,14 @@ local function write_record()
   space.record, space.expires_ms = record, expires_ms
 end
 
-local function update_plain(of)
-  of.plain_from_us = max(of.quarantine_until_us, of.grace_until_us, of.any_queued_until_us)
+function update_plain(of)
+  of.plain_from_us = max(of.quarantine_until_us, of.grace_until_us)
 end
 
 -- Starts or extends a quarantine. Never shortens it.
-local function hold_votes(of, lasts_ms, reason, is_precaution)
+function hold_votes(of, lasts_ms, reason, is_precaution)
   local until_us = now_us + lasts_ms * 1000
+  if is_precaution and of.is_promoted then reason, is_precaution = PROMOTED, false end
   if until_us > of.quarantine_until_us then
     of.quarantine_until_us, of.quarantine_reason, of.is_precaution = until_us, reason, is_precaution or false
   end
@@ -338,35 +365,73 @@ local function hold_votes(of, lasts_ms, reason, is_precaution)
 end
 
 -- Returns a wait that outlasts a lease of ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
-local function outlasting_ms(ttl_ms)
+function outlasting_ms(ttl_ms)
   return ttl_ms + floor(ttl_ms / 100) + 1000
 end
 
 -- Starts a quarantine that outlasts all leases granted for ttl_ms.
-local function start_quarantine(of, ttl_ms, reason, is_precaution)
+function start_quarantine(of, ttl_ms, reason, is_precaution)
   hold_votes(of, max(outlasting_ms(ttl_ms), QUARANTINE_MS_MIN), reason, is_precaution)
   of.expected = new_notes() -- the quarantine covers their loss too
 end
 
-local function quarantine_left_ms()
+function quarantine_left_ms()
   return max(math.ceil((space.quarantine_until_us - now_us) / 1000), 0)
 end
+end
 
+local EVICTED, is_copying, copies, job_copies, budget_bytes, queue_bytes, set_budget, why_full, has_room_for_queues, copy_of, put_back_locks, begin_copies, handle_loss, forget_spaces
+do -- copies.lua
 -- A server that may evict keys keeps a copy of each vote in this library's memory, which nothing evicts. An operation first puts back
 -- the keys that it reads. So neither an eviction nor a flush makes the server forget a vote, and it need not tell them apart.
 --
 -- Votes from before the first copy have none. Until they have ended, any loss of keys starts a quarantine.
+--
+-- From 7.4 on, Redis counts this memory towards maxmemory, so copies take it away from the cache's owner. They have a budget, for all spaces
+-- together. Jobs may use half of it, and wait queues a quarter.
+-- Only new leases are refused for it: a vote always gets its copy. Valkey calls itself Redis 7.2.
+--
+-- A server that evicts nothing has no copies. Its wait queues get the same share if they count, because it refuses all writes when it is full.
 
+local IS_COUNTED = redis.REDIS_VERSION_NUM >= 0x070400
+local LIBRARY_BYTES = 300000 -- this library without any copy
 local COPIES_MAX = 150000 -- with this many copies, in all spaces together, the server grants no new lease
+local QUEUE_BYTES_MAX = 32000000 -- on any server; that is some 45,000 waiters
 local FULL = 'FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with maxmemory-policy noeviction'
-local EVICTED = 'keys were evicted, because its memory is full'
+local SMALL = 'FULL it may evict keys, and its copies of locks would take over a quarter of its maxmemory: hold fewer locks, give them '
+  .. 'shorter names, or raise maxmemory'
+EVICTED = 'keys were evicted, because its memory is full'
 
-local is_copying = false -- stays true whatever the policy becomes: a key that is gone exists only as its copy
-local copies = new_notes()     -- of locks, grace locks and revocations
-local job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
+is_copying = false -- stays true whatever the policy becomes: a key that is gone exists only as its copy
+copies = new_notes()     -- of locks, grace locks and revocations
+job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
+budget_bytes = math.huge
+queue_bytes = 0 -- what the wait queues of all spaces take: see waiters.lua
+local queue_bytes_max = QUEUE_BYTES_MAX
+
+-- Sets the budget, so that the library stays within a quarter of the server's memory.
+function set_budget(max_bytes)
+  local bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
+  if is_copying then budget_bytes = bytes end
+  queue_bytes_max = (is_copying or IS_COUNTED) and min(QUEUE_BYTES_MAX, floor(bytes / 4)) or QUEUE_BYTES_MAX
+end
+
+-- Jobs and queues beyond their shares, from claims or from an earlier library or limit, crowd out no locks.
+local function is_budget_spent()
+  return IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) + min(queue_bytes, queue_bytes_max) >= budget_bytes
+end
+
+-- Returns why no new lease is granted, or false.
+function why_full()
+  return copies.len >= COPIES_MAX and FULL or is_budget_spent() and SMALL
+end
+
+function has_room_for_queues()
+  return queue_bytes < queue_bytes_max and not is_budget_spent()
+end
 
 -- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
-local function copy_of(key)
+function copy_of(key)
   local copy = note_on(copies, key)
   if copy then return copy[2], max((copy[1] - now_us) / 1000, 1) end
 end
@@ -377,58 +442,204 @@ local function put_back(key)
   if value and pcall_redis('GET', key) ~= value then call('SET', key, value, 'PX', left_ms) end
 end
 
-local function put_back_locks(name)
+function put_back_locks(name)
   if now_us < space.grace_until_us then put_back(space.grace .. name) end
   put_back(space.lock .. name)
 end
 
--- Returns what a stripe's counter holds, given the reply to reading it. A key that holds no token stays an error.
-local function counter_of(fence, found)
-  local copy = space.counters[fence]
-  if not copy or copy == found then return found end
-  return (tonumber(found or 0) or math.huge) < tonumber(copy) and copy or found
-end
-
 -- Call this for each space that has existed without copies.
-local function begin_copies(of)
-  of.needs_notes = true
+function begin_copies(of)
+  of.needs_notes, of.touch_us = true, 0
   if not has_voted[of.name] then return end
   of.uncopied_job_us = now_us
   of.copied_from_us = now_us + max(outlasting_ms(of.ttl_ms), QUARANTINE_MS_MIN) * 1000
 end
 
 -- Handles a loss of keys, which matters only for those without a copy.
-local function handle_loss(of, reason)
+function handle_loss(of, reason)
   of.lost_job_us = of.uncopied_job_us
   if now_us < of.copied_from_us then hold_votes(of, (of.copied_from_us - now_us) / 1000, reason) end
   if of.expected.len > 0 then of.expected = new_notes() end -- they predate the copies too
 end
 
 -- Gives up all votes, so that the next call of each space starts a quarantine.
-local function forget_spaces()
+function forget_spaces()
   spaces, callers, copies, job_copies = {}, {}, new_notes(), new_notes()
 end
+end
 
+local client_of, close_queue, queue_of, open_queue, count_waiters, rank_of, add_waiter, remove_waiter, sweep_queues
+do -- waiters.lua
+-- luacheck: globals client_of queue_of open_queue count_waiters rank_of add_waiter remove_waiter close_queue sweep_queues
+-- luacheck: globals space queue_bytes, read globals sub min floor now_us
+--
+-- Stores the wait queues, in this library's memory. They are hints, so they need neither a disk nor replicas. queue.lua has the rules.
+--
+-- A queue is a list of waiters, sorted by `place` and then by `owner`. It also has these fields:
+--   space, name     whose queue it is
+--   index           its place in `queues`, until it is closed
+--   of              its waiters by client
+--   claim           the claim on its lock, if any
+--   ends_us         nothing in it expires before this time
+--   reminded_us     when a waiter was last reminded
+--   kept_until_us   until when the free lock is kept for that waiter
+-- A waiter and a claim expire at their `until_us`. Only this file sees one that has expired.
+
+local QUEUE_BYTES = 1000 -- what an empty queue with a claim takes, besides its name
+local WAITER_BYTES = 700
+local SWEEP_STEPS = 1000 -- so many queues and waiters are looked at in one call, which takes under a millisecond
+
+-- The queues of all spaces. A sweep cannot resume in a space's own table, because that may have grown meanwhile.
+local queues, swept = {}, 0
+
+-- Returns the first half of an owner id, which names the client. All owners of a client share one place in a queue.
+function client_of(owner)
+  return sub(owner, 1, 16)
+end
+
+-- Drops what has expired. Waiters ask again long before that, so this seldom runs.
+local function drop_expired(queue)
+  local len, kept = #queue, 0
+  if queue.claim and now_us >= queue.claim.until_us then queue.claim = nil end
+  queue.ends_us = queue.claim and queue.claim.until_us or math.huge
+  for rank = 1, len do
+    local waiter = queue[rank]
+    queue[rank] = nil
+    if now_us < waiter.until_us then
+      kept = kept + 1
+      queue[kept], queue.ends_us = waiter, min(queue.ends_us, waiter.until_us)
+    else
+      queue.of[client_of(waiter.owner)] = nil
+    end
+  end
+  queue_bytes = queue_bytes - (len - kept) * WAITER_BYTES
+end
+
+-- Frees a queue if nothing is left in it, so that its lock takes the fast path again.
+function close_queue(queue)
+  if queue[1] or queue.claim or not queue.index then return end
+  local of, last = queue.space, queues[#queues]
+  queues[queue.index], last.index = last, queue.index
+  queues[#queues], queue.index = nil, nil
+  of.queued[queue.name], of.queued_len, queue_bytes = nil, of.queued_len - 1, queue_bytes - QUEUE_BYTES - #queue.name
+  -- An empty table keeps its slots.
+  if of.queued_len == 0 then of.queued = {} end
+  if not queues[1] then queues = {} end
+end
+
+-- Returns a name's queue, or nil. It may be empty.
+function queue_of(name)
+  local queue = space.queued[name]
+  if queue and now_us >= queue.ends_us then drop_expired(queue) end
+  return queue
+end
+
+-- Returns a name's queue, which it creates if there is none.
+function open_queue(name)
+  local queue = queue_of(name)
+  if queue then return queue end
+  queue = {space = space, name = name, index = #queues + 1, of = {}, ends_us = math.huge, reminded_us = 0, kept_until_us = 0}
+  queues[queue.index] = queue
+  space.queued[name], space.queued_len, queue_bytes = queue, space.queued_len + 1, queue_bytes + QUEUE_BYTES + #name
+  return queue
+end
+
+function count_waiters(name)
+  return #(queue_of(name) or {})
+end
+
+-- Returns the rank that a waiter has, or would get. The first is 1.
+function rank_of(queue, place, owner)
+  local low, high = 1, #queue + 1
+  while low < high do
+    local middle = floor((low + high) / 2)
+    local other = queue[middle]
+    if other.place < place or other.place == place and other.owner < owner then low = middle + 1 else high = middle end
+  end
+  return low
+end
+
+function add_waiter(queue, rank, waiter)
+  table.insert(queue, rank, waiter)
+  queue.of[client_of(waiter.owner)], queue_bytes = waiter, queue_bytes + WAITER_BYTES
+end
+
+function remove_waiter(queue, rank)
+  local waiter = table.remove(queue, rank)
+  queue.of[client_of(waiter.owner)], queue_bytes = nil, queue_bytes - WAITER_BYTES
+end
+
+-- Frees some of the queues that nobody asks about any more, also those of a space that was dropped. It goes backwards, because a queue
+-- that is freed makes room for the last one.
+function sweep_queues()
+  local steps = 0
+  swept = swept > 0 and min(swept, #queues) or #queues
+  while swept > 0 and steps < SWEEP_STEPS do
+    local queue = queues[swept]
+    if now_us >= queue.ends_us then
+      steps = steps + #queue
+      drop_expired(queue)
+    end
+    close_queue(queue)
+    swept, steps = swept - 1, steps + 1
+  end
+end
+end
+
+local PROPOSAL_SLACK_US, counter_of, fold_counters
+do -- counters.lua
+-- In a cluster, and on a server that evicts keys, a stripe's counter may vanish. So this library's memory has a copy of each.
+--
+-- A copy for each of 4,096 stripes would take half a megabyte in every space. But a token that is older than any acceptable proposal
+-- matters only after the clock was set back. So all of those share one copy, the largest.
+
+PROPOSAL_SLACK_US = 1000000 -- how far a proposed token may be from this server's clock
+local FOLD_US = 1000000 -- how often a space looks for such tokens
+
+-- Returns what a stripe's counter holds, given the reply to reading it. A key that holds no token stays an error.
+function counter_of(fence, found)
+  local copy = space.counters[fence] or space.old_counter
+  if not copy or copy == found then return found end
+  return (tonumber(found or 0) or math.huge) < tonumber(copy) and copy or found
+end
+
+function fold_counters(of)
+  if not next(of.counters) or math.abs(now_us - of.folded_us) < FOLD_US then return end
+  local recent, largest = {}, tonumber(of.old_counter or 0) -- a new table, because an old one keeps its slots
+  for fence, text in pairs(of.counters) do
+    local token = text + 0
+    if token >= now_us - PROPOSAL_SLACK_US then
+      recent[fence] = text
+    elseif token > largest then
+      largest, of.old_counter = token, text
+    end
+  end
+  of.counters, of.folded_us = recent, now_us
+end
+end
+
+local inspected_us, replication, trouble, is_promoted, history, is_cluster, CLUSTER, counts_evictions, INSPECTION_US, has_evicted, is_inspection_due, replication_text, count_eavesdroppers, is_forbidden, reason_of, inspect
+do -- inspection.lua
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
 -- change at any time, so INFO is read again once it is 0.1 s old.
 --
 -- While it may evict a vote that has no copy, it also reads its count of evicted keys in every call. Nothing is evicted during a call.
 
-local inspected_us = -1
-local replication = false -- why this server may vote only in a set that is made for failovers, and what to change
-local trouble = false     -- the same, if it applies to the space of the current batch
+inspected_us = -1
+replication = false -- why this server may vote only in a set that is made for failovers, and what to change
+trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
-local is_promoted = false -- whether its data came from a replica, or may have
-local history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
-local is_cluster = false
-local CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
+is_promoted = false -- whether its data came from a replica, or may have
+history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
+is_cluster = false
+CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
 local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
   .. 'or run `leasehold members failovers on`'
 local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
   .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
-local counts_evictions, evicted_keys = false, '0'
-local max_bytes = 0 -- its maxmemory
-local INSPECTION_US = 100000
+counts_evictions = false
+local evicted_keys = '0'
+INSPECTION_US = 100000
 
 -- Returns the value of a field, or nil if it is missing. Finds it by plain search, because a pattern would take longer than INFO itself.
 local function info_field(info, name)
@@ -436,11 +647,11 @@ local function info_field(info, name)
   return last and match(info, '^[^\r\n]*', last + 1)
 end
 
-local function has_evicted()
+function has_evicted()
   return info_field(call('INFO', 'stats'), 'evicted_keys') ~= evicted_keys
 end
 
-local function is_inspection_due()
+function is_inspection_due()
   return now_us - inspected_us >= INSPECTION_US or now_us < inspected_us or counts_evictions and has_evicted()
 end
 
@@ -455,12 +666,12 @@ local function find_replication(info)
 end
 
 -- Returns `replication` with all remedies that apply to the current space. A client's consent changes no set that exists.
-local function replication_text()
-  return replication == REPLICA and space.set == '-' and REPLICA .. WITHOUT_SET or replication
+function replication_text()
+  return replication == REPLICA and space.set == '-' and not space.is_promoted and REPLICA .. WITHOUT_SET or replication
 end
 
 -- Counts the clients subscribed to every channel (PSUBSCRIBE *). Nobody else listens to the channel used here.
-local function count_eavesdroppers(of)
+function count_eavesdroppers(of)
   local heard = pcall_redis('PUBLISH', of.wake .. '-', '')
   return type(heard) == 'number' and heard or 0
 end
@@ -468,7 +679,7 @@ end
 -- Adjusts deadlines after the clock was set back, so that no wait gets longer. Lock keys do last longer.
 local function set_back(of, step_us)
   of.quarantine_until_us = max(0, of.quarantine_until_us - step_us)
-  of.voted_us, of.copied_from_us = of.voted_us - step_us, of.copied_from_us - step_us
+  of.voted_us, of.copied_from_us, of.touch_us = of.voted_us - step_us, of.copied_from_us - step_us, of.touch_us - step_us
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
@@ -477,18 +688,17 @@ local function set_back(of, step_us)
 end
 
 -- Whether a command failed for lack of a permission. Redis 7.0 words this differently from later versions.
-local function is_forbidden(failure)
+function is_forbidden(failure)
   return find(failure.err, 'user executing the script', 1, true) or find(failure.err, 'ACL failure', 1, true)
 end
 
 -- Returns an error's message. Redis 7.0 does not say which command a user may not run, so this adds all that the user lacks.
-local function reason_of(failure, space_name)
+function reason_of(failure, space_name)
   local reason = type(failure) == 'table' and failure.err or tostring(failure)
   if not find(reason, "can't run this command", 1, true) then return reason end
   local key = match(space_name or space.name, '^[^@]*') .. ':member'
   for _, command in ipairs({{'time'}, {'select', '0'}, {'get', key}, {'set', key, ''}, {'del', key}, {'exists', key}, {'pttl', key},
-    {'pexpire', key, '1'}, {'zadd', key, '0', ''}, {'zcard', key}, {'zrange', key, '0', '0'}, {'zrank', key, ''}, {'zrem', key, ''},
-    {'zremrangebyrank', key, '0', '0'}}) do
+    {'pexpire', key, '1'}}) do
     if not redis.acl_check_cmd(unpack(command)) then reason = reason .. ' +' .. command[1] end
   end
   return (string.gsub(reason, 'this command or subcommand %+', '+'))
@@ -508,15 +718,14 @@ local function read_info()
     end
   end
   if not problem then return info end
-  error({err = 'NOTREADY ' .. problem .. ', so it cannot see whether it may vote: use another server, see "Managed services" in docs/operations.md'})
+  error({err = 'NOTREADY ' .. problem .. ', so it cannot see whether it may vote: use another server, see "Managed services" in docs/hosted.md'})
 end
 
 -- Begins to copy votes if the server may evict keys, or has evicted some.
-local function inspect_evictions(info)
+local function inspect_evictions(info, limit)
   -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
   local evicted = info_field(info, 'evicted_keys')
   local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or is_copying)
-  local limit = info_field(info, 'maxmemory')
   local may_evict = limit ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
   evicted_keys, counts_evictions = evicted, false
   if not (is_copying or has_lost or may_evict) then return end
@@ -525,12 +734,12 @@ local function inspect_evictions(info)
     if has_lost then handle_loss(of, EVICTED) end
     counts_evictions = counts_evictions or now_us < of.copied_from_us
   end
-  is_copying, history, max_bytes = true, info_field(info, 'master_replid'), tonumber(limit or 0) or 0
+  is_copying, history = true, info_field(info, 'master_replid')
   sweep_notes(copies, now_us - inspected_us)
   sweep_notes(job_copies, now_us - inspected_us)
 end
 
-local function inspect()
+function inspect()
   local info = read_info()
   is_cluster = info_field(info, 'cluster_enabled') == '1'
   if not find(info, 'role:master', 1, true) then
@@ -545,22 +754,25 @@ local function inspect()
   promotion = previous_id
   for _, of in pairs(spaces) do
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
-    if now_us < of.queue_until_us then
-      of.eavesdroppers = count_eavesdroppers(of)
-    elseif of.queued_len > 0 then
-      of.queued, of.queued_len = {}, 0
-    end
+    of.eavesdroppers = nil
     update_plain(of)
+    fold_counters(of)
     sweep_notes(of.expected, now_us - inspected_us)
   end
-  inspect_evictions(info)
+  sweep_queues()
+  local limit = info_field(info, 'maxmemory')
+  inspect_evictions(info, limit)
+  set_budget(tonumber(limit or 0) or 0)
   replication, inspected_us = find_replication(info), now_us
 end
+end
 
+local check_key, check_some_keys, check_slot
+do -- migration.lua
 -- In a cluster, a slot may begin to migrate, lose some keys to the other node, and then stay here. The record may be among those that
 -- remain, and no counter in INFO tells one slot from another. So a member of a cluster remembers until when each key that it has
 -- written must exist. If one is missing earlier, the member has forgotten a vote, and goes into quarantine.
--- A key that has a copy is put back instead (copies.lua), and counters always have one here.
+-- A key that has a copy is put back instead (copies.lua), and counters always have one here (counters.lua).
 
 local CHECKS_MAX = 1000 -- how many keys a request about membership checks; a vote checks the keys that it depends on
 
@@ -571,7 +783,7 @@ local function has_vanished(key)
 end
 
 -- Starts a quarantine if the key has vanished. Returns whether it has.
-local function check_key(key)
+function check_key(key)
   if not has_vanished(key) then return false end
   start_quarantine(space, space.ttl_ms, 'keys have vanished, as when the migration of its slot is called off')
   quarantine_ms = quarantine_left_ms()
@@ -579,7 +791,7 @@ local function check_key(key)
 end
 
 -- Lets health checks and operators see a loss before the next vote on that name finds it.
-local function check_some_keys()
+function check_some_keys()
   local left = CHECKS_MAX
   for _, shard in pairs(space.expected.shards) do
     for name in pairs(shard) do
@@ -590,14 +802,17 @@ local function check_some_keys()
 end
 
 -- While its slot migrates, a member can write no new key, and so grants nothing. A quarantine tells that to clients and health checks.
-local function check_slot()
+function check_slot()
   if quarantine_left_ms() > 1000 or type(pcall_redis('EXISTS', space.handover)) ~= 'table' then return end
   hold_votes(space, QUARANTINE_MS_MIN, 'its slot is migrating; if that was interrupted, run `redis-cli --cluster fix`')
 end
+end
 
+local settle
+do -- settle.lua
 -- Compares the record in memory with the one in the data. If they differ, votes may be lost, or old ones may be back: the record
 -- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
-local function settle(name)
+function settle(name)
   inspect()
   space = spaces[name] or new_space(name)
   -- Without a hash tag, the keys would be in different slots.
@@ -622,6 +837,10 @@ local function settle(name)
     write_record()
   elseif not found or found ~= space.record then
     local loss = not found and space.record and (is_copying and 'its record was evicted or deleted' or 'its data was deleted')
+    -- Nothing in INFO proves that a server with a new replication id was never a replica.
+    if loss and is_copying and space.history and not is_cluster then
+      loss = loss .. ' while its replication id changed, as after a failover, or a backup by redis-cli --rdb'
+    end
     -- While its slot was elsewhere, a member may have joined a set with a longer TTL. So it is like a replica with an old record.
     if loss and is_cluster and space.failovers then found = space.record end
     -- In a set for failovers, another process may have written the record, and knows better.
@@ -639,7 +858,7 @@ local function settle(name)
       space.process = space.process or random_id()
       is_successor = space.started == '1' and is_for_failovers(space.members)
       -- A replica may have missed any number of later sets, also the one that is made for failovers.
-      is_doubtful = is_promoted
+      is_doubtful, space.is_promoted = is_promoted, is_promoted
     end
     -- A record of a set that had not started does not tell in which set the server has voted since.
     local ttl_ms = space.started == '1' and not is_doubtful and space.ttl_ms or TTL_MS_MAX
@@ -654,18 +873,21 @@ local function settle(name)
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
   space.history = history
+  if is_copying then space.touch_us = now_us + INSPECTION_US end
   if is_cluster then check_slot() end
   return reason
 end
+end
 
+local GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING, judge, lock_of, token_of, grace_of, copy_lock, prolong, drop_notes, delete, take_as, take, yes, unless_revoked, extend, restore, advance_token, grace, validate
+do -- locks.lua
 -- Operations on a lock. Each returns a code and a value, and runs completely or not at
 -- all: reads that may be refused come before the first write.
 
 -- Reply codes.
-local GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED = 1, 2, 3, 4, 5, 6, 7, 8, 9
-local WAITING = 10
+GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED = 1, 2, 3, 4, 5, 6, 7, 8, 9
+WAITING = 10
 
-local PROPOSAL_SLACK_US = 1000000 -- how far a proposed token may be from this server's clock
 local TOKEN_END = 9007199254740992 -- 2^53: Lua's integers are exact below it
 local COLON = 58
 local NO_TOKEN = ' does not hold a token; restore or delete it'
@@ -676,7 +898,7 @@ local function is_owned(held, owner)
 end
 
 -- Checks a lock's value. Returns true and the value if the owner holds the lock, otherwise false and the code and value of the reply.
-local function judge(lock, held, owner)
+function judge(lock, held, owner)
   if type(held) == 'table' then
     if find(held.err, 'WRONGTYPE', 1, true) ~= 1 then error(held) end
     return false, NOT_A_LOCK, 0
@@ -688,19 +910,19 @@ local function judge(lock, held, owner)
 end
 
 -- Reads a lock. Returns nil if there is none, otherwise what judge returns.
-local function lock_of(lock, owner)
+function lock_of(lock, owner)
   local held = pcall_redis('GET', lock)
   if held then return judge(lock, held, owner) end
   check_key(lock)
   return nil
 end
 
-local function token_of(lock, held)
+function token_of(lock, held)
   return tonumber(sub(held, 34)) or error({err = 'key ' .. lock .. ' does not hold a token; delete it'})
 end
 
 -- Reads a grace lock. Returns nil if there is none, true if it is the owner's, otherwise false and its remaining time in ms.
-local function grace_of(name, owner)
+function grace_of(name, owner)
   if now_us >= space.grace_until_us then return nil end
   local key = space.grace .. name
   local found = call('GET', key)
@@ -721,9 +943,9 @@ end
 -- Returns the largest token drawn from a stripe.
 local function drawn_from(fence)
   local found = call('GET', fence)
+  if not (found or space.counters[fence]) then check_key(fence) end
   local text = counter_of(fence, found)
   if text ~= found then raise_stripe(fence, text) end
-  if not text then check_key(fence) end
   return tonumber(text or 0) or error({err = 'key ' .. fence .. NO_TOKEN})
 end
 
@@ -745,22 +967,22 @@ local function note_lock(key, value, ttl)
 end
 
 -- Call this for a yes that leaves the lock's expiry as it is. The lock may have come with a replica's data, and so without a copy.
-local function copy_lock(lock, held)
+function copy_lock(lock, held)
   if is_copying then add_note(copies, lock, held, call('PTTL', lock)) end
 end
 
 -- Never shortens a lock: an earlier, longer promise still counts.
-local function prolong(lock, held, ttl)
+function prolong(lock, held, ttl)
   call('PEXPIRE', lock, ttl, 'GT')
   if space.needs_notes then note_lock(lock, held, ttl) end
 end
 
-local function drop_notes(key)
+function drop_notes(key)
   if is_copying then drop_note(copies, key) end
   if is_cluster then drop_note(space.expected, key) end
 end
 
-local function delete(key)
+function delete(key)
   call('DEL', key)
   if is_copying or is_cluster then drop_notes(key) end
 end
@@ -778,9 +1000,9 @@ end
 local function settle_token(lock, holder, fence, text, token, ttl, last)
   local has_counters = is_copying or is_cluster
   if has_counters then
-    last = counter_of(fence, last)
     -- Up to version 11, a counter was only expected.
-    if not last and check_key(fence) then return delete(lock) end
+    if not (last or space.counters[fence]) and check_key(fence) then return delete(lock) end
+    last = counter_of(fence, last)
   end
   if last and not (#last == #text and last < text) and (tonumber(last) or token) >= token then
     token = (tonumber(last) or TOKEN_END) + 1
@@ -799,7 +1021,7 @@ end
 -- the fence before. It nearly always is, so both keys are written with it first, and corrected if necessary. Returns the
 -- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn; or
 -- nothing if a quarantine has begun.
-local function take_as(lock, holder, fence, text, token, ttl)
+function take_as(lock, holder, fence, text, token, ttl)
   if is_cluster and check_key(lock) then return end
   local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
   if held then return nil, held end
@@ -811,7 +1033,7 @@ end
 
 -- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns,
 -- or only nil in quarantine.
-local function take(lock, owner, proposal, stripe, ttl)
+function take(lock, owner, proposal, stripe, ttl)
   local ahead_us, text, fence = proposal - now_us, proposal, space.fence .. stripe
   -- Any check of a key may have started a quarantine since this call began.
   if quarantine_ms > 0 then return nil end
@@ -823,13 +1045,13 @@ local function take(lock, owner, proposal, stripe, ttl)
 end
 
 -- Returns a positive reply. In quarantine, the operation has run, but the reply is not a vote.
-local function yes(token)
+function yes(token)
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
   return GRANTED, token
 end
 
 -- Refuses the operation if an operator has revoked the owner's lease. The lock stays until it expires or is released, so exclusion holds.
-local function unless_revoked(operation)
+function unless_revoked(operation)
   return function(name, owner, ...)
     local reason = read_text(space.revoked .. owner) or is_copying and copy_of(space.revoked .. owner)
     if reason then return REFUSED, 'REVOKED ' .. reason end
@@ -837,7 +1059,8 @@ local function unless_revoked(operation)
   end
 end
 
-local function extend(name, owner, token, stripe, ttl)
+-- fast_batch.lua has a shortcut for this: change both.
+function extend(name, owner, token, stripe, ttl)
   if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local lock, fence = space.lock .. name, space.fence .. stripe
   local is_own, held, value = lock_of(lock, owner)
@@ -851,7 +1074,7 @@ local function extend(name, owner, token, stripe, ttl)
 end
 
 -- Sets the lock again if it is missing, and extends it otherwise.
-local function restore(name, owner, token, stripe, ttl)
+function restore(name, owner, token, stripe, ttl)
   if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local is_own_grace, left_ms = grace_of(name, owner)
   if is_own_grace == false then return HELD, left_ms end
@@ -867,7 +1090,7 @@ local function restore(name, owner, token, stripe, ttl)
 end
 
 -- Writes a larger token into the owner's lock.
-local function advance_token(name, owner, token, stripe)
+function advance_token(name, owner, token, stripe)
   local lock, fence = space.lock .. name, space.fence .. stripe
   local drawn = drawn_from(fence)
   local is_own, held, value = lock_of(lock, owner)
@@ -881,7 +1104,7 @@ local function advance_token(name, owner, token, stripe)
 end
 
 -- Sets a grace lock, unless another owner has the lock or a grace lock.
-local function grace(name, owner, ttl)
+function grace(name, owner, ttl)
   local ttl_ms = tonumber(ttl)
   if ttl_ms > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
   local is_own, code, value = lock_of(space.lock .. name, owner)
@@ -897,7 +1120,7 @@ local function grace(name, owner, ttl)
   return yes(0)
 end
 
-local function validate(name, owner)
+function validate(name, owner)
   local lock = space.lock .. name
   local is_own, held, value = lock_of(lock, owner)
   if is_own then return yes(token_of(lock, held)) end
@@ -907,118 +1130,62 @@ local function validate(name, owner)
   if is_own_grace then return yes(0) end
   return HELD, left_ms
 end
+end
 
--- The wait queue of a lock. Whoever frees the lock grants it to the first waiter, in the same step. The
--- queue is a hint, never a vote: if it cannot be read, nobody waits, and all other operations still work.
+local restore_or_claim, place_of, tend_queue, enqueue, keep_place, hand_over, leave_queue
+do -- queue.lua
+-- luacheck: globals restore_or_claim place_of enqueue keep_place hand_over leave_queue tend_queue space
+-- luacheck: read globals call pcall_redis min max floor text_of now_us quarantine_ms trouble is_cluster count_eavesdroppers
+-- luacheck: read globals GRANTED HELD MISSING WAITING take restore has_room_for_queues
+-- luacheck: read globals client_of queue_of open_queue rank_of add_waiter remove_waiter close_queue
+--
+-- The wait queue of a lock. Whoever frees the lock grants it to the first waiter, in the same step. The queue is a hint, never a vote.
+--
+-- Only a fresh request is granted: one younger than a quarter of its TTL. So a waiter near the front asks again within that time. A
+-- backlog of such waiters would keep this server overloaded. So a waiter behind the front of a slow queue is told that it is far. It then
+-- only keeps its place, which is cheap and needed once in a TTL. When it reaches the front, it is reminded to ask again.
 --
 -- A holder whose lock is missing here, after an outage for example, would never find it free between two waiters. So a
 -- restore that finds another lock leaves a claim. The next release runs that restore again, before it looks for a waiter.
 -- Nothing else does: the claim's owner may be gone, and a caller that finds the lock free must get it.
 
-local QUEUE_MS = 15000 -- how long a queue lasts after the last request
-local QUEUE_MS_TEXT = tostring(QUEUE_MS) -- Redis would format a number for each command
 local QUEUE_LEN_MAX = 1024
+local FRONT_LEN = 2 -- a reminded waiter has the time of two hand-overs to ask again
+local FAR = 1048576 -- added to the number of waiters ahead. Clients up to 0.1.8 then ask as seldom as they ever do
 local TICKET_SLACK_US = 500000 -- how far a ticket may be from this server's clock, not counting the time waited
 local TICKET_AGE_US_MAX = 3600000000
 
-local QUEUES_MAX = 4096
-
--- Remembers which names have a queue, so that other names need no extra call. If there are too many, any name may have one for a while.
-local function remember_queue(name)
-  space.queue_until_us = now_us + (QUEUE_MS + 1000) * 1000
-  if space.queued[name] then return end
-  if space.queued_len == QUEUES_MAX then
-    space.queued, space.queued_len, space.any_queued_until_us = {}, 0, space.queue_until_us
-    update_plain(space)
-  end
-  space.queued[name], space.queued_len = true, space.queued_len + 1
-end
-
-local function forget_queue(name)
-  if space.queued[name] then space.queued[name], space.queued_len = nil, space.queued_len - 1 end
-end
-
-local function has_queue(name)
-  return now_us < space.queue_until_us and (space.queued[name] or now_us < space.any_queued_until_us)
-end
-
--- Returns the claim on a lock, or nil. Claims exist only in memory, as the value in `space.queued`.
-local function claim_on(name)
-  local claim = space.queued[name]
-  return claim ~= true and claim and now_us < claim.until_us and claim or nil
-end
-
 -- Restores a lock, or leaves a claim if another owner has it. Of two claims, the later lease's stays. An extend leaves
--- none: it may have been on its way since before an outage, and its claim would block the lock for nobody.
-local function restore_or_claim(name, owner, token, stripe, ttl)
+-- none: it may have been on its way since before an outage, and its claim would block the lock for nobody. A claim
+-- needs no room in the budget, because a lock has at most one.
+function restore_or_claim(name, owner, token, stripe, ttl)
   local code, value = restore(name, owner, token, stripe, ttl)
-  if code ~= HELD then return code, value end
-  remember_queue(name)
-  local other = claim_on(name)
-  if not other or tonumber(other.token) <= tonumber(token) then
-    space.queued[name] = {owner = owner, token = token, stripe = stripe, until_us = now_us + ttl * 1000}
+  local queue = code == HELD and open_queue(name)
+  if queue and not (queue.claim and tonumber(queue.claim.token) > tonumber(token)) then
+    queue.claim = {owner = owner, token = token, stripe = stripe, until_us = now_us + ttl * 1000}
+    queue.ends_us = min(queue.ends_us, queue.claim.until_us)
   end
   return code, value
 end
 
 -- Grants the free lock to the holder that has claimed it, until the end that its renewal asked for. The holder finds it at
 -- its next renewal. Returns whether it got the lock.
-local function grant_claim(name)
-  local claim = claim_on(name)
+local function grant_claim(name, queue)
+  local claim = queue.claim
   if not claim then return false end
-  space.queued[name] = true
+  queue.claim = nil
   local left_ms = min(floor((claim.until_us - now_us) / 1000), space.ttl_ms)
   -- An error in this restore must not fail the request that freed the lock.
   local is_done, code = pcall(restore, name, claim.owner, claim.token, claim.stripe, left_ms)
   return is_done and code == GRANTED
 end
 
--- Returns the first half of an owner id, which names the client. All owners of a client share one place in a queue.
-local function client_of(owner)
-  return sub(owner, 1, 16)
-end
-
 -- Returns a waiter's place in the queue. The ticket tells how long it has waited. A wrong clock must not keep it first forever.
-local function place_of(proposal, ticket)
+function place_of(proposal, ticket)
   local proposed = tonumber(proposal)
   local clamped = min(max(proposed, now_us - TICKET_SLACK_US), now_us + TICKET_SLACK_US)
   local place = tonumber(ticket or proposal) - proposed + clamped
   return min(max(place, now_us - TICKET_AGE_US_MAX), now_us + TICKET_SLACK_US)
-end
-
--- Removes the clients from this rank on whose requests have expired, up to the first one that still waits. `step` is 1 to
--- go towards the end of the queue, and -1 towards its front.
-local function remove_gone(name, queue, rank, step)
-  for _ = 1, QUEUE_LEN_MAX do
-    local client = rank >= 0 and call('ZRANGE', queue, rank, rank)[1]
-    if not client or read_text(space.waiter .. client .. ':' .. name) then return end
-    call('ZREM', queue, client)
-    rank = rank + min(step, 0)
-  end
-end
-
--- Adds a waiter to the queue, or moves it, and stores its request. Returns how many waiters are ahead of it, or nil if it could not join.
-local function enqueue(name, owner, proposal, stripe, ttl, ticket)
-  local queue, client = space.queue .. name, client_of(owner)
-  local added = pcall_redis('ZADD', queue, text_of(place_of(proposal, ticket), ticket), client)
-  if type(added) ~= 'number' then return nil end
-  remember_queue(name)
-  call('PEXPIRE', queue, QUEUE_MS_TEXT)
-  local is_full = added == 1 and call('ZCARD', queue) > QUEUE_LEN_MAX
-  -- Waiters that ask again keep the queue alive, so they remove the dead ones beside them. Most waiters never do.
-  if added == 0 or is_full then
-    local rank = call('ZRANK', queue, client)
-    remove_gone(name, queue, rank + 1, 1)
-    remove_gone(name, queue, rank - 1, -1)
-  end
-  if is_full and call('ZCARD', queue) > QUEUE_LEN_MAX then call('ZREMRANGEBYRANK', queue, -1, -1) end
-  local ahead = call('ZRANK', queue, client)
-  if not ahead then return nil end
-  -- The waiter may have stalled, so its grant lasts half of its TTL until it renews. It asks again before this request expires.
-  local given_ms = max(floor(tonumber(ttl) / 2), 1)
-  local request = owner .. ' ' .. proposal .. ' ' .. stripe .. format(' %d', given_ms)
-  call('SET', space.waiter .. client .. ':' .. name, request, 'PX', format('%d', max(floor(given_ms / 2), 1)))
-  return ahead
 end
 
 -- Returns the command that reaches a client which listens on this server, or false. The message is empty, so it is no vote.
@@ -1027,80 +1194,144 @@ local function find_listener(channel)
   if is_cluster and redis.acl_check_cmd('SPUBLISH', channel, '') and pcall_redis('SPUBLISH', channel, '') == 1 then return 'SPUBLISH' end
   local heard = pcall_redis('PUBLISH', channel, '')
   if type(heard) ~= 'number' or heard == 0 then return false end
-  return (space.eavesdroppers == 0 or heard > count_eavesdroppers(space)) and 'PUBLISH'
+  space.eavesdroppers = space.eavesdroppers or count_eavesdroppers(space)
+  return heard > space.eavesdroppers and 'PUBLISH'
 end
 
--- Grants the free lock to a waiter if its client is listening. Returns the lock's TTL in ms, or nil if the lock is still free.
+-- Returns an eighth of a waiter's TTL. A waiter that is not far asks again within that time.
+local function pace_us(waiter)
+  return waiter.given_ms * 250
+end
+
+-- Call this at the end of each operation that may have changed a queue. Reminds the far waiters that have reached the front, and
+-- removes those whose client is gone.
+function tend_queue(name, queue)
+  local rank = 1
+  while rank <= FRONT_LEN and queue[rank] do
+    local waiter = queue[rank]
+    local channel = waiter.is_far and space.wake .. client_of(waiter.owner)
+    local publish = channel and find_listener(channel)
+    if publish then
+      call(publish, channel, name)
+      -- One that does not ask may be paused, and must make room at the front.
+      waiter.is_far, waiter.until_us = false, max(waiter.fresh_until_us, now_us + pace_us(waiter))
+      queue.ends_us, queue.reminded_us = min(queue.ends_us, waiter.until_us), now_us
+    end
+    if channel and not publish then remove_waiter(queue, rank) else rank = rank + 1 end
+  end
+  close_queue(queue)
+end
+
+local function waiting(ahead, left_ms)
+  return WAITING, ahead * 4294967296 + min(left_ms, 4294967295)
+end
+
+-- Adds a waiter to the queue for a lock that lasts left_ms, or moves it. If there is no room, the waiter gets the same reply, and
+-- finds the lock by asking. Any other reply would make it ask every few milliseconds.
+function enqueue(name, owner, proposal, stripe, ttl, ticket, left_ms)
+  local queue = queue_of(name) or has_room_for_queues() and open_queue(name)
+  if not queue then return waiting(0, left_ms) end
+  local earlier, place = queue.of[client_of(owner)], place_of(proposal, ticket)
+  if earlier then remove_waiter(queue, rank_of(queue, earlier.place, earlier.owner)) end
+  local rank = rank_of(queue, place, owner)
+  -- The waiter may have stalled, so its grant lasts half of its TTL until it renews.
+  local waiter = {owner = owner, proposal = proposal, stripe = stripe, given_ms = max(floor(ttl / 2), 1), place = place}
+  waiter.fresh_until_us = now_us + 2 * pace_us(waiter)
+  -- In a fast queue, the waiter gets the lock before it would ask again, and a reminder would only cost time. While the lock is
+  -- kept free, all who are ahead may be paused.
+  waiter.is_far = rank > FRONT_LEN and now_us >= queue.kept_until_us and now_us - queue[1].place >= pace_us(waiter)
+  waiter.until_us = waiter.is_far and now_us + 8 * pace_us(waiter) or waiter.fresh_until_us
+  add_waiter(queue, rank, waiter)
+  queue.ends_us = min(queue.ends_us, waiter.until_us)
+  if not earlier and (#queue > QUEUE_LEN_MAX or not has_room_for_queues()) then remove_waiter(queue, #queue) end
+  local ahead = rank - 1 + (waiter.is_far and FAR or 0)
+  tend_queue(name, queue)
+  return waiting(ahead, left_ms)
+end
+
+-- Keeps a far waiter's place for another TTL, without making its request fresh. Any other reply than WAITING tells it to ask again.
+function keep_place(name, owner)
+  local queue = queue_of(name)
+  if not queue then return MISSING, 0 end
+  tend_queue(name, queue)
+  local waiter = queue.of[client_of(owner)]
+  local left_ms = waiter and waiter.is_far and waiter.owner == owner and call('PTTL', space.lock .. name)
+  if not left_ms or left_ms < 0 then return MISSING, 0 end
+  waiter.until_us = now_us + 8 * pace_us(waiter)
+  return waiting(FAR + rank_of(queue, waiter.place, owner) - 1, left_ms)
+end
+
+-- Grants the free lock to a waiter if its client is listening. Returns whether it did.
 -- The notification is a vote, and is never taken back: replicas and other nodes of a cluster deliver it too, and are not counted.
-local function grant_to(name, request)
-  local owner, proposal, stripe, given_ms = match(request, '^(%x+) (%d+) (%d+) (%d+)$')
-  local channel = owner and space.wake .. client_of(owner)
-  local publish = channel and find_listener(channel)
-  local token = publish and take(space.lock .. name, owner, proposal, stripe, given_ms)
-  if not token then return nil end
+local function grant_to(name, waiter)
+  local owner, proposal = waiter.owner, waiter.proposal
+  local channel = space.wake .. client_of(owner)
+  local publish = find_listener(channel)
+  local token = publish and take(space.lock .. name, owner, proposal, waiter.stripe, waiter.given_ms)
+  if not token then return false end
   call(publish, channel, name .. ' ' .. owner .. ' ' .. proposal .. ' ' .. text_of(token, proposal) .. ' ' .. space.voter)
-  return tonumber(given_ms)
+  return true
 end
 
--- Grants the free lock to the first waiter that is listening, but never to the asker, nor to a waiter that has not waited
--- longer than the asker. Returns the TTL of the waiter's lock in ms, or nil. A release has no asker, and serves a claim first.
-local function hand_over(name, asker, place)
+-- Grants the free lock to the first fresh waiter that is listening, but never to the asker, nor to a waiter that has not waited
+-- longer than the asker. Returns for how many ms the lock is another's, or nil. A release has no asker, and serves a claim first.
+--
+-- A waiter that was just reminded must not lose its turn to a quicker one, so the lock is kept free for it. Only a release begins that,
+-- because any number of paused waiters could otherwise take turns at keeping it.
+function hand_over(name, queue, asker, place)
   if quarantine_ms > 0 or trouble then return nil end -- a grant would be a vote
   if now_us < space.grace_until_us and call('EXISTS', space.grace .. name) == 1 then return nil end
-  if not asker and grant_claim(name) then return nil end
-  local queue = space.queue .. name
-  for _ = 1, QUEUE_LEN_MAX do
-    local first = place and pcall_redis('ZRANGE', queue, '0', '0', 'WITHSCORES') or pcall_redis('ZRANGE', queue, '0', '0')
-    local client = first[1]
-    if not client then
-      if not claim_on(name) then forget_queue(name) end
-      return nil
+  if not asker and grant_claim(name, queue) then return nil end
+  local own, rank = asker and queue.of[asker], 1
+  while queue[rank] do
+    local waiter = queue[rank]
+    if waiter == own then remove_waiter(queue, rank) end
+    if waiter == own or place and place <= waiter.place then return nil end
+    if now_us < waiter.fresh_until_us then
+      remove_waiter(queue, rank)
+      if grant_to(name, waiter) then return waiter.given_ms end
+    else
+      if not asker then queue.kept_until_us = (waiter.is_far and now_us or queue.reminded_us) + floor(waiter.given_ms / 8) * 1000 end
+      if now_us < queue.kept_until_us then return (queue.kept_until_us - now_us) / 1000 end
+      rank = rank + 1
     end
-    if client ~= asker and place and place <= tonumber(first[2]) then return nil end
-    call('ZREM', queue, client)
-    local key = space.waiter .. client .. ':' .. name
-    local request = read_text(key)
-    call('DEL', key)
-    if client == asker then return nil end
-    local given_ms = request and grant_to(name, request)
-    if given_ms then return given_ms end
   end
   return nil
 end
 
 -- Removes an owner's request from the queue, and its claim.
-local function leave_queue(name, owner)
-  local claim = claim_on(name)
-  if claim and claim.owner == owner then space.queued[name] = true end
-  local client = client_of(owner)
-  local key = space.waiter .. client .. ':' .. name
-  if sub(read_text(key) or '', 1, 33) == owner .. ' ' then
-    call('DEL', key)
-    pcall_redis('ZREM', space.queue .. name, client)
-  end
+function leave_queue(queue, owner)
+  if queue.claim and queue.claim.owner == owner then queue.claim = nil end
+  local waiter = queue.of[client_of(owner)]
+  if waiter and waiter.owner == owner then remove_waiter(queue, rank_of(queue, waiter.place, owner)) end
+end
 end
 
+local acquire, release
+do -- acquire_release.lua
 -- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
 
 -- With a ticket, the caller joins the wait queue if it does not get the lock.
-local function acquire(name, owner, proposal, stripe, ttl, ticket)
+function acquire(name, owner, proposal, stripe, ttl, ticket)
   if ttl - space.ttl_ms > 0 then return TTL_TOO_LONG, space.ttl_ms end
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
 
   local lock = space.lock .. name
   local is_own_grace, left_ms = grace_of(name, owner)
   local found -- the lock's value
-  if is_own_grace ~= false and has_queue(name) then
+  local queue = is_own_grace ~= false and queue_of(name)
+  if queue then
     -- A lock with a queue is nearly always held, so this read usually decides.
     found = pcall_redis('GET', lock)
-    if not found and call('EXISTS', space.queue .. name) == 1 then
-      left_ms = hand_over(name, client_of(owner), place_of(proposal, ticket))
+    if not found then
+      left_ms = hand_over(name, queue, client_of(owner), place_of(proposal, ticket))
+      tend_queue(name, queue)
     end
   end
 
   if not left_ms then
     if not found then
-      if copies.len >= COPIES_MAX and call('EXISTS', lock) == 0 then return REFUSED, FULL end
+      if is_copying and why_full() and call('EXISTS', lock) == 0 then return REFUSED, why_full() end
       local token, refusal
       token, found, refusal = take(lock, owner, proposal, stripe, ttl)
       if token then return GRANTED, token end
@@ -1117,78 +1348,99 @@ local function acquire(name, owner, proposal, stripe, ttl, ticket)
     left_ms = value
   end
 
-  local ahead = ticket and enqueue(name, owner, proposal, stripe, ttl, ticket)
-  if not ahead then return HELD, left_ms end
-  return WAITING, ahead * 4294967296 + min(left_ms, 4294967295)
+  if not ticket then return HELD, left_ms end
+  return enqueue(name, owner, proposal, stripe, ttl, ticket, left_ms)
 end
 
 -- Deletes the owner's lock and grace lock, and grants the lock to the first waiter.
-local function release(name, owner)
+function release(name, owner)
   local is_own_grace = grace_of(name, owner)
   if is_own_grace then delete(space.grace .. name) end
   local lock = space.lock .. name
   local is_own, code, value = lock_of(lock, owner)
   if is_own then delete(lock) end
-  if has_queue(name) then
-    leave_queue(name, owner)
+  local queue = queue_of(name)
+  if queue then
+    leave_queue(queue, owner)
     -- A release that freed nothing must not grant the lock to a waiter.
-    if is_own or is_own_grace and is_own == nil then hand_over(name) end
+    if is_own or is_own_grace and is_own == nil then hand_over(name, queue) end
+    tend_queue(name, queue)
   end
   if is_own or is_own_grace then return RELEASED, 0 end
   if is_own == nil then return MISSING, 0 end
   return code, value
 end
+end
 
+local has_room_for_jobs, copy_job, job_left_ms, lost_jobs_us, last_start, last_start_before_set, record_start
+do -- schedule.lua
 -- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
 --
 -- After each start, a client writes the marks NAME@tick and NAME@open. It may also delete NAME@open after reading it. Clients before
 -- 0.1.7 do both by SET, which this library does not see. So a mark's copy ends wherever such a write may follow.
 
 local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
--- Each needs this much of maxmemory, and uses about a tenth of that. Redis 8 counts them, and they must not fill a small cache for weeks.
-local JOB_COPY_BYTES = 4096
 
--- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist.
-local function copy_job(key, value, ttl)
-  drop_note(job_copies, key)
-  local has_room = job_copies.len < JOB_COPIES_MAX and (max_bytes == 0 or job_copies.len * JOB_COPY_BYTES < max_bytes)
-  if has_room then return add_note(job_copies, key, value, ttl) end
-  space.uncopied_job_us = now_us
-  if is_cluster then space.lost_job_us = now_us end -- nothing counts the keys that a migration takes
+-- They last for weeks, so the budget applies even where the server does not count them.
+function has_room_for_jobs()
+  return job_copies.len < JOB_COPIES_MAX and job_copies.bytes < budget_bytes / 2
 end
 
--- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
-local function last_start(name, _, period)
-  local key = space.last_start .. name
+-- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist. Returns whether there was room.
+function copy_job(key, value, ttl)
+  drop_note(job_copies, key)
+  if has_room_for_jobs() then
+    add_note(job_copies, key, value, ttl)
+    return true
+  end
+  space.uncopied_job_us, space.uncopied_until_us = now_us, max(space.uncopied_until_us, now_us + ttl * 1000)
+  if is_cluster then space.lost_job_us = now_us end -- nothing counts the keys that a migration takes
+  return false
+end
+
+-- Puts an evicted record back. Returns its PTTL and its copy.
+function job_left_ms(key)
   local left_ms, copy = call('PTTL', key), note_on(job_copies, key)
   if copy and copy[2] and left_ms <= 0 and now_us < copy[1] then
     left_ms = (copy[1] - now_us) / 1000
     call('SET', key, copy[2], 'PX', format('%.0f', left_ms))
   end
-  if left_ms > 0 then return HELD, left_ms end
+  return left_ms, copy
+end
+
+-- Returns the time after which this server has forgotten no record. With a key, it first checks whether a migration has taken that.
+function lost_jobs_us(key)
   if space.lost_job_us < space.uncopied_job_us and has_evicted() then handle_loss(space, EVICTED) end
-  check_key(key)
-  local lost_us = max(space.quarantine_until_us, space.lost_job_us)
+  if key then check_key(key) end
+  return max(space.quarantine_until_us, space.lost_job_us)
+end
+
+-- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
+function last_start(name, _, period)
+  local key = space.last_start .. name
+  local left_ms, copy = job_left_ms(key)
+  if left_ms > 0 then return HELD, left_ms end
+  local lost_us = lost_jobs_us(key)
   if copy and not copy[2] or now_us - lost_us < tonumber(period) * 1000 then return QUARANTINED, 0 end
   return GRANTED, 0
 end
 
 -- The same for a client that writes marks by SET.
-local function last_start_before_set(name, owner, period)
+function last_start_before_set(name, owner, period)
   local code, value = last_start(name, owner, period)
   if find(name, '@open$') then drop_note(job_copies, space.last_start .. name) end
   return code, value
 end
 
--- Records that the job starts now. Only the holder of the lock may do so.
-local function record_start(name, owner, period)
+-- Records that the job starts now. Only the holder of the lock may do so. The value is 1 if the start needs a copy, and has none.
+function record_start(name, owner, period)
   local is_own, code, value = lock_of(space.lock .. name, owner)
   if is_own == nil then return MISSING, 0 end
   if not is_own then return code, value end
   local key = space.last_start .. name
   call('SET', key, owner, 'PX', period)
+  local lacks_copy = is_copying and not copy_job(key, owner, period)
   if is_copying then
-    copy_job(key, owner, period)
     -- Without a tick, the next start would pass for the first, after which half a period is enough. A tick lasts 15 tenths of the
     -- schedule's period, and a start 9.
     copy_job(key .. '@tick', nil, floor(period * 15 / 9))
@@ -1196,13 +1448,17 @@ local function record_start(name, owner, period)
   elseif is_cluster then
     add_note(space.expected, key, nil, period)
   end
-  return yes(0)
+  return yes(lacks_copy and 1 or 0)
+end
 end
 
+local LENGTHS, run_operation, at, begin
+do -- batch.lua
 -- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be.
 --   a NAME OWNER PROPOSAL STRIPE TTL          acquire
 --   w NAME OWNER PROPOSAL STRIPE TTL          acquire or wait; the proposal is the ticket
 --   q NAME OWNER PROPOSAL STRIPE TTL TICKET   acquire or wait
+--   k NAME OWNER                              keep a far waiter's place
 --   e NAME OWNER TOKEN STRIPE TTL             extend
 --   h NAME OWNER TOKEN STRIPE TTL             restore, or claim
 --   r NAME OWNER TOKEN STRIPE                 advance token
@@ -1217,21 +1473,22 @@ end
 local operations = {
   a = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl) end,
   w = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl, proposal) end,
-  q = acquire, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
+  q = acquire, k = keep_place, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
   s = unless_revoked(grace), v = validate, x = release, l = last_start_before_set, m = last_start, t = record_start,
 }
 -- The number of arguments of each operation, including its letter.
-local LENGTHS = {a = 6, w = 6, q = 7, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
+LENGTHS = {a = 6, w = 6, q = 7, k = 3, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
 -- Operations that may use more memory: refused while the server is out of memory.
 local GROWS = {a = true, w = true, q = true, h = true, s = true, t = true}
 
-local function run_operation(letter, name, owner, third, fourth, fifth, sixth)
+function run_operation(letter, name, owner, third, fourth, fifth, sixth)
   if trouble and letter ~= 'x' then return REFUSED, trouble end
   if is_copying then put_back_locks(name) end
   return operations[letter](name, owner, third, fourth, fifth, sixth)
 end
 
-local at, filled -- the index of the next operation's arguments, and the length of the reply
+at = nil     -- the index of the next operation's arguments
+local filled -- the length of the reply
 
 -- Runs operations up to the last one, or until one raises an error.
 local function run_on(arguments, reply, is_out_of_memory)
@@ -1248,13 +1505,16 @@ local function run_on(arguments, reply, is_out_of_memory)
 end
 
 -- Prepares a batch on a space, for a caller that expects this voter. Returns the reason why nothing may run, or nil.
-local function begin(name, voter)
+function begin(name, voter)
   space = spaces[name]
   if space then now_us = clock_by_record() end
   if not space or is_inspection_due() then
     read_clock()
     local reason = settle(name)
     if reason then return reason end
+  elseif now_us >= space.touch_us then -- another space has had the inspection, and PTTL is no use of a key
+    pcall_redis('GET', space.member)
+    space.touch_us = now_us + INSPECTION_US
   end
   if voter ~= space.voter then return 'it does not vote as this member of this set' end
   quarantine_ms, space.voted_us = 0, now_us
@@ -1280,14 +1540,17 @@ end
 
 function functions.lh_run(arguments) return run(arguments, false) end
 function functions.lh_run_oom(arguments) return run(arguments, true) end
+end
 
--- Most operations acquire a free lock, or release one that nobody waits for. Their callers pass complete keys and values, which saves a
+local space_of, begin_for, has_queue_or_copy, acquire_fast, acquire_by_keys, extend_by_keys, release_by_keys
+do -- fast_path.lua
+-- Most operations acquire a free lock, extend one, or release one that nobody waits for. Their callers pass complete keys and values, which saves a
 -- third of the time. Whatever does not qualify takes the general path, so the result is always the same.
 --
 -- CALLER is SPACE and VOTER, separated by a space character. LOCK and FENCE are keys. HOLDER is OWNER:PROPOSAL, and OWNER: ends with its colon.
 
 -- Returns the space that a caller names, or nil if this server is not the voter that the caller expects. Later calls find it in `callers`.
-local function space_of(caller)
+function space_of(caller)
   local name, voter = match(caller, '^(%S+) (.*)$')
   local of = spaces[name]
   if not of or of.voter ~= voter then return nil end
@@ -1296,17 +1559,17 @@ local function space_of(caller)
 end
 
 -- The same as `begin`, in fewer steps while no inspection is due and the server votes.
-local function begin_for(caller)
+function begin_for(caller)
   local of = callers[caller] or space_of(caller)
   if not of then return begin(match(caller, '^(%S+) (.*)$')) end
   local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
   if time_us < inspected_us or time_us >= inspected_us + INSPECTION_US or time_us < of.quarantine_until_us or counts_evictions
-    or replication and not of.failovers then return begin(of.name, of.voter) end
+    or is_copying and time_us >= of.touch_us or replication and not of.failovers then return begin(of.name, of.voter) end
   space, now_us, of.voted_us, quarantine_ms, trouble = of, time_us, time_us, 0, false
 end
 
 -- Whether a lock has a queue, or a copy of another value than `held`. Ask only while there are queues or copies: a call costs time.
-local function has_queue_or_copy(lock, held)
+function has_queue_or_copy(lock, held)
   if space.queued_len > 0 and space.queued[sub(lock, #space.lock + 1)] then return true end
   local copy = note_on(copies, lock)
   return copy and copy[2] ~= held
@@ -1314,11 +1577,11 @@ end
 
 -- Acquires a free lock, unless there is a quarantine or any grace lock. Returns true if its token is the proposal, otherwise that token,
 -- or nothing if the general path must decide.
-local function acquire_fast(lock, holder, fence, ttl)
+function acquire_fast(lock, holder, fence, ttl)
   local of, proposal = space, sub(holder, 34)
   local ahead_us = proposal - now_us
   if now_us < of.plain_from_us or trouble or ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US
-    or (is_copying or of.queued_len > 0) and (copies.len >= COPIES_MAX or has_queue_or_copy(lock)) then return end
+    or (is_copying or of.queued_len > 0) and (why_full() or has_queue_or_copy(lock)) then return end
   if ttl ~= of.fit_ttl then
     if ttl - of.ttl_ms > 0 then return end
     of.fit_ttl = ttl
@@ -1329,21 +1592,26 @@ local function acquire_fast(lock, holder, fence, ttl)
 end
 
 -- The general path, for the same arguments. TICKET defaults to the proposal, and 0 means acquire only.
-local function acquire_by_keys(lock, holder, fence, ttl, ticket)
+function acquire_by_keys(lock, holder, fence, ttl, ticket)
   local name, proposal = sub(lock, #space.lock + 1), sub(holder, 34)
   return run_operation(ticket == '0' and 'a' or 'q', name, sub(holder, 1, 32), proposal, sub(fence, #space.fence + 1), ttl, ticket or proposal)
 end
 
-local function release_by_keys(lock, owner)
-  return run_operation('x', sub(lock, #space.lock + 1), sub(owner, 1, 32))
+function extend_by_keys(lock, holder, fence, ttl)
+  return run_operation('e', sub(lock, #space.lock + 1), sub(holder, 1, 32), sub(holder, 34), sub(fence, #space.fence + 1), ttl)
 end
 
+function release_by_keys(lock, owner)
+  return run_operation('x', sub(lock, #space.lock + 1), sub(owner, 1, 32))
+end
+end
+
+do -- single.lua
 -- Calls with one operation, in the terms of fast_path.lua:
 --   lh_acquire CALLER LOCK HOLDER FENCE TTL [TICKET]   acquire or wait; TICKET defaults to the proposal, and 0 means acquire only
 --   lh_release CALLER LOCK OWNER:                      release
 -- lh_acquire returns only the clock if it acquired the lock with the proposal as its token. lh_release returns 0 if it released the lock.
 -- Otherwise they do the same as lh_run, and return its reply.
-do
 
 -- Runs an operation as a batch of one would, and returns that batch's reply.
 local function run_one(operation, ...)
@@ -1381,22 +1649,23 @@ end
 functions.lh_acquire, functions.lh_release = acquire_one, release_one
 end
 
+do -- fast_batch.lua
 -- lh_batch CALLER LETTERS TTL ARGUMENT...: runs operations in order, like lh_run. Every argument costs time, so LETTERS has one letter
--- for each operation, and most acquisitions share the TTL. Besides the letters of batch.lua, there are these, in the terms of fast_path.lua:
+-- for each operation, and most share the TTL. Besides the letters of batch.lua, there are these, in the terms of fast_path.lua:
 --   A LOCK HOLDER FENCE              acquire
 --   W LOCK HOLDER FENCE              acquire or wait; the proposal is the ticket
 --   Q LOCK HOLDER FENCE TTL TICKET   acquire or wait; the ticket 0 means acquire only
 --   X LOCK OWNER:                    release
--- Returns only the clock if each operation released its lock, or acquired it with the proposal as its token. Otherwise the same as lh_run.
-do
+--   Y LOCK HOLDER FENCE              extend; HOLDER has the lease's token. Version 12 would take a letter before X for an acquisition
+-- Returns only the clock if each operation released its lock, or holds it with the token in HOLDER. Otherwise the same as lh_run.
 
-local ACQUIRE, WAIT, WITH_TERMS, RELEASE = byte('AWQX', 1, 4) -- RELEASE follows the other three, and precedes all of batch.lua
-local WIDTHS = {[ACQUIRE] = 3, [WAIT] = 3, [WITH_TERMS] = 5, [RELEASE] = 2} -- the number of arguments, by the letter's code
+local ACQUIRE, WAIT, WITH_TERMS, RELEASE, EXTEND = byte('AWQXY', 1, 5) -- RELEASE follows the acquisitions, and EXTEND precedes all of batch.lua
+local WIDTHS = {[ACQUIRE] = 3, [WAIT] = 3, [WITH_TERMS] = 5, [RELEASE] = 2, [EXTEND] = 3} -- the number of arguments, by the letter's code
 for letter, length in pairs(LENGTHS) do WIDTHS[byte(letter)] = length - 1 end
 
 local index        -- the number of the next operation
 local reply        -- nil until an operation needs more than the clock; it has gaps for the others
-local deleted = {} -- all calls use the same table, because growing one is slow
+local deleted, revocations = {}, {} -- all calls use the same tables, because growing one is slow
 
 local function answer(number, code, value)
   reply = reply or {now_us}
@@ -1437,8 +1706,37 @@ end
 local function run_general(arguments, letter)
   if letter == RELEASE then return release_by_keys(arguments[at], arguments[at + 1]) end
   if letter == WITH_TERMS then return acquire_by_keys(unpack(arguments, at, at + 4)) end
-  if letter > RELEASE then return run_operation(string.char(letter), unpack(arguments, at, at + 5)) end
+  if letter == EXTEND then return extend_by_keys(arguments[at], arguments[at + 1], arguments[at + 2], arguments[3]) end
+  if letter > EXTEND then return run_operation(string.char(letter), unpack(arguments, at, at + 5)) end
   return acquire_by_keys(arguments[at], arguments[at + 1], arguments[at + 2], arguments[3], letter == ACQUIRE and '0')
+end
+
+-- Whether any owner of the next `count` renewals may be revoked. One EXISTS asks for all.
+local function may_be_revoked(arguments, count)
+  local prefix = space.revoked
+  for number = 1, count do
+    local key = prefix .. sub(arguments[at + 3 * number - 2], 1, 32)
+    if is_copying and note_on(copies, key) then return true end
+    revocations[number] = key
+  end
+  return pcall_redis('EXISTS', unpack(revocations, 1, count)) ~= 0
+end
+
+-- Runs the next renewals.
+local function extend_adjacent(arguments, letters)
+  local _, last = find(letters, '^Y+', index)
+  local ttl = arguments[3]
+  local is_plain = now_us >= space.plain_from_us and not trouble and ttl - space.ttl_ms <= 0 and not may_be_revoked(arguments, last - index + 1)
+  while index <= last do
+    local lock, holder = arguments[at], arguments[at + 1]
+    if is_plain and pcall_redis('GET', lock) == holder and not (is_copying and has_queue_or_copy(lock, holder)) then
+      prolong(lock, holder, ttl)
+    else
+      answer(index, run_general(arguments, EXTEND))
+      is_plain = is_plain and now_us >= space.plain_from_us
+    end
+    at, index = at + 3, index + 1
+  end
 end
 
 -- Runs operations up to the last one, or until one raises an error.
@@ -1446,7 +1744,9 @@ local function run_fast_on(arguments, letters)
   local count = #letters
   while index <= count do
     local letter, from = byte(letters, index), at
-    if letter ~= RELEASE or not release_adjacent(arguments, letters) then
+    if letter == EXTEND then
+      extend_adjacent(arguments, letters)
+    elseif letter ~= RELEASE or not release_adjacent(arguments, letters) then
       local token = letter < RELEASE
         and acquire_fast(arguments[from], arguments[from + 1], arguments[from + 2], arguments[letter == WITH_TERMS and from + 3 or 3])
       if not token then
@@ -1486,6 +1786,7 @@ function functions.lh_batch(arguments)
 end
 end
 
+do -- write.lua
 -- lh_write SPACE KEY VALUE MS: does the same as SET KEY VALUE PX MS. A revocation or a job's mark also gets a copy, if this server keeps any.
 
 function functions.lh_write(arguments)
@@ -1498,7 +1799,48 @@ function functions.lh_write(arguments)
   if find(key, space.last_start, 1, true) == 1 then copy_job(key, value, ttl) end
   return 0
 end
+end
 
+do -- carry.lua
+-- luacheck: globals functions has_voted space
+-- luacheck: read globals begin call read_text find max now_us is_copying job_copies note_on
+-- luacheck: read globals copy_job has_room_for_jobs job_left_ms lost_jobs_us
+--
+-- lh_carry SPACE, followed by KEY TEXT UNTIL_MS for some records of jobs. An operator's command copies them from other members.
+--
+-- It writes each key that is missing, to expire at that time of this server's clock. So a time of 0 only reads the key. A server that keeps
+-- copies also copies each record that it has loaded or inherited. Returns {clock in us, the time after which this server has forgotten no
+-- record, ...} with the PTTL and the text of each key.
+
+local function copy_once(key, text, left_ms)
+  local copy = note_on(job_copies, key)
+  if copy and copy[2] then return end
+  if has_room_for_jobs() then return copy_job(key, text, left_ms) end
+  -- The quarantine already accounts for its loss, so this adds no doubt.
+  space.uncopied_until_us = max(space.uncopied_until_us, now_us + left_ms * 1000)
+end
+
+function functions.lh_carry(arguments)
+  begin(arguments[1]) -- it is no vote, so a member that a move has left out may run it too
+  local reply = {now_us, lost_jobs_us()}
+  for at = 2, #arguments - 2, 3 do
+    local key, text, until_ms = unpack(arguments, at, at + 2)
+    if job_left_ms(key) <= 0 and until_ms * 1000 > now_us then
+      call('SET', key, text, 'NX', 'PXAT', until_ms)
+      has_voted[arguments[1]] = true -- as in lh_write
+    end
+    local left_ms, found = call('PTTL', key), read_text(key)
+    if not found then left_ms = 0 end
+    if is_copying and left_ms > 0 and find(key, space.last_start, 1, true) == 1 then copy_once(key, found, left_ms) end
+    reply[#reply + 1] = max(left_ms, 0)
+    reply[#reply + 1] = left_ms > 0 and found or ''
+  end
+  return reply
+end
+end
+
+local propose, votes_left_ms, confirm, roster_text
+do -- roster.lua
 -- In a set that is made for failovers, a member's old primary may keep serving some clients after its replica was promoted. So each
 -- process has a roster: an epoch, and an entry PROCESS:SINCE for each member. SINCE is the epoch in which the process entered.
 -- Clients count two votes together only if both processes have both entries.
@@ -1514,7 +1856,7 @@ local function is_new(entry, epoch)
   return match(entry, ':(%d+)$') == epoch
 end
 
-local function propose(epoch, ...)
+function propose(epoch, ...)
   local entries, roster, own = {...}, space.roster, nil
   if not match(epoch or '', '^[1-9]%d*$') then error({err = 'ERR expected EPOCH ENTRY ...'}) end
   for _, entry in ipairs(entries) do
@@ -1533,7 +1875,7 @@ end
 
 -- Returns how long a lease may last that has a vote of this member, or -1 if this process cannot tell. Its own votes end with its
 -- locks. Those of its predecessors end with its quarantine, but only once it is confirmed: until then, they may still vote.
-local function votes_left_ms()
+function votes_left_ms()
   if not (space.roster and space.roster.is_confirmed) then return -1 end
   local locks_ms = min(math.ceil((space.locks_until_us - now_us) / 1000), space.ttl_ms)
   return max(quarantine_left_ms(), locks_ms > 0 and outlasting_ms(locks_ms) or 0)
@@ -1541,7 +1883,7 @@ end
 
 -- `wait` is the longest time that the other members have named. Without it, the process waits for the longest TTL of any set. Its own
 -- record limits neither: a replica may have missed a set with a longer TTL, and a set may wait for the leases of an earlier one.
-local function confirm(process, epoch, wait)
+function confirm(process, epoch, wait)
   local roster = space.roster
   if space.process ~= process or not roster or roster.epoch ~= epoch or roster.is_confirmed then return end
   roster.is_confirmed = true
@@ -1552,13 +1894,15 @@ local function confirm(process, epoch, wait)
 end
 
 -- Returns EPOCH CONFIRMED MS ENTRY,... where MS is the roster's age, or an empty text if there is none.
-local function roster_text()
+function roster_text()
   local roster = space.roster
   if not roster then return '' end
   local age_ms = max(now_us - roster.proposed_us, 0) / 1000
   return format('%s %d %.0f %s', roster.epoch, roster.is_confirmed and 1 or 0, age_ms, concat(roster.entries, ','))
 end
+end
 
+do -- join.lua
 -- lh_join SPACE, then one of:
 --   look                                       only reply
 --   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it. A first set starts a
@@ -1577,13 +1921,15 @@ end
 --   propose EPOCH ENTRY ...                    accept a roster, in a set for failovers: see roster.lua
 --   confirm PROCESS EPOCH [MS]                 vote after a quarantine, because every member has accepted this roster
 --   new                                        an operator declares that this server has never voted, so that it need not wait
+--   withdraw                                   take that declaration back, unless this server has started in a set since
 --   forget                                     leave the set; starts a quarantine
 -- ID in `accept`, and NOW in `return`, must be this server's current id. A server that loses its data gets a new id, so late requests do
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
--- has voted and otherwise 0}. Strings may be empty. The trouble does not apply in a set for failovers.
-do
+-- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts}.
+-- The last four are otherwise 0. Strings may be empty.
+-- The trouble does not apply in a set for failovers.
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
@@ -1714,6 +2060,7 @@ local requests = {
 
   -- The data keeps no declaration, because old data may come back. It ends no quarantine for which there is a record of earlier votes.
   new = function()
+    if space.is_promoted then return end
     space.is_declared = space.started == '0'
     if not space.is_unknown or has_voted[space.name] then return end
     space.quarantine_until_us, space.is_unknown = 0, false
@@ -1721,6 +2068,14 @@ local requests = {
       space.view = space.view + 1 -- so that clients that wait for the quarantine look again
       write_record()
     end
+  end,
+
+  withdraw = function()
+    if not space.is_declared then return end
+    space.is_declared = false
+    -- A first set that it has accepted could start at any later time, without a wait.
+    if space.set ~= '-' and space.from == '-' then leave_set() end
+    doubt_address()
   end,
 
   forget = function()
@@ -1735,9 +2090,12 @@ local function join(arguments)
   local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
   request(unpack(arguments, 3))
   local left_ms = quarantine_left_ms()
+  -- Clients up to 0.1.7 offer a declaration unless the server says that it has voted.
+  local may_have_voted = has_voted[space.name] or space.is_promoted
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication_text() or '', space.process, peers_text(true), roster_text(),
-    space.is_precaution and 1 or 0, votes_left_ms(), has_voted[space.name] and 1 or 0}
+    space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
+    max(space.uncopied_until_us - now_us, 0) / 1000}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -1748,21 +2106,26 @@ local function ready(arguments, is_new)
   settle(name)
   check_some_keys()
   if is_new then requests.new() end
-  if replication and not space.failovers then return redis.error_reply('NOTREADY ' .. replication_text()) end
+  if is_new and space.is_promoted and not space.voter then
+    return redis.error_reply('NOTREADY ' .. PROMOTED .. '; it is not new, and votes up to 32 s after a client has given it a set')
+  end
+  if replication and not space.failovers then
+    -- On a server without a set, each command that allows replicas would create one.
+    local blank = space.set == '-' and match(replication, '^(.*), or run `')
+    return redis.error_reply('NOTREADY ' .. (blank and blank .. ', or see `leasehold doctor`' or replication))
+  end
   if space.failovers and not (is_new or space.roster and space.roster.is_confirmed) then
     return redis.error_reply('NOTREADY the other members do not count this process yet; the next client that reaches all of them, or `leasehold doctor`, sees to it')
   end
   local left_ms = quarantine_left_ms()
   if left_ms == 0 and not (space.voter or is_new) then
-    return redis.error_reply('NOTREADY it belongs to no set; the next client gives it a place, or `leasehold doctor` says what is missing')
+    return redis.error_reply('NOTREADY it belongs to no set; the next client gives it a place if the other servers have one, or `leasehold doctor` says what is missing')
   end
   if left_ms == 0 then return redis.status_reply('ready') end
-  local remedy = space.is_unknown and not has_voted[name]
-    and ', or at once if you know that no member of its set has ever voted and say so: FCALL lh_new 0 ' .. name or ''
   -- A blank server waits again when it gets a set.
   local when = space.set == '-' and not space.is_declared and 'up to 32 s after a client has given it a set'
     or format('in %d s', math.ceil(left_ms / 1000))
-  return redis.error_reply(format('NOTREADY %s; it votes %s%s', space.quarantine_reason, when, remedy))
+  return redis.error_reply(format('NOTREADY %s; it votes %s', space.quarantine_reason, when))
 end
 
 function functions.lh_join(arguments)
@@ -1773,10 +2136,10 @@ function functions.lh_ready(arguments) return ready(arguments, false) end
 function functions.lh_new(arguments) return ready(arguments, true) end
 end
 
+do -- show.lua
 -- lh_show SPACE NAME...: returns the state of each name, for operators, and changes nothing. The
 -- reply is {clock in us, ...} with seven fields for each name: lock, its PTTL, grace lock, its
 -- PTTL, number of waiters, why the lease was revoked, and who the client is. Strings may be empty.
-do
 
 local NAMES_MAX = 256
 
@@ -1786,6 +2149,12 @@ local function read_lock(key)
   local text, copy, copy_ms = read_text(key), copy_of(key)
   if copy and copy ~= text then return copy, copy_ms end
   return text or '', left_ms
+end
+
+-- Libraries before 14 kept a queue in a key. It soon expires, and its waiters rejoin meanwhile.
+local function count_earlier_waiters(name)
+  local waiters = pcall_redis('ZCARD', match(space.name, '^(.+)@') .. ':queue:' .. name)
+  return type(waiters) == 'number' and waiters or 0
 end
 
 local function show(arguments)
@@ -1799,15 +2168,14 @@ local function show(arguments)
     local lock, lock_ms = read_lock(space.lock .. name)
     local grace, grace_ms = read_lock(space.grace .. name)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
-    local waiters = pcall_redis('ZCARD', space.queue .. name)
-    local parts = {lock, lock_ms, grace, grace_ms, type(waiters) == 'number' and waiters or 0,
+    local parts = {lock, lock_ms, grace, grace_ms, max(count_waiters(name), count_earlier_waiters(name)),
       read_text(space.revoked .. owner) or copy_of(space.revoked .. owner) or '', read_text(space.client .. client_of(owner)) or ''}
     for _, part in ipairs(parts) do reply[#reply + 1] = part end
   end
   return reply
 end
 
--- lh_copies SPACE CURSOR PREFIX: like SCAN, for the copies of this space's locks and grace locks. Their keys may have been evicted.
+-- lh_copies SPACE CURSOR PREFIX: like SCAN, for the copies of this space's locks, grace locks or jobs. Their keys may have been evicted.
 
 local SCAN_LEN = 4096 -- a call ends with the shard in which it has read this many
 
@@ -1815,8 +2183,9 @@ local function scan_copies(arguments)
   read_clock()
   space = spaces[arguments[1]] or new_space(arguments[1])
   local cursor, prefix, keys, read = tonumber(arguments[2]), note_name(arguments[3]), {}, 0
+  local notes = arguments[3] == space.last_start and job_copies or copies
   repeat
-    for name, copy in pairs(copies.shards[format('%02x', cursor)] or {}) do
+    for name, copy in pairs(notes.shards[format('%02x', cursor)] or {}) do
       local key = now_us <= copy[1] and find(name, prefix, 1, true) == 1 and sub(name, #note_name('') + 1)
       if key and redis.acl_check_cmd('GET', key) then keys[#keys + 1] = key end
       read = read + 1
@@ -1838,18 +2207,19 @@ end
 functions.lh_show, functions.lh_copies, functions.lh_spaces = show, scan_copies, list_spaces
 end
 
+do -- upgrade.lua
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
 --   MULTI; FCALL lh_depart 0 SPACE NONCE; FUNCTION LOAD REPLACE ...; FCALL lh_arrive 0 SPACE NONCE; EXEC
 -- NONCE is random. Both functions return the number of spaces handed over.
-do
 
 local HANDOVER_MS = 10000
 
--- The fields of a space that are handed over. Key names are not, because another version may use different ones.
+-- The fields of a space that are handed over. Key names are not, because another version may use different ones. Nor are
+-- wait queues: waiters ask again, and their tickets give them their places back.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
-  'quarantine_reason', 'is_unknown', 'grace_until_us', 'queue_until_us', 'process', 'voted_us', 'view', 'peers',
+  'quarantine_reason', 'is_unknown', 'grace_until_us', 'process', 'voted_us', 'view', 'peers',
   'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
-  'lost_job_us', 'history'}
+  'lost_job_us', 'history', 'is_promoted', 'old_counter', 'uncopied_until_us'}
 
 local function depart(arguments)
   read_clock()
@@ -1884,7 +2254,12 @@ local function complete_space(state, arriving)
   end
   -- Up to version 11, only a declaration leaves a server outside a started set without the end of any quarantine.
   if state.is_declared == nil then space.is_declared = space.started == '0' and space.quarantine_until_us == 0 end
-  if arriving.has_voted then return end
+  -- Up to version 12, a promoted server accepted a declaration.
+  if state.is_promoted == nil and is_promoted then
+    space.is_promoted, space.is_declared = true, false
+    if space.is_precaution then space.quarantine_reason, space.is_precaution = PROMOTED, false end
+  end
+  if arriving.has_voted then return weigh_notes(space.expected) end
   -- Up to version 11, nothing tells whether a member has voted since its first wait, and `expected` is one table.
   local is_first_wait = space.is_unknown and now_us < space.quarantine_until_us
   has_voted[space.name] = (space.voter or space.from ~= '-') and not is_first_wait or nil
@@ -1904,17 +2279,17 @@ local function arrive(arguments)
   for name in pairs(arriving.has_voted or {}) do has_voted[name] = true end
   if arriving.copies then
     if next(spaces) then return 0 end -- outside a transaction, other calls may have made copies of their own
-    is_copying, copies, job_copies = true, arriving.copies, arriving.job_copies
+    is_copying, copies, job_copies = true, weigh_notes(arriving.copies), weigh_notes(arriving.job_copies)
   end
   local count = 0
   for name, state in pairs(arriving.noted_spaces or arriving.spaces) do
     if not spaces[name] then
       space = new_space(name)
       for field, value in pairs(state) do space[field] = value end
-      space.any_queued_until_us = space.queue_until_us
       space.failovers = is_for_failovers(space.members)
       complete_space(state, arriving)
       if is_copying and not arriving.copies then begin_copies(space) end
+      if is_copying then space.touch_us = 0 end
       update_plain(space)
       spaces[name], count = space, count + 1
     end
@@ -1951,6 +2326,7 @@ register('lh_acquire', {})
 register('lh_run_oom', {'allow-oom'})
 register('lh_release', {'allow-oom'})
 register('lh_write', {'allow-oom'})
+register('lh_carry', {'allow-oom'})
 register('lh_join', {'allow-oom'})
 register('lh_ready', {'allow-oom'})
 register('lh_new', {'allow-oom'})
