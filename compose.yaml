@@ -10,8 +10,7 @@ services:
   redis-1: { extends: { file: docker-compose.yml, service: redis-1 } }
   redis-2: { extends: { file: docker-compose.yml, service: redis-2 } }
   redis-3: { extends: { file: docker-compose.yml, service: redis-3 } }
-  # The profiles are repeated, so that `up` never starts new-set, whatever `extends` copies.
-  new-set: { extends: { file: docker-compose.yml, service: new-set }, profiles: [new-set] }
+  # The profiles are repeated, so that `up` starts only the servers, whatever `extends` copies.
   loadgen: { extends: { file: docker-compose.yml, service: loadgen }, profiles: [loadgen] }
   prometheus: { extends: { file: docker-compose.yml, service: prometheus }, profiles: [observe] }
   grafana: { extends: { file: docker-compose.yml, service: grafana }, profiles: [observe] }

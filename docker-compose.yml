@@ -3,7 +3,7 @@
 #
 #   echo COMPOSE_PROJECT_NAME=leasehold >>.env
 #   deploy/compose up -d
-#   deploy/compose run --rm new-set             # once: these servers have never voted
+#   cargo run -p leasehold-cli -- members create --endpoints redis://127.0.0.1:7001,redis://127.0.0.1:7002,redis://127.0.0.1:7003
 #   deploy/compose --profile observe down -v    # -v removes the data as well
 #
 # loadgen without Rust. The first use builds its image, and reports go to results/:
@@ -18,10 +18,8 @@
 # Valkey instead of Redis. Remove the data first, as above: neither promises to read the other's files.
 #   echo LEASEHOLD_IMAGE=valkey/valkey:9 >>.env
 #
-# With passwords: create the users ("Passwords" in docs/deploy.md, with LEASEHOLD_ENDPOINTS as above). These servers cannot save them:
-#   deploy/users.sh --no-save
-# So save them here, also after each change:
-#   users=$(REDISCLI_AUTH=$(sed -n 's/^ACL SETUSER admin .*>//p' ~/leasehold-users) redis-cli -p 7001 --user admin -e ACL LIST) && echo "$users" >deploy/users.acl
+# With passwords ("Passwords" in docs/deploy.md): write the users, also after each change of ~/leasehold-users:
+#   deploy/users.sh --print >deploy/users.acl
 # The servers run as another user, who must reach that file. It contains only hashes. On a host with SELinux, also run `chcon -R -t container_file_t deploy`:
 #   chmod a+x deploy && chmod a+r deploy/users.acl
 # Name that file and the user of the health checks, and start again. This restarts all three, which pauses grants for 31 s:
@@ -61,7 +59,7 @@ x-server: &server
     - "no"
     - --aclfile
     - "${LEASEHOLD_USERS:-}"
-  environment: &login
+  environment:
     # The user of the health check. Without passwords, everybody is the default user.
     LEASEHOLD_USER: "${LEASEHOLD_USER:-default}"
     REDISCLI_AUTH: "${LEASEHOLD_PASSWORD:-}"
@@ -102,29 +100,6 @@ services:
     <<: *server
     ports: ["127.0.0.1:7003:6379"]
     volumes: ["redis-3:/data", "./deploy:/etc/leasehold:ro"]
-
-  # Declares that the servers have never voted, so that the first lease needs no quarantine. A person runs it, once: `up` leaves it
-  # out. Repeated after a loss of data it could give one lease to two holders. A server that remembers its set ignores it.
-  new-set:
-    image: *image
-    profiles: ["new-set"]
-    volumes: ["./deploy/leasehold.lua:/leasehold.lua:ro"]
-    environment: *login
-    entrypoint: ["sh", "-euc"]
-    command:
-      - |
-        waited_s=0
-        for server in redis-1 redis-2 redis-3; do
-          until redis-cli --user $$LEASEHOLD_USER -h $$server PING 2>&1 | grep -qE "PONG|AUTH|NOPERM"; do
-            [ $$((waited_s += 1)) -le 60 ] || { echo "$$server does not answer; start it with: deploy/compose up -d" >&2; exit 1; }
-            sleep 1
-          done
-        done
-        for server in redis-1 redis-2 redis-3; do
-          ask="redis-cli --user $$LEASEHOLD_USER -e -h $$server"
-          $$ask FCALL lh_ready 0 2>&1 | grep -q "Function not found" && $$ask -x FUNCTION LOAD < /leasehold.lua
-          $$ask FCALL lh_new 0
-        done
 
   # It reaches the three servers without Docker's proxy, and runs as the owner of results/.
   loadgen:

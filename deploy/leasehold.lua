@@ -231,14 +231,16 @@ function weigh_notes(notes)
 end
 end
 
-local QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, FAILOVERS, is_for_failovers, spaces, callers, has_voted, new_space, read_record, random_id, clock_by_record, write_record, update_plain, hold_votes, outlasting_ms, start_quarantine, quarantine_left_ms
+local QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, FAILOVERS, is_for_failovers, spaces, callers, has_voted, promotion_id, new_space, read_record, random_id, clock_by_record, write_record, update_plain, hold_votes, outlasting_ms, start_quarantine, quarantine_left_ms
 do -- record.lua
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
+--   promotion=P
 -- W is a random text, replaced whenever memory and data disagree. Memory is lost on a restart, and when another server's data replaces
 -- this one's. So while both records are equal, this server has the data that it voted with. Otherwise it goes into quarantine: it does not
 -- vote until every lease that it voted for has ended. State that is only in memory may be lost, because losing it starts a quarantine.
 -- US is the end of a running quarantine, which may outlast that new one. For `view` and `peers`, see peers.lua.
+-- P names the last promotion of the process that wrote the record, or is 0: see settle.lua.
 -- In a set that is made for failovers (roster.lua), the members begin with `failovers;`. Clients that do not know its rules cannot read that.
 
 QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its last one, if clocks differ by less than 2 s
@@ -251,6 +253,8 @@ FAILOVERS = 'failovers;'
 function is_for_failovers(members)
   return find(members, FAILOVERS, 1, true) == 1
 end
+
+promotion_id = '0' -- that of this process, as of the last inspection
 
 spaces = {}
 callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
@@ -271,9 +275,11 @@ function new_space(name)
     voter = false,            -- SET:ID[:VIEW][:PROCESS], which each batch must name; false until the set has started
     quarantine_until_us = 0, quarantine_reason = '',
     is_unknown = false,       -- whether the quarantine is only a precaution, without a record of earlier votes: lh_new ends it
-    is_precaution = false,    -- whether that is also its reason, which `members new --force` asks
+    is_precaution = false,    -- whether that is also its reason
     is_declared = false,      -- whether an operator has declared it new, and it has not started in a set since
     is_promoted = false,      -- whether its data came from a replica. It may then lack the record of a set, so it is never new
+    is_recalled = false,      -- whether a client has known a set here, and it has not started in one since. It is not new either
+    inherited_until_us = 0,   -- its record counts as its former primary's until a batch has run after this time
     plain_from_us = 0,        -- from this time on, there is no quarantine and no grace lock
     grace_until_us = 0,       -- no grace lock exists after this time
     queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua
@@ -336,14 +342,14 @@ end
 function write_record()
   callers, space.needs_notes = {}, true
   space.failovers = is_for_failovers(space.members)
-  space.is_declared = space.is_declared and space.started == '0'
+  if space.started == '1' then space.is_declared, space.is_recalled = false, false end
   -- After a failover, a connection may stay open and lead to another process.
   space.voter = space.started == '1' and space.set .. ':' .. space.id .. (space.view > 0 and ':' .. space.view or '')
     .. (space.failovers and ':' .. space.process or '')
   space.record, space.expires_ms = nil, 0 -- if the write fails, memory must not say that it succeeded
-  local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s',
+  local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s promotion=%s',
     space.witness, space.id, space.set, space.started, space.ttl_ms, space.members, space.from,
-    space.quarantine_until_us, space.view, peers_text(false))
+    space.quarantine_until_us, space.view, peers_text(false), promotion_id)
   local expires_ms = random_expiry_ms()
   call('SET', space.member, record, 'PXAT', format('%.0f', expires_ms))
   space.record, space.expires_ms = record, expires_ms
@@ -618,7 +624,7 @@ function fold_counters(of)
 end
 end
 
-local inspected_us, replication, trouble, is_promoted, history, is_cluster, CLUSTER, counts_evictions, INSPECTION_US, has_evicted, is_inspection_due, replication_text, count_eavesdroppers, is_forbidden, reason_of, inspect
+local inspected_us, replication, trouble, is_promoted, has_replicated, history, is_cluster, CLUSTER, counts_evictions, INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, is_forbidden, reason_of, inspect
 do -- inspection.lua
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
 -- change at any time, so INFO is read again once it is 0.1 s old.
@@ -630,13 +636,12 @@ replication = false -- why this server may vote only in a set that is made for f
 trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
 is_promoted = false -- whether its data came from a replica, or may have
+has_replicated = false -- whether this process has been a replica; one that has loaded a snapshot may only look promoted
 history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
 is_cluster = false
 CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
 local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
   .. 'or run `leasehold members failovers on`'
-local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
-  .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
 counts_evictions = false
 local evicted_keys = '0'
 INSPECTION_US = 100000
@@ -665,11 +670,6 @@ local function find_replication(info)
   return false
 end
 
--- Returns `replication` with all remedies that apply to the current space. A client's consent changes no set that exists.
-function replication_text()
-  return replication == REPLICA and space.set == '-' and not space.is_promoted and REPLICA .. WITHOUT_SET or replication
-end
-
 -- Counts the clients subscribed to every channel (PSUBSCRIBE *). Nobody else listens to the channel used here.
 function count_eavesdroppers(of)
   local heard = pcall_redis('PUBLISH', of.wake .. '-', '')
@@ -680,6 +680,7 @@ end
 local function set_back(of, step_us)
   of.quarantine_until_us = max(0, of.quarantine_until_us - step_us)
   of.voted_us, of.copied_from_us, of.touch_us = of.voted_us - step_us, of.copied_from_us - step_us, of.touch_us - step_us
+  of.inherited_until_us = max(0, of.inherited_until_us - step_us)
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
@@ -751,7 +752,8 @@ function inspect()
   local previous_id = info_field(info, 'master_replid2')
   is_promoted = match(previous_id or '', '[^0]') ~= nil
   if previous_id ~= promotion and is_promoted then forget_spaces() end
-  promotion = previous_id
+  promotion, promotion_id = previous_id, is_promoted and sub(previous_id, 1, 16) or '0'
+  has_replicated = (info_field(info, 'total_net_repl_input_bytes') or '0') ~= '0'
   for _, of in pairs(spaces) do
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
     of.eavesdroppers = nil
@@ -864,6 +866,11 @@ function settle(name)
     local ttl_ms = space.started == '1' and not is_doubtful and space.ttl_ms or TTL_MS_MAX
     -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
     if not is_successor then start_quarantine(space, ttl_ms, reason, is_precaution) end
+    -- Only a process that has been a replica since another one wrote the record has inherited it. Its primary may still vote.
+    local written_after = is_doubtful and has_replicated and match(found or '', ' promotion=(%x+)')
+    if written_after and written_after ~= promotion_id and space.started == '1' and not is_successor then
+      space.inherited_until_us = space.quarantine_until_us
+    end
     update_plain(space)
     space.is_unknown, space.is_declared = space.set == '-', false
     space.witness = random_id()
@@ -1904,7 +1911,8 @@ end
 
 do -- join.lua
 -- lh_join SPACE, then one of:
---   look [PROTOCOL]                            only reply. A client begins with this, and tells the version of its own library
+--   look [PROTOCOL [used]]                     only reply. A client begins with this, and tells the version of its own library. With
+--                                              `used` it has known a set here, so a blank server cannot be declared new
 --   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it. A first set starts a
 --                                              quarantine, unless the server was declared new
 --   return NOW SET ID TTL MEMBERS FROM [MS]    become this member again after a loss of data; starts a quarantine. MS is the longest
@@ -1916,8 +1924,8 @@ do -- join.lua
 --   distrust SET                               go into quarantine, because the clock is off
 --   introduce SET ID PROCESS ADDRESS ...       record which processes vote as other members of this set: see peers.lua
 --   hold PROCESS MS                            do not vote for MS, because others may still count this member's previous process
---   leave PROCESS                              leave a set whose record came with another member's data, or from an earlier set;
---                                              starts a quarantine
+--   leave PROCESS                              leave a set whose record came with another member's data, from a former primary,
+--                                              or from an earlier set; starts a quarantine
 --   propose EPOCH ENTRY ...                    accept a roster, in a set for failovers: see roster.lua
 --   confirm PROCESS EPOCH [MS]                 vote after a quarantine, because every member has accepted this roster
 --   new                                        an operator declares that this server has never voted, so that it need not wait
@@ -1927,9 +1935,12 @@ do -- join.lua
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
--- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts}.
--- The last four are otherwise 0. Strings may be empty.
+-- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts,
+-- 1 if a client has known a set here, 1 if it has inherited its record (settle.lua), a few other spaces with a set if this one has none}.
+-- Flags are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
+
+local OTHER_SETS_MAX = 3
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
@@ -1964,7 +1975,7 @@ local function read_set(started, set, id, ttl, members, from)
   if not is_valid then error({err = 'ERR expected SET ID TTL MEMBERS FROM'}) end
   doubt_record()
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
-  space.peers, space.roster, space.is_founder = {}, nil, started == '0'
+  space.peers, space.roster, space.is_founder, space.inherited_until_us = {}, nil, started == '0', 0
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
   if is_for_failovers(members) then space.process = random_id() end
 end
@@ -1976,12 +1987,36 @@ local function leave_set(reason)
     space.is_declared = false
   end
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = random_id(), '-', '0', 0, '-', '-'
-  space.peers, space.roster = {}, nil
+  space.peers, space.roster, space.inherited_until_us = {}, nil, 0
   write_record()
 end
 
+local function withdraw()
+  if not space.is_declared then return end
+  space.is_declared = false
+  -- A first set that it has accepted could start at any later time, without a wait.
+  if space.set ~= '-' and space.from == '-' then leave_set() end
+  doubt_address()
+end
+
+-- A client that finds no set may have a wrong database number or namespace.
+local function other_sets()
+  if space.set ~= '-' then return '' end
+  local names = {}
+  for name, of in pairs(spaces) do
+    if of.voter and redis.acl_check_cmd('GET', of.member) then names[#names + 1] = name end
+    if #names == OTHER_SETS_MAX then break end
+  end
+  table.sort(names)
+  return concat(names, ' ')
+end
+
 local requests = {
-  look = function() end,
+  look = function(_, used)
+    if not used or space.set ~= '-' then return end
+    withdraw()
+    space.is_recalled = true
+  end,
 
   accept = function(set, id, ttl, members, from)
     local may_leave = space.set == '-' or find(from or '', space.set, 1, true)
@@ -2060,7 +2095,7 @@ local requests = {
 
   -- The data keeps no declaration, because old data may come back. It ends no quarantine for which there is a record of earlier votes.
   new = function()
-    if space.is_promoted then return end
+    if space.is_promoted or space.is_recalled then return end
     space.is_declared = space.started == '0'
     if not space.is_unknown or has_voted[space.name] then return end
     space.quarantine_until_us, space.is_unknown = 0, false
@@ -2070,13 +2105,7 @@ local requests = {
     end
   end,
 
-  withdraw = function()
-    if not space.is_declared then return end
-    space.is_declared = false
-    -- A first set that it has accepted could start at any later time, without a wait.
-    if space.set ~= '-' and space.from == '-' then leave_set() end
-    doubt_address()
-  end,
+  withdraw = withdraw,
 
   forget = function()
     if space.set ~= '-' then leave_set('an operator made it forget its set') end
@@ -2090,12 +2119,13 @@ local function join(arguments)
   local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
   request(unpack(arguments, 3))
   local left_ms = quarantine_left_ms()
-  -- Clients up to 0.1.7 offer a declaration unless the server says that it has voted.
-  local may_have_voted = has_voted[space.name] or space.is_promoted
+  -- Commands of 0.1.10 force a declaration unless the server says that it has voted.
+  local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
-    left_ms > 0 and space.quarantine_reason or '', replication_text() or '', space.process, peers_text(true), roster_text(),
+    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
-    max(space.uncopied_until_us - now_us, 0) / 1000}
+    max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
+    other_sets()}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -2108,6 +2138,9 @@ local function ready(arguments, is_new)
   if is_new then requests.new() end
   if is_new and space.is_promoted and not space.voter then
     return redis.error_reply('NOTREADY ' .. PROMOTED .. '; it is not new, and votes up to 32 s after a client has given it a set')
+  end
+  if is_new and space.is_recalled then
+    return redis.error_reply('NOTREADY a client has known a set here, so it is not new, and its leases may still be held')
   end
   if replication and not space.failovers then
     -- On a server without a set, each command that allows replicas would create one.
@@ -2215,7 +2248,7 @@ local ARRIVING_VERSION_MIN = 15
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'process', 'voted_us', 'view', 'peers',
   'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
-  'lost_job_us', 'history', 'is_promoted', 'old_counter', 'uncopied_until_us'}
+  'lost_job_us', 'history', 'is_promoted', 'old_counter', 'uncopied_until_us', 'is_recalled', 'inherited_until_us'}
 
 local function depart(arguments)
   read_clock()

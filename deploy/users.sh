@@ -1,8 +1,11 @@
 #!/bin/sh
-# Creates the Redis users of leasehold.acl on each server in LEASEHOLD_ENDPOINTS, switches the user `default` off, and checks
-# the logins. The passwords are in ~/leasehold-users. It changes no user that exists, so you can repeat it for empty servers.
+# Gives servers the Redis users of leasehold.acl, and switches the user `default` off. The passwords are in ~/leasehold-users.
+#
+# usage: users.sh --print
+#   Prints the aclfile for a server that has not started yet. It contains only hashes.
 #
 # usage: users.sh [--no-save] [options of redis-cli]
+#   Creates the users on each running server in LEASEHOLD_ENDPOINTS, and checks the logins. It changes no user that exists.
 #   --no-save   for servers without an aclfile, which forget their users when they restart
 set -eu
 umask 077
@@ -63,6 +66,29 @@ list_users() {
 }
 is_present() { printf '%s\n' "$present" | grep -qxF "$1"; }
 
+# Writes the file of passwords, unless it exists.
+draw_passwords() {
+    ! has_passwords || return 0
+    grep -qs '^user admin ' "$rules" || fail "$rules is missing or damaged; run this script where it lies in a clone"
+    ! grep -qs '^ACL SETUSER ' "$file" || fail "$file lacks the user admin. Restore that file, or move it away"
+    while read -r _ user rights; do
+        password="$(od -An -N32 -tx1 /dev/urandom | tr -d ' \n')"
+        [ "${#password}" = 64 ] || fail "/dev/urandom gives no password"
+        echo "ACL SETUSER $user $rights >$password"
+    done <"$rules" >"$file.new"
+    mv "$file.new" "$file"
+    echo "the passwords are in $file; keep that file" >&2
+}
+
+if [ "${1:-}" = --print ]; then
+    command -v sha256sum >/dev/null || fail "install sha256sum"
+    draw_passwords
+    tr -d '\r' <"$file" | grep '^ACL SETUSER ' | while read -r _ _ rule; do
+        echo "user ${rule%% >*} #$(printf %s "${rule#* >}" | sha256sum | cut -c1-64)"
+    done
+    exit
+fi
+
 urls="$(printf '%s\n' "${LEASEHOLD_ENDPOINTS:-}" | tr , ' ')"
 set -f
 [ -n "$urls" ] || fail "set LEASEHOLD_ENDPOINTS to the URLs of the servers"
@@ -82,17 +108,7 @@ for url in $urls; do
     fi
 done
 
-if ! has_passwords; then
-    grep -qs '^user admin ' "$rules" || fail "$rules is missing or damaged; run this script where it lies in a clone"
-    ! grep -qs '^ACL SETUSER ' "$file" || fail "$file lacks the user admin. Restore that file, or move it away"
-    while read -r _ user rights; do
-        password="$(od -An -N32 -tx1 /dev/urandom | tr -d ' \n')"
-        [ "${#password}" = 64 ] || fail "/dev/urandom gives no password"
-        echo "ACL SETUSER $user $rights >$password"
-    done <"$rules" >"$file.new"
-    mv "$file.new" "$file"
-    echo "the passwords are in $file; keep that file"
-fi
+draw_passwords
 
 unsaved=
 for url in $urls; do

@@ -10,8 +10,8 @@ use leasehold::internal::terminal::log;
 use tokio::time;
 
 use crate::endpoints::Endpoints;
-use crate::job::{OUTAGE_MAX, Output, Plan, Signals, Task, connect, status_of, work};
-use crate::{duration, exit, other_lease};
+use crate::job::{Daemons, OUTAGE_MAX, Output, Plan, Signals, Task, connect, status_of, work};
+use crate::{duration, exit};
 
 /// How long this machine waits before it competes again. The pause doubles each time, and is reset when the
 /// command has run for at least the maximum.
@@ -43,7 +43,7 @@ async fn try_run(args: &ElectArgs) -> Result<u8, Box<dyn Error>> {
     let mut signals = Signals::listen_as_service()?;
     let builder = args.endpoints.builder()?.application(args.task.application());
     args.task.check_name(&args.name)?;
-    let client = builder.clone().connect_lazy()?;
+    let client = builder.connect_lazy()?;
     loop {
         match connect(&client, &args.name, OUTAGE_MAX, &mut signals).await {
             Ok(None) => break,
@@ -53,7 +53,6 @@ async fn try_run(args: &ElectArgs) -> Result<u8, Box<dyn Error>> {
             Err(error) => return Err(error.into()),
         }
     }
-    other_lease::warn_beside(&client, &args.endpoints, &builder, &args.name, 1).await;
     let (name, task) = (&*args.name, &args.task);
     let mut pause = PAUSE_MIN;
     let status = loop {
@@ -68,7 +67,7 @@ async fn try_run(args: &ElectArgs) -> Result<u8, Box<dyn Error>> {
             output: &Output::Shared,
             wait: Duration::MAX,
             is_scheduled: false,
-            pause,
+            daemons: Daemons::Stopped,
         };
         let work = work(&client, request, &plan, &mut signals).await?;
         if work.is_last {

@@ -3,7 +3,6 @@
 use std::error::Error;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use std::{env, fs};
 
 use clap::Args;
 use leasehold::internal::advice::{Reader, Remedy};
@@ -38,7 +37,7 @@ pub(crate) struct Endpoints {
     /// The prefix of every key [default: lh]
     #[arg(long, env = "LEASEHOLD_NAMESPACE", hide_env_values = true, value_name = "NAME")]
     namespace: Option<String>,
-    /// Whether a job creates a set on empty servers; with off, it waits for `members create` [default: on]
+    /// Whether a job creates a set on empty servers, without `members create`; for servers that keep no data [default: off]
     #[arg(long, env = "LEASEHOLD_AUTO_CREATE", hide_env_values = true, value_name = "on|off")]
     auto_create: Option<String>,
     /// For rediss:// endpoints: a PEM file with root certificates, replacing the system's
@@ -82,22 +81,5 @@ impl Endpoints {
         }
         READER.get_or_init(|| settings::reader(&builder));
         Ok(builder.connect_timeout(Duration::from_secs(5)))
-    }
-
-    /// The settings file's path, and the namespace that it names, if the file is not read: endpoints are given
-    /// otherwise, and no namespace is.
-    pub(crate) fn unused_namespace(&self) -> Option<(String, String)> {
-        if self.endpoints.concat().is_empty() || self.namespace.as_ref().is_some_and(|name| !name.is_empty())
-        {
-            return None;
-        }
-        let path = env::var("LEASEHOLD_CONFIG").unwrap_or_else(|_| "/etc/leasehold.env".to_owned());
-        let text = fs::read_to_string(&path).ok()?;
-        let value = text.lines().rev().find_map(|line| {
-            let (name, value) = line.split_once('=')?;
-            (name.trim().trim_start_matches("export").trim() == "LEASEHOLD_NAMESPACE").then_some(value)
-        });
-        let namespace = value?.split_whitespace().next()?.trim_matches(['"', '\'']);
-        (namespace != "lh").then(|| (path, namespace.to_owned()))
     }
 }

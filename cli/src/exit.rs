@@ -40,7 +40,7 @@ Environment of COMMAND:
 
 TIME is in seconds, or has a unit: 500ms, 30s, 5m, 2h, 1d.
 
-On Linux, all processes that COMMAND starts end with the lease, except daemons: those leave its session. \
+On Linux, all processes that COMMAND starts end with the lease. Only `run` spares daemons, which have left its session and lost their parent. \
 Work that COMMAND hands to Docker, systemd or another machine goes on.
 
 If this whole machine is paused, nothing on it can stop COMMAND in time. So send the token \

@@ -28,21 +28,11 @@ pub(crate) enum MembersCommand {
     ///
     /// It exits with 0 if the endpoints already have a set with these options, and with 1 if they have another one.
     Create(FirstSet),
-    /// For laptops and tests: declare that these servers have never voted, so that the first lease needs no quarantine
+    /// For tests: declare that these servers have never voted, so that the first lease needs no quarantine
     ///
-    /// Run this by hand, once, after the first start. A start-up script would repeat it after a loss of data,
-    /// and two processes could then hold the same lease. A server that was promoted from a replica is never new, so its set is
-    /// made, but waits 31 s.
-    New {
-        #[command(flatten)]
-        set: FirstSet,
-        /// Also if a client has connected first, and waits for the quarantine
-        ///
-        /// Servers that all lost their data look the same, and their leases may still be held. A set that a client has
-        /// created keeps its longest TTL, whatever --max-ttl says.
-        #[arg(long, conflicts_with_all = ["failovers", "sets"])]
-        force: bool,
-    },
+    /// After a loss of data, this can give a lease to two holders, so use `members create` everywhere else. A server that was
+    /// promoted from a replica is never new, so its set is made, but waits 31 s.
+    New(FirstSet),
     /// Spread the names over several sets in a Redis Cluster, or go back to one
     ///
     /// All leases end, none is granted until a quarantine of about 31 s has passed, whatever the TTL is, and a scheduled job may be repeated or skipped. With several sets, TTLs longer
@@ -82,7 +72,7 @@ pub(crate) enum MembersCommand {
         to: Vec<String>,
         /// A member of the old set that will never answer again, as `members show` prints it
         ///
-        /// Delete its data before you switch it on again: it would still vote in the old set. With --auto-create off, also name
+        /// Delete its data before you switch it on again: it would still vote in the old set. Also name
         /// the members whose servers were replaced by empty ones, if they are a majority.
         #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
         gone: Vec<String>,
@@ -149,8 +139,7 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, Box<dyn Err
     match command {
         MembersCommand::Show(args) => return Ok(show(&admin::members(&args.builder()?).await?)),
         MembersCommand::Create(set) => create(set).await,
-        MembersCommand::New { set, force: true } => force_new(&set.endpoints, &set.ttl).await,
-        MembersCommand::New { set, force: false } => declare_new(set).await,
+        MembersCommand::New(set) => declare_new(set).await,
         MembersCommand::Spread { sets, endpoints, ttl } => spread(&endpoints, &ttl, sets).await,
         MembersCommand::Failovers { state, endpoints } => set_failovers(&endpoints, &state).await,
         MembersCommand::Move { old, ttl, to, gone } => move_set(&old, &ttl, &to, &gone).await,
@@ -179,14 +168,13 @@ async fn declare_new(set: FirstSet) -> Result<(), Failure> {
         return outcome.map(drop);
     }
     let reports = admin::members(&builder).await?;
-    // --force makes no set larger. And somebody with a shorter list may have been faster.
+    // Somebody with a shorter list may have been faster.
     if let Some(problem) = list_problem(&reports) {
         return Err(AdminError::ListDiffers { problem: problem.to_owned() }.into());
     }
     let mut outcome = outcome;
     if let Err(Failure { error: AdminError::NotNew { endpoint, members }, .. }) = &mut outcome {
         let report = reports.iter().find(|report| report.endpoint == *endpoint);
-        // That reason offers --force only if the servers may be new.
         *members += &word(&match report.and_then(|report| report.reason.as_ref()) {
             _ if sets != 1 => remedy![". Instead, ", Action::Spread { sets, ttl_ms: ttl.ms() }],
             _ if failovers && report.is_some_and(|report| !report.failovers) => {
@@ -203,18 +191,6 @@ async fn declare_new(set: FirstSet) -> Result<(), Failure> {
     } else {
         say!("the set is made; {} returns when it grants leases", word(&Check::Wait.into()));
     }
-    Ok(())
-}
-
-async fn force_new(endpoints: &Endpoints, ttl: &MaxTtl) -> Result<(), Failure> {
-    let longest = OPERATOR.force_new(endpoints.builder()?.max_ttl(ttl.get())).await?;
-    if longest != ttl.get() {
-        let change = word(&Action::ChangeMaxTtl(ttl.ms()).into());
-        say!(
-            "the set keeps the longest TTL that its first client chose, {longest:?}; to change that, {change}"
-        );
-    }
-    say!("{AT_ONCE}");
     Ok(())
 }
 
@@ -254,7 +230,7 @@ async fn move_set(old: &Endpoints, ttl: &MaxTtl, to: &[String], gone: &[String])
         return Err(AdminError::Endpoint { endpoint: listed.endpoint.clone(), reason }.into());
     }
     // With the setting off, the move refuses that.
-    if gone.is_empty() && reports.iter().all(is_blank) && !settings::reader(&old).never_creates {
+    if gone.is_empty() && reports.iter().all(is_blank) && settings::reader(&old).creates_sets {
         log!(
             "warning: the old endpoints have no set. If yours is on other servers, it keeps granting the same leases: \
              run this again at once, with those in --endpoints"
@@ -285,7 +261,7 @@ async fn forget(endpoints: &Endpoints) -> Result<(), Failure> {
             report.members.join(", ")
         );
     }
-    if settings::reader(&builder).never_creates {
+    if !settings::reader(&builder).creates_sets {
         let failovers = reports.iter().any(|report| report.failovers);
         let doctor = word(&Check::Doctor.into());
         say!(

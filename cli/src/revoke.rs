@@ -9,7 +9,7 @@ use leasehold::internal::terminal::{log, say, span};
 
 use crate::endpoints::Endpoints;
 use crate::holder::holder;
-use crate::{other_lease, status};
+use crate::status;
 
 /// How often to check whether a revoked lease is over, and the number of checks. A lease may last 30 s, and
 /// be extended once.
@@ -40,7 +40,6 @@ pub(crate) async fn run(args: RevokeArgs) -> Result<ExitCode, AdminError> {
     for slot in status::find_slots(&builder, &args.name, may_mean_slot).await {
         log!("{} has a name of its own, and is not revoked", slot.name);
     }
-    other_lease::warn(&args.endpoints, &builder, &args.name, 1).await;
     let lease = revoked?;
     say!("revoked: {} can no longer be renewed by its holder, {}", lease.name, holder(&lease));
     if !args.wait {

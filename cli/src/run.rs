@@ -14,7 +14,7 @@ use leasehold::{AcquireError, Client, LeaseRequest, OnUnknown};
 use tokio::time::{sleep, timeout};
 
 use crate::endpoints::Endpoints;
-use crate::job::{OUTAGE_MAX, Output, Plan, Signals, Task, connect, own_lease, status_of, work};
+use crate::job::{Daemons, OUTAGE_MAX, Output, Plan, Signals, Task, connect, own_lease, status_of, work};
 use crate::{duration, exit, other_lease, status, textfile};
 
 /// How long a scheduled job waits for endpoints: it should outlast an outage, and somebody must hear of a wrong
@@ -114,7 +114,7 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
     if let Some(signal) = connect(&client, &args.name, args.outage_max(), &mut signals).await? {
         return Ok(status_of(signal));
     }
-    other_lease::warn_beside(&client, &args.endpoints, &builder, &args.name, args.holders).await;
+    other_lease::warn(&client, &builder, &args.name, args.holders).await;
     let mut output = if args.output_on_failure { Output::keep()? } else { Output::Shared };
     let plan = Plan {
         name: &args.name,
@@ -123,7 +123,7 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
         output: &output,
         wait: wait.saturating_sub(begun.elapsed()),
         is_scheduled: args.schedule_option().is_some(),
-        pause: Duration::ZERO,
+        daemons: Daemons::Spared,
     };
     let mut holder = None;
     let outcome = match work(&client, request.clone(), &plan, &mut signals).await {

@@ -16,7 +16,6 @@ use serde_json::{Value, json};
 use crate::endpoints::Endpoints;
 use crate::holder::{holder, is_held};
 use crate::members::{has_majorities, list_problem};
-use crate::other_lease;
 
 /// The exit status for a free lease, like that of `systemctl is-active`.
 const FREE: u8 = 3;
@@ -59,12 +58,11 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
         print_json(&format!("{:#}", in_json(&status)));
     } else {
         match (name, &*status.leases) {
-            (Some(name), [lease, slots @ ..]) => {
+            (Some(_), [lease, slots @ ..]) => {
                 print_lease(lease);
                 if !slots.is_empty() {
                     print_held(slots);
                 }
-                other_lease::warn(&args.endpoints, &builder, name, 1).await;
             }
             _ => print_leases(&status),
         }

@@ -281,19 +281,16 @@ impl Client {
         if endpoints.0.is_empty() { Ok(()) } else { Err(ReauthenticateError::Failed { endpoints }) }
     }
 
-    /// Shuts down all clones of this client, and waits until its leases are released. An endpoint that does not answer
+    /// Shuts down all clones of this client, and waits for its holders and their releases. An endpoint that does not answer
     /// delays that by a few request timeouts at most.
     ///
     /// No lease is granted after this call: pending acquisitions fail with [`AcquireError::Shutdown`].
-    /// Holders [learn of it](crate::LeaseHandle::is_shutting_down), and may use and release their leases for the time `drain`. Then the client releases the rest, and
-    /// drops work that [`run`](LeaseRequest::run) has started. Work that blocks its thread cannot be dropped,
-    /// so its lock remains until the work ends or the TTL has passed.
+    /// Holders [learn of it](crate::LeaseHandle::is_shutting_down), and may use and release their leases for the time `drain`. Then
+    /// the rest turn invalid, but no name is freed under running work:
     ///
-    /// **The client cannot stop a thread or task that holds a [`Lease`](crate::Lease) itself.** If such work may outlast the
-    /// call, pass `Duration::MAX` and put a timeout around it. Held leases are then renewed until their holders end them.
-    ///
-    /// An [election](Self::elect) that was dropped is released at once, even if its leader has a call in flight. So keep
-    /// polling it. The lock of other work that was dropped is released only when `drain` has passed.
+    /// * The lock of a [`Lease`](crate::Lease) is renewed until its owner drops it. So is that of work which blocks its thread.
+    /// * Other work that [`run`](LeaseRequest::run) or an [election](Self::elect) has started is dropped. A call of it may still be in
+    ///   flight, so its name stays blocked for the rest of the TTL. The shutdown does not wait for that.
     ///
     /// Returns the names of the leases that were still held after `drain`. Call this before the process exits:
     ///
@@ -328,11 +325,11 @@ impl Client {
         let answers = Duration::from_millis(self.router.common.config.limits.request_timeout_ms.into()) * 2;
         let mut held = Vec::new();
         if time::timeout(drain, join_all(sets.iter().map(|set| set.ask(Input::WhenDrained)))).await.is_err() {
-            let released =
-                time::timeout(answers, join_all(sets.iter().map(|set| set.ask(Input::ReleaseAll)))).await;
-            held = released.unwrap_or_default().into_iter().flatten().flatten().collect();
+            let cut_off =
+                time::timeout(answers, join_all(sets.iter().map(|set| set.ask(Input::CutOff)))).await;
+            held = cut_off.unwrap_or_default().into_iter().flatten().flatten().collect();
         }
-        // No holder is left, so a server that hangs must not use up the drain.
+        // No holder is waited for, so a server that hangs must not use up the drain.
         drop(time::timeout(answers, join_all(sets.iter().map(|set| set.ask(Input::WhenIdle)))).await);
         // The process may exit now. Write the last log lines first.
         drop(time::timeout(answers, log_thread::flush()).await);
@@ -377,7 +374,6 @@ impl ClientBuilder {
     /// [`ConnectError`] if a setting is invalid.
     pub fn connect_lazy(self) -> Result<Client, ConnectError> {
         let config = self.check()?;
-        config.ignored_auto_create().iter().for_each(|warning| tracing::warn!("{warning}"));
         let no_thread = |error: io::Error| ConnectError::Thread(error.to_string());
         let runtimes = Runtimes::of(&self.endpoints).map_err(no_thread)?;
         let endpoints = {

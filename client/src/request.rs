@@ -8,14 +8,14 @@ use leasehold_proto::{LeaseName, LossReason, Moment, NameError, Renewal};
 use tracing::Instrument as _;
 
 use crate::acquirer::Acquirer;
-use crate::error::{AcquireError, ConfigError};
+use crate::error::{AcquireError, ConfigError, NAMES_MAX};
 use crate::lease::{Lease, LeaseHandle};
 use crate::recipes::holders::take_slot;
 use crate::recipes::schedule::{self, OnUnknown, Schedule, Spacing, StartGate, take_to_start};
 use crate::recipes::several_names::{Names, take_all};
 use crate::recipes::slot_queue::SlotQueues;
 use crate::runtime::router::Router;
-use crate::work::{RunOutcome, WorkKind, run_under};
+use crate::work::{RunOutcome, run_under};
 
 /// A request for a lease, from [`Client::lease`](crate::Client::lease). Set its terms, and then send it:
 ///
@@ -56,7 +56,7 @@ impl LeaseRequest {
     }
 
     /// Takes another name at the same time: the lease has all names, or is not granted. Free names take one
-    /// round trip. A name given twice counts once.
+    /// round trip. A name given twice is taken once. A request with more than 1,000 names fails with [`ConfigError::TooManyNames`].
     ///
     /// A caller that waits gives the other names back. When it gets the name that it waited for, it keeps that one for up
     /// to half a second while it asks for the rest. So it cannot deadlock with others that take them in
@@ -67,8 +67,7 @@ impl LeaseRequest {
     /// The lease is lost as soon as one of its names is. The others then remain locked until [`release`](Lease::release)
     /// is called, or their TTL has passed.
     ///
-    /// With [`holders`](Self::holders), the lease has a slot of each name, and none of the names themselves. The first name
-    /// identifies a [scheduled job](Self::min_interval). All other settings apply to all names.
+    /// The first name identifies a [scheduled job](Self::min_interval). All other settings apply to all names.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -94,15 +93,13 @@ impl LeaseRequest {
     /// Default: one, which locks the name itself. Zero counts as one.
     ///
     /// The callers of one client get their slots in the order of their arrival. Neighbours with different settings, such as the TTL, may
-    /// swap places. Callers with [`and`](Self::and) or a schedule are outside that order.
+    /// swap places. Callers with a schedule are outside that order.
     ///
     /// With more, each holder has a name and tokens of its own: `import.1`, `import.2` and so on, as with
     /// `leasehold run --holders`. With [`min_interval`](Self::min_interval) or [`once_per`](Self::once_per), as many starts
     /// are granted in each interval or period.
     ///
-    /// **With [`and`](Self::and), this takes a slot of each name.** `holders(3).and("account:7")` locks `account:7.1`
-    /// or another slot, so it does not protect `account:7`. The client warns of that once. Take a slot, and then the
-    /// account:
+    /// With [`and`](Self::and), the request fails with [`ConfigError::HoldersOfSeveralNames`]. Take a slot, and then the other name:
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -256,6 +253,14 @@ impl LeaseRequest {
         self
     }
 
+    fn check_names(&self) -> Result<(), ConfigError> {
+        match 1 + self.others.len() {
+            2.. if self.holders > 1 => Err(ConfigError::HoldersOfSeveralNames),
+            count if count > NAMES_MAX => Err(ConfigError::TooManyNames { count }),
+            _ => Ok(()),
+        }
+    }
+
     fn schedule(&self) -> Result<Option<Schedule>, ConfigError> {
         let spacing = match (self.min_interval, self.once_per) {
             (None, None) => return Ok(None),
@@ -297,7 +302,7 @@ impl LeaseRequest {
     /// The [`AcquireError`] of the last attempt when the wait is over, or at once if another attempt cannot
     /// help.
     pub async fn acquire(self) -> Result<Lease, AcquireError> {
-        let schedule = self.schedule();
+        let schedule = self.check_names().and_then(|()| self.schedule());
         let acquire = || async {
             let names = Names { first: self.name.clone()?, others: self.others };
             let schedule = schedule?;
@@ -305,8 +310,15 @@ impl LeaseRequest {
             // The futures of the recipes are large, and few requests need them.
             match schedule {
                 _ if self.holders > 1 => {
-                    Box::pin(take_slot(acquirer, &self.slot_queues, &names, schedule, self.holders, wait))
-                        .await
+                    Box::pin(take_slot(
+                        acquirer,
+                        &self.slot_queues,
+                        &names.first,
+                        schedule,
+                        self.holders,
+                        wait,
+                    ))
+                    .await
                 }
                 Some(schedule) => {
                     Box::pin(take_to_start(acquirer, &names, schedule, wait, &StartGate::default())).await
@@ -337,7 +349,7 @@ impl LeaseRequest {
     /// [`lost`](LeaseHandle::lost) resolve.
     ///
     /// Dropping the future drops the work. Nobody knows how far the work got, so the lease is not renewed any
-    /// more, and expires, unless a [shutdown](crate::Client::shutdown) releases it. If your callers may disconnect, as in a web server, use
+    /// more, and expires. If your callers may disconnect, as in a web server, use
     /// [`run_in_task`](Self::run_in_task).
     ///
     /// A panic in the work has the same effect: the name stays blocked for the rest of the TTL.
@@ -362,7 +374,7 @@ impl LeaseRequest {
     where
         F: Future<Output = T>,
     {
-        Ok(run_under(self.acquire().await?, WorkKind::Job, work).await)
+        Ok(run_under(self.acquire().await?, work).await)
     }
 
     /// Like [`run`](Self::run), but runs the work in its own task on the caller's runtime. Once started, the
@@ -398,7 +410,7 @@ impl LeaseRequest {
         F: Future<Output = T> + Send + 'static,
     {
         let lease = self.acquire().await?;
-        match tokio::spawn(run_under(lease, WorkKind::Job, work).in_current_span()).await {
+        match tokio::spawn(run_under(lease, work).in_current_span()).await {
             Ok(outcome) => Ok(outcome),
             Err(error) => match error.try_into_panic() {
                 Ok(panic) => std::panic::resume_unwind(panic),

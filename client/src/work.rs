@@ -4,7 +4,6 @@ use leasehold_proto::LossReason;
 
 use crate::error::{ReleaseError, WorkLost};
 use crate::lease::{Lease, LeaseHandle};
-use crate::runtime::shared_lease::Work;
 
 /// How work under a lease ended.
 #[derive(Debug)]
@@ -51,34 +50,22 @@ impl<T> RunOutcome<T> {
     }
 }
 
-/// What runs under a lease. This decides what a shutdown does with it after the work was dropped.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum WorkKind {
-    /// Any work. A call of it may still be in flight, so its lock remains while the client drains.
-    Job,
-    /// A leader's term. A shutdown releases it at once, so that the next leader need not wait.
-    Term,
-}
-
 /// A lease while work runs under it. If this is dropped before the work has ended, nobody knows how far the
 /// work got: the lease is not renewed any more, and expires.
 struct AtWork {
     lease: Option<Lease>,
-    kind: WorkKind,
 }
 
 /// Runs work under a lease, then releases the lease.
 pub(crate) async fn run_under<T, F: Future<Output = T>>(
     lease: Lease,
-    kind: WorkKind,
     work: impl FnOnce(LeaseHandle) -> F,
 ) -> RunOutcome<T> {
     let handle = lease.handle();
     let lost = lease.lost();
     // Run the closure itself inside the span, too.
     let work = lease.instrument(async move { work(handle).await });
-    lease.begin_work();
-    let mut at_work = AtWork { lease: Some(lease), kind };
+    let mut at_work = AtWork { lease: Some(lease) };
     tokio::select! {
         // Check the lease first: a process that resumes after its deadline must not run another step of the
         // work.
@@ -86,7 +73,7 @@ pub(crate) async fn run_under<T, F: Future<Output = T>>(
         reason = lost => RunOutcome::Lost(reason),
         value = work => {
             let release = match at_work.lease.take() {
-                Some(lease) => lease.end_work().await,
+                Some(lease) => lease.release().await,
                 None => Ok(()),
             };
             RunOutcome::Done { value, release }
@@ -97,10 +84,7 @@ pub(crate) async fn run_under<T, F: Future<Output = T>>(
 impl Drop for AtWork {
     fn drop(&mut self) {
         if let Some(lease) = self.lease.take() {
-            lease.abandon(match self.kind {
-                WorkKind::Job => Work::Dropped,
-                WorkKind::Term => Work::Resigned,
-            });
+            lease.abandon();
         }
     }
 }

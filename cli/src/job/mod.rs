@@ -28,11 +28,12 @@ use leasehold::internal::terminal::log;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::process::{WaitOptions, WaitStatus, waitpid};
+use rustix::process::{WaitOptions, WaitStatus, wait, waitpid};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{self, Instant};
 
 pub(crate) use self::output::Output;
+pub(crate) use self::processes::Daemons;
 pub(crate) use self::signals::Signals;
 pub(crate) use self::task::Task;
 use self::terminal::Terminal;
@@ -97,9 +98,11 @@ async fn run(
     lease: LeaseHandle,
     command: &[OsString],
     output: &Output,
+    daemons: Daemons,
     signals: &mut Signals,
 ) -> io::Result<Ending> {
-    let (watchdogs, terminal) = (Watchdogs::start(&lease).map_err(watchdog::not_started)?, Terminal::open());
+    let (watchdogs, terminal) =
+        (Watchdogs::start(&lease, daemons).map_err(watchdog::not_started)?, Terminal::open());
     if !lease.is_valid() {
         return Ok(Ending { status: exit::LOST, is_stopped: true, is_asked: false, is_late: false });
     }
@@ -128,6 +131,15 @@ impl Job {
         let _ = killpg(self.group(), signal);
     }
 
+    /// Tells the command to stop.
+    fn terminate(&mut self, signal: Signal) {
+        self.watchdogs.run().terminate(signal);
+        if self.lease.is_valid() {
+            // They must know of its sessions if this process is killed now. Their own end is noticed elsewhere.
+            let _ = self.watchdogs.follow(&self.lease);
+        }
+    }
+
     /// Starts the command. The first receiver reports when it stops or ends, the second when all processes
     /// that it started have ended.
     fn spawn(
@@ -153,9 +165,14 @@ impl Job {
         let (changed, changes) = mpsc::unbounded_channel();
         self.watchdogs.watch(Pid::from_raw(child.id().cast_signed()));
         let pid = rustix::process::Pid::from_child(&child);
+        // A process that adopts orphans must wait for them too.
+        let is_adopting = self.watchdogs.run().adopter() != 0;
+        let next = move || {
+            if is_adopting { wait(WaitOptions::UNTRACED) } else { waitpid(Some(pid), WaitOptions::UNTRACED) }
+        };
         std::thread::spawn(move || {
-            while let Ok(Some((_, status))) = waitpid(Some(pid), WaitOptions::UNTRACED) {
-                let Some(change) = Change::of(status) else { continue };
+            while let Ok(Some((child, status))) = next() {
+                let Some(change) = Change::of(status).filter(|_| child == pid) else { continue };
                 if changed.send(change).is_err() || matches!(change, Change::Ended(_)) {
                     return;
                 }
@@ -208,14 +225,16 @@ impl Job {
                     if !is_lost && !is_unwatched && self.watchdogs.follow(&self.lease).is_err() && status.is_none() {
                         is_unwatched = true;
                         log!("both watchdogs were killed, so the command is stopped: nothing else could stop it in time");
-                        self.signal(Signal::SIGTERM);
+                        self.terminate(Signal::SIGTERM);
                     }
                 }
                 signal = signals.next() => {
                     is_asked |= signals.ends(signal);
                     if signal == Signal::SIGCONT {
                         self.resume();
-                    } else if signal != Signal::SIGHUP || signals.ends(signal) {
+                    } else if signals.ends(signal) {
+                        self.terminate(signal);
+                    } else if signal != Signal::SIGHUP {
                         self.signal(signal);
                     } else if status.is_none() {
                         // A service tells its workers to reload itself: the signal would end them.
@@ -225,7 +244,7 @@ impl Job {
                 _ = &mut gone, if status.is_some() && !is_closed => {
                     is_closed = true;
                     // A process may have closed the pipe, and still run.
-                    if self.watchdogs.run().names().is_none_or(|names| names.is_empty()) {
+                    if self.watchdogs.names().is_none_or(|names| names.is_empty()) {
                         break;
                     }
                 }
@@ -255,9 +274,9 @@ impl Job {
 
     /// Handles processes that are still running after the command has ended. Returns the time until the next
     /// check, or `None` if there is nothing left to wait for.
-    fn handle_leftovers(&self, leftovers: &mut Leftovers) -> Option<Duration> {
-        // Ignore daemons: they may keep the inherited pipe open forever.
-        let found = self.watchdogs.run().names();
+    fn handle_leftovers(&mut self, leftovers: &mut Leftovers) -> Option<Duration> {
+        // Ignore daemons that are spared: they may keep the inherited pipe open forever.
+        let found = self.watchdogs.names();
         if found.as_ref().is_some_and(Vec::is_empty) {
             return None;
         }
@@ -273,7 +292,7 @@ impl Job {
                     "the command has ended, but left {who} running; stopping what is left, and killing it within {} s",
                     LEFTOVERS_MAY_STOP.as_secs()
                 );
-                self.signal(Signal::SIGTERM);
+                self.terminate(Signal::SIGTERM);
                 Some(LEFTOVERS_MAY_STOP)
             }
             Leftovers::Stop => None,

@@ -1,9 +1,9 @@
 //! Finds the processes of a command, and sends them signals.
 //!
 //! Most of them stay in the command's process group. `timeout`, shells with job control and a nested
-//! `leasehold` move what they start into other groups. On Linux, these processes are found as well, unless they
-//! leave the session, as daemons do. The command itself may leave it too, because its process id is known. Other
-//! systems provide no information, so only the group counts there.
+//! `leasehold` move what they start into other groups. On Linux, these processes are found as well. So is a session
+//! whose leader is the command, or is still a child of its processes when it is told to stop. Any other process outside the session
+//! is a daemon. Other systems provide no information, so only the group counts there.
 //!
 //! # Side effects
 //!
@@ -11,17 +11,18 @@
 //! * LVM warns about the pipe by which `leasehold` tracks processes. `LVM_SUPPRESS_FD_WARNINGS=1` silences that.
 //! * A daemon can be hit by mistake if `leasehold` is killed or stopped just as the command starts.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;
 use std::fmt;
 use std::fs;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use leasehold::LeaseHandle;
 use nix::errno::Errno;
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getsid};
 
 /// The variable that a command's processes inherit. It lists the runs that the process is part of, the
@@ -37,6 +38,15 @@ const LOOKS_MAX: u32 = 100;
 /// The flag of a process that has begun to exit: it runs no more code of its own.
 const EXITING: u32 = 4;
 
+/// What becomes of a command's daemons when its lease ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Daemons {
+    /// A job may start a database that is meant to outlive it.
+    Spared,
+    /// The next leader would start a second one.
+    Stopped,
+}
+
 /// One run of a command.
 #[derive(Clone, Debug)]
 pub(super) struct Run {
@@ -45,6 +55,9 @@ pub(super) struct Run {
     path: String,
     /// The command's process id; 0 before it starts.
     command: Arc<AtomicI32>,
+    adopter: Arc<AtomicI32>,
+    /// The sessions that its processes are known to have started.
+    sessions: Arc<Mutex<BTreeSet<i32>>>,
 }
 
 /// One process.
@@ -54,6 +67,9 @@ struct Process {
     has_ended: bool,
     parent: i32,
     group: i32,
+    session: i32,
+    /// When it started, in clock ticks since the boot.
+    started: u64,
 }
 
 impl fmt::Display for Process {
@@ -70,7 +86,7 @@ pub(super) fn new_path(lease: &LeaseHandle) -> String {
 
 impl Run {
     pub(super) fn new(group: Pid, path: String) -> Self {
-        Self { group, path, command: Arc::default() }
+        Self { group, path, command: Arc::default(), adopter: Arc::default(), sessions: Arc::default() }
     }
 
     /// The command's process id; 0 before it starts.
@@ -81,6 +97,46 @@ impl Run {
     /// Sets the command's process id, for all clones.
     pub(super) fn set_command(&self, id: i32) {
         self.command.store(id, Relaxed);
+    }
+
+    /// Makes daemons a part of this run. Many overwrite their environment, so this process becomes their parent.
+    pub(super) fn adopt_orphans(&self) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
+        self.set_adopter(std::process::id().cast_signed());
+        Ok(())
+    }
+
+    /// The id of the process that adopts the command's daemons; 0 if they are spared.
+    pub(super) fn adopter(&self) -> i32 {
+        self.adopter.load(Relaxed)
+    }
+
+    pub(super) fn set_adopter(&self, id: i32) {
+        self.adopter.store(id, Relaxed);
+    }
+
+    fn lock_sessions(&self) -> MutexGuard<'_, BTreeSet<i32>> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The sessions that have been noted.
+    pub(super) fn sessions(&self) -> Vec<i32> {
+        self.lock_sessions().iter().copied().collect()
+    }
+
+    /// Adds sessions that another process has noted.
+    pub(super) fn add_sessions(&self, ids: impl Iterator<Item = i32>) {
+        self.lock_sessions().extend(ids);
+    }
+
+    /// Call this often: the id of a session without processes may go to a stranger.
+    pub(super) fn forget_ended_sessions(&self) {
+        let noted = self.sessions();
+        if let Some(ids) = (!noted.is_empty()).then(ids).flatten() {
+            self.lock_sessions()
+                .retain(|id| !noted.contains(id) || ids.iter().any(|(_, session)| session == id));
+        }
     }
 
     /// The process group in which the command starts.
@@ -105,7 +161,11 @@ impl Run {
     pub(super) fn pass_on(&self, signal: Signal) {
         let processes = ids().and_then(|ids| self.candidates(&ids)).unwrap_or_default();
         let members = self.members(&processes);
-        for process in processes.iter().filter(|process| process.group != self.group.as_raw()) {
+        let sessions = self.sessions();
+        // Whoever has noted a session signals it.
+        let is_left =
+            |process: &&Process| process.group != self.group.as_raw() && !sessions.contains(&process.session);
+        for process in processes.iter().filter(is_left) {
             // A nested `leasehold` passes signals on itself. Some programs abort when they get one twice.
             if members.get(&process.id) == Some(&false) {
                 // This fails if the process has ended.
@@ -114,42 +174,65 @@ impl Run {
         }
     }
 
-    /// Kills the command's processes, until no new ones are found. This includes the sessions that `su` or `sudo`
-    /// started and still wait for: once these are killed, nobody else can stop them. Returns the names and ids of those
-    /// that run as another user, and cannot be killed.
+    /// Asks the command to end. That may orphan the sessions that it has started, so this notes them first, and asks them too.
+    pub(super) fn terminate(&self, signal: Signal) {
+        self.terminate_telling(signal, |_| {});
+    }
+
+    /// The same. `tell` gets any sessions before the first signal is sent.
+    pub(super) fn terminate_telling(&self, signal: Signal, tell: impl FnOnce(&[i32])) {
+        let ids = ids().unwrap_or_default();
+        self.note_sessions(&ids);
+        let sessions = self.sessions();
+        if !sessions.is_empty() {
+            tell(&sessions);
+        }
+        // These fail if the processes have ended.
+        let _ = killpg(self.group, signal);
+        for &(id, _) in ids.iter().filter(|(_, session)| sessions.contains(session)) {
+            let _ = kill(Pid::from_raw(id), signal);
+        }
+    }
+
+    /// Notes the sessions whose leader is still a child of the command's processes, as under `su`, `sudo` or Python's
+    /// `start_new_session`. Returns the command's processes.
+    fn note_sessions(&self, ids: &[(i32, i32)]) -> BTreeSet<i32> {
+        let known = [getsid(None).map_or(0, Pid::as_raw), self.command()];
+        let leaders = ids.iter().filter(|(id, session)| id == session && !known.contains(id));
+        // Most commands leave nothing behind, and need no reading.
+        let leaders = LazyCell::new(|| Vec::from_iter(leaders.filter_map(|&(id, _)| read(id).ok())));
+        loop {
+            let members = self.members(&self.candidates(ids).unwrap_or_default());
+            if members.is_empty() {
+                return BTreeSet::new();
+            }
+            let new = leaders.iter().filter(|leader| members.contains_key(&leader.parent));
+            let mut sessions = self.lock_sessions();
+            if new.filter(|leader| sessions.insert(leader.id)).count() == 0 {
+                return members.into_keys().collect();
+            }
+        }
+    }
+
+    /// Kills the command's processes, until no new ones are found. Returns the names and ids of those that run as another user,
+    /// and cannot be killed.
     pub(super) fn kill(&self) -> Vec<String> {
-        let (own, mut killed, mut sessions) = (getsid(None), BTreeSet::new(), BTreeSet::new());
-        let mut refused = Vec::new();
+        let (mut killed, mut refused) = (BTreeSet::new(), Vec::new());
         for _ in 0..LOOKS_MAX {
             let Some(ids) = ids() else { break };
             // Find all before killing any: a process may be known only by its parent.
-            let mut members = self.members(&self.candidates(&ids).unwrap_or_default());
-            if members.is_empty() && sessions.is_empty() {
-                break;
-            }
-            let leaders = ids.iter().filter(|(id, session)| id == session && Ok(Pid::from_raw(*id)) != own);
-            let leaders: Vec<_> = leaders.filter_map(|&(id, _)| read(id).ok()).collect();
-            loop {
-                let before = sessions.len();
-                let new = leaders.iter().filter(|leader| members.contains_key(&leader.parent));
-                sessions.extend(new.map(|leader| leader.id));
-                let new = ids.iter().filter(|(_, session)| sessions.contains(session));
-                members.extend(new.map(|&(id, _)| (id, false)));
-                if sessions.len() == before {
-                    break;
-                }
-            }
-            members.retain(|&id, _| killed.insert(id));
+            let mut members = self.note_sessions(&ids);
+            members.retain(|&id| killed.insert(id));
             if members.is_empty() {
                 break;
             }
             // Stop all first, so that no script reacts to the death of a child. Then kill children before their
             // parents, so that the other watchdog finds the rest if this process is killed meanwhile. Children
             // have the larger ids as a rule.
-            for &id in members.keys() {
+            for &id in &members {
                 let _ = kill(Pid::from_raw(id), Signal::SIGSTOP);
             }
-            for &id in members.keys().rev() {
+            for &id in members.iter().rev() {
                 if kill(Pid::from_raw(id), Signal::SIGKILL) == Err(Errno::EPERM) {
                     let running = read(id).ok().filter(|process| !process.has_ended);
                     refused.extend(running.map(|process| process.to_string()));
@@ -159,12 +242,15 @@ impl Run {
         refused
     }
 
-    /// Those of all processes that run in this session, or in one that the command leads, without watchdogs. `None` if
+    /// Those of all processes whose session may be the command's, without watchdogs. `None` if
     /// this session is unknown.
     fn candidates(&self, ids: &[(i32, i32)]) -> Option<Vec<Process>> {
         let (own, command) = (getsid(None).ok()?.as_raw(), self.command());
         // `leasehold` may have been stopped before it told a watchdog the command's id. Any session may then be its.
-        let near = ids.iter().filter(|(_, session)| command == 0 || [own, command].contains(session));
+        let (is_any, noted) = (command == 0 || self.adopter() != 0, self.sessions());
+        let near = ids
+            .iter()
+            .filter(|(_, session)| is_any || [own, command].contains(session) || noted.contains(session));
         let is_part =
             |process: &Process| !process.has_ended && process.name.as_bytes() != WATCHDOG.to_bytes();
         Some(near.filter_map(|&(id, _)| read(id).ok()).filter(is_part).collect())
@@ -172,8 +258,17 @@ impl Run {
 
     /// The ids of the processes that belong to the command, and whether each also belongs to a nested run.
     fn members(&self, processes: &[Process]) -> BTreeMap<i32, bool> {
+        let (sessions, adopter) = (self.sessions(), self.adopter());
+        // The adopter's earlier children are those of the script that it has replaced.
+        let begun =
+            (adopter != 0).then(|| read(self.group.as_raw()).ok()).flatten().map(|leader| leader.started);
         let known = |process: &Process| {
-            if process.group == self.group.as_raw() { Some(false) } else { self.inherited_by(process.id) }
+            if process.group == self.group.as_raw() {
+                return Some(false);
+            }
+            let is_adopted = process.parent == adopter && begun.is_some_and(|begun| process.started >= begun);
+            self.inherited_by(process.id)
+                .or_else(|| (is_adopted || sessions.contains(&process.session)).then_some(false))
         };
         let mut members =
             processes.iter().filter_map(|process| Some((process.id, known(process)?))).collect();
@@ -233,17 +328,18 @@ fn read(id: i32) -> io::Result<Process> {
     parse(&String::from_utf8_lossy(&text)).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// Parses `ID (NAME) STATE PARENT GROUP SESSION TERMINAL FOREGROUND FLAGS ...`.
+/// Parses `ID (NAME) STATE PARENT GROUP SESSION TERMINAL FOREGROUND FLAGS ...`, whose 22nd field is the start.
 fn parse(stat: &str) -> Option<Process> {
     let (head, rest) = stat.rsplit_once(')')?;
     let (id, name) = head.split_once(" (")?;
     let mut fields = rest.split_whitespace();
     let state = fields.next()?;
     let mut number = || fields.next()?.parse().ok();
-    let (parent, group) = (number()?, number()?);
-    let flags: u32 = fields.nth(3)?.parse().ok()?;
+    let (parent, group, session) = (number()?, number()?, number()?);
+    let flags: u32 = fields.nth(2)?.parse().ok()?;
+    let started = fields.nth(12)?.parse().ok()?;
     let has_ended = matches!(state, "Z" | "X") || flags & EXITING != 0;
-    Some(Process { id: id.parse().ok()?, name: name.to_owned(), has_ended, parent, group })
+    Some(Process { id: id.parse().ok()?, name: name.to_owned(), has_ended, parent, group, session, started })
 }
 
 #[cfg(test)]
@@ -268,8 +364,8 @@ mod tests {
 
     #[test]
     fn a_name_may_hold_anything() {
-        let process = parse("7 (a) b (c) Z 1 5 4 0 -1 0 9").unwrap();
+        let process = parse("7 (a) b (c) Z 1 5 4 0 -1 0 9 0 0 0 0 0 0 0 20 0 1 0 77 0").unwrap();
         assert_eq!((process.id, &*process.name, process.has_ended), (7, "a) b (c", true));
-        assert_eq!((process.parent, process.group), (1, 5));
+        assert_eq!((process.parent, process.group, process.session, process.started), (1, 5, 4, 77));
     }
 }

@@ -4,7 +4,6 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use clap::Args;
-use leasehold::internal::terminal::log;
 use leasehold::{LeaseName, NameError};
 
 /// A command with its arguments, or a shell script.
@@ -51,17 +50,11 @@ impl Task {
         }
         // As in `run $LOCK -- nice backup` with an empty variable.
         let after = std::env::args_os().skip_while(|word| word != "--").skip(1);
-        if after.count() != 1 + self.command.len() {
-            return Ok(());
+        if after.count() == 1 + self.command.len() {
+            Err(BadName::AfterDashes(name.to_owned()))
+        } else {
+            Ok(())
         }
-        if LeaseName::new(name).is_err() {
-            return Err(BadName::AfterDashes(name.to_owned()));
-        }
-        // Scripts may rely on a plain name there.
-        if !self.command.is_empty() {
-            log!("the lease is called {name:?}, because no name stands before `--`: is a variable empty?");
-        }
-        Ok(())
     }
 
     /// The program's name for `leasehold status`. Without the arguments, because they may be secret.

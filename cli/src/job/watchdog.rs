@@ -22,9 +22,10 @@ use leasehold::LeaseHandle;
 use leasehold::internal::terminal::log;
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{Pid, getpgrp, getpid, setpgid};
+use rustix::io::ioctl_fionread;
 use rustix::time::{ClockId, clock_gettime};
 
-use super::processes::{self, Run, VARIABLE, WATCHDOG};
+use super::processes::{self, Daemons, Run, VARIABLE, WATCHDOG};
 use super::signals::FORWARDED;
 
 /// How often to read the clock at least, because timers do not count the time in suspend.
@@ -70,8 +71,10 @@ impl Term {
 struct Watchdog {
     process: Child,
     deadlines: ChildStdin,
-    /// Receives one byte when the watchdog is ready, and one each time it stops the command.
+    /// Receives an empty line when the watchdog is ready, and each time it stops the command. Other lines have the ids of
+    /// the command's sessions.
     reports: ChildStdout,
+    has_stopped_command: bool,
 }
 
 /// When to tell the command to stop, and when to kill it, on the shared clock.
@@ -81,6 +84,8 @@ struct Deadline {
     kill_ms: u64,
     /// The command's process id; 0 before it starts.
     command: i32,
+    /// See [`Run::adopter`].
+    adopter: i32,
 }
 
 impl Watchdog {
@@ -97,7 +102,7 @@ impl Watchdog {
         let (Some(deadlines), Some(reports)) = (process.stdin.take(), process.stdout.take()) else {
             return Err(io::Error::other("the watchdog has no pipes"));
         };
-        Ok(Self { process, deadlines, reports })
+        Ok(Self { process, deadlines, reports, has_stopped_command: false })
     }
 
     /// Waits until the watchdog blocks all signals except SIGKILL.
@@ -105,23 +110,26 @@ impl Watchdog {
         self.reports.read_exact(&mut [0])
     }
 
-    /// Waits for the watchdog to end. Returns whether it had stopped the command.
-    fn wait(&mut self) -> bool {
-        let _ = self.process.wait();
-        let mut reports = Vec::new();
-        let _ = self.reports.read_to_end(&mut reports);
-        !reports.is_empty()
+    /// Reads what has been reported so far. Each report is one write, so no line is cut.
+    fn read_reports(&mut self, run: &Run) {
+        let (len, mut text) = (ioctl_fionread(&self.reports).unwrap_or_default(), String::new());
+        let _ = (&mut self.reports).take(len).read_to_string(&mut text);
+        self.has_stopped_command |= text.lines().any(str::is_empty);
+        run.add_sessions(numbers(&text));
     }
 }
 
 impl Watchdogs {
     /// Starts both watchdogs in a new process group.
-    pub(super) fn start(lease: &LeaseHandle) -> io::Result<Self> {
+    pub(super) fn start(lease: &LeaseHandle, daemons: Daemons) -> io::Result<Self> {
         let path = processes::new_path(lease);
         let leader = Watchdog::start(0, &path)?;
         // If starting the other one fails, the leader ends by itself, because it has no deadline.
         let other = Watchdog::start(leader.process.id().cast_signed(), &path)?;
         let run = Run::new(Pid::from_raw(leader.process.id().cast_signed()), path);
+        if daemons == Daemons::Stopped {
+            run.adopt_orphans()?;
+        }
         let mut watchdogs = Self { leader, other, run, term: Term(lease.remaining()), is_over: false };
         watchdogs.leader.await_ready()?;
         watchdogs.other.await_ready()?;
@@ -132,6 +140,12 @@ impl Watchdogs {
     /// The run that they watch.
     pub(super) const fn run(&self) -> &Run {
         &self.run
+    }
+
+    /// See [`Run::names`].
+    pub(super) fn names(&mut self) -> Option<Vec<String>> {
+        self.leader.read_reports(&self.run);
+        self.run.names()
     }
 
     /// Tells the watchdogs the command's process id with the next [`follow`](Self::follow). They can then
@@ -158,8 +172,11 @@ impl Watchdogs {
             self.term.margins_ms(remaining, lease.ttl()).map(|ms| end_ms.saturating_sub(ms));
         // After a revocation, the command is told to stop at once, and has the remaining time to clean up.
         let stop_ms = if lease.revocation().is_some() { now_ms } else { stop_ms };
-        let command = self.run.command();
-        let tell = |watchdog: &mut Watchdog| writeln!(watchdog.deadlines, "{stop_ms} {kill_ms} {command}");
+        self.leader.read_reports(&self.run);
+        self.run.forget_ended_sessions();
+        let (command, adopter) = (self.run.command(), self.run.adopter());
+        let line = format!("{stop_ms} {kill_ms} {command} {adopter};{}\n", words(&self.run.sessions()));
+        let tell = |watchdog: &mut Watchdog| watchdog.deadlines.write_all(line.as_bytes());
         let (leader, other) = (tell(&mut self.leader), tell(&mut self.other));
         leader.or(other)
     }
@@ -176,7 +193,8 @@ impl Watchdogs {
     }
 
     /// Kills the command's processes now, and the watchdogs.
-    pub(super) fn kill(&self) {
+    pub(super) fn kill(&mut self) {
+        self.leader.read_reports(&self.run);
         for process in self.run.kill() {
             log!("cannot stop {process}: it runs as another user, and continues without the lease");
         }
@@ -193,8 +211,11 @@ impl Watchdogs {
             return false;
         }
         self.kill();
-        // Do not short-circuit: wait for both.
-        self.other.wait() | self.leader.wait()
+        for watchdog in [&mut self.other, &mut self.leader] {
+            let _ = watchdog.process.wait();
+            watchdog.read_reports(&self.run);
+        }
+        self.other.has_stopped_command || self.leader.has_stopped_command
     }
 }
 
@@ -212,7 +233,7 @@ pub(super) fn rehearse() -> io::Result<()> {
     let ready = started.iter_mut().flatten().try_for_each(Watchdog::await_ready);
     for watchdog in started.iter_mut().flatten() {
         let _ = watchdog.process.kill();
-        watchdog.wait();
+        let _ = watchdog.process.wait();
     }
     started.into_iter().try_for_each(|watchdog| watchdog.map(drop)).and(ready)
 }
@@ -238,13 +259,13 @@ pub(crate) fn run() -> ExitCode {
         let run = run.clone();
         std::thread::spawn(move || pass_signals_on(&run));
     }
-    report();
-    let (sender, deadlines) = mpsc::channel();
+    report("");
+    let ((sender, deadlines), told) = (mpsc::channel(), run.clone());
     std::thread::spawn(move || {
         let lines = io::stdin().lock().lines().map_while(Result::ok);
-        lines.filter_map(|line| Deadline::parse(&line)).try_for_each(|deadline| sender.send(deadline))
+        lines.filter_map(|line| Deadline::parse(&line, &told)).try_for_each(|deadline| sender.send(deadline))
     });
-    let mut deadline = Deadline { stop_ms: u64::MAX, kill_ms: u64::MAX, command: 0 };
+    let mut deadline = Deadline { stop_ms: u64::MAX, kill_ms: u64::MAX, command: 0, adopter: 0 };
     let (mut is_alone, mut is_told) = (false, false);
     let mut looked_ms = now_ms();
     loop {
@@ -259,6 +280,7 @@ pub(crate) fn run() -> ExitCode {
             deadline.stop_ms = deadline.kill_ms;
         }
         run.set_command(deadline.command);
+        run.set_adopter(deadline.adopter);
         let now_ms = now_ms();
         looked_ms = now_ms;
         let is_due = deadline.stop_ms <= now_ms;
@@ -266,7 +288,7 @@ pub(crate) fn run() -> ExitCode {
         is_told = is_due;
         // Processes left behind are stopped too, but that does not count as stopping the command.
         if is_news && (deadline.command == 0 || !processes::has_ended(Pid::from_raw(deadline.command))) {
-            report();
+            report("");
         }
         // Without SIGCONT: it would wake processes that are stopped, perhaps by the other watchdog, past their lease.
         if deadline.kill_ms <= now_ms {
@@ -274,11 +296,15 @@ pub(crate) fn run() -> ExitCode {
             return ExitCode::SUCCESS;
         }
         if is_news {
-            let _ = killpg(run.group(), Signal::SIGTERM);
+            // `leasehold` must hear of the sessions before the command ends, or it would release the lease beside them.
+            run.terminate_telling(Signal::SIGTERM, |sessions| report(&words(sessions)));
             // A stopped process handles the signal only after it is continued.
             let _ = killpg(run.group(), Signal::SIGCONT);
             // Starting a process is slow on a busy machine, so do it ahead of time.
             let _ = std::thread::Builder::new().spawn(|| *REFUGE);
+        }
+        if !is_told {
+            run.forget_ended_sessions();
         }
         let next_ms = if is_told { deadline.kill_ms } else { deadline.stop_ms };
         let pause = Duration::from_millis(next_ms.saturating_sub(now_ms)).min(LOOK_EVERY);
@@ -345,16 +371,32 @@ fn own_program() -> io::Result<Command> {
 }
 
 /// Reports an event to `leasehold`, if it is still reading.
-fn report() {
+fn report(line: &str) {
     let mut output = io::stdout();
-    let _ = output.write_all(b"\n").and_then(|()| output.flush());
+    let _ = output.write_all(format!("{line}\n").as_bytes()).and_then(|()| output.flush());
+}
+
+fn words(ids: &[i32]) -> String {
+    Vec::from_iter(ids.iter().map(i32::to_string)).join(" ")
+}
+
+fn numbers(text: &str) -> impl Iterator<Item = i32> {
+    text.split_whitespace().filter_map(|word| word.parse().ok())
 }
 
 impl Deadline {
-    fn parse(line: &str) -> Option<Self> {
-        let mut fields = line.split(' ');
+    /// Parses `STOP KILL COMMAND ADOPTER;SESSION ...`, and adds the sessions to the run.
+    fn parse(line: &str, run: &Run) -> Option<Self> {
+        let (fields, sessions) = line.split_once(';')?;
+        run.add_sessions(numbers(sessions));
+        let mut fields = fields.split(' ');
         let (stop_ms, kill_ms) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-        Some(Self { stop_ms, kill_ms, command: fields.next()?.parse().ok()? })
+        Some(Self {
+            stop_ms,
+            kill_ms,
+            command: fields.next()?.parse().ok()?,
+            adopter: fields.next()?.parse().ok()?,
+        })
     }
 }
 

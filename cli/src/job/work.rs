@@ -14,7 +14,7 @@ use leasehold::{
 use nix::sys::signal::Signal;
 use tokio::time;
 
-use super::{Output, Signals, Task, processes, program, run, status_of, watchdog};
+use super::{Daemons, Output, Signals, Task, processes, program, run, status_of, watchdog};
 use crate::exit;
 
 /// How long to wait for endpoints when the command starts, if nothing else is asked for. Not longer, because an
@@ -42,8 +42,7 @@ pub(crate) struct Plan<'a> {
     pub(crate) wait: Duration,
     /// Whether this is a scheduled job, whose outcome `leasehold status` shows.
     pub(crate) is_scheduled: bool,
-    /// How long to keep the lease if the command seems to have started a daemon.
-    pub(crate) pause: Duration,
+    pub(crate) daemons: Daemons,
 }
 
 /// The outcome of a command.
@@ -109,19 +108,13 @@ pub(crate) async fn work(
     static WARNED: Once = Once::new();
     WARNED.call_once(|| warnings(client).iter().for_each(|warning| log!("warning: {warning}")));
     let lease = outcome?;
-    let mut work = run_under(client, &lease, &words, plan.output, signals).await;
+    let mut work = run_under(client, &lease, &words, plan, signals).await;
     if plan.is_scheduled {
         record_exit(&lease, work.status).await;
     }
     let is_daemon = work.status == 0 && work.time.is_some_and(|time| time < DAEMON_MAX);
-    if is_daemon && !work.is_last && !plan.pause.is_zero() {
-        log!(
-            "the command must stay in the foreground; if it starts a daemon and ends, every machine will start one"
-        );
-        tokio::select! {
-            () = time::sleep(plan.pause) => {}
-            signal = signals.end() => (work.status, work.is_last) = (status_of(signal), true),
-        }
+    if is_daemon && !work.is_last && plan.daemons == Daemons::Stopped {
+        log!("the command must stay in the foreground: a daemon that it starts does not keep the lease");
     }
     tokio::select! {
         // If the lease was lost, or nobody confirms the release, the lease ends by itself.
@@ -215,11 +208,11 @@ async fn run_under(
     client: &Client,
     lease: &Lease,
     command: &[OsString],
-    output: &Output,
+    plan: &Plan<'_>,
     signals: &mut Signals,
 ) -> Work {
     let begun = time::Instant::now();
-    let (status, is_last) = match run(lease.handle(), command, output, signals).await {
+    let (status, is_last) = match run(lease.handle(), command, plan.output, plan.daemons, signals).await {
         Ok(ending) if ending.is_stopped => {
             let name = lease.name();
             match lease.revocation() {

@@ -15,7 +15,7 @@ mod upkeep;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use leasehold::internal::advice::{Action, Declaration};
+use leasehold::internal::advice::Action;
 use scene::{ROOT, Verdict};
 
 /// A case's name, the case, and the harm that it must show. That is empty unless the case breaks a stated condition.
@@ -30,9 +30,8 @@ macro_rules! cases {
 }
 
 cases! {
-    printed::new_namespaces_beside_a_used_one
-        [Action::DeclareNew(Declaration::Blank | Declaration::Forced)],
-    printed::a_new_namespace_on_a_server_with_a_replica [Action::DeclareNew(Declaration::ForFailovers)],
+    printed::new_namespaces_beside_a_used_one,
+    printed::a_new_namespace_on_a_server_with_a_replica,
     printed::a_spare_whose_declaration_failed_takes_over,
     printed::a_declared_spare_is_restarted_and_takes_over [Action::RestartSpare],
     printed::a_promoted_cache_without_a_record_is_declared_new,
@@ -64,6 +63,7 @@ cases! {
     production::the_set_is_created_once_more,
     production::one_server_grows_to_three,
     production::two_names_lead_to_empty_servers,
+    production::two_names_lead_to_empty_servers_in_a_set_for_failovers,
     production::the_recipe_replaces_two_servers,
     production::those_servers_are_called_gone_while_they_run => "two holders",
     production::a_forgotten_client_with_the_setting_founds_no_rival,

@@ -56,10 +56,10 @@ pub(crate) fn new_namespaces_beside_a_used_one() -> Verdict {
     let (_servers, mut scene) = three(options());
     let urls = scene.urls.clone();
     let told = scene.ask("doctor --namespace blank", &urls);
-    scene.paste(&told, "members new");
+    scene.paste(&told, "members create");
     let told = scene.ask("run job --namespace early --wait 1s -- true", &urls);
-    let told = scene.paste(&told, "members new --force");
-    assert!(told.contains("at once"), "{told}");
+    let told = scene.paste(&told, "members create");
+    assert!(told.contains("the set is made"), "{told}");
     scene.end(&urls)
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn a_new_namespace_on_a_server_with_a_replica() -> Verdict {
     replica.follow(&server).unwrap();
     let mut scene = Scene::begin(&server.url(), &format!("{NEW} --failovers"));
     let told = scene.ask("doctor --namespace blank", &server.url());
-    assert!(scene.paste(&told, "members new --failovers").contains("at once"));
+    assert!(scene.paste(&told, "members create --failovers").contains("the set is made"));
     scene.end(&server.url())
 }
 

@@ -26,7 +26,7 @@ fn restart_empty(servers: &mut RedisServers) {
 pub(crate) fn doctor_offers_to_create_a_lost_set() -> Verdict {
     let (servers, mut scene) = emptied();
     let urls = servers.urls().join(",");
-    let told = scene.ask("doctor --auto-create off", &urls);
+    let told = scene.ask("doctor", &urls);
     assert!(!told.contains("members new"), "{told}");
     let told = scene.paste(&told, "members create");
     assert!(told.contains("the set is made"), "{told}");
@@ -35,7 +35,7 @@ pub(crate) fn doctor_offers_to_create_a_lost_set() -> Verdict {
 
 pub(crate) fn the_runbook_creates_a_lost_set() -> Verdict {
     let (servers, mut scene) = emptied();
-    let told = scene.follow(RUNBOOKS, NO_SET, &[], &[("LEASEHOLD_AUTO_CREATE", "off")]);
+    let told = scene.follow(RUNBOOKS, NO_SET, &[], &[]);
     assert!(told.contains("the set is made"), "{told}");
     scene.end(&servers.urls().join(","))
 }
@@ -55,26 +55,34 @@ pub(crate) fn one_server_grows_to_three() -> Verdict {
     let urls = servers.urls().join(",");
     let mut scene = Scene::begin(&urls, &format!("{CREATE} --endpoints {}", servers.urls()[0]));
     let ports = servers.servers().each_ref().map(Server::port);
-    scene.follow(MAINTAIN, "## Grow from one server to three", &ports, &[("LEASEHOLD_AUTO_CREATE", "off")]);
+    scene.follow(MAINTAIN, "## Grow from one server to three", &ports, &[]);
     scene.end_without_repeat(&urls)
 }
 
 /// A set behind three names, of which the last two have just been given to empty servers. The old servers come first.
-fn repointed() -> ([RedisServers; 2], [Proxy; 3], Scene) {
+fn repointed(creation: &str) -> ([RedisServers; 2], [Proxy; 3], Scene) {
     let [old, new] = [(); 2].map(|()| RedisServers::start_with(lasting()).unwrap());
     let names = old.servers().each_ref().map(|server| Proxy::start(server.port()).unwrap());
-    let scene = Scene::begin_connected(&names.each_ref().map(Proxy::url).join(","), CREATE);
+    let scene = Scene::begin_connected(&names.each_ref().map(Proxy::url).join(","), creation);
     (1..3).for_each(|index| names[index].set_target(new.servers()[index].port()));
     ([old, new], names, scene)
 }
 
 pub(crate) fn two_names_lead_to_empty_servers() -> Verdict {
-    let ([mut old, _new], _names, mut scene) = repointed();
+    replace_two_names(CREATE)
+}
+
+pub(crate) fn two_names_lead_to_empty_servers_in_a_set_for_failovers() -> Verdict {
+    replace_two_names(&format!("{CREATE} --failovers"))
+}
+
+fn replace_two_names(creation: &str) -> Verdict {
+    let ([mut old, _new], _names, mut scene) = repointed(creation);
     let urls = scene.urls.clone();
     // Longer than a quarantine, after which restored servers would grant.
-    let told = scene.ask("run account --auto-create off --wait 40s -- echo granted", &urls);
+    let told = scene.ask("run account --wait 40s -- echo granted", &urls);
     assert!(!told.lines().any(|line| line == "granted") && scene.is_held(), "{told}");
-    let told = scene.ask("doctor --auto-create off", &urls);
+    let told = scene.ask("doctor", &urls);
     (1..3).for_each(|index| old.server(index).kill().unwrap());
     scene.paste(&told, "members move");
     scene.end_without_repeat(&urls)
@@ -87,23 +95,20 @@ pub(crate) fn the_recipe_replaces_two_servers() -> Verdict {
     (1..3).for_each(|index| servers.server(index).kill().unwrap());
     (1..3).for_each(|index| servers.server(index).restart(Data::Discard).unwrap());
     let ports = servers.servers().each_ref().map(Server::port);
-    scene.follow(MAINTAIN, "## Replace two servers", &ports, &[("LEASEHOLD_AUTO_CREATE", "off")]);
+    scene.follow(MAINTAIN, "## Replace two servers", &ports, &[]);
     scene.end_without_repeat(&urls)
 }
 
 /// The holder cannot reach the survivor, which would tell it of the move.
 pub(crate) fn those_servers_are_called_gone_while_they_run() -> Verdict {
-    let ([old, new], names, mut scene) = repointed();
+    let ([old, new], names, mut scene) = repointed(CREATE);
     names[0].set_target(new.servers()[0].port());
     new.servers()[0].pause().unwrap();
     names[0].close_connections();
     let urls = [old.servers()[0].url(), names[1].url(), names[2].url()].join(",");
     let gone =
         names[1..].iter().map(|name| format!("127.0.0.1:{}", name.port())).collect::<Vec<_>>().join(",");
-    scene.shell(
-        &format!("leasehold members move --auto-create off --endpoints {urls} --gone {gone} --to {urls}"),
-        &[],
-    );
+    scene.shell(&format!("leasehold members move --endpoints {urls} --gone {gone} --to {urls}"), &[]);
     scene.end(&urls)
 }
 

@@ -21,7 +21,7 @@ pub(crate) type Verdict = Result<(), String>;
 const TTL: Duration = Duration::from_secs(10);
 pub(crate) const NEW: &str = "members new --max-ttl 10";
 /// The same for production. The scene's clients then create no set.
-pub(crate) const CREATE: &str = "members create --max-ttl 10 --auto-create off";
+pub(crate) const CREATE: &str = "members create --max-ttl 10";
 
 const NAME: &str = "account";
 const JOB: &str = "run report --once-per 24h --wait 90s -- echo ran";

@@ -1,13 +1,11 @@
-//! In production, only `members create` makes a set, and nothing offers to skip its quarantine.
+//! Only `members create` makes a set, and nothing offers to skip its quarantine.
 
 use leasehold_test_servers::{
-    ClusterShape, Data, RedisCluster, RedisServers, Server, ServerOptions, isolated,
+    ClusterShape, Data, Fsync, Persistence, RedisCluster, RedisServers, Server, ServerOptions, isolated,
 };
 
 use crate::lists::{fail, paste, run, succeed};
 use crate::text;
-
-const OFF: &str = "--auto-create off";
 
 fn is_blank(server: &Server) -> bool {
     server.says("GET lh:member", " set=- ")
@@ -18,18 +16,18 @@ fn start() -> Server {
 }
 
 #[test]
-fn a_job_waits_for_the_operator_and_only_doctor_offers_a_command() {
+fn a_job_waits_for_the_operator_and_nothing_skips_the_quarantine() {
     let servers = RedisServers::start().unwrap();
     let urls = servers.urls().join(",");
-    let (has_run, told) = run(&format!("run job {OFF} --wait 1s -- true"), &urls);
-    assert!(!has_run && told.contains("its namespace and its database") && !told.contains('`'), "{told}");
-    let told = fail(&format!("doctor {OFF}"), &urls);
+    let (has_run, told) = run("run job --wait 1s -- true", &urls);
+    assert!(!has_run && told.contains("check the URLs first") && told.contains("members create"), "{told}");
+    let told = fail("doctor", &urls);
     assert!(servers.servers().iter().all(is_blank) && told.contains("1 problem"), "{told}");
 
     paste(told.split('`').find(|part| part.starts_with("leasehold members create")).unwrap(), &[]);
     for words in ["doctor", "members show", "members new", "status", "run job --wait 1s"] {
         let job = if words.starts_with("run") { "-- true" } else { "" };
-        let (_, told) = run(&format!("{words} {OFF} {job}"), &urls);
+        let (_, told) = run(&format!("{words} {job}"), &urls);
         assert!(
             told.contains("earlier votes") && !told.contains("members new") && !told.contains("declare"),
             "{told}"
@@ -42,7 +40,7 @@ fn empty_servers_with_a_replica_are_only_offered_that_command() {
     let (server, replica) = (start(), start());
     replica.follow(&server).unwrap();
     for words in ["doctor", "members show", "members create"] {
-        let told = fail(&format!("{words} {OFF}"), &server.url());
+        let told = fail(words, &server.url());
         assert!(told.contains("members create --failovers") && !told.contains("failovers on"), "{told}");
     }
     let probe = server.ask("FCALL lh_ready 0").unwrap_err().to_string();
@@ -56,7 +54,7 @@ fn the_setting_is_read_from_a_file_and_must_be_on_or_off() {
     let server = start();
     let file = server.dir().join("settings");
     for (value, status, words) in
-        [("off", 125, "creates none"), ("never", 125, "LEASEHOLD_AUTO_CREATE must be on or off")]
+        [("off", 125, "belongs to no set"), ("never", 125, "LEASEHOLD_AUTO_CREATE must be on or off")]
     {
         std::fs::write(
             &file,
@@ -117,6 +115,29 @@ fn it_succeeds_only_for_the_set_that_it_would_make() {
     );
     assert!(is_blank(&other));
     succeed("run job --ttl 5 --nonblock -- true", &urls);
+}
+
+#[test]
+fn it_and_doctor_say_when_servers_may_lose_their_set() {
+    let lasting =
+        || ServerOptions { persistence: Persistence::AppendOnly(Fsync::Never), ..ServerOptions::default() };
+    let snapshots = || ServerOptions::default().setting("save", "3600 1");
+    for (options, risk) in [
+        (lasting(), None),
+        (snapshots(), None),
+        (ServerOptions::default(), Some("keeps no data")),
+        (lasting().cache(), Some("may evict its record")),
+        (snapshots().setting("rename-command", "CONFIG \"\""), Some("does not tell whether")),
+    ] {
+        let server = Server::start(options).unwrap();
+        for told in [succeed("members create", &server.url()), run("doctor", &server.url()).1] {
+            assert_eq!(told.contains("LEASEHOLD_AUTO_CREATE=on"), risk.is_some(), "{told}");
+            assert!(told.contains(risk.unwrap_or_default()), "{told}");
+        }
+        assert!(
+            !succeed("members create --namespace on --auto-create on", &server.url()).contains("may lose")
+        );
+    }
 }
 
 #[test]

@@ -1,13 +1,11 @@
-//! Addresses lead to new, empty servers. In production, only an operator replaces a majority.
+//! Addresses lead to new, empty servers. Only an operator replaces a majority.
 
 use std::time::Duration;
 
 use leasehold::Client;
-use leasehold_test_servers::{Proxy, RedisServers};
+use leasehold_test_servers::{Proxy, RedisServers, ServerOptions};
 
 use crate::lists::{advised, fail, run, succeed};
-
-const OFF: &str = "--auto-create off";
 
 /// A set behind three names, and servers that can take them.
 struct Named {
@@ -19,10 +17,14 @@ struct Named {
 
 impl Named {
     fn start() -> Self {
-        let (old, new) = (RedisServers::start().unwrap(), RedisServers::start().unwrap());
+        Self::with("", &ServerOptions::default())
+    }
+
+    fn with(made: &str, options: &ServerOptions) -> Self {
+        let [old, new] = [(); 2].map(|()| RedisServers::start_with(options.clone()).unwrap());
         let names = old.servers().each_ref().map(|server| Proxy::start(server.port()).unwrap());
         let urls = names.each_ref().map(Proxy::url).join(",");
-        succeed("members new", &urls);
+        succeed(&format!("members new {made}"), &urls);
         Self { _old: old, new, names, urls }
     }
 
@@ -43,14 +45,14 @@ fn nothing_restores_an_empty_majority_until_the_operator_says_that_the_old_serve
     succeed("run report --once-per 1d -- true", urls);
     set.repoint(&[1, 2]);
 
-    let (has_run, error) = run(&format!("run job {OFF} --wait 2s -- true"), urls);
-    let told = fail(&format!("doctor {OFF}"), urls);
+    let (has_run, error) = run("run job --wait 2s -- true", urls);
+    let told = fail("doctor", urls);
     assert!(!has_run && told.contains("1 problem") && told.find("off for good") < told.find('`'), "{told}");
     assert_eq!(advised(&error), advised(&told));
-    let refusal = fail(&format!("members create {OFF}"), urls);
+    let refusal = fail("members create", urls);
     assert!(advised(&refusal) == advised(&told) && refusal.contains("has changed nothing"), "{refusal}");
     for words in [format!("members move --to {urls}"), "members failovers on".to_owned()] {
-        let refusal = fail(&format!("{words} {OFF}"), urls);
+        let refusal = fail(&words, urls);
         assert!(refusal.contains("add --gone") && refusal.contains("has changed nothing"), "{refusal}");
     }
     assert_eq!(set.count(" set=- "), 2);
@@ -62,8 +64,38 @@ fn nothing_restores_an_empty_majority_until_the_operator_says_that_the_old_serve
 }
 
 #[test]
+fn the_same_holds_in_a_set_for_failovers_and_the_remedy_works_on_managed_servers() {
+    let set = Named::with(
+        "--failovers",
+        &ServerOptions::default().setting("save", "3600 1").setting("rename-command", "BGSAVE \"\""),
+    );
+    set.repoint(&[1, 2]);
+    let told = fail("doctor", &set.urls);
+    assert!(fail(&format!("members move --to {}", set.urls), &set.urls).contains("add --gone"));
+    assert_eq!(set.count(" set=- "), 2);
+    let moved = succeed(advised(&told).strip_prefix("leasehold ").unwrap(), &set.urls);
+    assert!(
+        moved.contains("was not saved") && set.count("started=1") == 2 && set.count("failovers;") == 2,
+        "{moved}"
+    );
+}
+
+#[test]
+fn a_move_from_a_list_without_a_set_needs_most_of_that_list_in_gone() {
+    let set = Named::start();
+    let urls = set.new.urls().join(",");
+    let [first, second, _] =
+        set.new.servers().each_ref().map(|server| format!("127.0.0.1:{}", server.port()));
+    let command = |gone: &str| format!("members move --gone {gone} --to {urls}");
+    for gone in [format!("127.0.0.1:{}", set.names[2].port()), first.clone()] {
+        assert!(fail(&command(&gone), &urls).contains("the old endpoints have no set"));
+    }
+    succeed(&command(&format!("{first},{second}")), &urls);
+}
+
+#[test]
 fn one_empty_server_is_restored_and_so_are_two_if_clients_create_sets() {
-    for (places, setting) in [(&[2][..], OFF), (&[1, 2], "")] {
+    for (places, setting) in [(&[2][..], ""), (&[1, 2], "--auto-create on")] {
         let set = Named::start();
         set.repoint(places);
         fail(&format!("doctor {setting}"), &set.urls);
@@ -82,7 +114,7 @@ async fn doctor_says_that_the_old_server_may_still_run() {
     set.repoint(&[2]);
     // The connected client objects at some point, which changes what the other members report.
     for _ in 0..3 {
-        let told = fail(&format!("doctor {OFF}"), &set.urls);
+        let told = fail("doctor", &set.urls);
         assert!(told.contains("the old server may still run") && !told.contains("look at its log"), "{told}");
     }
 }

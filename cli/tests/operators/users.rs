@@ -171,3 +171,28 @@ async fn the_rotation_finds_a_forgotten_client_which_keeps_its_lease() {
         .unwrap();
     lease.renew().await.unwrap();
 }
+
+#[test]
+fn a_server_that_starts_with_the_printed_file_is_never_open() {
+    let home = tempfile::tempdir().unwrap();
+    let print = || {
+        isolated(format!("{ROOT}/deploy/users.sh"))
+            .arg("--print")
+            .env("HOME", home.path())
+            .output()
+            .unwrap()
+            .stdout
+    };
+    let (users, file) = (print(), home.path().join("users.acl"));
+    assert!(users == print() && !users.contains(&b'>'), "the same hashes each time, and no password");
+    fs::write(&file, users).unwrap();
+    let server =
+        Server::start(ServerOptions::default().setting("aclfile", format!("\"{}\"", file.display())))
+            .unwrap();
+    assert!(server.ask("SET key value").unwrap_err().to_string().contains("NOAUTH"));
+    let passwords = fs::read_to_string(home.path().join("leasehold-users")).unwrap();
+    let line = passwords.lines().find(|line| line.starts_with("ACL SETUSER leasehold-operator ")).unwrap();
+    let url =
+        server.url().replace("://", &format!("://leasehold-operator:{}@", line.rsplit_once('>').unwrap().1));
+    succeed("members create", &url);
+}

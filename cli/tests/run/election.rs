@@ -61,17 +61,18 @@ fn a_service_that_is_told_to_reload_stays_in_the_election() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs the tools of Linux")]
-fn a_command_that_starts_a_daemon_keeps_the_lease_for_a_pause() {
+fn a_daemon_is_stopped_before_the_lease_is_released_even_without_its_environment() {
     let scene = Scene::new();
     let script = r#"
-        ends='until leasehold status lb | grep -q "waiting  *1$"; do sleep 0.05; done; date +%s%3N >ended'
-        leasehold elect lb -- bash -c "$ends" 2>said &
-        until leasehold status lb --exit-code >/dev/null; do sleep 0.05; done
-        leasehold run lb -- bash -c 'echo $(($(date +%s%3N) - $(cat ended)))'
+        sleep 600 >/dev/null 2>&1 &
+        echo $! >bystander
+        daemon='(setsid env -i sh -c "echo \$\$ >daemon; exec sleep 600" &); until [ -s daemon ]; do sleep 0.05; done'
+        (sleep 600 & echo $! >earlier; sleep 0.1; exec leasehold elect lb -- bash -c "$daemon") >/dev/null 2>said &
+        until [ -s daemon ]; do sleep 0.05; done
+        leasehold run lb -c 'for process in daemon earlier bystander; do grep -qs ") [RS]" /proc/$(cat $process)/stat && echo $process; done'
         kill $!"#;
-    let kept_ms: u64 = scene.run(script).1.trim_end().parse().unwrap();
-    let said = scene.read("said");
-    assert!(kept_ms >= 900 && said.contains("stay in the foreground"), "{kept_ms}, {said}");
+    assert_eq!(scene.run(script), (0, "earlier\nbystander\n".to_owned()));
+    assert!(scene.read("said").contains("stay in the foreground"), "{}", scene.read("said"));
 }
 
 mod long {

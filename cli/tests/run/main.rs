@@ -13,6 +13,7 @@ mod loss;
 mod remote;
 mod renewals;
 mod schedule;
+mod sessions;
 mod signals;
 mod statuses;
 mod support;

@@ -11,7 +11,7 @@ use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;
 
 /// Creates a set of the builder's endpoints, with the builder's options [`max_ttl`](ClientBuilder::max_ttl),
-/// [`failovers`](ClientBuilder::failovers) and [`sets`](ClientBuilder::sets). Clients that [create none](ClientBuilder::auto_create) wait for this.
+/// [`failovers`](ClientBuilder::failovers) and [`sets`](ClientBuilder::sets). Clients wait for this.
 ///
 /// The set begins with the full quarantine, also on servers that were declared new. So this is safe after a loss of all data. It
 /// returns how long that quarantine lasts, without waiting for it, or `None` if the endpoints already have such a set.
@@ -30,6 +30,8 @@ impl Operator {
     /// See [`create_set`].
     pub async fn create(self, builder: &ClientBuilder) -> Result<Option<Duration>, Failure> {
         let (servers, sets) = (Servers::connect(builder)?, builder.sets);
+        // A promoted replica gives up its primary's record first, as it would for the next client.
+        servers.restore_members().await;
         let mut command = servers.first_set(Goal::Create { sets }, sets != 1);
         let is_needed = servers.drive(&mut command).await?;
         if is_needed {
@@ -42,6 +44,7 @@ impl Operator {
         }
         // A snapshot from before may hold an earlier set. A command that was killed may not have saved.
         Change::new(self, &servers).try_to_save(servers.endpoints.len()).await;
+        servers.warn_of_loss().await.iter().for_each(|warning| (self.tell)(warning));
 
         let (membership, now) = (command.membership(), servers.clock.now());
         let left_ns =

@@ -1,8 +1,5 @@
 //! Declares servers new, and makes their first set. The rules are in [`leasehold_proto::membership::first_set`].
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use futures::future::{join_all, try_join_all};
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::first_set::Goal;
@@ -12,17 +9,17 @@ use super::operator::Effect;
 use super::servers::Servers;
 use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;
-use crate::endpoint::{AdminEndpoint, CallError};
 
 /// Declares that these servers have never voted, and creates their set. Clients then get their first lease at
 /// once instead of after a quarantine. The set has the same options as from [`create_set`](super::create_set).
 ///
-/// Only use this for servers that are really new. If a set has lost its data, its leases may still be held.
+/// Only use this in tests, for servers that are really new. If a set has lost its data, its leases may still be held.
 ///
 /// A server that was promoted from a replica is never new. The set is made all the same, but waits 31 s, which is logged.
 ///
 /// # Errors
-/// [`AdminError`] unless every endpoint answers and none belongs to a set. The error names any server that may remain declared.
+/// [`AdminError`] unless every endpoint answers, none belongs to a set, and no running client has known a set there. The error
+/// names any server that may remain declared.
 pub async fn declare_new(builder: ClientBuilder) -> Result<(), AdminError> {
     Operator::LOG.declare_new(&builder).await.map(drop).map_err(Failure::logged)
 }
@@ -51,36 +48,6 @@ impl Operator {
         let waits: Vec<String> = replies.into_iter().flatten().collect();
         waits.iter().for_each(|wait| (self.tell)(wait));
         Ok(waits.is_empty())
-    }
-
-    /// Like [`declare_new`], but also for servers on which a client has already created a set that is waiting for its
-    /// first quarantine to end. Returns the set's longest TTL, which that client has chosen.
-    ///
-    /// Servers that all lost their data look the same. Their leases may still be held, and would be granted again.
-    ///
-    /// # Errors
-    /// [`AdminError`] unless every endpoint answers, none was promoted, and none has a trace of an earlier vote or set.
-    pub async fn force_new(self, builder: ClientBuilder) -> Result<Duration, Failure> {
-        let servers = Servers::connect(&builder)?;
-        let mut command = servers.first_set(Goal::Force, false);
-        servers.drive(&mut command).await?;
-        servers.check_never_spread(1, self.tell).await?;
-        for endpoint in &servers.endpoints {
-            let trace =
-                servers.find_trace(endpoint).await.map_err(|error| servers.failed(endpoint, &error))?;
-            if let Some(trace) = trace {
-                return Err(AdminError::HasVoted {
-                    endpoint: endpoint.label().to_owned(),
-                    trace: trace.to_owned(),
-                }
-                .into());
-            }
-        }
-        command.handle_checked(servers.clock.now(), None);
-        servers.drive(&mut command).await?;
-        Ok(Duration::from_millis(
-            command.membership().set().map_or(servers.ttl_ms_max, |set| set.ttl_ms).into(),
-        ))
     }
 }
 
@@ -112,14 +79,5 @@ impl Servers {
             "the set grants no lease for {left_s} s, because {label} {cause}: {}",
             quarantine.reason
         ))
-    }
-
-    /// Describes what an endpoint's keys tell of earlier votes, if anything.
-    async fn find_trace(&self, endpoint: &Arc<dyn AdminEndpoint>) -> Result<Option<&'static str>, CallError> {
-        let space = &self.space;
-        let prefixes =
-            [space.fence_prefix(), space.lock_prefix(), space.grace_prefix(), space.started_prefix()];
-        let (names, _) = self.names_on(endpoint, &prefixes, 0).await?;
-        Ok((!names.is_empty()).then_some("it has tokens or locks of earlier leases"))
     }
 }

@@ -14,6 +14,7 @@ use leasehold_proto::{ClientId, LeaseName, Moment, Operation, OwnerId, Reply, re
 
 use super::finding::{Checkup, Finding, redis_cli, server};
 use super::memory::check_memory;
+use super::persistence::check_persistence;
 use super::servers::Servers;
 use super::votes::check_votes;
 use super::{AdminError, DECLARED};
@@ -382,10 +383,8 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
     if let Some(trouble) = checkup.refusal.as_ref().filter(|_| reply.obstacle(failovers).is_none()) {
         findings.push(Finding::of(checkup, trouble));
     }
-    let Some(ServerFacts { info, save, requires_full_coverage, sentinels, notifications }) = &checkup.facts
-    else {
-        return;
-    };
+    let Some(facts) = &checkup.facts else { return };
+    let ServerFacts { info, requires_full_coverage, sentinels, notifications, .. } = facts;
     findings.extend(
         sentinels
             .iter()
@@ -425,14 +424,5 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
             "set `cluster-require-full-coverage no` on every node",
         ));
     }
-    if field(info, "aof_enabled") == Some("0")
-        && field(info, "connected_slaves").is_none_or(|count| count == "0")
-        && save.as_deref() == Some("")
-    {
-        findings.push(Finding::advice(
-            checkup,
-            "it keeps no data on disk",
-            "set `appendonly yes` in its configuration file: without data, nothing is granted for 31 s after a restart of all servers",
-        ));
-    }
+    findings.extend(check_persistence(checkup, facts));
 }

@@ -83,9 +83,10 @@ impl Servers {
                 ),
             },
             Cause::OtherOptions(record) => AdminError::OptionsDiffer { problem: self.other_options(&record) },
-            Cause::HasVoted(endpoint, trace) => {
-                AdminError::HasVoted { endpoint: self.label(endpoint), trace: trace.to_string() }
-            }
+            Cause::Recalled(endpoint) => AdminError::HasVoted {
+                endpoint: self.label(endpoint),
+                trace: "a client has known a set there, whose leases may still be held".to_owned(),
+            },
             Cause::ListDiffers(trouble) => AdminError::ListDiffers { problem: trouble.worded(&self.reader) },
             Cause::Even(endpoints) => ConfigError::from(QuorumError { endpoints }).into(),
             Cause::Unfit(troubles) => {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use leasehold_proto::membership::Membership;
 use leasehold_proto::membership::join::JoinReply;
-use leasehold_proto::remedy;
 
 use super::servers::{Seen, Servers, Sets, addresses};
 use super::{AdminError, DECLARED};
@@ -139,8 +138,6 @@ impl Seen {
                 set: servers.number,
                 ..EndpointReport::new(endpoint, reply, membership)
             };
-            let advice = if report.members.is_empty() { remedy![] } else { membership.advice_if_new(id) };
-            report.reason = report.reason.map(|reason| reason + &servers.reader.word(&advice));
             if report.votes && membership.is_stranger(id) {
                 report.votes = false;
                 report.reason = Some("another set is listed too".to_owned());

@@ -22,6 +22,7 @@ mod memory;
 mod moves;
 mod neighbours;
 pub(crate) mod operator;
+mod persistence;
 pub(crate) mod revocation;
 pub(crate) mod runs;
 mod scan;
@@ -134,9 +135,9 @@ impl AdminError {
     pub(crate) fn message(&self) -> Remedy {
         match self {
             Self::HasVoted { endpoint, trace } => remedy![
-                format!("endpoint {endpoint} is not new: {trace}. Use it as it is: "),
-                Check::Wait,
-                " waits for any quarantine"
+                format!("endpoint {endpoint} is not new: {trace}. "),
+                Check::Doctor,
+                " says how to give it a set again"
             ],
             Self::NotALock { key } => remedy![
                 format!("key {key} holds something that is not a lease; "),

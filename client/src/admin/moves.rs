@@ -42,9 +42,9 @@ impl Operator {
     /// Names stay [spread](Self::spread) over as many sets, with TTLs of up to 20 s, as far as the new endpoints' cluster has fit primaries.
     ///
     /// # Errors
-    /// [`AdminError::Move`] unless every new endpoint answers, and every old one that is not `gone`. With
-    /// [`auto_create`](ClientBuilder::auto_create) off, also if most members of an ordinary set are empty, or no old endpoint
-    /// has a set, unless they are `gone`. After an
+    /// [`AdminError::Move`] unless every new endpoint answers, and every old one that is not `gone`. Without
+    /// [`auto_create`](ClientBuilder::auto_create), also if most members outside a cluster are empty, or no old endpoint
+    /// has a set, unless most are `gone`. After an
     /// error, endpoints may not vote until the command has been run again and succeeds. [`AdminError::Endpoint`] if the new
     /// members' clocks are so far behind that tokens would fall, or so far apart that no majority would vote. Also if a server is in both
     /// lists with different namespaces or databases.
@@ -66,7 +66,7 @@ impl Operator {
         neighbours.warning().iter().chain(&doubt).for_each(|note| (self.tell)(note));
         let sets = new.choose_sets_like(&old, self.tell).await;
         let (origins, targets) = (old.origins().await, new.clone());
-        let doubts_empty = old.reader.never_creates;
+        let doubts_empty = !old.reader.creates_sets;
         let old_list = old.endpoints.iter().map(|endpoint| endpoint.label().into()).collect();
         let is_new = |label: &str| new.endpoints.iter().any(|other| is_same(other.label(), label));
         let left: Vec<_> = old.endpoints.into_iter().filter(|endpoint| !is_new(endpoint.label())).collect();
@@ -276,7 +276,7 @@ impl<'a> Change<'a> {
     /// Carries out a move. Returns how long no lease is granted.
     pub(super) async fn run(mut self, command: SetMove) -> Result<Duration, Failure> {
         let reader = &self.servers.reader;
-        let mut command = command.doubting_empty(reader.never_creates).with_reader(Arc::clone(reader));
+        let mut command = command.doubting_empty(!reader.creates_sets).with_reader(Arc::clone(reader));
         match self.follow(&mut command).await {
             Ok(()) => Ok(Duration::from_millis(command.quarantine_ms().into())),
             Err(error) => Err(Failure { error, effect: self.effect }),
@@ -299,6 +299,8 @@ impl<'a> Change<'a> {
                     }
                     if let Err(error) = self.ask(command, calls).await {
                         command.start_over(error, SetId::new(rand::random()))?;
+                    } else if self.effect.is_none() && command.may_stay_unsaved() {
+                        self.must_save = false;
                     }
                 }
                 // The first save only shows whether the servers can.

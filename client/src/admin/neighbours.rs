@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use leasehold_proto::membership::address::{SLOT, is_same};
-use leasehold_proto::{SetId, SetRecord, Space};
+use leasehold_proto::{SetRecord, Space};
 
 use super::Finding;
 use super::servers::Servers;
@@ -15,17 +15,15 @@ use crate::endpoint::search::Search;
 const NAMED_MAX: usize = 10;
 
 /// Other sets, by namespace and database.
-pub(super) struct Neighbours(Search<BTreeSet<(String, u8)>>);
+pub(super) struct Neighbours(Search<BTreeSet<Space>>);
 
 impl Neighbours {
     /// Their names. `None` if there are none.
     fn names(&self) -> Option<String> {
-        let name = |(namespace, database): &(String, u8)| {
-            format!("namespace {} in database {database}", namespace.escape_debug())
-        };
         let found = &self.0.found;
         let more = if found.len() > NAMED_MAX { ", and more" } else { "" };
-        (!found.is_empty()).then(|| Vec::from_iter(found.iter().take(NAMED_MAX).map(name)).join(", ") + more)
+        (!found.is_empty())
+            .then(|| Vec::from_iter(found.iter().take(NAMED_MAX).map(Space::in_words)).join(", ") + more)
     }
 
     /// Notes a server that the search has not covered.
@@ -91,20 +89,11 @@ impl Servers {
             Some(format!("{}: {}", endpoint.label(), search.gap.as_ref()?.problem).as_str().into())
         });
         let is_cluster = self.endpoints[0].label().starts_with(SLOT);
-        let name = |(Space { namespace, database }, _)| {
-            Some((if is_cluster { without_tag(&namespace)?.to_owned() } else { namespace }, database))
-        };
+        let name = |(space, _): (Space, _)| if is_cluster { space.without_tag() } else { Some(space) };
         let found = found.into_iter().flat_map(|search| search.found);
         let left = found.filter(|(_, record)| !record.as_ref().is_some_and(has_moved));
         let mut names: BTreeSet<_> = left.filter_map(name).collect();
-        names.remove(&(self.space.namespace.clone(), self.space.database));
+        names.remove(&self.space);
         Neighbours(Search { found: names, gap })
     }
-}
-
-/// The namespace of a member in a cluster. `None` in a listed set, for which its directory stands.
-fn without_tag(stored: &str) -> Option<&str> {
-    let (namespace, _) = stored.rsplit_once(":{")?;
-    let directory = namespace.rsplit(':').nth(1).and_then(SetId::from_hex);
-    directory.is_none().then_some(namespace)
 }

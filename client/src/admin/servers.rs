@@ -169,7 +169,7 @@ impl Servers {
     pub(super) fn membership(&self) -> Membership {
         let addresses = self.endpoints.iter().map(|endpoint| endpoint.label().into()).collect();
         Membership::new(addresses, self.ttl_ms_max)
-            .creating(!self.reader.never_creates)
+            .creating(self.reader.creates_sets)
             .for_failovers(self.failovers)
             .listed_in(self.list.clone())
             .with_reader(Arc::clone(&self.reader))

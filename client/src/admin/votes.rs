@@ -67,11 +67,7 @@ pub(super) async fn check_votes(
                     )
                 } else {
                     let wait = ". The first client makes the set, which then waits 31 s";
-                    Finding::fault(
-                        checkup,
-                        "it belongs to no set yet",
-                        check + wait + membership.advice_if_new(id),
-                    )
+                    Finding::fault(checkup, "it belongs to no set yet", check + wait)
                 });
                 continue;
             }
@@ -86,7 +82,10 @@ pub(super) async fn check_votes(
             // Only this remedy helps, however long the endpoint's quarantine lasts.
             NextStep::Blocked(_, error)
                 if error.is_about_list()
-                    || matches!(error, MembershipError::NoSet | MembershipError::MajorityEmpty { .. }) =>
+                    || matches!(
+                        error,
+                        MembershipError::NoSet { .. } | MembershipError::MajorityEmpty { .. }
+                    ) =>
             {
                 findings.push(Finding::of(checkup, &membership.remedy(&error)));
                 continue;
@@ -120,8 +119,7 @@ pub(super) async fn check_votes(
                     if is_untold { OLD_MAY_RUN } else { "" },
                     "wait: ",
                     Check::Wait,
-                    " returns when all endpoints vote",
-                    membership.advice_if_new(id)
+                    " returns when all endpoints vote"
                 ],
             ));
         }

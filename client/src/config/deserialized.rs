@@ -87,7 +87,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// A builder with these settings. It reads no environment variable.
+    /// A builder with these settings. The environment matters only for a missing `auto_create` or `namespace`.
     ///
     /// # Errors
     /// [`ConfigError::Tls`] if a file cannot be read. The other settings are checked when the client connects.
@@ -105,7 +105,7 @@ impl Settings {
         let password = given.password.or_else(|| Some(builder.login.as_ref()?.password.clone()));
         let username = given.user.or_else(|| builder.login.as_ref()?.username.clone());
         let mut builder = ClientBuilder {
-            namespace: given.namespace.unwrap_or(builder.namespace),
+            namespace: given.namespace.or(builder.namespace),
             login: password.map(|password| Credentials { username, password }),
             ttl: time(given.ttl_ms).or(builder.ttl),
             ttl_min: time(given.min_ttl_ms).unwrap_or(builder.ttl_min),
@@ -113,7 +113,7 @@ impl Settings {
             wait: time(given.wait_ms).unwrap_or(builder.wait),
             request_timeout: time(given.request_timeout_ms).unwrap_or(builder.request_timeout),
             connect_timeout: time(given.connect_timeout_ms).unwrap_or(builder.connect_timeout),
-            auto_create: given.auto_create.unwrap_or(builder.auto_create),
+            auto_create: given.auto_create.or(builder.auto_create),
             failovers: given.failovers.unwrap_or(builder.failovers),
             application: given.application.or(builder.application),
             ..builder

@@ -4,10 +4,10 @@ use std::io::ErrorKind;
 use std::{env, fs};
 
 use super::tls::TlsParts;
-use leasehold_proto::advice::{Origin, Setting};
-use leasehold_proto::remedy;
+use leasehold_proto::advice::Origin;
+use leasehold_proto::membership::address::is_same;
 
-use super::{Address, ClientBuilder, Config, Credentials, Tls, text};
+use super::{Address, ClientBuilder, Credentials, Endpoints, Tls, text};
 use crate::error::ConfigError;
 
 const ENDPOINTS: &str = "LEASEHOLD_ENDPOINTS";
@@ -57,7 +57,7 @@ impl ClientBuilder {
     /// format of systemd and Docker. `LEASEHOLD_CONFIG` names this file; the default is `/etc/leasehold.env`.
     /// Lines may begin with `export`, values may be quoted, and a space and `#` begin a comment. Later calls
     /// on the builder override these settings. A line that cannot be read, or has a misspelt name, is logged as
-    /// a warning.
+    /// a warning. If the file is not read, but has the same servers and another namespace, the client must name its own.
     ///
     /// A user's other processes can read the environment, and everybody can read command-line arguments. Keep
     /// passwords in the file, with mode 0600.
@@ -76,11 +76,8 @@ impl ClientBuilder {
         argument: impl Fn(&str) -> Option<String>,
         warn: impl Fn(&str),
     ) -> Result<Self, ConfigError> {
-        // Docker keeps the quotes from its environment files.
-        let variable = |name: &str| {
-            let value = argument(name).or_else(|| env::var(name).ok())?;
-            Some(text::unquoted(&value).to_owned()).filter(|value| !value.is_empty())
-        };
+        let variable =
+            |name: &str| argument(name).or_else(|| env::var(name).ok()).and_then(|value| cleaned(&value));
         let named = variable(FILE);
         let path = named.as_deref().unwrap_or(DEFAULT_FILE);
         let wrong = |reason| ConfigError::File { path: path.into(), reason };
@@ -118,33 +115,67 @@ impl ClientBuilder {
         if endpoints.is_empty() {
             return Err(ConfigError::NoEndpoints);
         }
-        let mut builder = Self::default().endpoints(endpoints);
+        let unread = variable(ENDPOINTS).and_then(|_| namespace_for(&endpoints, path));
+        let unread_namespace = unread.map(|namespace| (path.to_owned(), namespace));
+        let mut builder = Self { unread_namespace, ..Self::default() }.endpoints(endpoints);
         if let Some(namespace) = setting(NAMESPACE)? {
             builder = builder.namespace(namespace);
         }
-        if let Some(value) = setting(AUTO_CREATE)? {
-            builder =
-                builder.auto_create(switch(&value).ok_or(ConfigError::Switch { setting: AUTO_CREATE })?);
-        }
+        builder.auto_create = auto_create(setting(AUTO_CREATE)?)?;
         builder = builder.failovers(is_on(FAILOVERS, setting(FAILOVERS)?, &warn));
         if let Some(password) = setting(PASSWORD)? {
             builder.login = Some(Credentials { username: setting(USER)?, password });
         }
         Ok(Self { origin: Origin::Environment, tls: tls(setting, &warn)?, ..builder })
     }
+
+    /// The namespace. Without one, the default must not contradict the environment: this client would work beside the real holders.
+    pub(super) fn chosen_namespace(&self) -> Result<&str, ConfigError> {
+        let unread = match (&self.namespace, &self.endpoints) {
+            (Some(namespace), _) => return Ok(namespace),
+            (None, Endpoints::Memory(_)) => None,
+            (None, Endpoints::Urls(_)) => of_process(NAMESPACE)
+                .map(|value| (NAMESPACE.to_owned(), value))
+                .or_else(|| self.unread_namespace.clone()),
+        };
+        match unread.filter(|(_, namespace)| namespace != super::NAMESPACE) {
+            Some((named_in, namespace)) => Err(ConfigError::UnreadNamespace { named_in, namespace }),
+            None => Ok(super::NAMESPACE),
+        }
+    }
+
+    /// Whether the client creates sets. `None` if nobody has said so.
+    pub(super) fn chosen_creation(&self) -> Result<Option<bool>, ConfigError> {
+        match (&self.endpoints, self.auto_create) {
+            (Endpoints::Memory(_), _) => Ok(Some(true)),
+            (_, None) => auto_create(of_process(AUTO_CREATE)),
+            (_, chosen) => Ok(chosen),
+        }
+    }
 }
 
-impl Config {
-    /// A warning if the environment forbids clients to create sets, and this one has not read it.
-    pub(crate) fn ignored_auto_create(&self) -> Option<String> {
-        let is_affected =
-            self.creates_sets() && !self.is_in_memory() && self.reader.origin != Origin::Environment;
-        let is_off =
-            || env::var(AUTO_CREATE).is_ok_and(|value| switch(text::unquoted(&value)) == Some(false));
-        let problem = "is off, but this client does not read the environment, so it creates a set on empty servers; use";
-        (is_affected && is_off())
-            .then(|| self.reader.word(&remedy![format!("{AUTO_CREATE} {problem} "), Setting::NoAutoCreate]))
-    }
+/// A variable of this process, unless it is empty.
+fn of_process(name: &str) -> Option<String> {
+    cleaned(&env::var(name).ok()?)
+}
+
+/// Docker keeps the quotes from its environment files.
+fn cleaned(value: &str) -> Option<String> {
+    Some(text::unquoted(value).to_owned()).filter(|value| !value.is_empty())
+}
+
+fn auto_create(value: Option<String>) -> Result<Option<bool>, ConfigError> {
+    value.map(|value| switch(&value).ok_or(ConfigError::Switch { setting: AUTO_CREATE })).transpose()
+}
+
+/// The namespace in a settings file that has any of these servers. A file that this user cannot read is not meant for it.
+fn namespace_for(urls: &[String], path: &str) -> Option<String> {
+    let file = text::decode(&fs::read(path).ok()?);
+    let in_file = |name| Some(text::value_of(name, &file).ok()??.value);
+    let (own, its) =
+        (Address::parse_all(urls).ok()?, Address::parse_all(&text::urls(&in_file(ENDPOINTS)?)).ok()?);
+    in_file(NAMESPACE)
+        .filter(|_| own.iter().any(|own| its.iter().any(|its| is_same(&own.label(), &its.label()))))
 }
 
 /// The settings for TLS, if any variable has one. Reads their files.

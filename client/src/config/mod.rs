@@ -1,6 +1,7 @@
 //! A client's settings. They are checked before anything is sent.
 
 mod address;
+mod checked;
 mod credentials;
 #[cfg(feature = "serde")]
 mod deserialized;
@@ -25,6 +26,7 @@ use leasehold_proto::server::library::Library;
 use leasehold_proto::validity::{TTL_MS_MAX, TTL_MS_MIN};
 
 pub(crate) use self::address::{Address, Location};
+pub(crate) use self::checked::{Config, Limits};
 pub(crate) use self::credentials::CredentialSource;
 pub use self::credentials::{Credentials, Destination};
 #[cfg(feature = "serde")]
@@ -47,18 +49,19 @@ const REFRESH_MS_MAX: u32 = 7 * 24 * 3_600_000;
 
 /// Configures a [`Client`](crate::Client). Every setting except the endpoints has a default.
 ///
-/// **In production, switch [`auto_create`](Self::auto_create) off.** With the default, a client whose list leads to empty servers creates a
-/// second set, which grants the same leases again.
+/// The servers need a set first, which an operator creates once, with `leasehold members create`.
 ///
 /// `Debug` shows endpoints only as host and port or path, and never a password or key.
 #[derive(Clone)]
 pub struct ClientBuilder {
     pub(crate) endpoints: Endpoints,
-    namespace: String,
+    namespace: Option<String>,
+    /// The path and the namespace of a settings file for the same servers, which is not read.
+    unread_namespace: Option<(String, String)>,
     ttl: Option<Duration>,
     ttl_min: Duration,
     ttl_max: Duration,
-    auto_create: bool,
+    auto_create: Option<bool>,
     failovers: bool,
     pub(crate) sets: usize,
     wait: Duration,
@@ -85,91 +88,16 @@ pub(crate) enum Endpoints {
     Memory(MemoryEndpoints),
 }
 
-/// The checked settings that the rest of the client uses.
-#[derive(Clone)]
-pub(crate) struct Config {
-    pub(crate) space: Space,
-    pub(crate) limits: Limits,
-    /// Whether a set that this client creates is made for failovers.
-    pub(crate) failovers: bool,
-    pub(crate) clock: Clock,
-    pub(crate) random: RandomSource,
-    pub(crate) addresses: Vec<Address>,
-    pub(crate) tls: Option<Tls>,
-    pub(crate) credentials: Option<CredentialSource>,
-    pub(crate) identity: Identity,
-    pub(crate) library: Library,
-    pub(crate) smoothing: Smoothing,
-    /// For whom remedies are worded.
-    pub(crate) reader: Arc<Reader>,
-}
-
-impl Config {
-    /// Whether the endpoints are in this process, for tests.
-    pub(crate) const fn is_in_memory(&self) -> bool {
-        self.addresses.is_empty()
-    }
-
-    /// Whether this client creates a set on endpoints that have none.
-    pub(crate) fn creates_sets(&self) -> bool {
-        !self.reader.never_creates
-    }
-
-    /// For each endpoint, the options for TLS that `redis-cli` needs.
-    pub(crate) fn redis_cli_tls(&self) -> Vec<String> {
-        let options = |address: &Address| {
-            let tls = address
-                .is_encrypted()
-                .then(|| address.options.tls.over(self.tls.as_ref()).unwrap_or_default());
-            tls.map(|tls| tls.redis_cli_options()).unwrap_or_default()
-        };
-        self.addresses.iter().map(options).collect()
-    }
-
-    /// A warning for each option that a URL repeats.
-    pub(crate) fn repeats(&self) -> Vec<String> {
-        let options = self
-            .addresses
-            .iter()
-            .flat_map(|address| address.options.repeated.iter().map(move |name| (address.label(), name)));
-        let warning = |(label, name)| {
-            format!(
-                "{label}: its URL repeats the option {name}; leasehold takes the last value, and redis-py the first, so keep only one"
-            )
-        };
-        options.map(warning).collect()
-    }
-
-    /// The labels of the endpoints whose certificates are not verified.
-    pub(crate) fn unverified(&self) -> Vec<String> {
-        let is_unverified = |address: &&Address| {
-            address.is_encrypted() && address.options.tls.is_insecure_over(self.tls.as_ref())
-        };
-        self.addresses.iter().filter(is_unverified).map(Address::label).collect()
-    }
-}
-
-/// Time limits.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
-    /// The TTL of leases that do not set one.
-    pub(crate) ttl: Ttl,
-    pub(crate) ttl_ms_max: u32,
-    /// How long an acquisition waits by default.
-    pub(crate) wait: Duration,
-    pub(crate) request_timeout_ms: u32,
-    pub(crate) connect_timeout_ms: u32,
-}
-
 impl Default for ClientBuilder {
     fn default() -> Self {
         Self {
             endpoints: Endpoints::Urls(Vec::new()),
-            namespace: NAMESPACE.to_owned(),
+            namespace: None,
+            unread_namespace: None,
             ttl: None,
             ttl_min: Duration::from_secs(10),
             ttl_max: Duration::from_millis(TTL_MS_MAX.into()),
-            auto_create: true,
+            auto_create: None,
             failovers: false,
             sets: 1,
             wait: Duration::from_secs(10),
@@ -221,9 +149,11 @@ impl ClientBuilder {
     }
 
     /// The prefix of every key, followed by a colon. Default: `lh`.
+    ///
+    /// Without this, the client refuses to start while `LEASEHOLD_NAMESPACE` names another namespace that it has not read.
     #[must_use]
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.namespace = namespace.into();
+        self.namespace = Some(namespace.into());
         self
     }
 
@@ -245,7 +175,7 @@ impl ClientBuilder {
         self
     }
 
-    /// The longest TTL that this client requests. If this client creates the set, the limit holds for all clients.
+    /// The longest TTL that this client requests. If these settings create the set, the limit holds for all clients.
     /// Default: 30 s, which is also the maximum.
     #[must_use]
     pub const fn max_ttl(mut self, ttl: Duration) -> Self {
@@ -253,23 +183,21 @@ impl ClientBuilder {
         self
     }
 
-    /// Whether this client creates a set if it finds only empty servers. Default: `true`.
+    /// Whether this client creates a set if it finds only empty servers. Default: `LEASEHOLD_AUTO_CREATE`, or else off.
     ///
-    /// Switch it off in production. A client with a wrong or outdated list then cannot make a second set, which would grant the same
-    /// leases. It waits as in an outage instead, until an operator [creates the set](crate::admin::create_set). It still restores
-    /// members that have lost their data. In an ordinary set, it does so only while a majority has kept its data; otherwise an
-    /// operator must run `leasehold members move`. Endpoints in [memory](Self::memory) ignore this setting.
+    /// While it is off, the client waits as in an outage, until an operator [creates the set](crate::admin::create_set). It restores
+    /// members that have lost their data, but outside a cluster only while a majority has kept its data.
+    ///
+    /// Switch it on for servers that keep no data, so that they recover without a person. A client with a wrong or outdated list then
+    /// makes a second set, which grants the same leases. Endpoints in [memory](Self::memory) always get a set.
     #[must_use]
     pub const fn auto_create(mut self, creates: bool) -> Self {
-        self.auto_create = creates;
+        self.auto_create = Some(creates);
         self
     }
 
-    /// Consents to failovers: if this client finds only empty servers, it creates a
-    /// set for failovers, which grants after 31 s. So servers with replicas recover from a loss of
-    /// all data without an operator. The functions of [`admin`](crate::admin) create such a set too. An existing set stays as it
-    /// is. Default: only for a cluster, or several primaries under
-    /// Sentinels.
+    /// Consents to failovers: a set that this client [creates](Self::auto_create), or the functions of [`admin`](crate::admin), may
+    /// have replicas. An existing set stays as it is. Default: only for a cluster, or several primaries under Sentinels.
     ///
     /// With a single primary, a failover can give a lease to two holders if the old primary keeps serving some clients.
     #[must_use]
@@ -442,9 +370,10 @@ impl ClientBuilder {
             Endpoints::Memory(endpoints) => endpoints.len(),
         };
         let database = addresses.first().map_or(0, |address| address.database);
-        check_namespace(&self.namespace)?;
+        let namespace = self.chosen_namespace()?;
+        check_namespace(namespace)?;
         if let Some(member) = addresses.iter().find(|address| address.slot().is_some())
-            && self.namespace.contains(['{', '}'])
+            && namespace.contains(['{', '}'])
         {
             let reason =
                 "on a cluster, the namespace may not contain { or }: each member adds its own hash tag";
@@ -460,7 +389,7 @@ impl ClientBuilder {
             return Err(QuorumError { endpoints: count }.into());
         }
         let limits = self.check_limits()?;
-        let space = Space { namespace: self.namespace.clone(), database };
+        let space = Space { namespace: namespace.to_owned(), database };
         let (clock, random) = match &self.endpoints {
             Endpoints::Urls(_) => (Clock::Machine, RandomSource::System),
             Endpoints::Memory(endpoints) => (endpoints.clock().clone(), endpoints.random().clone()),
@@ -468,11 +397,13 @@ impl ClientBuilder {
         let tls = self.tls.clone();
         let credentials = self.check_credentials()?;
         let identity = Identity::of_this_process(self.application.as_deref());
-        let reader = Arc::new(self.reader(&addresses));
+        let auto_create = self.chosen_creation()?;
+        let reader = Arc::new(self.reader(&addresses, auto_create == Some(true)));
         let Self { library, smoothing, failovers, .. } = *self;
         Ok(Config {
             space,
             limits,
+            has_chosen_creation: auto_create.is_some(),
             failovers,
             clock,
             random,
@@ -487,17 +418,17 @@ impl ClientBuilder {
     }
 
     /// The user of these settings, whose endpoints are these.
-    fn reader(&self, addresses: &[Address]) -> Reader {
+    fn reader(&self, addresses: &[Address], creates_sets: bool) -> Reader {
         let has_login = self.credentials.is_some() || addresses.iter().any(|address| address.login.is_some());
         Reader {
             urls: addresses.iter().map(Address::url).collect(),
-            namespace: Some(self.namespace.clone()).filter(|namespace| namespace != NAMESPACE),
+            namespace: self.namespace.clone(),
             has_secrets: has_login || self.tls.is_some(),
             has_sentinel_login: addresses
                 .iter()
                 .filter_map(|address| address.lookup.as_ref())
                 .any(Lookup::has_login),
-            never_creates: !self.auto_create && !addresses.is_empty(),
+            creates_sets,
             origin: self.origin,
             is_python: self.is_python,
         }
@@ -562,7 +493,7 @@ impl fmt::Debug for ClientBuilder {
         };
         f.debug_struct("ClientBuilder")
             .field("endpoints", &endpoints)
-            .field("namespace", &self.namespace)
+            .field("namespace", &self.namespace.as_deref().unwrap_or(NAMESPACE))
             .field("ttl", &self.ttl)
             .field("min_ttl", &self.ttl_min)
             .field("max_ttl", &self.ttl_max)

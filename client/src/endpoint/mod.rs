@@ -93,8 +93,8 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
     /// Reads a text written by [`write`](Self::write), unless it has expired.
     fn read(&self, key: String, timeout_ms: u32) -> BoxFuture<'_, Result<Option<String>, CallError>>;
 
-    /// The reply to `INFO memory`. `None` if there is none, as for endpoints in memory.
-    fn memory_info(&self, _timeout_ms: u32) -> BoxFuture<'_, Option<String>> {
+    /// The reply to `INFO memory persistence`. `None` if there is none, as for endpoints in memory.
+    fn storage_info(&self, _timeout_ms: u32) -> BoxFuture<'_, Option<String>> {
         Box::pin(async { None })
     }
 

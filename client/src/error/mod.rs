@@ -19,6 +19,9 @@ pub use self::reasons::{EndpointReason, EndpointReasons, HeldBy, ReasonKind};
 use self::time::{exactly, exactly_ms};
 pub use time::hours_and_minutes;
 
+/// The most names of one lease.
+pub(crate) const NAMES_MAX: usize = 1_000;
+
 /// An invalid setting. Nothing has been sent.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -98,6 +101,30 @@ pub enum ConfigError {
     Namespace {
         /// The namespace.
         namespace: String,
+    },
+    /// The client names no namespace, while its environment names another one than the default.
+    #[error(
+        "{named_in} names the namespace {namespace:?}, but this client does not read that. Give it a namespace, with --namespace \
+         or in code: \"lh\" keeps the locks that it has used so far. Change to another only while all its instances are stopped"
+    )]
+    UnreadNamespace {
+        /// The variable, or the path of the settings file.
+        named_in: String,
+        /// The namespace that it names.
+        namespace: String,
+    },
+    /// A request has both [`holders`](crate::LeaseRequest::holders) and [`and`](crate::LeaseRequest::and).
+    #[error(
+        "a lease with several holders has only one name: take it first, and inside it a second lease on the other names"
+    )]
+    HoldersOfSeveralNames,
+    /// A request has more than 1,000 [names](crate::LeaseRequest::and).
+    #[error(
+        "a lease has at most {NAMES_MAX} names, not {count}: split the work, or use one name for all of it"
+    )]
+    TooManyNames {
+        /// How many names were given.
+        count: usize,
     },
     /// A setting that must be on or off is neither.
     #[error("{setting} must be on or off")]

@@ -16,7 +16,7 @@ use tracing::Instrument as _;
 
 use crate::error::{ExpiryCause, RenewError, ValidateError, explain_loss};
 use crate::runtime::set::Set;
-use crate::runtime::shared_lease::{SharedLease, View};
+use crate::runtime::shared_lease::{SharedLease, Tenure, View};
 use crate::system::clock::Clock;
 use crate::system::threads;
 
@@ -402,7 +402,9 @@ impl LeaseHandle {
         for other in self.each().iter().filter(|lease| lease.read(|view| view.loss.is_none())) {
             // The holder may need some time to stop, so this lock remains until its TTL is over.
             other.end(now, reason);
-            other.set.command(Command::Abandon(other.id));
+            if reason != LossReason::Released {
+                other.set.command(Command::Abandon(other.id));
+            }
         }
         Some(reason)
     }
@@ -426,10 +428,13 @@ impl LeaseHandle {
 
     /// Starts the release unless the lease is over. Returns the reason if it was lost.
     pub(super) fn begin_release(&self) -> Option<LossReason> {
+        let was_owned = self.each().iter().filter(|lease| lease.disown(Tenure::LetGo)).count() > 0;
         let lost = self.loss();
-        if lost.is_none() {
+        // A shutdown has ended the lease, but kept its locks for the owner.
+        let is_cut_off = was_owned && lost == Some(LossReason::Released);
+        if lost.is_none() || is_cut_off {
             self.end(LossReason::Released);
-            if !self.command(Command::Release) {
+            if !self.command(if is_cut_off { Command::Cancel } else { Command::Release }) {
                 self.each().iter().for_each(|lease| lease.conclude_release(Ok(false)));
             }
         }

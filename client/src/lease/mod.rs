@@ -14,7 +14,7 @@ use self::handle::Part;
 pub use self::handle::{LeaseHandle, LeaseState};
 use crate::error::ReleaseError;
 use crate::runtime::set::Set;
-use crate::runtime::shared_lease::{SharedLease, Work};
+use crate::runtime::shared_lease::{SharedLease, Tenure};
 
 /// A held lease. The client renews it, and releases it when this value is dropped. If the process then exits, it waits
 /// up to 250 ms for that release.
@@ -75,34 +75,14 @@ impl Lease {
 
     /// Lets the lease expire instead of releasing it, because its work was dropped. Its handles immediately report it as
     /// over.
-    pub(crate) fn abandon(self, work: Work) {
-        // A shutdown closes the client first, and then reads this. So one of the two releases a term.
-        self.each().iter().for_each(|lease| lease.set_work(work));
-        // After a shutdown the lease is over, but its locks were kept for the work: release them.
-        let is_shut_down = self.loss() == Some(LossReason::Released);
-        let has_resigned = work == Work::Resigned && self.set().common.is_closed();
+    pub(crate) fn abandon(self) {
+        self.each().iter().for_each(|lease| _ = lease.disown(Tenure::Abandoned));
         self.end(LossReason::Released);
-        self.command(if is_shut_down || has_resigned { Command::Cancel } else { Command::Abandon });
+        self.command(Command::Abandon);
     }
 
     pub(crate) fn id(&self) -> LeaseId {
         self.shared.id
-    }
-
-    /// Marks the lease as in use by work that the client runs. A shutdown then leaves the locks until the
-    /// work ends.
-    pub(crate) fn begin_work(&self) {
-        self.each().iter().for_each(|lease| lease.set_work(Work::Running));
-    }
-
-    /// Releases the lease after work that the client ran.
-    pub(crate) async fn end_work(self) -> Result<(), ReleaseError> {
-        self.each().iter().for_each(|lease| lease.set_work(Work::None));
-        if self.loss() == Some(LossReason::Released) {
-            // After a shutdown, the lease is over, but its locks were kept for the work.
-            self.cancel();
-        }
-        self.release().await
     }
 
     /// Returns a handle for other tasks. It does not keep the lease alive, so keep the lease in a variable too.

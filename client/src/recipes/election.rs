@@ -11,7 +11,7 @@ use crate::acquirer::Acquirer;
 use crate::error::AcquireError;
 use crate::lease::LeaseHandle;
 use crate::runtime::router::Router;
-use crate::work::{RunOutcome, WorkKind, run_under};
+use crate::work::{RunOutcome, run_under};
 
 /// How long one attempt waits for the lease. The next attempt follows at once, and keeps the place in the queue.
 const WAIT: Duration = Duration::from_secs(30);
@@ -47,8 +47,8 @@ impl Election {
     /// To stop, call [`Client::shutdown`](crate::Client::shutdown) while this future is still polled, as in a task of its own. The work
     /// [learns of that](LeaseHandle::is_shutting_down), finishes its step and returns, and the next leader begins at once.
     ///
-    /// Dropping this future drops the work halfway. A shutdown then releases the lease at once, so a call that is still in
-    /// flight may overlap with the next leader. Without the shutdown, the next leader waits until the TTL has passed.
+    /// Dropping this future drops the work halfway. A call of it may still be in flight, so the next leader waits until the
+    /// TTL has passed, also in a shutdown.
     ///
     /// # Errors
     /// Only an [`AcquireError`] that waiting cannot fix: a bad name or TTL, a key that is not a lock, or a
@@ -67,7 +67,7 @@ impl Election {
             let term = async {
                 let lease = self.acquirer.observed(&self.name, acquire).await?;
                 tracing::info!(name = self.name, token = lease.fencing_token().get(), "elected leader");
-                Ok::<_, AcquireError>(run_under(lease, WorkKind::Term, &mut work).await)
+                Ok::<_, AcquireError>(run_under(lease, &mut work).await)
             };
             match term.await {
                 Ok(RunOutcome::Done { value, .. }) => {

@@ -1,12 +1,11 @@
 //! Up to N holders: each has a lease of its own, its *slot*, and a caller takes any free one.
 //!
-//! Callers that wait for a plain slot share a [queue](super::slot_queue). The others act alone: those with `and`, a schedule, or no wait.
+//! Callers that wait for a plain slot share a [queue](super::slot_queue). The others act alone: those with a schedule, or no wait.
 //!
 //! Such a caller asks for one slot at a time, because a slot that it took and gave back would have looked taken to others.
 //! If that one is taken, it reads the state of the rest side by side.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -14,7 +13,7 @@ use futures::future::{join_all, select_ok};
 use leasehold_proto::{LeaseName, NameError};
 
 use super::schedule::{self, Schedule, StartGate};
-use super::several_names::{self, Names};
+use super::several_names::Names;
 use super::slot_queue::{SlotQueues, Turn};
 use super::slots::{self, READS_MAX};
 use crate::acquirer::Acquirer;
@@ -32,18 +31,18 @@ struct Caller<'a> {
 pub(crate) async fn take_slot(
     acquirer: &Acquirer,
     queues: &Arc<SlotQueues>,
-    names: &Names,
+    name: &LeaseName,
     schedule: Option<Schedule>,
     count: u16,
     wait: Duration,
 ) -> Result<Lease, AcquireError> {
     let caller = Caller { acquirer, schedule, gate: StartGate::default() };
-    let outcome = if schedule.is_none() && names.others.is_empty() && !wait.is_zero() {
-        caller.take_in_turn(queues, names, count, wait).await
+    let outcome = if schedule.is_none() && !wait.is_zero() {
+        caller.take_in_turn(queues, name, count, wait).await
     } else {
-        caller.take_any(&caller.slots(names, count)?, wait).await
+        caller.take_any(&caller.slots(name, count)?, wait).await
     };
-    outcome.map_err(|error| error.for_all_slots(&names.first, count))
+    outcome.map_err(|error| error.for_all_slots(name, count))
 }
 
 impl Caller<'_> {
@@ -51,17 +50,17 @@ impl Caller<'_> {
     async fn take_in_turn(
         &self,
         queues: &Arc<SlotQueues>,
-        names: &Names,
+        name: &LeaseName,
         count: u16,
         wait: Duration,
     ) -> Result<Lease, AcquireError> {
         let (acquirer, common) = (self.acquirer, &self.acquirer.router.common);
-        let last = slots::name(&names.first, count)?;
+        let last = slots::name(name, count)?;
         acquirer.check(&last)?;
         let ticket = queues.ticket(common.now(), wait);
         let left = || Duration::from_nanos(ticket.deadline.ns_since(common.now()));
         loop {
-            match queues.wait(acquirer, &names.first, count, ticket).await? {
+            match queues.wait(acquirer, name, count, ticket).await? {
                 Turn::Granted(offer) => match offer.accept() {
                     _ if common.is_closed() => return Err(AcquireError::Shutdown),
                     Some(lease) => return Ok(lease),
@@ -72,33 +71,18 @@ impl Caller<'_> {
                 Turn::Missed => {
                     return acquirer.take_name(&last, Duration::from_nanos(1), Duration::ZERO).await;
                 }
-                Turn::Failed => return self.take_any(&self.slots(names, count)?, left()).await,
+                Turn::Failed => return self.take_any(&self.slots(name, count)?, left()).await,
             }
         }
     }
 
-    /// The names of each slot.
-    fn slots(&self, names: &Names, count: u16) -> Result<Vec<Names>, NameError> {
-        static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-        if let Some(other) = names.others.first()
-            && !HAS_WARNED.swap(true, Ordering::Relaxed)
-        {
-            tracing::warn!(
-                name = other.as_str(),
-                "`holders` with `and` takes a slot of each name, and does not protect this name itself; for that, \
-                 acquire a slot first, and then this name"
-            );
-        }
-        let slot = |number: u16| {
-            let name_of = |name: &LeaseName| slots::name(name, number);
-            let first = name_of(&names.first)?;
-            Ok(Names { first, others: names.others.iter().map(name_of).collect::<Result<_, _>>()? })
-        };
-        slots::numbers(&self.acquirer.router, count).map(slot).collect()
+    /// The name of each slot.
+    fn slots(&self, name: &LeaseName, count: u16) -> Result<Vec<LeaseName>, NameError> {
+        slots::numbers(&self.acquirer.router, count).map(|number| slots::name(name, number)).collect()
     }
 
     /// Acquires a free slot, or the first to become free.
-    async fn take_any(&self, slots: &[Names], wait: Duration) -> Result<Lease, AcquireError> {
+    async fn take_any(&self, slots: &[LeaseName], wait: Duration) -> Result<Lease, AcquireError> {
         let common = &self.acquirer.router.common;
         let began = common.now();
         let free = self.take_free(slots).await;
@@ -115,7 +99,7 @@ impl Caller<'_> {
     }
 
     /// Acquires a slot that is free, without waiting. Each slot is requested once at most.
-    async fn take_free(&self, slots: &[Names]) -> Result<Lease, AcquireError> {
+    async fn take_free(&self, slots: &[LeaseName]) -> Result<Lease, AcquireError> {
         let mut untried = slots.iter();
         // Usually the first one is free, and reading it would cost a round trip.
         let mut next = untried.next();
@@ -141,19 +125,21 @@ impl Caller<'_> {
         Err(refusal)
     }
 
-    async fn take(&self, slot: &Names, wait: Duration) -> Result<Lease, AcquireError> {
+    async fn take(&self, slot: &LeaseName, wait: Duration) -> Result<Lease, AcquireError> {
         match self.schedule {
-            Some(schedule) => schedule::take_to_start(self.acquirer, slot, schedule, wait, &self.gate).await,
-            None => several_names::take_all(self.acquirer, slot, wait).await,
+            Some(schedule) => {
+                let names = Names { first: slot.clone(), others: Vec::new() };
+                schedule::take_to_start(self.acquirer, &names, schedule, wait, &self.gate).await
+            }
+            None => self.acquirer.take_name(slot, wait, Duration::ZERO).await,
         }
     }
 
     /// Whether an acquisition would succeed at this moment, as far as a read can tell.
-    async fn seems_free(&self, slot: &Names) -> bool {
+    async fn seems_free(&self, slot: &LeaseName) -> bool {
         let router = &self.acquirer.router;
-        let reads = join_all(slot.iter().map(|name| slots::seems_free(router, name)));
-        let (has_started, reads) =
-            tokio::join!(schedule::has_started(router, &slot.first, self.schedule), reads);
-        !has_started && !reads.contains(&false)
+        let (has_started, is_free) =
+            tokio::join!(schedule::has_started(router, slot, self.schedule), slots::seems_free(router, slot));
+        !has_started && is_free
     }
 }

@@ -32,7 +32,7 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    pub(super) fn iter(&self) -> impl Iterator<Item = &LeaseName> {
+    fn iter(&self) -> impl Iterator<Item = &LeaseName> {
         self.others.iter().chain([&self.first])
     }
 }

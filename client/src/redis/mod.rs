@@ -381,8 +381,9 @@ impl Endpoint for RedisEndpoint {
         async move { Ok(self.call(&["GET", &key], timeout_ms).await?.into_string()) }.boxed()
     }
 
-    fn memory_info(&self, timeout_ms: u32) -> BoxFuture<'_, Option<String>> {
-        async move { self.call(&["INFO", "memory"], timeout_ms).await.ok()?.into_string() }.boxed()
+    fn storage_info(&self, timeout_ms: u32) -> BoxFuture<'_, Option<String>> {
+        async move { self.call(&["INFO", "memory", "persistence"], timeout_ms).await.ok()?.into_string() }
+            .boxed()
     }
 
     fn connect_listed(&self, list: &SetList) -> Vec<Vec<Arc<dyn AdminEndpoint>>> {

@@ -1,7 +1,7 @@
 //! The driver: the one task of each engine. It passes inputs to the engine and carries out its outputs. It
 //! holds no protocol state. A caller that has gone needs no reply, so failed sends are ignored.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, Location, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use leasehold_proto::advice::{Action, Setting};
+use leasehold_proto::advice::Action;
 use leasehold_proto::engine::{
     Answer, Ask, Call, CallId, Command, DirectoryEvent, Engine, Event, LeaseId, NO_PERMIT, Refusal,
     SessionState, ValidationId,
 };
-use leasehold_proto::remedy;
+use leasehold_proto::membership::MembershipError;
 use leasehold_proto::trouble::Kind;
 use leasehold_proto::{AttemptFailure, EndpointId, LeaseEvent, LossReason, Moment};
 use tokio::sync::{oneshot, watch};
@@ -25,12 +25,13 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use crate::config::Config;
 use crate::endpoint::{Batch, Batches, CallError, Endpoint, READING_TIME};
 use crate::runtime::descriptions::{Description, Descriptions};
-use crate::runtime::eviction;
+use crate::runtime::forgetting;
 use crate::runtime::inbox::{Inbox, Input, Validated};
 use crate::runtime::metrics::Outcome;
 use crate::runtime::registry::Registry;
 use crate::runtime::reports::Reports;
 use crate::runtime::shared_lease::SharedLease;
+use crate::runtime::shutdown::{self, Shutdown};
 use crate::runtime::watchdog::Watchdog;
 use crate::status::EndpointState;
 use crate::system::clock::Clock;
@@ -63,10 +64,7 @@ pub(crate) struct Driver {
     validations: HashMap<ValidationId, oneshot::Sender<Validated>>,
     /// Callers waiting for a majority of endpoints to connect.
     connecting: Vec<oneshot::Sender<bool>>,
-    /// Callers waiting for the last lease to end.
-    drained: Vec<oneshot::Sender<()>>,
-    /// Callers waiting for the engine to become idle.
-    idle: Vec<oneshot::Sender<()>>,
+    shutdown: Shutdown,
     /// Values to drop when no release is pending.
     releasing: Vec<Box<dyn Send>>,
     sessions: Vec<watch::Sender<SessionState>>,
@@ -113,8 +111,7 @@ impl Driver {
             watchdog,
             validations: HashMap::new(),
             connecting: Vec::new(),
-            drained: Vec::new(),
-            idle: Vec::new(),
+            shutdown: Shutdown::default(),
             releasing: Vec::new(),
             sessions,
             logged,
@@ -151,7 +148,7 @@ impl Driver {
                 if let Ok(reply) = &reply {
                     let (server, warning) =
                         (&*self.endpoints[endpoint.index()], &self.reports.of_set.job_warning);
-                    may_log(|| eviction::check_starts(server, &batch.operations, reply, warning));
+                    may_log(|| forgetting::check_starts(server, &batch.operations, reply, warning));
                 }
                 self.handle_answer(endpoint, batch.id, batch.asked, Answer::Run(reply));
                 is_any = true;
@@ -206,33 +203,29 @@ impl Driver {
 
     fn handle_input(&mut self, now: Moment, input: Input) {
         match input {
-            Input::Command(command) => self.engine.handle_command(now, command),
+            Input::Command(command) => {
+                if let Command::Abandon(id) = command
+                    && self.leases.get(id).is_some()
+                {
+                    self.shutdown.abandoned.insert(id);
+                }
+                self.engine.handle_command(now, command);
+            }
             Input::Validate(id, command, outcome) => {
                 self.validations.insert(id, outcome);
                 self.engine.handle_command(now, command);
             }
-            Input::ReleaseAll(names) => {
-                let mut held = self.leases.all();
-                held.retain(|lease| self.engine.lease(lease.id).is_some_and(|lease| lease.loss().is_none()));
-                // Leases with running work keep their locks until the work ends or the TTL expires. The work
-                // may block its thread and not notice that the lease is over.
-                let at_work = held.iter().filter(|lease| lease.is_at_work());
-                let at_work: BTreeSet<LeaseId> = at_work.map(|lease| lease.id).collect();
-                for lease in &held {
-                    lease.end(now, LossReason::Released);
-                }
-                let _ = names.send(held.iter().map(|lease| lease.name.to_string()).collect());
-                self.engine.handle_command(now, Command::ReleaseAll(at_work));
-                if let Some(example) = held.first() {
-                    may_log(|| log_undrained(held.len(), example));
-                }
+            Input::CutOff(caller) => {
+                let names = shutdown::cut_off(now, &mut self.engine, &self.leases);
+                may_log(|| log_undrained(&names));
+                let _ = caller.send(names);
             }
             Input::WhenConnected(connecting) => {
                 self.connecting.retain(|earlier| !earlier.is_closed());
                 self.connecting.push(connecting);
             }
-            Input::WhenDrained(drained) => self.drained.push(drained),
-            Input::WhenIdle(idle) => self.idle.push(idle),
+            Input::WhenDrained(drained) => self.shutdown.drained.push(drained),
+            Input::WhenIdle(idle) => self.shutdown.idle.push(idle),
             Input::WhenReleased(waiting) => self.releasing.push(waiting),
             Input::Connection(endpoint, connection) => {
                 self.engine.handle_connection(now, endpoint, connection);
@@ -271,16 +264,7 @@ impl Driver {
                 let _ = connecting.send(is_connected);
             }
         }
-        if !self.drained.is_empty() && self.engine.held_count() == 0 {
-            for drained in self.drained.drain(..) {
-                let _ = drained.send(());
-            }
-        }
-        if !self.idle.is_empty() && self.engine.is_idle() {
-            for idle in self.idle.drain(..) {
-                let _ = idle.send(());
-            }
-        }
+        self.shutdown.poll(&self.engine);
         if !self.releasing.is_empty() && !self.engine.is_releasing() {
             self.releasing.clear();
         }
@@ -408,21 +392,17 @@ impl Driver {
     }
 
     fn tell_creation(&self, members: &str, was_declared: bool) {
-        let reader = self.engine.reader();
         // Endpoints in memory have no URLs, and no set elsewhere.
-        if reader.urls.is_empty() {
+        if self.engine.reader().urls.is_empty() {
             return;
         }
         if was_declared {
             return tracing::info!("this client has created a set of {members}, which were declared new");
         }
-        let warning = reader.word(&remedy![
-            format!(
-                "this client has created a set of {members}, because those servers were empty. If your set is on other servers, \
-                 both grant the same leases: correct the list. In production, prevent this with "
-            ),
-            Setting::NoAutoCreate
-        ]);
+        let warning = format!(
+            "this client has created a set of {members}, because those servers were empty, and auto_create is on. If your set is on \
+             other servers, both grant the same leases: correct the list"
+        );
         tracing::warn!("{warning}");
         self.reports.of_set.creation_warning.get_or_init(|| warning);
     }
@@ -443,11 +423,13 @@ impl Driver {
                 }
             }
             LeaseEvent::Lost { reason, deadline } => {
+                self.shutdown.abandoned.remove(&lease);
                 if let Some(state) = self.leases.remove(lease) {
                     self.reports.lost(self.clock.now(), &state, reason, deadline);
                 }
             }
             LeaseEvent::Released { confirmed } => {
+                self.shutdown.abandoned.remove(&lease);
                 if let Some(state) = self.leases.remove(lease) {
                     self.reports.released(now, &state, confirmed);
                 }
@@ -514,9 +496,14 @@ impl Driver {
         self.descriptions.forget(endpoint.index());
         let label = self.endpoints[endpoint.index()].label();
         let state = EndpointState::new(&session, self.clock.now(), self.engine.reader());
-        let is_slow = matches!(&session, SessionState::Unreachable(trouble) if trouble.kind == Kind::Slow);
+        let name = match &session {
+            SessionState::Unreachable(trouble) if trouble.kind == Kind::Slow => "slow",
+            SessionState::Blocked(MembershipError::NoSet { create: Some(_), .. }) => "without a set",
+            // Another endpoint is about to answer, or its silence is logged.
+            SessionState::Blocked(MembershipError::NoSet { .. }) => self.logged[endpoint.index()],
+            _ => state.name(),
+        };
         self.sessions[endpoint.index()].send_replace(session);
-        let name = if is_slow { "slow" } else { state.name() };
         let before = std::mem::replace(&mut self.logged[endpoint.index()], name);
         match state {
             // Do not log a later end of the same quarantine, or a new cause of the same outage.
@@ -563,12 +550,14 @@ fn may_log(step: impl FnOnce()) {
     drop(catch_unwind(AssertUnwindSafe(step)));
 }
 
-fn log_undrained(count: usize, example: &SharedLease) {
-    tracing::warn!(
-        count,
-        example = example.name.as_str(),
-        "the shutdown ends leases that are still held after its drain; their work may be cut off"
-    );
+fn log_undrained(names: &[String]) {
+    if let Some(example) = names.first() {
+        tracing::warn!(
+            count = names.len(),
+            example,
+            "the shutdown ends leases that are still held after its drain; their names stay blocked while their work may go on"
+        );
+    }
 }
 
 fn log_missing_state(at: &Location<'_>) {

@@ -21,13 +21,13 @@ pub(crate) enum Input {
     /// Like `Command`, for a command that [`Event::Validated`](leasehold_proto::engine::Event::Validated)
     /// answers. The sender gets the outcome.
     Validate(ValidationId, Command, oneshot::Sender<Validated>),
-    /// Release all held leases, and return their names.
-    ReleaseAll(oneshot::Sender<Vec<String>>),
+    /// End all leases for their holders, and return their names.
+    CutOff(oneshot::Sender<Vec<String>>),
     /// Reply `true` when a majority of endpoints answers, or `false` if none can.
     WhenConnected(oneshot::Sender<bool>),
-    /// Reply when no lease is held, or waits for a majority to confirm its release.
+    /// Reply when no lease is held, or waits for a majority to confirm its release. One that is left to expire does not count.
     WhenDrained(oneshot::Sender<()>),
-    /// Reply when no lease is held or requested, and no request is pending.
+    /// Reply when no lease is requested, and no request is pending. While leases remain, only releases count.
     WhenIdle(oneshot::Sender<()>),
     /// Drop this value when no release is waiting to be sent or answered.
     WhenReleased(Box<dyn Send>),

@@ -1,13 +1,13 @@
 //! Drives `leasehold_proto::Engine`: carries its messages and sets its timers, and reports what it does.
 //!
 //! * `router`: a client's sets, which is only one unless that is a directory. Each has an engine. `common`: what they share.
-//! * `driver`: the task that drives the engine. `inbox`: its queue of commands.
+//! * `driver`: the task that drives the engine. `inbox`: its queue of commands. `shutdown`: its part of a shutdown.
 //! * `set`, `shared_lease`: the state that all handles of a set, or of a lease, share. `registry`: all
 //!   leases of a set.
 //! * `watchdog`: notifies holders if a driver is blocked. `exit`: completes releases when the process exits.
 //! * `reports`: passes events on to `metrics`, to the log and to the [`Observer`](crate::Observer)
 //!   (`observer_queue`). `acquisition`: reports a caller's whole wait. `descriptions`: tells the endpoints who
-//!   this client is. `eviction`: warns of servers that are caches.
+//!   this client is. `forgetting`: warns of servers that are caches, or keep no data.
 //!
 //! The client's thread also acquires free locks, although the caller's task could. The caller's runtime may block
 //! before it writes a request. An undo would find no lock, and the late request would then hold the lock for a
@@ -17,8 +17,8 @@ pub(crate) mod acquisition;
 pub(crate) mod common;
 mod descriptions;
 mod driver;
-mod eviction;
 mod exit;
+mod forgetting;
 pub(crate) mod inbox;
 pub(crate) mod metrics;
 mod observer_queue;
@@ -27,4 +27,5 @@ mod reports;
 pub(crate) mod router;
 pub(crate) mod set;
 pub(crate) mod shared_lease;
+mod shutdown;
 mod watchdog;

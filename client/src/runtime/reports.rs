@@ -15,7 +15,7 @@ use crate::observer::{AttemptOutcome, AttemptReport, LossReport, RenewalReport};
 use crate::runtime::metrics::{Copied, Counters, Outcome, RenewalOutcome, SetCounters};
 use crate::runtime::observer_queue::{ObserverQueue, Report};
 use crate::runtime::registry::Registry;
-use crate::runtime::shared_lease::{SharedLease, View};
+use crate::runtime::shared_lease::{SharedLease, Tenure, View};
 use crate::system::identity;
 
 /// The least time between two lines about the token bucket.
@@ -219,7 +219,7 @@ impl Reports {
         let first_reason = lease.end(now, reason);
         self.ended(lease, first_reason);
         // If the holder had released the lease before, nobody has confirmed that.
-        let was_released = first_reason == LossReason::Released && !lease.is_at_work();
+        let was_released = first_reason == LossReason::Released && lease.tenure() != Tenure::Owned;
         lease.conclude_release(if was_released { Ok(false) } else { Err(reason) });
         if first_reason == LossReason::Released {
             log!(debug, self, lease, "lease expired after its holder had left");

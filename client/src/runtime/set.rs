@@ -23,13 +23,14 @@ use crate::endpoint::{AdminEndpoint, CallError, Endpoint};
 use crate::error::{self, ConnectError, EndpointReason, EndpointReasons, ReasonKind};
 use crate::runtime::common::Common;
 use crate::runtime::driver::Driver;
+use crate::runtime::forgetting::Disks;
 use crate::runtime::inbox::{Inbox, Input, Validated};
 use crate::runtime::metrics::{SetCounters, SetView};
 use crate::runtime::registry::Registry;
 use crate::runtime::reports::Reports;
 use crate::runtime::shared_lease::SharedLease;
 use crate::runtime::watchdog::Watchdog;
-use crate::runtime::{eviction, exit};
+use crate::runtime::{exit, forgetting};
 use crate::status::{EndpointState, EndpointStatus};
 use crate::system::clock;
 
@@ -79,7 +80,7 @@ impl Set {
                 seed: random.bits(),
             },
         )
-        .creating(config.creates_sets())
+        .creating(config.reader.creates_sets)
         .with_reader(Arc::clone(&config.reader));
         let engine = list.into_iter().cloned().fold(engine, Engine::listed_in);
         let inbox = Arc::new(Inbox::default());
@@ -112,9 +113,12 @@ impl Set {
             session,
         };
         let handles: Vec<_> = endpoints.iter().zip(receivers).map(handle).collect();
+        // A listed set is in its directory's cluster, and needs no operator.
+        let disks = (list.is_none() && !config.has_chosen_creation)
+            .then(|| Arc::new(Disks::new(handles.len(), &config.reader)));
         for EndpointHandle { server, session } in &handles {
             let (server, timeout_ms) = (Arc::downgrade(server), limits.request_timeout_ms);
-            tasks.spawn(eviction::check(server, session.clone(), timeout_ms));
+            tasks.spawn(forgetting::check(server, session.clone(), disks.clone(), timeout_ms));
         }
         let of_set = Arc::new(SetCounters::new(endpoints.len()));
         let driver = {
@@ -430,15 +434,10 @@ impl Set {
         EndpointReasons(failed.collect())
     }
 
-    /// Stops granting leases, tells holders, and releases the leases of dropped elections.
+    /// Stops granting leases, and tells holders.
     pub(crate) fn close(&self) {
         self.command(Command::Close);
-        for lease in self.leases.all() {
-            lease.notify();
-            if lease.has_resigned() {
-                self.command(Command::Cancel(lease.id));
-            }
-        }
+        self.leases.all().iter().for_each(|lease| lease.notify());
     }
 
     /// Ends the driver and the connections, although handles remain.

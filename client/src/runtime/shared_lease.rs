@@ -63,22 +63,20 @@ pub(crate) struct View {
     is_warned: bool,
     /// Whether the holder has reported progress since the last renewal.
     has_reported: bool,
-    work: Work,
+    tenure: Tenure,
     /// How the release ended: whether a majority confirmed it, or why the lease was already lost.
     released: Option<Result<bool, LossReason>>,
 }
 
-/// The work that the client has started under a lease.
+/// What has become of a lease's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Work {
-    /// There is none, or it has ended.
-    None,
-    /// It has panicked, or was dropped.
-    Dropped,
-    /// It is running, and may block its thread.
-    Running,
-    /// It was a leader's term, and its election was dropped.
-    Resigned,
+pub(crate) enum Tenure {
+    /// It may still work, even if the lease is over.
+    Owned,
+    /// It has released or dropped the lease.
+    LetGo,
+    /// Its work has panicked, or was dropped.
+    Abandoned,
 }
 
 impl View {
@@ -130,7 +128,7 @@ impl SharedLease {
             failed: None,
             is_warned: false,
             has_reported: false,
-            work: Work::None,
+            tenure: Tenure::Owned,
             released: None,
         };
         Self {
@@ -340,32 +338,32 @@ impl SharedLease {
                 return false;
             }
         }
-        let (loss, work, expiry) = self.read(|view| (view.loss, view.work, view.status.expiry));
+        let (loss, tenure, expiry) = self.read(|view| (view.loss, view.tenure, view.status.expiry));
         if loss.is_none() {
             self.end(now, expiry);
         }
-        let was_released = loss == Some(LossReason::Released) && work != Work::Running;
+        let was_released = loss == Some(LossReason::Released) && tenure != Tenure::Owned;
         self.conclude_release(if was_released { Ok(false) } else { Err(expiry) });
         loss.is_none()
     }
 
-    pub(crate) fn set_work(&self, work: Work) {
-        lock(&self.view).work = work;
+    /// Records that the owner has let the lease go, in this way. Returns whether that is news.
+    pub(crate) fn disown(&self, tenure: Tenure) -> bool {
+        let mut view = lock(&self.view);
+        let was_owned = view.tenure == Tenure::Owned;
+        if was_owned {
+            view.tenure = tenure;
+        }
+        was_owned
     }
 
-    /// Whether this was the lease of an election that has been dropped.
-    pub(crate) fn has_resigned(&self) -> bool {
-        self.read(|view| view.work == Work::Resigned)
+    pub(crate) fn tenure(&self) -> Tenure {
+        self.read(|view| view.tenure)
     }
 
     /// Whether the locks are left to expire, because nobody knows how far the work got.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.read(|view| matches!(view.work, Work::Dropped | Work::Resigned))
-    }
-
-    /// Whether work started by the client is running under the lease.
-    pub(crate) fn is_at_work(&self) -> bool {
-        self.read(|view| view.work == Work::Running)
+        self.tenure() == Tenure::Abandoned
     }
 
     /// The outcome of a renewal requested at `asked`. `None` while it is pending.

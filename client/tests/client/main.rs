@@ -83,6 +83,7 @@ mod settings {
     mod invalid;
     mod redis_py_urls;
     mod reference;
+    mod unread;
 }
 
 /// Servers and holders that fail.

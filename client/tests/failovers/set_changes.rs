@@ -143,9 +143,7 @@ async fn a_directory_loses_its_data() {
     let (mut cluster, builder) = two_sets(false).await;
     let lose = async |cluster: &mut RedisCluster| {
         empty_directory(cluster).await;
-        assert_names_spread(
-            admin::Operator::LOG.force_new(builder.clone()).await.err().map(admin::Failure::logged),
-        );
+        assert_names_spread(admin::declare_new(builder.clone()).await.err());
     };
     assert_eq!(change_behind_a_holder(&mut cluster, &builder, lose).await.metrics().sets(), 1);
 }

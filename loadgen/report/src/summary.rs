@@ -450,6 +450,12 @@ pub(crate) fn facts(run: &Run) -> Vec<(&'static str, String)> {
         let settings = settings.iter().map(|(name, value)| format!(", {name}={value:?}"));
         facts.push(("servers", version.clone() + &image + &settings.collect::<String>()));
     }
+    if run.auto_create {
+        facts.push((
+            "auto_create",
+            "on, unlike the default, so servers that lose all data get a new set without a person".to_owned(),
+        ));
+    }
     if !run.prefix.is_empty() {
         let namespace = run.namespace.as_ref().map(|namespace| format!(", in the namespace {namespace}"));
         facts.push((

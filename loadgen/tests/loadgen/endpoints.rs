@@ -117,3 +117,22 @@ fn the_servers_own_processor_time_is_told_apart_from_that_of_other_programs() {
     assert_eq!(usage["steal_share"].is_number(), cfg!(target_os = "linux"));
     assert!(!run.json["invalid_because"].to_string().contains("other processes"));
 }
+
+#[test]
+#[ignore = "trial: make trials"]
+fn servers_without_a_set_get_none_and_keep_no_key_of_the_run() {
+    let options = || ServerOptions::default().setting("repl-diskless-sync-delay", "0");
+    let [plain, primary, replica] = [(); 3].map(|()| Server::start(options()).unwrap());
+    replica.follow(&primary).unwrap();
+    for server in [plain, primary] {
+        let run = Run::with(&mut command(&format!("{SHORT} --endpoints {}", server.url())));
+        run.assert_complete();
+        assert!(
+            run.json["namespace"].as_str().unwrap().starts_with("lh:loadgen-")
+                && run.json["auto_create"].is_null()
+        );
+        assert!(server.says("GET lh:member", " set=- "));
+        assert_eq!(server.ask("KEYS *").unwrap(), "[lh:member]");
+    }
+    assert_eq!(Run::with(&mut command(SHORT)).json["auto_create"], true);
+}

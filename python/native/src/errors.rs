@@ -4,7 +4,7 @@ use std::error::Error as StdError;
 
 use leasehold::internal::admin::{self, AdminError};
 use leasehold::internal::advice::Reader;
-use leasehold::internal::{settings, worded};
+use leasehold::internal::worded;
 use leasehold::{AcquireError, ClientBuilder, ConfigError as Wrong, ConnectError, HolderError};
 use pyo3::prelude::*;
 
@@ -85,13 +85,11 @@ pub(crate) async fn of_admin(error: AdminError, builder: &ClientBuilder) -> PyEr
         AdminError::Config(error) => of_settings(error),
         AdminError::Endpoint { .. } => no_quorum(error),
         // The crate's advice is for the command.
-        AdminError::NotNew { endpoint, .. } | AdminError::HasVoted { endpoint, .. } => {
-            let is_production = settings::reader(builder).never_creates;
-            other(format!(
-                "endpoint {endpoint} is not new. Use it as it is: if a client has just made its set, that grants leases \
-                 within 31 s{}",
-                if is_production { "" } else { ". For tests only, use leasehold.fresh_namespace()" }
-            ))
+        AdminError::NotNew { endpoint, .. } => other(format!(
+            "endpoint {endpoint} is not new. Use it as it is: a set that has just been made grants leases within 31 s"
+        )),
+        AdminError::HasVoted { endpoint, trace } => {
+            other(format!("endpoint {endpoint} is not new: {trace}. Give it a set with `python -m leasehold create`"))
         }
         error => other(for_python(&error)),
     }

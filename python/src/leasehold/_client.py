@@ -48,7 +48,9 @@ class Client:
     `endpoints` is one URL, or an odd number of them. Without any, `LEASEHOLD_ENDPOINTS` and the other variables apply,
     and the arguments override them. Times are in seconds. An invalid URL raises `ConfigError` at once, and any other
     invalid setting at the first use. `tls_insecure=True` encrypts without verifying the server's certificate.
-    With `auto_create=False`, the client creates no set on empty servers, but waits for an operator's `members create`.
+
+    The servers need a set first, from `python -m leasehold create URL`. With `auto_create=True`, for servers that keep
+    no data, the client creates one itself, and so does a client with a wrong URL. Default: `LEASEHOLD_AUTO_CREATE`.
     """
 
     def __init__(
@@ -119,11 +121,11 @@ class Client:
         max_hold: Seconds | None = None,
         heartbeat: bool = False,
     ) -> LeaseRequest:
-        """A lease on all these names or none, for `with` or `async with`. A name is any text of 1 to 1,024 bytes.
+        """A lease on all these names or none, for `with` or `async with`. Up to 1,000 names of 1 to 1,024 bytes.
 
         ttl: how long the lock remains after a crash. Default: the client's, or 10 s.
         wait: how long to wait for the lease. Zero only connects and asks. Default: the client's, or 10 s.
-        holders: how many may hold it at a time. All callers must name the same number.
+        holders: how many may hold it at a time. All callers must name the same number. It excludes `more_names`.
         min_interval: for a job that a schedule starts on many machines. It starts unless it has started within this
             time. An interval as long as the schedule's period would skip every other run: give a nightly job an hour.
         once_per: for workers that ask all the time, and want one run in each period. It can grant again after half of
@@ -206,10 +208,10 @@ class Client:
         return wait(self._native.shutdown(to_optional_ms("drain", drain) or 0, threading.get_ident()))
 
     def declare_new(self, *, failovers: bool = False) -> None:
-        """Declares that the servers have never voted, so that the first lease need not wait for 31 s.
+        """For tests: declares that the servers have never voted, so that the first lease need not wait for 31 s.
 
-        Call it once, by hand. After a loss of data it could give one lease to two holders, so it does not belong in
-        start-up code. `failovers=True` lets the servers have replicas. Raises `Error` if one of them is not new.
+        After a loss of data it could give one lease to two holders, so use `python -m leasehold create` everywhere
+        else. `failovers=True` lets the servers have replicas. Raises `Error` if one of them is not new.
 
         A server that was promoted from a replica still waits, which is logged as a warning.
         """

@@ -28,8 +28,6 @@ enum Part {
     Setting(Setting),
     Check(Check),
     Action(Action),
-    /// Left out for a reader who should not take one of its actions.
-    Offer(Remedy),
 }
 
 /// A change of servers that somebody is advised to make.
@@ -40,8 +38,6 @@ pub enum Action {
         /// Whether its servers may have replicas.
         failovers: bool,
     },
-    /// Skip the first quarantine. Only for servers that have never voted.
-    DeclareNew(Declaration),
     /// Make the set one for failovers.
     AllowFailovers,
     /// Make one new set of the endpoints `to`.
@@ -108,17 +104,6 @@ pub enum Action {
     },
 }
 
-/// Which servers are declared new.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Declaration {
-    /// They have no set.
-    Blank,
-    /// The same, and they may have replicas.
-    ForFailovers,
-    /// A client has already created their set.
-    Forced,
-}
-
 /// The options by which `redis-cli` reaches a server, each after a space. Empty if the server is not known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RedisCli(pub Arc<str>);
@@ -141,8 +126,8 @@ pub enum Setting {
     Login,
     /// The namespace.
     Namespace,
-    /// The creation of sets, switched off.
-    NoAutoCreate,
+    /// The creation of sets, switched on.
+    AutoCreate,
     /// The consent to failovers, switched on.
     Failovers,
     /// The trusted roots.
@@ -156,12 +141,6 @@ pub enum Setting {
 }
 
 impl Remedy {
-    /// Makes this a part that is left out for a reader who should not take one of its actions.
-    #[must_use]
-    pub fn offered(self) -> Self {
-        Self(vec![Part::Offer(self)])
-    }
-
     /// Names the server that a function library has meant.
     #[must_use]
     pub fn at(mut self, server: &RedisCli) -> Self {
@@ -173,15 +152,13 @@ impl Remedy {
         self
     }
 
-    /// The actions that this advises or offers.
+    /// The actions that this advises.
     #[must_use]
     pub fn actions(&self) -> Vec<&Action> {
-        let actions = self.0.iter().flat_map(|part| match part {
-            Part::Action(action) => vec![action],
-            Part::Offer(offer) => offer.actions(),
-            Part::Words(_) | Part::Setting(_) | Part::Check(_) => Vec::new(),
-        });
-        actions.collect()
+        self.0
+            .iter()
+            .filter_map(|part| if let Part::Action(action) = part { Some(action) } else { None })
+            .collect()
     }
 }
 

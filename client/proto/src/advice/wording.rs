@@ -1,11 +1,8 @@
 //! Words a remedy for Rust, Python or the shell. A command works when it is pasted, and says what it costs.
 
-use super::{Action, Check, Declaration, Part, RedisCli, Remedy, Setting};
+use super::{Action, Check, Part, RedisCli, Remedy, Setting};
 use crate::validity::TTL_MS_MAX;
 
-/// Follows each command that skips a quarantine.
-const UNSAFE: &str =
-    ", but never on a spare or after a restart, a flush or a failover, when that can give two holders";
 /// Follows each command that replaces a set.
 const PRICE: &str = " (this ends all leases, and a scheduled job may be repeated or skipped)";
 /// Follows a remedy with a command, for Python.
@@ -29,14 +26,14 @@ pub enum Origin {
 pub struct Reader {
     /// Each endpoint's URL, without user and password. Empty for endpoints in memory.
     pub urls: Vec<String>,
-    /// The namespace, unless it is the default.
+    /// The namespace, if the reader has named one.
     pub namespace: Option<String>,
     /// Whether the endpoints need a password or a certificate, which no message shows.
     pub has_secrets: bool,
     /// Whether their Sentinels need a password, which only a URL can give.
     pub has_sentinel_login: bool,
-    /// Whether the reader's clients never create a set.
-    pub never_creates: bool,
+    /// Whether the reader's clients create a set on empty servers.
+    pub creates_sets: bool,
     /// Where the settings come from.
     pub origin: Origin,
     /// Whether the reader uses the Python package.
@@ -59,19 +56,10 @@ impl Reader {
         text.words + if self.is_python && text.has_command { NOT_IN_PACKAGE } else { "" }
     }
 
-    /// A server that has lost its data looks new. A web service in Python meets that far more often than a new one, and so does
-    /// whoever lets only operators create sets.
-    const fn should_take(&self, action: &Action) -> bool {
-        match action {
-            Action::DeclareNew(_) => !self.is_python && !self.never_creates,
-            _ => true,
-        }
-    }
-
     const fn name(&self, setting: Setting) -> &'static str {
         let [variable, code, field] = match setting {
             Setting::Failovers if self.is_python => return "failovers=True",
-            Setting::NoAutoCreate if self.is_python => return "auto_create=False",
+            Setting::AutoCreate if self.is_python => return "auto_create=True",
             Setting::TlsInsecure if self.is_python => return "tls_insecure=True",
             Setting::Login => [
                 "LEASEHOLD_USER and LEASEHOLD_PASSWORD",
@@ -81,9 +69,11 @@ impl Reader {
             Setting::Namespace => {
                 ["LEASEHOLD_NAMESPACE", "ClientBuilder::namespace", "the setting namespace"]
             }
-            Setting::NoAutoCreate => {
-                ["LEASEHOLD_AUTO_CREATE=off", "ClientBuilder::auto_create(false)", "the setting auto_create"]
-            }
+            Setting::AutoCreate => [
+                "LEASEHOLD_AUTO_CREATE=on",
+                "ClientBuilder::auto_create(true)",
+                "the setting auto_create = true",
+            ],
             Setting::Failovers => {
                 ["LEASEHOLD_FAILOVERS=on", "ClientBuilder::failovers", "the setting failovers"]
             }
@@ -120,12 +110,6 @@ impl Text<'_> {
                 Part::Check(Check::Wait) => self.command("doctor --wait"),
                 Part::Check(Check::Show) => self.command("members show"),
                 Part::Action(action) => self.action(action),
-                Part::Offer(offer) => {
-                    if offer.actions().iter().all(|action| self.reader.should_take(action)) {
-                        self.add(offer);
-                    }
-                    continue;
-                }
             };
             self.words += &words;
         }
@@ -137,16 +121,8 @@ impl Text<'_> {
             Action::CreateSet { failovers } => format!(
                 "make sure that the clients use exactly this list, namespace and database: with a list from before a move, or on a \
                  spare, a second set would give two holders. Only then run {}",
-                self.command(if *failovers { "members create --failovers" } else { "members create" })
+                self.create(if *failovers { " --failovers" } else { "" })
             ),
-            Action::DeclareNew(declaration) => {
-                let flag = match declaration {
-                    Declaration::Blank => "",
-                    Declaration::ForFailovers => " --failovers",
-                    Declaration::Forced => " --force",
-                };
-                format!("run {}{UNSAFE}", self.command(&format!("members new{flag}")))
-            }
             Action::AllowFailovers if self.reader.is_python => format!("call allow_failovers() once{PRICE}"),
             Action::AllowFailovers => format!("run {}{PRICE}", self.command("members failovers on")),
             Action::Move { from, to, gone, ttl_ms } => {
@@ -238,25 +214,43 @@ impl Text<'_> {
         }
     }
 
+    /// The command that creates a set of the reader's endpoints. The Python package has its own.
+    fn create(&mut self, flags: &str) -> String {
+        if !self.reader.is_python {
+            return self.command(&format!("members create{flags}"));
+        }
+        let urls = if self.reader.urls.is_empty() {
+            "URL".to_owned()
+        } else {
+            quoted(&join_urls(&self.reader.urls))
+        };
+        self.line(&format!("python -m leasehold create {urls}{flags}"), &[])
+    }
+
     /// A command for the reader's endpoints, in backquotes.
     fn command(&mut self, words: &str) -> String {
         self.command_for(words, &self.reader.urls, &[])
     }
 
     fn command_for(&mut self, words: &str, urls: &[String], options: &[(&str, String)]) -> String {
-        let Reader { namespace, has_secrets, has_sentinel_login, never_creates, .. } = self.reader;
         self.has_command = true;
-        let endpoints = [("--endpoints", join_urls(urls))];
         // With --endpoints, the command reads no settings file.
-        let auto_create = if *never_creates { "off" } else { "" }.to_owned();
-        let settings =
-            [("--namespace", namespace.clone().unwrap_or_default()), ("--auto-create", auto_create)];
-        let options = endpoints.iter().chain(options).chain(&settings).filter(|(_, value)| !value.is_empty());
+        let auto_create = if self.reader.creates_sets && !urls.is_empty() { "on" } else { "" }.to_owned();
+        let options =
+            [&[("--endpoints", join_urls(urls))], options, &[("--auto-create", auto_create)]].concat();
+        self.line(&format!("leasehold {words}"), &options)
+    }
+
+    /// A line for a shell, with the options that have a value, and the reader's namespace.
+    fn line(&self, words: &str, options: &[(&str, String)]) -> String {
+        let Reader { namespace, has_secrets, has_sentinel_login, .. } = self.reader;
+        let namespace = [("--namespace", namespace.clone().unwrap_or_default())];
+        let options = options.iter().chain(&namespace).filter(|(_, value)| !value.is_empty());
         let options: String = options.map(|(name, value)| format!(" {name} {}", quoted(value))).collect();
         let secrets =
             if *has_secrets { " (with your LEASEHOLD_USER, LEASEHOLD_PASSWORD or TLS settings)" } else { "" };
         let sentinels = if *has_sentinel_login { " (add your Sentinels' login to each URL)" } else { "" };
-        format!("`leasehold {words}{options}`{secrets}{sentinels}")
+        format!("`{words}{options}`{secrets}{sentinels}")
     }
 }
 

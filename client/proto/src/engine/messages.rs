@@ -1,6 +1,5 @@
 //! The inputs and outputs of the engine.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::panic::Location;
 use std::sync::Arc;
@@ -136,9 +135,6 @@ pub enum Command {
     RecordStart(LeaseId, ValidationId, u32),
     /// Grant no more leases. Pending acquisitions end with [`Refusal::Shutdown`].
     Close,
-    /// Release every held lease except these. They are no longer renewed, because work that cannot be stopped
-    /// still runs under them.
-    ReleaseAll(BTreeSet<LeaseId>),
     /// For the engine of a [listed](super::Engine::listed_in) set: what its directory has said.
     Permit(Permit),
 }

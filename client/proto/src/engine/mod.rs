@@ -289,7 +289,6 @@ impl Engine {
                 validations.ask_about_name(cx, name, QuestionId::Caller(id), Question::Doubts { window_ms });
             }
             Command::Close => acquisitions.close(cx),
-            Command::ReleaseAll(at_work) => leases.release_all(cx, &at_work),
             Command::Permit(permit) => {
                 let lacked_permit = cx.links.lacks_permit(now);
                 cx.links.handle_permit(permit);

@@ -53,7 +53,12 @@ pub enum MembershipError {
         members: Arc<str>,
     },
     /// No endpoint that answers has a set, and this client creates none.
-    NoSet,
+    NoSet {
+        /// A few namespaces and databases in which their servers have a set. Empty if none is known.
+        others: Arc<str>,
+        /// How to create one. `None` unless every endpoint answers.
+        create: Option<Action>,
+    },
     /// No endpoint has a set, and the last one had members that this client does not list. Those may still vote.
     OutdatedList {
         /// The members of that set.
@@ -170,12 +175,7 @@ impl MembershipError {
                 format!("a move to the members {members} has left it out"),
                 "give every client the list of those members".into(),
             ),
-            Self::NoSet => (
-                "it belongs to no set, and this client creates none".to_owned(),
-                "check the client's list of endpoints, its namespace and its database, and that all servers answer. If those are \
-                 right, see \"No set\" in docs/runbooks.md"
-                    .into(),
-            ),
+            Self::NoSet { others, create } => ("it belongs to no set".to_owned(), find_set(others, create.as_ref())),
             Self::OutdatedList { members } => (
                 "it belongs to no set, and this client creates none, because its list lacks members of the last set".to_owned(),
                 format!("correct the list, to {members} unless the set has moved again").into(),
@@ -266,7 +266,7 @@ impl MembershipError {
         matches!(
             self,
             Self::Unknown
-                | Self::NoSet
+                | Self::NoSet { .. }
                 | Self::FirstSet { .. }
                 | Self::DuplicateServer { has_left: true, .. }
                 | Self::MajorityLost { .. }
@@ -280,6 +280,18 @@ impl MembershipError {
                 | Self::Unlisted { .. }
                 | Self::Unfinished { .. }
         )
+    }
+}
+
+/// A wrong URL is the likeliest cause, and a set that is created for it would grant the same leases.
+fn find_set(others: &str, create: Option<&Action>) -> Remedy {
+    let others =
+        if others.is_empty() { String::new() } else { format!(" (these servers have a set in {others})") };
+    let check = format!("check the URLs first, with their database number, and the namespace{others}");
+    let runbook = "see \"No set\" in docs/runbooks.md";
+    match create {
+        Some(create) => remedy![format!("{check}. Then {runbook}. To create a set, "), create.clone()],
+        None => remedy![format!("{check}. Not every server answers, and those may have the set: {runbook}")],
     }
 }
 

@@ -4,8 +4,6 @@
 //! everything first, and withdraws each declaration that has not led to a set. A command that promises the full quarantine
 //! withdraws all declarations first.
 
-use std::sync::Arc;
-
 use super::address::is_same;
 use super::directory::{LISTED_TTL_MS_MAX, SetList};
 use super::join::{JoinReply, JoinRequest, SetRecord};
@@ -30,8 +28,6 @@ pub enum Goal {
     },
     /// Declare servers without a set new, so that their set grants at once.
     Declare,
-    /// The same, also if a client has already created their set.
-    Force,
     /// Do only what a client would do.
     Join,
 }
@@ -86,8 +82,8 @@ pub enum Cause {
     OtherMembers(EndpointId, SetRecord),
     /// The list's set was made with other options.
     OtherOptions(SetRecord),
-    /// This endpoint has a trace of an earlier vote or set, which is described.
-    HasVoted(EndpointId, Arc<str>),
+    /// This endpoint is empty, but a client has known a set there.
+    Recalled(EndpointId),
     /// The endpoints have several sets, or only some belong to their set.
     ListDiffers(Trouble),
     /// A set cannot have this number of endpoints.
@@ -164,8 +160,6 @@ impl FirstSet {
                 self.advance(self.check_joined(now), Phase::Verify);
                 self.poll_step(now)
             }),
-            // The endpoints have the last word: one may know of a loss of data that its reply did not show.
-            Phase::Verify if self.goal == Goal::Force => ask(&all, JoinRequest::DeclareNew),
             Phase::Look | Phase::Verify | Phase::Review => ask(&all, JoinRequest::Look),
             Phase::Withdraw => ask(&self.failure.declared, JoinRequest::Withdraw),
             Phase::Done if self.failure.cause.is_none() && self.failure.declared.is_empty() => {
@@ -180,7 +174,7 @@ impl FirstSet {
         self.membership.creates_list = list;
         self.failure.has_set = Some(false);
         self.join_until = now.plus_ms(self.patience_ms.into());
-        self.phase = if self.declares() { Phase::Declare } else { Phase::Join };
+        self.phase = if self.goal == Goal::Declare { Phase::Declare } else { Phase::Join };
     }
 
     /// Handles the answers to [`Step::Ask`]. `wall_us` is this machine's wall clock at the moment `now`.
@@ -210,7 +204,8 @@ impl FirstSet {
             Phase::Review => {
                 self.failure.has_set = Some(self.membership.voting_sets().next().is_some());
                 // After a success too, because somebody with a shorter list may have been faster.
-                let is_left = |&endpoint: &EndpointId| self.declares() && !self.has_place(endpoint);
+                let is_left =
+                    |&endpoint: &EndpointId| self.goal == Goal::Declare && !self.has_place(endpoint);
                 self.failure.declared = self.membership.quorum().ids().filter(is_left).collect();
                 self.phase = if self.failure.declared.is_empty() { Phase::Done } else { Phase::Withdraw };
             }
@@ -220,10 +215,6 @@ impl FirstSet {
             }
             Phase::Check | Phase::Join | Phase::Done => {}
         }
-    }
-
-    const fn declares(&self) -> bool {
-        matches!(self.goal, Goal::Declare | Goal::Force)
     }
 
     /// Goes on with `next`, or cleans up after a failure.
@@ -294,8 +285,7 @@ impl FirstSet {
         self.check_answered()?;
         match self.goal {
             Goal::Create { .. } => self.check_wanted()?,
-            Goal::Declare => self.check_records(|_| false)?,
-            Goal::Force => self.check_unused()?,
+            Goal::Declare => self.check_unused()?,
             Goal::Join => {}
         }
         let endpoints = self.errors.len();
@@ -351,23 +341,12 @@ impl FirstSet {
         other.map_or(Ok(()), |(endpoint, record)| Err(Cause::NotNew(endpoint, record.clone())))
     }
 
-    /// Checks that the endpoints have one set at most, and that no reply tells of an earlier vote or set.
+    /// Checks that no endpoint has a set, and that no client has known one there.
     fn check_unused(&self) -> Result<(), Cause> {
-        if let Some(trouble) = self.membership.list_trouble() {
-            return Err(Cause::ListDiffers(trouble));
-        }
-        for (endpoint, reply) in self.replies() {
-            let trace = match (&reply.quarantine, &reply.record) {
-                (Some(quarantine), _) if !quarantine.is_precaution => Arc::clone(&quarantine.reason),
-                _ if reply.is_promoted => "it was promoted from a replica".into(),
-                (_, Some(record)) if !record.from.is_empty() => "its set took the place of another".into(),
-                // A cache evicts the keys that would tell.
-                _ if reply.has_voted => "it has been voting since it started".into(),
-                _ => continue,
-            };
-            return Err(Cause::HasVoted(endpoint, trace));
-        }
-        Ok(())
+        self.check_records(|_| false)?;
+        self.replies()
+            .find(|(_, reply)| reply.is_recalled)
+            .map_or(Ok(()), |(endpoint, _)| Err(Cause::Recalled(endpoint)))
     }
 
     /// Checks that a majority has joined. The next client admits any endpoint that is late.
@@ -398,14 +377,6 @@ impl FirstSet {
                 (record.failovers || !creates_for_failovers)
                     && record.list.as_deref() == creates_list.as_ref()
             }),
-            Goal::Force => {
-                self.check_answered()?;
-                let mut waiting =
-                    self.replies().filter_map(|(id, reply)| Some((id, reply.quarantine.as_ref()?)));
-                let Some((endpoint, quarantine)) = waiting.next() else { return Ok(()) };
-                let problem = format!("it stays in quarantine for {} s", quarantine.left_ms.div_ceil(1_000));
-                Err(Cause::Endpoint(endpoint, problem.as_str().into()))
-            }
             Goal::Join => Ok(()),
         }
     }

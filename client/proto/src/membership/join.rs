@@ -6,10 +6,11 @@
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
 
-use super::address::is_same;
+use super::address::{SLOT, is_same};
 use super::directory::SetList;
 pub use super::ids::{MemberId, ProcessId, SetId};
 use super::roster::{AcceptedRoster, Roster};
+use crate::Space;
 use crate::server::library::LIBRARY_VERSION;
 use crate::trouble::Trouble;
 use crate::validity::TTL_MS_MAX;
@@ -18,6 +19,9 @@ use crate::validity::TTL_MS_MAX;
 const FAILOVERS: &str = "failovers;";
 /// In a directory, this follows, and then its list and a semicolon.
 const LIST: &str = "sets=";
+
+/// How many sets of other spaces an endpoint without a set names.
+pub const OTHER_SETS_MAX: usize = 3;
 
 /// A member of a set, as listed in the set's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +58,9 @@ pub struct SetRecord {
 pub enum JoinRequest {
     /// Only report the endpoint's state.
     Look,
+    /// The same, from a client that has known a set in this space. An endpoint without a set may have lost its votes, so it
+    /// withdraws any [declaration](Self::DeclareNew), and takes none until it has started in a set.
+    Recall,
     /// Join a new set, and stop voting in the old one. The record lists the endpoint under its current id.
     ///
     /// Only accepted by an endpoint without a set, or a member of a set in [`SetRecord::from`]. The endpoint
@@ -114,8 +121,8 @@ pub enum JoinRequest {
         /// The length of the quarantine.
         quarantine_ms: u32,
     },
-    /// Leave the set, because its record was copied from another member with the data, or is that of an earlier set. Only
-    /// accepted by this process.
+    /// Leave the set, because its record was copied from another member with the data, or from its primary, or is that of
+    /// an earlier set. Only accepted by this process.
     Leave {
         /// The process id.
         process: ProcessId,
@@ -200,6 +207,12 @@ pub struct JoinReply {
     pub is_promoted: bool,
     /// For how long a job's start or mark lasts that had no room for a copy.
     pub uncopied_start_ms: u64,
+    /// Whether a client has [recalled](JoinRequest::Recall) a set here, so that it cannot be declared new.
+    pub is_recalled: bool,
+    /// Whether it has the record of an ordinary set from its former primary, and has not voted since its promotion.
+    pub is_inherited: bool,
+    /// If it has no set: a few other spaces in which it has one, of those that were used since it started.
+    pub other_sets: Vec<Space>,
     /// `false` if the client reached the server without the word of its Sentinels, which may have replaced it. The
     /// connection adds this to the reply. Such a server keeps a place that it has, and gets none.
     pub is_named: bool,
@@ -224,6 +237,9 @@ impl JoinReply {
             is_declared: false,
             is_promoted: false,
             uncopied_start_ms: 0,
+            is_recalled: false,
+            is_inherited: false,
+            other_sets: Vec::new(),
             is_named: true,
         }
     }
@@ -340,6 +356,12 @@ impl SetRecord {
     #[must_use]
     pub fn sets(&self) -> usize {
         self.list.as_ref().map_or(1, |list| list.sets().len())
+    }
+
+    /// Whether the members are slots of a cluster.
+    #[must_use]
+    pub fn is_in_cluster(&self) -> bool {
+        self.members.iter().any(|member| member.address.starts_with(SLOT))
     }
 
     /// Whether the server with this id is a member.

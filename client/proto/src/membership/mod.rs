@@ -6,7 +6,8 @@
 //! endpoint that lost its data gets its record back while a majority of members still has theirs.
 //!
 //! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`first_set`]: an operator makes a
-//! set. [`set_move`]: an operator moves endpoints to another set. `succession`: keeps two servers with the same member's data from both voting. In a set that is made
+//! set. [`set_move`]: an operator moves endpoints to another set, or gets a `move_error`.
+//! `succession`: keeps two servers with the same member's data from both voting. In a set that is made
 //! for failovers, it uses a [`roster`]. `lists`: whether the client's list fits its set. [`address`]: compares
 //! addresses. `remedies`: what to do about a problem. `ids`: random ids. [`directory`]: a set that lists other sets.
 //! `known`, `sightings`: what is remembered of each endpoint, and of its records.
@@ -27,9 +28,9 @@
 //! * An endpoint that lost all its data rejoins its set if a majority of that set still votes. It also rejoins if
 //!   each other member either votes or has lost its data too. The endpoint then serves a quarantine, even if an
 //!   operator has declared it new.
-//! * In an ordinary set whose clients create none, a minority restores no empty endpoint. The addresses may lead to new servers
-//!   while the old ones still grant to connected clients. Members check each other's processes only in pairs, so the new
-//!   servers would need nobody's consent. A move then needs the operator's word that the old ones are gone.
+//! * For clients that create no set, a minority restores no empty endpoint, except in a cluster. The addresses may lead to new
+//!   servers while the old ones still grant to connected clients. A move then needs the operator's word that those are gone.
+//! * For those clients, a promoted replica leaves an ordinary set, because its primary may still vote there.
 //! * An endpoint without a set draws a new id after each loss of data, and requests must name that id. So a late
 //!   request cannot put the endpoint into an old set.
 //! * Only an operator's command moves endpoints to another set. The new set starts once every endpoint has left the
@@ -37,33 +38,10 @@
 //!   command checks all of them again just before the start, and records every old set that it saw.
 //! * A moved endpoint saves its data before the new set starts, so that a restart cannot bring the old set back.
 //!   Its quarantine begins when the new set starts, and lasts for the longest TTL of both sets.
-//! * A wait is shorter than 31 s only on grounds that cannot be out of date.
+//! * A wait is shorter than 31 s only on grounds that cannot be out of date (`waits.md`).
 //! * When a member learns that another process has replaced one of the members, clients ask all members again
 //!   before they count more votes.
-//!
-//! # Grounds for a shorter wait
-//!
-//! Only the wait of 31 s needs no record. A record can be out of date: a later set may have a longer TTL, and a set
-//! may still wait for the leases of an earlier one. So each shorter wait needs grounds that cannot be.
-//!
-//! | who | waits for | grounds |
-//! |---|---|---|
-//! | a running process, after a loss of keys without copies, a wrong clock or `members forget` | its set's TTL | It has been in this set since it began to vote there, and no running wait is shortened. |
-//! | a member of an ordinary set that restarts with its record | the same, or the end of the quarantine in the record | `members move` and `members forget` save the data, so the disk holds no earlier set. A promoted replica, or the record of a set that had not started, waits 31 s. |
-//! | a blank server that returns to an ordinary set | the same, or the longest quarantine of the other members | A majority names the set, so no later one grants. Their quarantines outlast the leases of earlier sets. Without a majority, it waits 31 s from its return. |
-//! | a new process in a set for failovers | the time that all other members name, and at least 5 s | All of them are confirmed, and have given up its predecessor. One is not enough: it may be an old primary that has missed a move. |
-//! | the processes that create a set for failovers | no more than the set's start | They have no predecessors in it. |
-//! | a first set | the longest quarantine of its members | Each was declared new. Any other waits 31 s from when it accepts the set: it may have just taken another server's address. |
-//! | a moved set | the longest TTL of the old sets and the new one, or the longest quarantine of their servers | A majority names an old set, and every server that is silent or gone belongs to it. Otherwise the set waits 31 s. |
-//! | a process that replaces a copy | the set's TTL after the member's last vote | Each member counts its own votes. |
-//! | a server that is declared new | nothing | The operator's word. A promoted replica takes none, because its primary may have had a set. |
-//!
-//! An unconfirmed process, and a server whose move was interrupted, have no such grounds. They start a wait of 31 s
-//! when they give up their record, whether to a move, to `members forget` or to a client.
-//!
-//! The second row trusts the disk. A backup brings back the set that it names, with that set's TTL. So does a
-//! snapshot that is older than a set which clients have created, because clients cannot save; an append-only file
-//! is never that old. `docs/guarantees.md` names that exception.
+#![doc = include_str!("waits.md")]
 
 pub mod address;
 pub mod directory;
@@ -73,6 +51,7 @@ mod ids;
 pub mod join;
 mod known;
 mod lists;
+mod move_error;
 mod places;
 mod remedies;
 pub mod roster;
@@ -122,7 +101,7 @@ pub struct Membership {
     listed_in: Option<SetList>,
     /// Whether this client creates a set on endpoints that have none.
     creates: bool,
-    /// Whether only an operator replaces most members of an ordinary set. Unlike `creates`, this binds commands too.
+    /// Whether only an operator replaces most members of a set. Unlike `creates`, this binds commands too.
     needs_operator: bool,
     /// The longest TTL of a set that this client creates.
     ttl_ms_max: u32,
@@ -142,8 +121,6 @@ pub struct Membership {
     generation: u64,
     /// The first set that this client has begun, until that is [reported](Self::poll_created).
     begun: Option<SetId>,
-    /// Whether any endpoint has voted for this client. Empty servers have then lost their data, and are not new.
-    has_seen_votes: bool,
 }
 
 impl Membership {
@@ -171,7 +148,6 @@ impl Membership {
             set: None,
             generation: 0,
             begun: None,
-            has_seen_votes: false,
         }
     }
 
@@ -183,16 +159,16 @@ impl Membership {
     }
 
     /// Says whether this client creates a set on endpoints that have none. It always finishes a set that somebody has begun, and
-    /// creates one that a directory lists. A client that creates none does not restore an ordinary set from a minority either.
+    /// creates one that a directory lists. A client that creates none does not restore a set from a minority either.
     #[must_use]
     pub fn creating(self, creates: bool) -> Self {
         Self { creates, needs_operator: !creates, ..self }
     }
 
-    /// Says which directory lists this set, if any. No remedy then offers to declare it new.
+    /// Says which directory lists this set, if any.
     #[must_use]
     pub fn listed_in(self, list: Option<SetList>) -> Self {
-        Self { has_seen_votes: self.has_seen_votes || list.is_some(), listed_in: list, ..self }
+        Self { listed_in: list, ..self }
     }
 
     /// Sets for whom remedies are worded.
@@ -268,6 +244,12 @@ impl Membership {
         }
     }
 
+    /// A request as it is sent. An empty server has lost its data if this client has known a set, so it must not pass for new.
+    #[must_use]
+    pub fn to_send(&self, request: JoinRequest) -> JoinRequest {
+        if request == JoinRequest::Look && self.set.is_some() { JoinRequest::Recall } else { request }
+    }
+
     /// Until when this request would tell nothing new. `None` if it may.
     fn asked_until(&self, now: Moment, endpoint: EndpointId, next: &JoinRequest) -> Option<Moment> {
         let is_hold = |request: &JoinRequest| matches!(request, JoinRequest::Hold { .. });
@@ -285,9 +267,6 @@ impl Membership {
         request: JoinRequest,
         reply: JoinReply,
     ) {
-        self.has_seen_votes |= reply.has_voted || reply.voter.is_some() && reply.quarantine.is_none();
-        // A directory's votes leave no trace.
-        self.has_seen_votes |= reply.record.as_ref().is_some_and(|record| record.list.is_some());
         // Whoever asks the later members may only be finishing the set.
         if let JoinRequest::Accept { id, record } = &request
             && is_in(&reply, record.set)
@@ -379,7 +358,6 @@ impl Membership {
             // The quarantine is over. The first reply after it reports this.
             known.quarantined_until = Moment::default();
             reply.quarantine = None;
-            self.has_seen_votes = true;
         }
     }
 
@@ -485,7 +463,10 @@ impl Membership {
             && self.listed_in.is_none()
             && self.replies().all(|(_, reply)| reply.record.is_none())
         {
-            return Err(MembershipError::NoSet);
+            return Err(self.no_set());
+        }
+        if reply.is_inherited && self.needs_operator {
+            return Ok(Next::Join(JoinRequest::Leave { process: reply.process }));
         }
         // First, because the obstacle may be that its set was not made for failovers yet.
         if let Some(leave) = self.outdated(endpoint, reply) {

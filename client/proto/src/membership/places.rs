@@ -159,9 +159,9 @@ impl Membership {
         Ok(JoinRequest::Return { now: id, id: member.id, record: record.clone(), wait_ms })
     }
 
-    /// Whether only an operator may replace most members of this set. In a set for failovers, rosters keep old servers out.
-    pub(super) const fn needs_operator_for(&self, record: &SetRecord) -> bool {
-        self.needs_operator && !record.failovers && self.listed_in.is_none()
+    /// Whether only an operator may replace most members of this set. A cluster gives each slot to one primary by itself.
+    pub(super) fn needs_operator_for(&self, record: &SetRecord) -> bool {
+        self.needs_operator && !record.is_in_cluster() && self.listed_in.is_none()
     }
 
     /// Whether this member reports that it votes in the set, or that it lost its data too. Only replies to

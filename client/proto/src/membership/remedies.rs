@@ -1,51 +1,26 @@
 //! Chooses the remedy for an endpoint's problem, by what all endpoints have said.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::address::{SERVICE, SLOT};
-use super::join::{JoinReply, Member, SetRecord};
+use super::join::{JoinReply, Member, OTHER_SETS_MAX, SetRecord};
 use super::set_move::replaced_majority;
 use super::{Membership, MembershipError, address, addresses};
-use crate::advice::{Action, Declaration, Remedy, Setting};
+use crate::advice::{Action, Remedy, Setting};
 use crate::quorum::EndpointId;
-use crate::remedy;
 use crate::trouble::{Kind, Trouble};
 use crate::validity::TTL_MS_MAX;
+use crate::{Space, remedy};
 
 const REPEAT: &str = "if no move is running, repeat the interrupted command, or ";
 
 impl Membership {
-    /// Whether the servers may all be new, as far as their replies show.
-    fn may_be_new(&self) -> bool {
-        let is_precaution =
-            |reply: &JoinReply| reply.quarantine.as_ref().is_none_or(|found| found.is_precaution);
-        !self.has_seen_votes && self.replies().all(|(_, reply)| is_precaution(reply))
-    }
-
-    /// How to skip an endpoint's first wait, in brackets after a space. Empty if any server is known to have voted,
-    /// or was promoted.
-    #[must_use]
-    pub fn advice_if_new(&self, endpoint: EndpointId) -> Remedy {
-        let Some(reply) = self.reply(endpoint).filter(|_| self.may_be_new()) else { return remedy![] };
-        let declaration = if self.replies().any(|(_, reply)| reply.record.is_some()) {
-            Declaration::Forced
-        } else if reply.trouble.is_some() || self.creates_for_failovers {
-            Declaration::ForFailovers
-        } else {
-            Declaration::Blank
-        };
-        remedy![" (to skip the wait of new servers, ", Action::DeclareNew(declaration), ")"].offered()
-    }
-
     /// Why an endpoint was in quarantine when it last answered, with any remedy.
     #[must_use]
     pub fn quarantine_reason(&self, endpoint: EndpointId) -> Option<String> {
         let quarantine = self.reply(endpoint)?.quarantine.as_ref()?;
-        let remedy = if quarantine.is_eviction() {
-            remedy!["; ", Action::StopEvicting]
-        } else {
-            self.advice_if_new(endpoint)
-        };
+        let remedy = if quarantine.is_eviction() { remedy!["; ", Action::StopEvicting] } else { remedy![] };
         Some(self.reader.word(&remedy![Arc::clone(&quarantine.reason), remedy]))
     }
 
@@ -74,28 +49,37 @@ impl Membership {
 
     /// The ways to a set for failovers. A client's consent changes no set that exists.
     fn allow_failovers(&self) -> Remedy {
-        let has_set = self.records().next().is_some();
-        if !has_set && self.reader.never_creates {
-            return Action::CreateSet { failovers: true }.into();
-        } else if has_set || !self.may_be_new() {
-            return Action::AllowFailovers.into();
+        let create = Action::CreateSet { failovers: true };
+        match self.records().next() {
+            Some(_) => Action::AllowFailovers.into(),
+            None if self.reader.creates_sets => {
+                remedy![create, ". A client with ", Setting::Failovers, " makes such a set too"]
+            }
+            None => create.into(),
         }
-        remedy![
-            Action::AllowFailovers,
-            remedy![", or on new servers ", Action::DeclareNew(Declaration::ForFailovers)].offered(),
-            ". While no server has a set, a client with ",
-            Setting::Failovers,
-            " makes one, which waits 31 s"
-        ]
+    }
+
+    /// The error if no endpoint that answers has a set.
+    pub(super) fn no_set(&self) -> MembershipError {
+        let spaces = self.replies().flat_map(|(_, reply)| &reply.other_sets);
+        let is_cluster = self.addresses[0].starts_with(SLOT);
+        let spaces =
+            spaces.filter_map(|space| if is_cluster { space.without_tag() } else { Some(space.clone()) });
+        let others =
+            Vec::from_iter(BTreeSet::from_iter(spaces).iter().take(OTHER_SETS_MAX).map(Space::in_words));
+        let failovers = self.creates_for_failovers
+            || self.replies().any(|(_, reply)| reply.trouble.is_some())
+            || self.addresses.iter().any(|address| address::is_found(address));
+        // A silent endpoint may have the set.
+        let create = self.has_heard_all().then_some(Action::CreateSet { failovers });
+        MembershipError::NoSet { others: others.join(", ").into(), create }
     }
 
     /// An error with the command that ends it, for `leasehold doctor`. A client's own errors leave those commands to it, because
     /// most of these states pass by themselves.
     #[must_use]
     pub fn remedy(&self, error: &MembershipError) -> Trouble {
-        use MembershipError::{
-            MajorityLost, NeverStarted, NoSet, PlaceTaken, TwoRecords, Unconfirmed, Unfinished,
-        };
+        use MembershipError::{MajorityLost, NeverStarted, PlaceTaken, TwoRecords, Unconfirmed, Unfinished};
 
         let trouble = self.explain(error).trouble();
         let is_cluster = self.addresses[0].starts_with(SLOT);
@@ -110,17 +94,6 @@ impl Membership {
                 Some(set) => return self.finishing(set),
                 None => remedy![REPEAT, self.move_command()],
             },
-            // A silent endpoint may have the set.
-            NoSet if self.has_heard_all() => {
-                let failovers = self.replies().any(|(_, reply)| reply.trouble.is_some())
-                    || self.addresses.iter().any(|address| address::is_found(address));
-                let checks = remedy![
-                    "check the list of endpoints, ",
-                    Setting::Namespace,
-                    " and the database. If the clients have had another list, run this command with that one too. If no set is found, "
-                ];
-                return Trouble::new("it belongs to no set", checks + Action::CreateSet { failovers });
-            }
             MajorityLost { .. } | NeverStarted { .. } | PlaceTaken { .. } | TwoRecords => {
                 remedy!["if this lasts, ", self.move_command()]
             }

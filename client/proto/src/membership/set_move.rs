@@ -9,15 +9,14 @@
 //! Clients keep running meanwhile, and give each empty server a set. If one does so after the command has looked, that
 //! server refuses the new set. The command then [starts over](SetMove::start_over) by itself.
 
-use std::fmt;
 use std::sync::Arc;
 
-use super::address::{SLOT, is_found, is_same};
+use super::address::{is_found, is_same};
 use super::directory::{PERMIT_MS, SetList};
 use super::is_in;
 use super::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
-use crate::advice::{Action, Reader};
-use crate::remedy;
+pub use super::move_error::MoveError;
+use crate::advice::Reader;
 use crate::validity::TTL_MS_MAX;
 
 /// Stands for a replaced set of which no endpoint may have told.
@@ -39,111 +38,6 @@ pub enum Step {
     /// The new set has started, or is [kept](SetMove::is_kept).
     Done(SetRecord),
 }
-
-/// Why the endpoints were not moved. Run the command again to continue.
-#[derive(Clone, PartialEq, Eq)]
-pub enum MoveError {
-    /// The new set has an even number of endpoints.
-    Even {
-        /// The number of endpoints given.
-        endpoints: usize,
-    },
-    /// An endpoint of the new set does not answer, or refuses.
-    Missing {
-        /// The endpoint's address.
-        endpoint: Arc<str>,
-        /// The endpoint's reason, if it gave one.
-        reason: Option<Arc<str>>,
-    },
-    /// Two addresses lead to the same server.
-    Duplicate {
-        /// The first address.
-        endpoint: Arc<str>,
-        /// The second address.
-        other: Arc<str>,
-    },
-    /// A member of an old set does not answer, so it may still vote in that set.
-    Silent {
-        /// The member's address.
-        endpoint: Arc<str>,
-    },
-    /// No old endpoint has a set, so the list of old endpoints is probably wrong.
-    NoOldSet,
-    /// Other servers answer for most members of an old set. That does not prove that those members have left.
-    Replaced {
-        /// The addresses of those members.
-        endpoints: Vec<Arc<str>>,
-    },
-    /// An endpoint's state has changed: somebody else is moving it, or it restarted.
-    Changed {
-        /// The endpoint's address.
-        endpoint: Arc<str>,
-    },
-}
-
-crate::debug_as_display!(MoveError);
-
-impl fmt::Display for MoveError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Even { endpoints } => write!(f, "a set needs an odd number of endpoints, not {endpoints}"),
-            Self::Missing { endpoint, reason: None } => {
-                write!(f, "endpoint {endpoint} does not answer; every endpoint of the new set must")
-            }
-            Self::Missing { endpoint, reason: Some(reason) } => {
-                write!(f, "endpoint {endpoint} cannot vote: {reason}")
-            }
-            Self::Duplicate { endpoint, other } => {
-                write!(
-                    f,
-                    "{endpoint} and {other} are the same server; each vote needs a server of its own. If {endpoint} is only the old \
-                     list's name for it, write {other} in both lists"
-                )
-            }
-            Self::Silent { endpoint } => {
-                let without = Action::MoveWithout(Arc::clone(endpoint));
-                let remedy = if endpoint.starts_with(SLOT) {
-                    remedy![
-                        "Start its primary. Otherwise, ",
-                        Action::ReassignLostSlots,
-                        ". Or ",
-                        without,
-                        ". Every client then needs the new URL before that slot gets a primary again: the old URL can give two holders"
-                    ]
-                } else {
-                    remedy![
-                        "Start it, and name it in --endpoints. Or ",
-                        without,
-                        ", and delete its data before it is switched on again: while it runs, that can give two holders"
-                    ]
-                };
-                write!(
-                    f,
-                    "endpoint {endpoint} belongs to the old set, and does not answer or is not listed. {remedy}"
-                )
-            }
-            Self::NoOldSet => f.write_str(
-                "the old endpoints have no set. If yours is on other servers, a new one would grant the same leases: name those in \
-                 --endpoints, and check the namespace and the database. If your set is lost, see \"No set\" in docs/runbooks.md",
-            ),
-            Self::Replaced { endpoints } => write!(
-                f,
-                "most members of the old set have lost their data, or their addresses lead to other servers: {}. The old servers may \
-                 still grant leases to connected clients. Switch them off. Then, with `members move`, {}",
-                endpoints.join(", "),
-                remedy![Action::MoveWithout(endpoints.join(",").into())]
-            ),
-            Self::Changed { endpoint } => {
-                write!(
-                    f,
-                    "endpoint {endpoint} changed meanwhile; make sure that nobody else moves it, and run the command again"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for MoveError {}
 
 /// The addresses of a set's members for which a server outside the set answers, if those are a majority. `replies` has each
 /// endpoint's index, and `is_at` says whether that endpoint has a member's address.
@@ -167,7 +61,7 @@ pub struct SetMove {
     endpoints: Vec<Listed>,
     /// Addresses of old members that the operator says are gone for good.
     gone: Vec<Arc<str>>,
-    /// Whether `gone` must also name the members of an ordinary set if most of them are empty.
+    /// Whether `gone` must also name the members of a set outside a cluster if most of them are empty.
     doubts_empty: bool,
     /// The addresses in the old list, if the command has one apart from the new list.
     old_list: Vec<Arc<str>>,
@@ -266,8 +160,8 @@ impl SetMove {
         Self { sets, ..self }
     }
 
-    /// For clients that create no set: an empty majority of an ordinary set has left only if the operator says that it is gone.
-    /// An [old list](Self::with_old_list) without any set needs that word too.
+    /// For clients that create no set: outside a cluster, an empty majority has left only if the operator says that it is gone.
+    /// An [old list](Self::with_old_list) without any set needs that word too, for most of its endpoints.
     #[must_use]
     pub const fn doubting_empty(mut self, doubts: bool) -> Self {
         self.doubts_empty |= doubts;
@@ -345,11 +239,7 @@ impl SetMove {
                 (self.record, self.is_kept, self.phase) = (Some(record), true, MovePhase::Save);
                 return Ok(());
             }
-            let is_blank = |old: &Listed| old.reply.as_ref().is_some_and(|reply| reply.record.is_none());
-            if self.doubts_empty
-                && self.gone.is_empty()
-                && self.endpoints.iter().filter(|one| self.is_old(one)).all(is_blank)
-            {
+            if self.doubts_empty && self.has_wrong_old_list() {
                 return Err(MoveError::NoOldSet);
             }
         }
@@ -464,6 +354,17 @@ impl SetMove {
         has_members && new.from == [old.set] && old.list.is_none() && new.list.is_none()
     }
 
+    /// Whether the move may go on if a server cannot save its data, as a managed one cannot. That holds when it only replaces the
+    /// empty majority of a set for failovers, which grants nothing until then. A new process does not trust such a record.
+    #[must_use]
+    pub fn may_stay_unsaved(&self) -> bool {
+        let is_lost = |set: &SetRecord| set.failovers && self.voters_in(set) <= set.members.len() / 2;
+        self.failovers == Some(true)
+            && !self.gone.is_empty()
+            && self.endpoints.iter().all(|endpoint| endpoint.is_member)
+            && self.old.iter().all(is_lost)
+    }
+
     /// The sets that the new one replaces.
     fn replaced(&self) -> impl Iterator<Item = SetId> {
         self.record.iter().flat_map(|record| record.from.iter().copied())
@@ -527,7 +428,7 @@ impl SetMove {
                     && reply.record.as_ref().is_none_or(|later| !later.from.contains(&set.set))
             }
             // A first set has not waited for the leases of a silent server.
-            None => !set.from.is_empty() && self.gone.iter().any(|gone| is_same(gone, &endpoint.address)),
+            None => !set.from.is_empty() && self.is_gone(&endpoint.address),
         };
         let list = SetList::new(set.set, self.ttl_ms, self.sets.clone());
         let wanted = SetRecord {
@@ -542,6 +443,20 @@ impl SetMove {
         // A move onto the same list is how an operator asks for a new set.
         let is_other_list = self.endpoints.iter().any(|endpoint| self.is_old(endpoint) != endpoint.is_member);
         (is_other_list && is_wanted && self.endpoints.iter().all(is_done)).then(|| set.clone())
+    }
+
+    /// Whether no old endpoint has a set, although the operator has not said that most of them are gone.
+    fn has_wrong_old_list(&self) -> bool {
+        let lacks_set = |old: &Listed| match &old.reply {
+            Some(reply) => reply.record.is_none(),
+            None => self.is_gone(&old.address),
+        };
+        self.endpoints.iter().filter(|one| self.is_old(one)).all(lacks_set)
+            && self.old_list.iter().filter(|old| self.is_gone(old)).count() <= self.old_list.len() / 2
+    }
+
+    fn is_gone(&self, address: &str) -> bool {
+        self.gone.iter().any(|gone| is_same(gone, address))
     }
 
     fn is_old(&self, endpoint: &Listed) -> bool {
@@ -594,7 +509,7 @@ impl SetMove {
 
     /// Checks that no old set can still vote.
     fn check_old(&self) -> Result<(), MoveError> {
-        let is_gone = |address: &Arc<str>| self.gone.iter().any(|gone| is_same(gone, address));
+        let is_gone = |address: &Arc<str>| self.is_gone(address);
         for set in &self.old {
             // A server that lost its data has left the set too. It answers with a new id, and may have joined another set.
             let is_at =
@@ -613,7 +528,7 @@ impl SetMove {
                 return Err(MoveError::Silent { endpoint: Arc::clone(&member.address) });
             }
             let endpoints = replaced_majority(set, &Vec::from_iter(self.answering()), is_at);
-            if self.doubts_empty && !set.failovers && !endpoints.iter().all(is_gone) {
+            if self.doubts_empty && !set.is_in_cluster() && !endpoints.iter().all(is_gone) {
                 return Err(MoveError::Replaced { endpoints });
             }
         }

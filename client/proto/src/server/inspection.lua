@@ -8,13 +8,12 @@ replication = false -- why this server may vote only in a set that is made for f
 trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
 is_promoted = false -- whether its data came from a replica, or may have
+has_replicated = false -- whether this process has been a replica; one that has loaded a snapshot may only look promoted
 history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
 is_cluster = false
 CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
 local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
   .. 'or run `leasehold members failovers on`'
-local WITHOUT_SET = ', or on new servers `leasehold members new --failovers`. '
-  .. 'While no server has a set, a client with LEASEHOLD_FAILOVERS=on makes one, which waits 31 s'
 counts_evictions = false
 local evicted_keys = '0'
 INSPECTION_US = 100000
@@ -43,11 +42,6 @@ local function find_replication(info)
   return false
 end
 
--- Returns `replication` with all remedies that apply to the current space. A client's consent changes no set that exists.
-function replication_text()
-  return replication == REPLICA and space.set == '-' and not space.is_promoted and REPLICA .. WITHOUT_SET or replication
-end
-
 -- Counts the clients subscribed to every channel (PSUBSCRIBE *). Nobody else listens to the channel used here.
 function count_eavesdroppers(of)
   local heard = pcall_redis('PUBLISH', of.wake .. '-', '')
@@ -58,6 +52,7 @@ end
 local function set_back(of, step_us)
   of.quarantine_until_us = max(0, of.quarantine_until_us - step_us)
   of.voted_us, of.copied_from_us, of.touch_us = of.voted_us - step_us, of.copied_from_us - step_us, of.touch_us - step_us
+  of.inherited_until_us = max(0, of.inherited_until_us - step_us)
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
@@ -129,7 +124,8 @@ function inspect()
   local previous_id = info_field(info, 'master_replid2')
   is_promoted = match(previous_id or '', '[^0]') ~= nil
   if previous_id ~= promotion and is_promoted then forget_spaces() end
-  promotion = previous_id
+  promotion, promotion_id = previous_id, is_promoted and sub(previous_id, 1, 16) or '0'
+  has_replicated = (info_field(info, 'total_net_repl_input_bytes') or '0') ~= '0'
   for _, of in pairs(spaces) do
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
     of.eavesdroppers = nil

@@ -154,6 +154,11 @@ impl LibraryMemory {
         }
     }
 
+    /// Names the last promotion of this process. Zero if there was none.
+    pub(super) const fn promotion_id(&self, server: Server) -> u64 {
+        if server.promotions == 0 { 0 } else { self.incarnation.wrapping_add(server.promotions << 24) }
+    }
+
     pub(super) fn drop_copies(&mut self) {
         if let Some(copies) = &mut self.copies {
             *copies = Copies::default();

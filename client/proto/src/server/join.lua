@@ -1,5 +1,6 @@
 -- lh_join SPACE, then one of:
---   look [PROTOCOL]                            only reply. A client begins with this, and tells the version of its own library
+--   look [PROTOCOL [used]]                     only reply. A client begins with this, and tells the version of its own library. With
+--                                              `used` it has known a set here, so a blank server cannot be declared new
 --   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it. A first set starts a
 --                                              quarantine, unless the server was declared new
 --   return NOW SET ID TTL MEMBERS FROM [MS]    become this member again after a loss of data; starts a quarantine. MS is the longest
@@ -11,8 +12,8 @@
 --   distrust SET                               go into quarantine, because the clock is off
 --   introduce SET ID PROCESS ADDRESS ...       record which processes vote as other members of this set: see peers.lua
 --   hold PROCESS MS                            do not vote for MS, because others may still count this member's previous process
---   leave PROCESS                              leave a set whose record came with another member's data, or from an earlier set;
---                                              starts a quarantine
+--   leave PROCESS                              leave a set whose record came with another member's data, from a former primary,
+--                                              or from an earlier set; starts a quarantine
 --   propose EPOCH ENTRY ...                    accept a roster, in a set for failovers: see roster.lua
 --   confirm PROCESS EPOCH [MS]                 vote after a quarantine, because every member has accepted this roster
 --   new                                        an operator declares that this server has never voted, so that it need not wait
@@ -22,9 +23,12 @@
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
--- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts}.
--- The last four are otherwise 0. Strings may be empty.
+-- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts,
+-- 1 if a client has known a set here, 1 if it has inherited its record (settle.lua), a few other spaces with a set if this one has none}.
+-- Flags are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
+
+local OTHER_SETS_MAX = 3
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
@@ -59,7 +63,7 @@ local function read_set(started, set, id, ttl, members, from)
   if not is_valid then error({err = 'ERR expected SET ID TTL MEMBERS FROM'}) end
   doubt_record()
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
-  space.peers, space.roster, space.is_founder = {}, nil, started == '0'
+  space.peers, space.roster, space.is_founder, space.inherited_until_us = {}, nil, started == '0', 0
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
   if is_for_failovers(members) then space.process = random_id() end
 end
@@ -71,12 +75,36 @@ local function leave_set(reason)
     space.is_declared = false
   end
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = random_id(), '-', '0', 0, '-', '-'
-  space.peers, space.roster = {}, nil
+  space.peers, space.roster, space.inherited_until_us = {}, nil, 0
   write_record()
 end
 
+local function withdraw()
+  if not space.is_declared then return end
+  space.is_declared = false
+  -- A first set that it has accepted could start at any later time, without a wait.
+  if space.set ~= '-' and space.from == '-' then leave_set() end
+  doubt_address()
+end
+
+-- A client that finds no set may have a wrong database number or namespace.
+local function other_sets()
+  if space.set ~= '-' then return '' end
+  local names = {}
+  for name, of in pairs(spaces) do
+    if of.voter and redis.acl_check_cmd('GET', of.member) then names[#names + 1] = name end
+    if #names == OTHER_SETS_MAX then break end
+  end
+  table.sort(names)
+  return concat(names, ' ')
+end
+
 local requests = {
-  look = function() end,
+  look = function(_, used)
+    if not used or space.set ~= '-' then return end
+    withdraw()
+    space.is_recalled = true
+  end,
 
   accept = function(set, id, ttl, members, from)
     local may_leave = space.set == '-' or find(from or '', space.set, 1, true)
@@ -155,7 +183,7 @@ local requests = {
 
   -- The data keeps no declaration, because old data may come back. It ends no quarantine for which there is a record of earlier votes.
   new = function()
-    if space.is_promoted then return end
+    if space.is_promoted or space.is_recalled then return end
     space.is_declared = space.started == '0'
     if not space.is_unknown or has_voted[space.name] then return end
     space.quarantine_until_us, space.is_unknown = 0, false
@@ -165,13 +193,7 @@ local requests = {
     end
   end,
 
-  withdraw = function()
-    if not space.is_declared then return end
-    space.is_declared = false
-    -- A first set that it has accepted could start at any later time, without a wait.
-    if space.set ~= '-' and space.from == '-' then leave_set() end
-    doubt_address()
-  end,
+  withdraw = withdraw,
 
   forget = function()
     if space.set ~= '-' then leave_set('an operator made it forget its set') end
@@ -185,12 +207,13 @@ local function join(arguments)
   local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
   request(unpack(arguments, 3))
   local left_ms = quarantine_left_ms()
-  -- Clients up to 0.1.7 offer a declaration unless the server says that it has voted.
-  local may_have_voted = has_voted[space.name] or space.is_promoted
+  -- Commands of 0.1.10 force a declaration unless the server says that it has voted.
+  local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
-    left_ms > 0 and space.quarantine_reason or '', replication_text() or '', space.process, peers_text(true), roster_text(),
+    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
-    max(space.uncopied_until_us - now_us, 0) / 1000}
+    max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
+    other_sets()}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -203,6 +226,9 @@ local function ready(arguments, is_new)
   if is_new then requests.new() end
   if is_new and space.is_promoted and not space.voter then
     return redis.error_reply('NOTREADY ' .. PROMOTED .. '; it is not new, and votes up to 32 s after a client has given it a set')
+  end
+  if is_new and space.is_recalled then
+    return redis.error_reply('NOTREADY a client has known a set here, so it is not new, and its leases may still be held')
   end
   if replication and not space.failovers then
     -- On a server without a set, each command that allows replicas would create one.

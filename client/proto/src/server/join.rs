@@ -5,7 +5,7 @@ use super::keyspace::Keyspace;
 use super::library::LIBRARY_VERSION;
 use super::record::{AdmissionRecord, QUARANTINE_MS_MAX};
 use crate::Space;
-use crate::membership::join::{JoinReply, JoinRequest, MemberId, ProcessId, Quarantine};
+use crate::membership::join::{JoinReply, JoinRequest, MemberId, OTHER_SETS_MAX, ProcessId, Quarantine};
 use crate::membership::roster::AcceptedRoster;
 use crate::validity::TTL_MS_MAX;
 use crate::wire::library_texts;
@@ -75,6 +75,9 @@ impl LibraryMemory {
             _ => None,
         };
         let (trouble, has_voted) = (self.trouble, self.voted.contains(space));
+        let others =
+            self.spaces.iter().filter(|(other, admission)| *other != space && admission.voter.is_some());
+        let other_sets = Vec::from_iter(others.map(|(other, _)| other.clone()).take(OTHER_SETS_MAX));
         let admission = self.admission(space);
         let set = admission.set.as_ref().map(|record| record.set);
         match request {
@@ -159,7 +162,13 @@ impl LibraryMemory {
             JoinRequest::Confirm { process, epoch, wait_ms } if admission.process == *process => {
                 admission.confirm(*epoch, *wait_ms, now_us);
             }
-            JoinRequest::DeclareNew if !admission.is_promoted => {
+            JoinRequest::Recall if set.is_none() => {
+                if std::mem::take(&mut admission.is_declared) {
+                    admission.doubt_address(now_us);
+                }
+                admission.is_recalled = true;
+            }
+            JoinRequest::DeclareNew if !admission.is_promoted && !admission.is_recalled => {
                 admission.is_declared = admission.voter.is_none();
                 if !has_voted && std::mem::take(&mut admission.is_unknown) {
                     admission.quarantine_until_us = 0;
@@ -200,10 +209,13 @@ impl LibraryMemory {
                 let votes_left_ms = accepted.is_confirmed.then(|| admission.votes_left_ms(now_us));
                 Box::new(AcceptedRoster { age_ms, votes_left_ms, ..accepted })
             }),
-            has_voted: has_voted || admission.is_promoted,
+            has_voted: has_voted || admission.is_promoted || admission.is_recalled,
             is_declared: admission.is_declared,
             is_promoted: admission.is_promoted,
             uncopied_start_ms: admission.uncopied.job_until_ms.saturating_sub(now_us / 1_000),
+            is_recalled: admission.is_recalled,
+            is_inherited: admission.voted_us < admission.inherited_until_us,
+            other_sets: if admission.set.is_none() { other_sets } else { Vec::new() },
             is_named: true,
         }
     }

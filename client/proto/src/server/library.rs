@@ -27,7 +27,7 @@ pub const LIBRARY: &str = concat!(
         SHARDS, new_notes, note_name, note_on, add_note, drop_note, sweep_notes, weigh_notes),
     block!("record.lua":
         QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, FAILOVERS, is_for_failovers, spaces, callers,
-        has_voted, new_space, read_record, random_id, clock_by_record, write_record, update_plain,
+        has_voted, promotion_id, new_space, read_record, random_id, clock_by_record, write_record, update_plain,
         hold_votes, outlasting_ms, start_quarantine, quarantine_left_ms),
     block!("copies.lua":
         EVICTED, is_copying, copies, job_copies, budget_bytes, queue_bytes, set_budget, why_full,
@@ -37,8 +37,8 @@ pub const LIBRARY: &str = concat!(
         sweep_queues),
     block!("counters.lua": PROPOSAL_SLACK_US, counter_of, fold_counters),
     block!("inspection.lua":
-        inspected_us, replication, trouble, is_promoted, history, is_cluster, CLUSTER, counts_evictions,
-        INSPECTION_US, has_evicted, is_inspection_due, replication_text, count_eavesdroppers, is_forbidden,
+        inspected_us, replication, trouble, is_promoted, has_replicated, history, is_cluster, CLUSTER, counts_evictions,
+        INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, is_forbidden,
         reason_of, inspect),
     block!("migration.lua": check_key, check_some_keys, check_slot),
     block!("settle.lua": settle),

@@ -1,9 +1,11 @@
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
+--   promotion=P
 -- W is a random text, replaced whenever memory and data disagree. Memory is lost on a restart, and when another server's data replaces
 -- this one's. So while both records are equal, this server has the data that it voted with. Otherwise it goes into quarantine: it does not
 -- vote until every lease that it voted for has ended. State that is only in memory may be lost, because losing it starts a quarantine.
 -- US is the end of a running quarantine, which may outlast that new one. For `view` and `peers`, see peers.lua.
+-- P names the last promotion of the process that wrote the record, or is 0: see settle.lua.
 -- In a set that is made for failovers (roster.lua), the members begin with `failovers;`. Clients that do not know its rules cannot read that.
 
 QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its last one, if clocks differ by less than 2 s
@@ -16,6 +18,8 @@ FAILOVERS = 'failovers;'
 function is_for_failovers(members)
   return find(members, FAILOVERS, 1, true) == 1
 end
+
+promotion_id = '0' -- that of this process, as of the last inspection
 
 spaces = {}
 callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
@@ -36,9 +40,11 @@ function new_space(name)
     voter = false,            -- SET:ID[:VIEW][:PROCESS], which each batch must name; false until the set has started
     quarantine_until_us = 0, quarantine_reason = '',
     is_unknown = false,       -- whether the quarantine is only a precaution, without a record of earlier votes: lh_new ends it
-    is_precaution = false,    -- whether that is also its reason, which `members new --force` asks
+    is_precaution = false,    -- whether that is also its reason
     is_declared = false,      -- whether an operator has declared it new, and it has not started in a set since
     is_promoted = false,      -- whether its data came from a replica. It may then lack the record of a set, so it is never new
+    is_recalled = false,      -- whether a client has known a set here, and it has not started in one since. It is not new either
+    inherited_until_us = 0,   -- its record counts as its former primary's until a batch has run after this time
     plain_from_us = 0,        -- from this time on, there is no quarantine and no grace lock
     grace_until_us = 0,       -- no grace lock exists after this time
     queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua
@@ -101,14 +107,14 @@ end
 function write_record()
   callers, space.needs_notes = {}, true
   space.failovers = is_for_failovers(space.members)
-  space.is_declared = space.is_declared and space.started == '0'
+  if space.started == '1' then space.is_declared, space.is_recalled = false, false end
   -- After a failover, a connection may stay open and lead to another process.
   space.voter = space.started == '1' and space.set .. ':' .. space.id .. (space.view > 0 and ':' .. space.view or '')
     .. (space.failovers and ':' .. space.process or '')
   space.record, space.expires_ms = nil, 0 -- if the write fails, memory must not say that it succeeded
-  local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s',
+  local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s promotion=%s',
     space.witness, space.id, space.set, space.started, space.ttl_ms, space.members, space.from,
-    space.quarantine_until_us, space.view, peers_text(false))
+    space.quarantine_until_us, space.view, peers_text(false), promotion_id)
   local expires_ms = random_expiry_ms()
   call('SET', space.member, record, 'PXAT', format('%.0f', expires_ms))
   space.record, space.expires_ms = record, expires_ms

@@ -45,6 +45,12 @@ pub(super) struct AdmissionRecord {
     pub(super) is_declared: bool,
     /// Whether its data came from a replica. It may then lack the record of a set, so it is never new.
     pub(super) is_promoted: bool,
+    /// Whether a client has known a set here, and the server has not started in one since. It is not new either.
+    pub(super) is_recalled: bool,
+    /// Names the last promotion of the process that wrote the record. Zero if there was none, and `None` in an older record.
+    pub(super) promotion: Option<u64>,
+    /// The record counts as its former primary's until a batch has run after this time.
+    pub(super) inherited_until_us: u64,
     /// No grace lock exists after this time.
     pub(super) grace_until_us: u64,
     pub(super) queues: Queues,
@@ -74,6 +80,7 @@ impl AdmissionRecord {
         self.quarantine_until_us = self.quarantine_until_us.saturating_sub(step_us);
         self.voted_us = self.voted_us.saturating_sub(step_us);
         self.uncopied.votes_until_us = self.uncopied.votes_until_us.saturating_sub(step_us);
+        self.inherited_until_us = self.inherited_until_us.saturating_sub(step_us);
         self.peers.set_back(step_us);
     }
 
@@ -97,6 +104,9 @@ impl AdmissionRecord {
             is_precaution: false,
             is_declared: false,
             is_promoted: false,
+            is_recalled: false,
+            promotion: None,
+            inherited_until_us: 0,
             grace_until_us: 0,
             queues: Queues::default(),
             plain_from_us: 0,
@@ -126,6 +136,7 @@ impl AdmissionRecord {
         let from = next("from")?;
         let until_us: u64 = next("until")?.parse().ok()?;
         let peers = Peers::parse(next("view"), next("peers"));
+        let promotion = next("promotion").and_then(|id| u64::from_str_radix(id, 16).ok());
         if version != "4" {
             return None;
         }
@@ -135,6 +146,7 @@ impl AdmissionRecord {
             quarantine_until_us: until_us.min(now_us + QUARANTINE_MS_MAX * 1_000),
             quarantine_reason: "it restarted in quarantine",
             peers,
+            promotion,
             ..Self::blank(id)
         };
         if set != "-" {
@@ -223,6 +235,7 @@ impl AdmissionRecord {
         self.id = blank;
         self.set = None;
         self.voter = None;
+        self.inherited_until_us = 0;
         self.peers.forget();
         self.roster = None;
         self.write(keys, space, now_us);
@@ -234,6 +247,7 @@ impl AdmissionRecord {
         self.peers.forget();
         self.roster = None;
         self.is_founder = is_founder;
+        self.inherited_until_us = 0;
         self.process = successor.unwrap_or(self.process);
     }
 
@@ -249,6 +263,7 @@ impl AdmissionRecord {
     pub(super) fn write(&mut self, keys: &mut Keyspace, space: &Space, now_us: u64) {
         let started = u8::from(self.voter.is_some());
         self.is_declared &= self.voter.is_none();
+        self.is_recalled &= self.voter.is_none();
         let process = if self.is_for_failovers() { format!(":{}", self.process) } else { String::new() };
         self.voter = self
             .set
@@ -266,8 +281,9 @@ impl AdmissionRecord {
             }
         };
         let until_us = self.quarantine_until_us;
-        let peers = self.peers.text();
-        self.record = format!("v=4 witness={witness} id={id} {rest} until={until_us}{peers}");
+        let (peers, promotion) = (self.peers.text(), self.promotion.unwrap_or_default());
+        self.record =
+            format!("v=4 witness={witness} id={id} {rest} until={until_us}{peers} promotion={promotion:x}");
         keys.set(&space.member_key(), Value::Text(self.record.clone()), None, now_us / 1_000);
     }
 }

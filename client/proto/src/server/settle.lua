@@ -52,6 +52,11 @@ function settle(name)
     local ttl_ms = space.started == '1' and not is_doubtful and space.ttl_ms or TTL_MS_MAX
     -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
     if not is_successor then start_quarantine(space, ttl_ms, reason, is_precaution) end
+    -- Only a process that has been a replica since another one wrote the record has inherited it. Its primary may still vote.
+    local written_after = is_doubtful and has_replicated and match(found or '', ' promotion=(%x+)')
+    if written_after and written_after ~= promotion_id and space.started == '1' and not is_successor then
+      space.inherited_until_us = space.quarantine_until_us
+    end
     update_plain(space)
     space.is_unknown, space.is_declared = space.set == '-', false
     space.witness = random_id()

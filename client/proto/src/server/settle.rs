@@ -86,6 +86,12 @@ impl LibraryMemory {
             if !is_successor && admission.start_quarantine(now_us, ttl_ms, why) && is_precaution {
                 admission.mark_precaution();
             }
+            // Only a process that has been a replica since another one wrote the record has inherited it.
+            let promotion = self.promotion_id(server);
+            let is_inherited = admission.promotion.replace(promotion).is_some_and(|last| last != promotion);
+            if is_inherited && is_new && server.promotions > 0 && admission.voter.is_some() && !is_successor {
+                admission.inherited_until_us = admission.quarantine_until_us;
+            }
             admission.update_plain();
             admission.is_unknown = admission.set.is_none();
             admission.is_declared = false;

@@ -85,9 +85,12 @@ impl Arguments {
     pub fn encode_join(request: &JoinRequest) -> Self {
         let mut arguments = Self::default();
         match request {
-            JoinRequest::Look => {
+            JoinRequest::Look | JoinRequest::Recall => {
                 arguments.push(b"look");
                 arguments.push_numbers([LIBRARY_VERSION.into()]);
+                if *request == JoinRequest::Recall {
+                    arguments.push(b"used");
+                }
             }
             JoinRequest::Accept { id, record } => {
                 arguments.push(b"accept");

@@ -156,6 +156,11 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     let is_declared = flag(fields.next())?;
     let is_promoted = flag(fields.next())?;
     let uncopied_start_ms = unsigned(fields.next())?;
+    // Library 15 ends its reply here.
+    let mut later_flag = || fields.next().map_or(Ok(false), |field| flag(Some(field)));
+    let (is_recalled, is_inherited) = (later_flag()?, later_flag()?);
+    let other_sets = fields.next().map(|field| text(Some(field))).transpose()?.unwrap_or_default();
+    let other_sets = other_sets.split(' ').filter_map(crate::Space::parse).collect();
     let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
     Ok(JoinReply {
         server_time_us,
@@ -172,6 +177,9 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         is_declared,
         is_promoted,
         uncopied_start_ms,
+        is_recalled,
+        is_inherited,
+        other_sets,
         is_named: true,
     })
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::fence::{ClientId, OwnerId};
+use crate::membership::join::SetId;
 use crate::name::LeaseName;
 
 /// A namespace in one database. Sets may share a server if they use different spaces.
@@ -22,6 +23,27 @@ impl fmt::Display for Space {
 }
 
 impl Space {
+    /// Parses the format of `Display`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (namespace, database) = text.rsplit_once('@')?;
+        Some(Self { namespace: namespace.to_owned(), database: database.parse().ok()? })
+    }
+
+    /// The space in a message.
+    #[must_use]
+    pub fn in_words(&self) -> String {
+        format!("namespace {} in database {}", self.namespace.escape_debug(), self.database)
+    }
+
+    /// For a member in a cluster, the space that its clients name. `None` in a listed set, for which its directory stands.
+    #[must_use]
+    pub fn without_tag(&self) -> Option<Self> {
+        let (namespace, _) = self.namespace.rsplit_once(":{")?;
+        let directory = namespace.rsplit(':').nth(1).and_then(SetId::from_hex);
+        directory.is_none().then(|| Self { namespace: namespace.to_owned(), database: self.database })
+    }
+
     /// The key of a lock.
     #[must_use]
     pub fn lock_key(&self, name: &LeaseName) -> String {

@@ -1,6 +1,6 @@
 //! Tests how a remedy is worded for each reader.
 
-use leasehold_proto::advice::{Action, Check, Declaration, Origin, Reader, Setting};
+use leasehold_proto::advice::{Action, Check, Origin, Reader, Setting};
 use leasehold_proto::remedy;
 
 fn shell() -> Reader {
@@ -30,14 +30,10 @@ fn words_that_look_like_a_command_or_a_setting_stay_as_they_are() {
 }
 
 #[test]
-fn python_is_not_offered_a_declaration_and_the_shell_is_told_its_risk() {
-    let remedy = remedy!["wait", remedy![", or ", Action::DeclareNew(Declaration::Forced)].offered()];
-    assert_eq!(python().word(&remedy), "wait");
-    let told = shell().word(&remedy);
-    assert!(
-        told.starts_with("wait, or run `leasehold members new --force ") && told.ends_with("two holders"),
-        "{told}"
-    );
+fn python_creates_a_set_with_its_own_command() {
+    let told = python().word(&Action::CreateSet { failovers: true }.into());
+    assert!(told.contains("`python -m leasehold create redis://") && told.contains(" --failovers"), "{told}");
+    assert!(told.contains("two holders") && !told.contains("not in this package"), "{told}");
 }
 
 #[test]

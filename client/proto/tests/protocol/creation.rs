@@ -1,5 +1,6 @@
 //! Tests when a client creates a set on servers that have none.
 
+use leasehold_proto::advice::Action;
 use leasehold_proto::membership::MembershipError;
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::{JoinRequest, SetId};
@@ -14,6 +15,10 @@ fn never_creating(list: &[&'static str]) -> Client {
     let mut client = Client::new(list);
     client.membership = client.membership.creating(false);
     client
+}
+
+fn no_set() -> MembershipError {
+    MembershipError::NoSet { others: "".into(), create: Some(Action::CreateSet { failovers: false }) }
 }
 
 /// Servers with a set of `ALL`.
@@ -36,8 +41,8 @@ fn after_loss(client: &mut Client, servers: &mut Servers) -> Vec<Result<(), Memb
 fn a_client_that_creates_none_waits_until_somebody_has_begun_one() {
     let (mut servers, mut client) = (Servers::start(&ALL), never_creating(&ALL));
     servers.servers.values_mut().for_each(|server| server.is_declared = true);
-    assert_eq!(client.settle(&mut servers, 0), vec![Err(MembershipError::NoSet); 3]);
-    assert!(MembershipError::NoSet.is_passing() && !MembershipError::NoSet.to_string().contains('`'));
+    assert_eq!(client.settle(&mut servers, 0), vec![Err(no_set()); 3]);
+    assert!(no_set().is_passing() && no_set().to_string().contains("`leasehold members create`"));
 
     let record = in_use().servers["a"].record.clone().unwrap();
     servers.join("a", &JoinRequest::Accept { id: record.members[0].id, record });
@@ -50,7 +55,7 @@ fn it_restores_a_member_but_not_a_set() {
     servers.lose_data("b");
     client.settle(&mut servers, 0);
     assert_eq!(client.settle(&mut servers, 1_000), vec![Ok(()); 3]);
-    assert_eq!(after_loss(&mut client, &mut servers), vec![Err(MembershipError::NoSet); 3]);
+    assert_eq!(after_loss(&mut client, &mut servers), vec![Err(no_set()); 3]);
 }
 
 /// Lets a client meet a set whose members b and c are empty.
@@ -88,11 +93,23 @@ fn a_minority_restores_the_others_for_a_client_that_creates_sets_and_in_a_listed
 }
 
 #[test]
-fn a_minority_restores_the_others_in_a_set_for_failovers() {
-    let mut set = Set::new(3);
-    (1..3).for_each(|place| set.lose_data(place));
-    set.take_turns(&mut set.client().creating(false), 0..600);
-    assert!((1..3).all(|place| set.record(place).is_some()));
+fn in_a_set_for_failovers_too_a_minority_restores_the_others_only_for_a_client_that_creates_sets() {
+    for creates in [false, true] {
+        let mut set = Set::new(3);
+        (1..3).for_each(|place| set.lose_data(place));
+        set.take_turns(&mut set.client().creating(creates), 0..600);
+        assert!((1..3).all(|place| set.record(place).is_some() == creates));
+    }
+}
+
+#[test]
+fn only_a_client_that_has_known_a_set_recalls_it() {
+    let mut client = never_creating(&ALL);
+    assert_eq!(client.membership.to_send(JoinRequest::Look), JoinRequest::Look);
+    let mut servers = in_use();
+    client.settle(&mut servers, 0);
+    after_loss(&mut client, &mut servers);
+    assert_eq!(client.membership.to_send(JoinRequest::Look), JoinRequest::Recall);
 }
 
 #[test]

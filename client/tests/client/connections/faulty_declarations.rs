@@ -25,8 +25,7 @@ async fn fails_and_can_be_repeated(request: &'static str, way: &str) {
     let (servers, proxy, builder) = failing_at(request).await;
     let declare = async || match way {
         "plain" => admin::declare_new(builder.clone()).await,
-        "failovers" => admin::declare_new(builder.clone().failovers(true)).await,
-        _ => admin::Operator::LOG.force_new(builder.clone()).await.map(drop).map_err(admin::Failure::logged),
+        _ => admin::declare_new(builder.clone().failovers(true)).await,
     };
     let error = declare().await.unwrap_err();
     for server in servers.servers() {
@@ -43,7 +42,7 @@ async fn fails_and_can_be_repeated(request: &'static str, way: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_declaration_is_withdrawn_and_can_be_repeated() {
     let cases = ["new", "accept"]
-        .map(|request| ["plain", "failovers", "force"].map(|way| fails_and_can_be_repeated(request, way)));
+        .map(|request| ["plain", "failovers"].map(|way| fails_and_can_be_repeated(request, way)));
     futures::future::join_all(cases.into_iter().flatten()).await;
 }
 

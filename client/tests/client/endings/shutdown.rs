@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use leasehold::{AcquireError, LossReason, ReleaseError, RunOutcome};
+use leasehold::{AcquireError, LossReason, ReleaseError, Renewal, RunOutcome};
 use tokio::sync::oneshot;
 
 use crate::common;
@@ -48,19 +48,45 @@ async fn nobody_else_gets_the_lease_of_work_that_cannot_be_stopped_before_it_end
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn work_that_outlives_its_ttl_after_a_shutdown_is_told_so() {
-    let Scene { servers: _servers, rival, end, work } = shut_down_while_work_blocks(SHORT).await;
-    let _lease = rival.lease("job").wait(LONG).acquire().await.unwrap();
-    end.send(()).unwrap();
-    let outcome = work.await.unwrap().unwrap();
-    let RunOutcome::Done { release: Err(ReleaseError::Lost { reason, .. }), .. } = outcome else {
-        panic!("{outcome:?}");
-    };
-    assert_eq!(reason, LossReason::Expired);
+async fn a_lease_that_a_task_owns_turns_invalid_and_is_renewed_until_it_is_dropped() {
+    let (servers, client) = common::connected().await;
+    let rival = common::client(&servers).await;
+    let lease = client.lease("job").and("other").ttl(SHORT).acquire().await.unwrap();
+    assert_eq!(client.shutdown(DRAIN).await.len(), 2);
+    assert_eq!(lease.lost().await, LossReason::Released);
+    for name in ["job", "other"] {
+        assert!(rival.lease(name).wait(SHORT).acquire().await.unwrap_err().is_held());
+    }
+    drop(lease);
+    let _next = rival.lease("job").and("other").wait(SHORT / 2).acquire().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn work_that_can_be_stopped_is_and_its_lock_is_gone_with_it() {
+async fn an_owner_whose_lock_has_expired_after_a_shutdown_is_told_so() {
+    let Scene { servers, end, work, .. } = shut_down_while_work_blocks(SHORT).await;
+    for server in servers.servers() {
+        common::take_over(server, "job", LONG);
+    }
+    // A lease of the same TTL that is taken later ends later.
+    let later = common::client(&servers)
+        .await
+        .lease("later")
+        .ttl(SHORT)
+        .renewal(Renewal::Manual)
+        .acquire()
+        .await
+        .unwrap();
+    later.lost().await;
+    end.send(()).unwrap();
+    let outcome = work.await.unwrap().unwrap();
+    assert!(
+        matches!(outcome, RunOutcome::Done { release: Err(ReleaseError::Lost { .. }), .. }),
+        "{outcome:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn work_that_can_be_stopped_is_and_keeps_its_name() {
     let (servers, client) = common::connected().await;
     let (begins, begun) = oneshot::channel();
     let work = tokio::spawn(client.lease("job").ttl(LONG).run(|_| async move {
@@ -69,9 +95,9 @@ async fn work_that_can_be_stopped_is_and_its_lock_is_gone_with_it() {
     }));
     begun.await.unwrap();
     assert_eq!(client.shutdown(DRAIN).await, ["job"]);
-    assert!(common::no_locks(servers.servers()), "the next one waits for the TTL");
     let outcome = work.await.unwrap().unwrap();
     assert!(matches!(outcome, RunOutcome::Lost(LossReason::Released)), "{outcome:?}");
+    assert_held(&servers, "job").await;
 }
 
 /// Runs a future until its work has begun, and drops it.
@@ -94,16 +120,19 @@ async fn lead(client: &leasehold::Client, begins: oneshot::Sender<()>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_election_is_released_by_the_shutdown_without_draining() {
+async fn a_dropped_election_keeps_its_name_and_the_shutdown_does_not_wait_for_it() {
     let (servers, client) = common::connected().await;
     drop_when_begun(async |begins| lead(&client, begins).await).await;
-    assert!(client.lease("relay").try_acquire().await.unwrap_err().is_held(), "not without a shutdown");
     assert!(common::soon("the shutdown", client.shutdown(LONG)).await.is_empty());
-    assert!(common::no_locks(servers.servers()));
+    assert_held(&servers, "relay").await;
+}
+
+async fn assert_held(servers: &leasehold_test_servers::RedisServers, name: &str) {
+    assert!(common::client(servers).await.lease(name).try_acquire().await.unwrap_err().is_held());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_election_that_is_dropped_while_the_client_drains_is_released_then() {
+async fn an_election_that_is_dropped_while_the_client_drains_keeps_its_name_too() {
     let (servers, client) = common::connected().await;
     let (begins, begun) = oneshot::channel();
     let leader = client.clone();
@@ -113,16 +142,16 @@ async fn an_election_that_is_dropped_while_the_client_drains_is_released_then() 
     assert!(futures::poll!(&mut shutdown).is_pending());
     election.abort();
     assert!(common::soon("the shutdown", shutdown).await.is_empty());
-    assert!(common::no_locks(servers.servers()));
+    assert_held(&servers, "relay").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_dropped_work_keeps_its_lock_until_the_client_has_drained() {
+async fn other_dropped_work_keeps_its_name_too() {
     let (servers, client) = common::connected().await;
     let job = client.lease("job").ttl(LONG);
     drop_when_begun(async |begins| job.run(|_| work_for_ever(Some(begins))).await).await;
-    assert_eq!(client.shutdown(DRAIN).await, ["job"], "still held when the drain ended");
-    assert!(common::no_locks(servers.servers()));
+    assert!(common::soon("the shutdown", client.shutdown(LONG)).await.is_empty());
+    assert_held(&servers, "job").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

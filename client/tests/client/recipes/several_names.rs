@@ -188,3 +188,18 @@ async fn a_caller_keeps_its_place_from_when_it_first_asked() {
     step().await;
     assert!(both.is_finished() && !later.is_finished());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_has_up_to_a_thousand_names_and_then_only_one_holder() {
+    let endpoints = leasehold::memory::MemoryEndpoints::with_seed(3, 1).unwrap();
+    let client = leasehold::Client::builder().memory(&endpoints).connect().await.unwrap();
+    let names =
+        |count| (1..count).fold(client.lease("0"), |request, number: u32| request.and(number.to_string()));
+    for (request, words) in
+        [(names(1_001), "at most 1000 names"), (names(2).holders(3), "inside it a second lease")]
+    {
+        let error = request.acquire().await.unwrap_err();
+        assert!(error.is_invalid() && error.to_string().contains(words), "{error}");
+    }
+    assert_eq!(names(1_000).acquire().await.unwrap().each_name().count(), 1_000);
+}

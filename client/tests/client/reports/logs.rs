@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_test_servers::{Data, RedisServers, isolated};
+use leasehold_test_servers::{Data, RedisServers};
 
 use crate::{common, log_lines};
 
@@ -41,54 +41,33 @@ async fn only_the_client_that_creates_a_set_says_so() {
             log.about(&servers.servers()[0]).into_iter().filter(|line| line.contains("has created a set")),
         )
     };
-    let _creator = common::builder(&servers).connect().await.unwrap();
+    let _creator = common::builder(&servers).auto_create(true).connect().await.unwrap();
     common::eventually("the client has told of its set", || !told().is_empty()).await;
     common::builder(&servers).connect().await.unwrap().shutdown(Duration::ZERO).await;
     assert!(
-        matches!(&told()[..], [line] if line.starts_with("WARN") && line.contains("auto_create(false)")),
+        matches!(&told()[..], [line] if line.starts_with("WARN") && line.contains("auto_create is on")),
         "{:?}",
         told()
     );
 }
 
-#[test]
-fn a_client_warns_if_it_ignores_that_the_environment_forbids_new_sets() {
-    let mut child = isolated(std::env::current_exe().unwrap());
-    child.args(["--exact", "--ignored", "reports::logs::helper::connects_in_each_way"]);
-    let output = child.env("LEASEHOLD_AUTO_CREATE", "off").output().unwrap();
-    let told = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && told.contains("1 passed"), "{told}");
-}
-
-mod helper {
-    use leasehold::Client;
-    use leasehold::memory::MemoryEndpoints;
-    use leasehold_test_servers::ReservedPort;
-
-    use crate::log_lines;
-
-    #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "a child process of another test"]
-    async fn connects_in_each_way() {
-        let (log, port) = (log_lines::record(), ReservedPort::free().unwrap());
-        let url = format!("redis://127.0.0.1:{}", port.number());
-        let from_env = leasehold::internal::builder_from_env(
-            |name| (name == "LEASEHOLD_ENDPOINTS").then(|| url.clone()),
-            |_| {},
-        )
-        .unwrap();
-        for (builder, warnings) in [
-            (Client::builder().endpoints([&url]).auto_create(false), 0),
-            (from_env.clone(), 0),
-            (from_env.auto_create(true), 0),
-            (Client::builder().memory(&MemoryEndpoints::new(3).unwrap()), 0),
-            (Client::builder().endpoints([&url]), 1),
-        ] {
-            let client = builder.connect_lazy().unwrap();
-            drop(client.lease("job").try_acquire().await);
-            client.shutdown(std::time::Duration::ZERO).await;
-            assert_eq!(log.with("does not read the environment").len(), warnings);
-        }
-        assert_eq!(log.with("has created a set"), [""; 0]);
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_has_not_chosen_says_once_that_servers_without_a_file_may_lose_their_set() {
+    let (log, plain, lasting) =
+        (log_lines::record(), common::servers().await, common::lasting_servers().await);
+    let told = || log.with("no append-only file");
+    for builder in [
+        common::builder(&lasting),
+        common::builder(&plain).auto_create(false),
+        common::builder(&plain).auto_create(true),
+    ] {
+        let client = common::connect(builder).await;
+        client.lease("job").acquire().await.unwrap().release().await.unwrap();
+        client.shutdown(Duration::ZERO).await;
     }
+    assert_eq!(told(), [""; 0]);
+    let client = common::client(&plain).await;
+    common::eventually("it has said so", || !told().is_empty()).await;
+    client.shutdown(Duration::ZERO).await;
+    assert!(matches!(&told()[..], [line] if line.contains("auto_create(true)")), "{:?}", told());
 }

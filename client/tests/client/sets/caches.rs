@@ -58,12 +58,12 @@ async fn an_evicted_lease_is_listed_and_its_evicted_revocation_ends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cache_that_has_voted_cannot_be_forced_new() {
+async fn a_cache_that_has_voted_cannot_be_declared_new() {
     let (server, builder, client) = cache(ServerOptions::default().cache()).await;
     client.lease("job").acquire().await.unwrap().release().await.unwrap();
     server.evict_all().unwrap();
-    let refusal = admin::Operator::LOG.force_new(builder).await.map_err(admin::Failure::logged);
-    assert!(matches!(refusal, Err(AdminError::HasVoted { .. })), "{refusal:?}");
+    let refusal = admin::declare_new(builder).await;
+    assert!(matches!(refusal, Err(AdminError::NotNew { .. })), "{refusal:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! Tests clients that connect before anybody has declared the servers new.
+//! Tests clients whose servers have no set.
 
 use std::time::Duration;
 
@@ -6,66 +6,70 @@ use leasehold::internal::admin::{self, AdminError};
 use leasehold::{Client, EndpointState};
 use leasehold_test_servers::{Data, RedisServers};
 
-use crate::common;
+use crate::{common, log_lines};
 
-const COMMAND: &str = "`leasehold members new --force --endpoints redis://";
-
-/// The error of a request, once every endpoint is in quarantine.
+/// A client's error, once it has heard from all servers that they have no set.
 async fn refusal(client: &Client) -> String {
-    for _ in 0..1_000 {
-        let error = client.lease("job").try_acquire().await.err();
-        if let Some(error) = error.filter(|_| (0..3).all(|index| common::quarantined(client, index))) {
-            return error.to_string();
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
+    let is_told = |state: &EndpointState| matches!(state, EndpointState::Waiting { reason } if reason.contains("To create a set"));
+    common::eventually("all have answered", || {
+        client.endpoints().iter().all(|status| is_told(&status.state))
+    })
+    .await;
+    client.lease("job").try_acquire().await.unwrap_err().to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_database_gets_no_set_and_is_told_of_the_right_one() {
+    let (log, servers) = (log_lines::record(), common::servers().await);
+    let client = Client::builder().endpoints(servers.urls().map(|url| url + "/1")).connect_lazy().unwrap();
+    let error = refusal(&client).await;
+    let logged = || log.about(&servers.servers()[0]).into_iter().find(|line| line.contains("no set"));
+    common::eventually("it is logged", || logged().is_some()).await;
+    for told in [error, logged().unwrap()] {
+        let parts = [
+            "check the URLs first",
+            "namespace lh in database 0",
+            "docs/runbooks.md",
+            "`leasehold members create --endpoints",
+        ];
+        assert!(
+            parts.map(|part| told.find(part).expect(&told)).is_sorted() && !told.contains("members new"),
+            "{told}"
+        );
     }
-    panic!("not all endpoints are in quarantine: {client:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_error_names_the_command_that_ends_the_wait() {
-    let servers = RedisServers::start().unwrap();
-    let client = common::builder(&servers).connect().await.unwrap();
-    let told = refusal(&client).await;
-    assert!(told.contains(COMMAND), "{told}");
-    let waiting = tokio::spawn(client.lease("job").wait(Duration::from_secs(15)).acquire());
-    let refused = admin::declare_new(common::builder(&servers)).await;
-    assert!(matches!(refused, Err(AdminError::NotNew { .. })), "{refused:?}");
-    admin::Operator::LOG.force_new(common::builder(&servers)).await.unwrap();
-    let lease = waiting.await.unwrap().unwrap();
-    lease.renew().await.unwrap();
-    let is_ready = || client.endpoints().iter().all(|status| status.state == EndpointState::Ready);
-    common::eventually("the client knows that the quarantine is over", is_ready).await;
+async fn nobody_is_told_to_create_a_set_while_a_server_is_silent() {
+    let mut servers = RedisServers::start().unwrap();
+    servers.server(2).kill().unwrap();
+    let told = common::refused(common::builder(&servers)).await.to_string();
+    assert!(told.contains("may have the set") && !told.contains("members create"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_saw_the_set_vote_does_not_call_empty_servers_new() {
+async fn a_client_that_has_known_a_set_keeps_empty_servers_from_being_declared_new() {
     let (mut servers, client) = common::connected().await;
     (0..3).for_each(|index| servers.server(index).kill().unwrap());
     (0..3).for_each(|index| servers.server(index).restart(Data::Discard).unwrap());
-    let told = refusal(&client).await;
-    assert!(!told.contains(COMMAND), "{told}");
+    refusal(&client).await;
+    let refused = admin::declare_new(common::builder(&servers)).await;
+    assert!(matches!(refused, Err(AdminError::HasVoted { .. })), "{refused:?}");
+    assert!(servers.servers()[0].ask("FCALL lh_new 0").unwrap_err().to_string().contains("has known a set"));
+    admin::declare_new(common::builder(&servers).namespace("other")).await.unwrap();
+    assert!(admin::create_set(&common::builder(&servers)).await.unwrap() > Some(Duration::from_secs(25)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn force_changes_nothing_if_one_endpoint_has_a_trace_or_is_silent() {
-    let mut servers = RedisServers::start().unwrap();
-    let client = common::builder(&servers).connect().await.unwrap();
+async fn a_client_that_has_known_no_set_waits_until_somebody_makes_one() {
+    let servers = RedisServers::start().unwrap();
+    let client = common::builder(&servers).connect_lazy().unwrap();
     refusal(&client).await;
-    let force = async |servers: &RedisServers| {
-        let error = admin::Operator::LOG.force_new(common::builder(servers)).await.unwrap_err();
-        assert!(
-            servers.servers()[0].command(&["FCALL", "lh_ready", "0"]).is_err(),
-            "it is still in quarantine"
-        );
-        error.to_string()
-    };
-    servers.servers()[2].command(&["SET", "lh:fence:7", "1"]).unwrap();
-    assert!(force(&servers).await.contains("tokens or locks of earlier leases"));
-    servers.servers()[2].command(&["FLUSHALL"]).unwrap();
-    assert!(force(&servers).await.contains("its data was deleted"));
-    servers.server(2).kill().unwrap();
-    assert!(force(&servers).await.contains("refused"));
+    let (ready, made) = tokio::join!(
+        client.wait_until_ready(Duration::from_secs(20)),
+        admin::declare_new(common::builder(&servers))
+    );
+    assert!(ready.is_ok() && made.is_ok(), "{ready:?} {made:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -83,16 +87,4 @@ async fn waiting_until_ready_outlasts_a_quarantine_that_an_idle_client_has_not_n
     client.lease("job").try_acquire().await.unwrap().release().await.unwrap();
     client.shutdown(Duration::ZERO).await;
     client.wait_until_ready(Duration::MAX).await.unwrap_err();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn waiting_until_ready_ends_when_somebody_declares_the_servers_new() {
-    let servers = RedisServers::start().unwrap();
-    let client = common::builder(&servers).connect().await.unwrap();
-    refusal(&client).await;
-    let (ready, forced) = tokio::join!(
-        client.wait_until_ready(Duration::from_secs(20)),
-        admin::Operator::LOG.force_new(common::builder(&servers))
-    );
-    assert!(ready.is_ok() && forced.is_ok(), "{ready:?} {forced:?}");
 }

@@ -100,6 +100,7 @@ pub(super) enum Join {
         late: bool,
     },
     DeclareNew,
+    Recall,
     Withdraw,
     Forget,
 }
@@ -160,6 +161,7 @@ impl Join {
                 JoinRequest::Confirm { process: running(late), epoch, wait_ms }
             }
             Self::DeclareNew => JoinRequest::DeclareNew,
+            Self::Recall => JoinRequest::Recall,
             Self::Withdraw => JoinRequest::Withdraw,
             Self::Forget => JoinRequest::Forget,
         }
@@ -262,6 +264,7 @@ fn join() -> impl Strategy<Value = Join> {
         4 => (epoch(), wait_ms(), late())
             .prop_map(|(epoch, wait_ms, late)| Join::Confirm { epoch, wait_ms, late }),
         3 => Just(Join::DeclareNew),
+        1 => Just(Join::Recall),
         2 => Just(Join::Withdraw),
         1 => Just(Join::Forget),
     ]

@@ -24,7 +24,7 @@ use loadgen_record::text::{Layout, percent};
 use loadgen_record::{Environment, Error, ExtraFiles, Record, ServerInfo};
 
 use crate::checker::HistoryWriter;
-use crate::locks::Needs;
+use crate::locks::{Needs, namespace};
 use crate::plan::Plan;
 use crate::probe::Probe;
 use crate::servers::{Servers, without_password};
@@ -65,7 +65,21 @@ pub fn execute_shared<'a>(
     shared: Option<(StartAt, &'a Path)>,
 ) -> LocalBoxFuture<'a, Result<Record, Error>> {
     // Without the box, each crate that awaits this would compile the coordinator and the Redis driver again.
-    Box::pin(coordinate(plan, servers, max_p99, watch, interrupts, shared))
+    Box::pin(async move {
+        let setup = plan.setup(0, &servers.urls(), Probe::new(false));
+        let may_lack_set = servers.are_given() && plan.lock.is_leasehold();
+        let own = if may_lack_set { namespace::make_own(&setup, shared.is_some()).await? } else { None };
+        let Some(own) = own else {
+            return coordinate(plan, servers, max_p99, watch, interrupts, shared).await;
+        };
+        watch.tell(format_args!(
+            "these servers have no set, so the run makes one of its own, and removes it afterwards"
+        ));
+        let plan = Plan { namespace: Some(own.clone()), ..plan.clone() };
+        let record = coordinate(&plan, servers, max_p99, watch, interrupts, shared).await;
+        namespace::remove(&setup, &own).await;
+        record
+    })
 }
 
 async fn coordinate(

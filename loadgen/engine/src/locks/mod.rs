@@ -30,6 +30,7 @@ use futures::future::BoxFuture;
 use loadgen_record::stable_title;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub(crate) use self::leasehold::namespace;
 pub use self::leasehold::{LEASEHOLD, Mutation, REQUEST_TIMEOUT};
 use crate::probe::Probe;
 use crate::scenario::FaultKind;
@@ -145,6 +146,11 @@ impl Setup {
 }
 
 impl Driver {
+    /// Whether it is leasehold, with or without its smoothing of renewals.
+    pub(crate) fn is_leasehold(self) -> bool {
+        leasehold::VARIANTS.iter().any(|(variant, _)| *variant == self)
+    }
+
     /// Whether the lock's servers can have this fault.
     pub(crate) fn can_have(self, fault: FaultKind) -> bool {
         match fault {
@@ -234,8 +240,7 @@ mod tests {
     #[test]
     fn records_name_each_lock_as_its_driver_does() {
         for lock in BUILTIN {
-            let is_ours = leasehold::VARIANTS.iter().any(|(variant, _)| variant == lock);
-            assert_eq!((title(lock.id), is_peer(lock.id)), (lock.title, !is_ours));
+            assert_eq!((title(lock.id), is_peer(lock.id)), (lock.title, !lock.is_leasehold()));
         }
     }
 

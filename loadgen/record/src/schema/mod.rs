@@ -89,9 +89,12 @@ pub struct Run {
     /// The servers that the lock used. Missing in older runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub servers: Option<Vec<Server>>,
-    /// The namespace on the servers, if the user set one.
+    /// The namespace on the servers, if the user set one, or the run had its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
+    /// Whether leasehold's clients were told to create a set on empty servers. Missing in older runs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto_create: bool,
     /// What the servers saw before each name. Older runs had no prefix.
     #[serde(default)]
     pub prefix: String,

@@ -151,6 +151,7 @@ fn run() -> Run {
         harness: None,
         servers: Some(vec![Server::default(); 3]),
         namespace: None,
+        auto_create: false,
         prefix: String::new(),
         valid: true,
         invalid_because: Vec::new(),

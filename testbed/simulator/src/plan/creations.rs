@@ -9,6 +9,15 @@ const S: u64 = 1_000_000;
 const SERVERS: usize = 6;
 
 impl Plan {
+    /// In half of the plans that begin with one list of new servers, no client creates a set, as by default.
+    pub(super) fn draw_auto_create(&mut self) {
+        let all = first_endpoints(self.endpoints);
+        let is_plain = self.declared_new && self.sets.is_empty() && self.hosts[0].endpoints == all;
+        if is_plain && Dice::new(self.seed, Stream::Creations, 2).percent(50) {
+            (self.declared_new, self.needs_operator, self.sets) = (false, true, vec![all]);
+        }
+    }
+
     /// The first host has the first list, and the second host that of the move. The others have either, or a wrong one.
     pub(super) fn draw_creations(&mut self) {
         let dice = &mut Dice::new(self.seed, Stream::Creations, 0);
@@ -70,6 +79,8 @@ impl Plan {
         self.work.wait_ms = 15_000;
         self.servers.resize_with(self.endpoints, || draw_server(dice));
         self.hosts.iter_mut().for_each(|host| host.endpoints = all);
+
+        self.failovers = dice.percent(40);
 
         let survivors = (0..self.endpoints / 2).fold(0, |bits, _| bits | 1 << dice.index(self.endpoints));
         let at_us = dice.between(S, 20 * S);

@@ -34,20 +34,20 @@ impl Plan {
     /// The servers are new, and clients start at about the same time as the command. Later the operator repeats the command by
     /// mistake, perhaps after a member has lost its data.
     fn draw_new_servers(&mut self, dice: &mut Dice) {
-        let (members, commands) = (first_endpoints(3), [SetCommand::New, SetCommand::ForcedNew]);
+        let members = first_endpoints(3);
         for host in 0..self.hosts.len() {
             self.add_fault(FaultKind::CrashHost { host }, 0, dice.spread(1_000, S));
         }
         for _ in 0..dice.between(1, 3) {
-            let (command, at_us) = (dice.pick(&commands), dice.spread(1_000, S));
-            self.make_set(dice, command, members, at_us);
+            let at_us = dice.spread(1_000, S);
+            self.make_set(dice, SetCommand::New, members, at_us);
         }
         let (endpoint, at_us) = (dice.index(3), dice.between(45 * S, 55 * S));
         if dice.percent(50) {
             self.add_fault(FaultKind::CrashServer { endpoint, data: Data::Lost }, at_us, S / 10);
         }
-        let (command, at_us) = (dice.pick(&commands), at_us + dice.spread(S / 10, 5 * S));
-        self.make_set(dice, command, members, at_us);
+        let at_us = at_us + dice.spread(S / 10, 5 * S);
+        self.make_set(dice, SetCommand::New, members, at_us);
     }
 
     /// Keeps one server. The first host has the first lease there, and is cut off at this moment.
@@ -82,7 +82,7 @@ impl Plan {
             S / 10,
             1_000,
         );
-        let (command, after_us) = (dice.pick(&[SetCommand::New, SetCommand::ForcedNew]), dice.spread(1, S));
-        self.make_set(dice, command, 1, at_us + after_us);
+        let after_us = dice.spread(1, S);
+        self.make_set(dice, SetCommand::New, 1, at_us + after_us);
     }
 }

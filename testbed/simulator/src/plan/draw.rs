@@ -52,6 +52,7 @@ impl Plan {
             }
         }
         plan.draw_caches();
+        plan.draw_auto_create();
         plan
     }
 

@@ -99,8 +99,6 @@ pub enum SetCommand {
     Create,
     /// `members new`.
     New,
-    /// `members new --force`.
-    ForcedNew,
 }
 
 /// The data that a server has after a restart.

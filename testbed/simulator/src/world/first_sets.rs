@@ -71,7 +71,6 @@ impl World<'_> {
         let goal = match command {
             SetCommand::Create => Goal::Create { sets: 1 },
             SetCommand::New => Goal::Declare,
-            SetCommand::ForcedNew => Goal::Force,
         };
         let run = self.next_serial();
         self.note(|_| format!("operator: command {run} is {command:?} for endpoints {members:b}"));

@@ -116,7 +116,9 @@ impl World {
     /// Checks that every caller gets an outcome, and that the engine becomes idle.
     fn end(&mut self, mut now: Moment) {
         self.engine.handle_command(now, Command::Close);
-        self.engine.handle_command(now, Command::ReleaseAll(BTreeSet::new()));
+        for lease in 0..=self.leases {
+            self.engine.handle_command(now, Command::Cancel(LeaseId(lease)));
+        }
         for _ in 0..TIMEOUTS_MAX {
             self.drain(now);
             while let Some(call) = self.calls.pop_front() {

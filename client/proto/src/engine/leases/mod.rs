@@ -4,7 +4,7 @@ mod renewals;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use self::renewals::{Entry, Renewals};
@@ -178,14 +178,6 @@ impl Leases {
                 self.drive(cx, id, |machine, _| machine.handle_keep());
             }
             _ => self.drive(cx, id, HeldLease::handle_release),
-        }
-    }
-
-    /// Releases every lease except those with work that cannot be stopped.
-    pub(super) fn release_all(&mut self, cx: &mut Context, at_work: &BTreeSet<LeaseId>) {
-        at_work.iter().for_each(|&id| self.drive(cx, id, |machine, _| machine.handle_abandon()));
-        for id in self.ids(|_| true).into_iter().filter(|id| !at_work.contains(id)) {
-            self.drive(cx, id, HeldLease::handle_release);
         }
     }
 

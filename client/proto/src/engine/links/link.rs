@@ -246,7 +246,7 @@ impl Link {
             Readiness::Run => return ControlFlow::Continue(()),
             Readiness::Join(request) => {
                 self.session.handle_joining(request.clone());
-                let call = self.call(common, Ask::Join(request));
+                let call = self.call(common, Ask::Join(common.membership.to_send(request)));
                 self.calls.begin_join(now, call.id);
                 return ControlFlow::Break(Some(call));
             }

@@ -179,7 +179,9 @@ impl Session {
         match &self.next_step {
             NextStep::Join(request) => Readiness::Join(request.clone()),
             NextStep::Blocked(_, MembershipError::Unknown) => Readiness::Undecided,
-            NextStep::Blocked(_, error) => Readiness::Refuse(Reply::NotSent(error.to_string().into())),
+            NextStep::Blocked(_, error) => {
+                Readiness::Refuse(Reply::NotSent(error.trouble().worded(membership.reader()).into()))
+            }
             NextStep::Votes(_) => match membership.set().filter(|_| self.is_distrusted) {
                 Some(record) => Readiness::Join(JoinRequest::Distrust { set: record.set }),
                 None => Readiness::Run,

@@ -89,6 +89,7 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
         harness: (!in_memory).then(|| super::processes::harness(plan)),
         servers: Some(servers),
         namespace: plan.namespace.clone(),
+        auto_create: plan.lock.is_leasehold() && plan.prefix.is_empty() && !in_memory,
         prefix: plan.prefix.clone(),
         valid: false,
         invalid_because,

@@ -53,7 +53,7 @@ fn setup(lock: Driver, node: u32, endpoints: Vec<String>, ttl_ms: u64) -> Setup 
         node,
         endpoints,
         memory: None,
-        own_servers: false,
+        own_servers: variable("LEASEHOLD_AUTO_CREATE").is_some_and(|value| value == "on"),
         topology: Default::default(),
         namespace: variable("LEASEHOLD_NAMESPACE"),
         ttl: Duration::from_millis(ttl_ms),

@@ -60,6 +60,7 @@ impl Program {
             command.env_remove(name);
         }
         command.envs(setup.namespace.iter().map(|namespace| ("LEASEHOLD_NAMESPACE", namespace)));
+        command.env("LEASEHOLD_AUTO_CREATE", if setup.own_servers { "on" } else { "off" });
         let _turn = STARTING.acquire().await;
         let path = command.get_program().display().to_string();
         let passwords = setup.endpoints.iter().flat_map(|url| passwords(url)).collect();

@@ -1,8 +1,9 @@
 //! leasehold itself.
 //!
-//! - `votes`: waits until the endpoints vote. `mutation`: the same lock with a broken rule.
+//! - `votes`: waits until the endpoints vote. `namespace`: a run's own set. `mutation`: the same lock with a broken rule.
 
 mod mutation;
+pub(crate) mod namespace;
 pub(super) mod votes;
 
 use std::sync::Arc;
@@ -60,6 +61,9 @@ pub(super) const VARIANTS: [(Driver, Smoothing); 3] =
 /// The library's default. The library limits it to 40 % of the TTL.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The library's default.
+const NAMESPACE: &str = "lh";
+
 /// All nodes connect at once, which takes a busy machine longer than one client needs.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -104,9 +108,9 @@ fn builder(setup: &Setup, endpoints: &[String]) -> Result<ClientBuilder, Connect
     if let Some((_, smoothing)) = VARIANTS.into_iter().find(|(lock, _)| *lock == setup.lock) {
         builder = with_smoothing(builder, smoothing);
     }
-    if let Some(namespace) = &setup.namespace {
-        builder = builder.namespace(namespace);
-    }
+    // Faults empty the run's own servers, and no person is there to give them a set again.
+    let builder =
+        builder.namespace(setup.namespace.as_deref().unwrap_or(NAMESPACE)).auto_create(setup.own_servers);
     if let Some(memory) = &setup.memory {
         return Ok(builder.memory(memory));
     }

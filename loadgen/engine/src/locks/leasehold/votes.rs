@@ -58,10 +58,7 @@ fn announce(endpoints: &[EndpointStatus]) {
         }
     }
     if quarantine_left(endpoints).is_some() {
-        log!(
-            "waiting until it is over. Only if the servers have never granted a lease: leasehold members new --force \
-             --endpoints URL,URL,URL. After a loss of data, that command can give a lease to two holders"
-        );
+        log!("waiting until it is over");
     }
 }
 

@@ -104,7 +104,7 @@ fn file(ports: [u16; 3], owner: &str) -> String {
     let (_, after) = rest.split_once("restart: unless-stopped").unwrap_or_default();
     let mut file = format!("{before}healthcheck: {{ disable: true }}\n  {labels}{after}")
         .lines()
-        .take_while(|line| *line != "  new-set:")
+        .take_while(|line| *line != "  loadgen:")
         .filter(|line| !line.trim_start().starts_with('#'))
         .fold(String::new(), |file, line| file + line + "\n")
         .replace(", \"./deploy:/etc/leasehold:ro\"", "");
