@@ -57,9 +57,6 @@ async fn lines_have_their_level_module_and_fields_and_are_written_when_shutdown_
     many.iter().for_each(|lease| lease.heartbeat());
     common::eventually("the bucket's delays are logged", || log.text().contains("token bucket")).await;
     drop(many);
-    for _ in 0..2 {
-        drop(client.lease("import").holders(3).and("account:7").acquire().await.unwrap());
-    }
     let short = client.lease("short").ttl(Duration::from_secs(3)).acquire().await.unwrap();
     common::eventually("it has all locks", || short.votes() == 3).await;
     common::take_over(&servers.servers()[1], "short", Duration::from_secs(30));
@@ -79,7 +76,6 @@ async fn lines_have_their_level_module_and_fields_and_are_written_when_shutdown_
     client.shutdown(Duration::ZERO).await;
 
     let lines = log.text();
-    assert_eq!(lines.matches("takes a slot of each name").count(), 1, "{lines}");
     let (_, rest) = lines.split_once("lease.granted_unix_ms=").unwrap();
     let granted_ms: u128 = rest.split(' ').next().unwrap().parse().unwrap();
     assert!((asked_ms..unix_ms()).contains(&granted_ms));

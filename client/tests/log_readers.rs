@@ -70,6 +70,8 @@ impl Holder {
         let process = isolated(env::current_exe().unwrap())
             .args(["--exact", "helper::holds_and_logs", "--ignored", "--nocapture"])
             .env("LEASEHOLD_TEST_LOG", log)
+            // Otherwise the first line, about servers without a disk, comes before the lease.
+            .env("LEASEHOLD_AUTO_CREATE", "off")
             .env("LEASEHOLD_ENDPOINTS", servers.urls().join(","))
             .stdout(Stdio::piped())
             .stderr(writer.try_clone().unwrap())

@@ -143,7 +143,7 @@ fn new_servers_are_told_from_servers_that_are_down() {
     let servers = RedisServers::start().unwrap();
     let report = text(&leasehold(&["doctor"], &servers.urls().join(",")));
     assert!(
-        report.contains("it belongs to no set yet") && report.contains("leasehold members new"),
+        report.contains("it belongs to no set") && report.contains("leasehold members create"),
         "{report}"
     );
     assert!(report.ends_with("1 problem\n"), "{report}");

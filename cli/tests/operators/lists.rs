@@ -55,9 +55,7 @@ fn sets_of_one_are_refused_until_the_advised_command_unites_them() {
     }
     let (has_run, error) = run("run job -- true", &list);
     assert!(!has_run && error.matches("separate sets").count() == 1, "{error}");
-    for words in
-        ["members show", "members new", "members new --force", "status", "doctor", "elect job -- true"]
-    {
+    for words in ["members show", "members new", "status", "doctor", "elect job -- true"] {
         let (has_succeeded, told) = run(words, &list);
         assert_eq!((has_succeeded, advised(&told)), (false, advised(&error)), "{words}: {told}");
     }
@@ -77,13 +75,9 @@ fn a_longer_list_keeps_working_and_every_command_says_how_to_grow_the_set() {
     assert!(run("members new", &servers.urls()[1]).0);
     let (has_run, warning) = run("run job --nonblock -- true", &list);
     assert!(has_run, "{warning}");
-    for (words, succeeds) in [
-        ("members show", true),
-        ("status", true),
-        ("members new", false),
-        ("members new --force", false),
-        ("doctor", false),
-    ] {
+    for (words, succeeds) in
+        [("members show", true), ("status", true), ("members new", false), ("doctor", false)]
+    {
         let (has_succeeded, told) = run(words, &list);
         assert_eq!((has_succeeded, advised(&told)), (succeeds, advised(&warning)), "{words}: {told}");
         assert!(!told.contains("a majority") && !told.contains("--wait"), "{words}: {told}");
@@ -145,7 +139,7 @@ fn an_even_list_is_not_declared_new_and_gets_no_move_that_changes_nothing() {
     let servers = RedisServers::start().unwrap();
     let (one, two) = (&servers.urls()[0], servers.urls()[..2].join(","));
     assert!(!run("members new", &two).0);
-    assert!(run("run job --nonblock -- true", one).1.contains("in quarantine"));
+    assert!(run("run job --auto-create on --nonblock -- true", one).1.contains("in quarantine"));
     let (_, shown) = run("members show", &two);
     assert!(shown.contains("an odd number") && !shown.contains("--to"), "{shown}");
 }
@@ -154,7 +148,7 @@ fn an_even_list_is_not_declared_new_and_gets_no_move_that_changes_nothing() {
 fn commands_warn_if_they_leave_members_out() {
     let servers = RedisServers::start().unwrap();
     let list = servers.urls().join(",");
-    let move_all = format!("members move --to {list}");
+    let move_all = format!("members move --auto-create on --to {list}");
     assert!(succeed(&move_all, &list).contains("warning: the old endpoints have no set"));
     assert!(!succeed(&move_all, &list).contains("warning"));
     assert!(succeed("members forget", &servers.urls()[0]).contains("warning: their set has more members"));

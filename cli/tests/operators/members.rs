@@ -1,7 +1,5 @@
 //! `leasehold members`, as used by operators.
 
-use std::time::{Duration, Instant};
-
 use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions, isolated};
 
 use crate::{leasehold, text};
@@ -42,7 +40,8 @@ fn a_job_makes_a_set_for_failovers_of_an_empty_primary_only_if_the_variable_cons
     let set_after_a_job_with = |consent: &str| {
         let mut job = isolated(env!("CARGO_BIN_EXE_leasehold"));
         job.args(["run", "job", "--wait", "1s", "--endpoints", &primary.url(), "--", "true"]);
-        let job = job.env("LEASEHOLD_FAILOVERS", consent).output().unwrap();
+        let job =
+            job.env("LEASEHOLD_AUTO_CREATE", "on").env("LEASEHOLD_FAILOVERS", consent).output().unwrap();
         assert!(!job.status.success(), "an empty set waits: {}", text(&job));
         text(&job) + &text(&leasehold(&["members", "show"], &primary.url()))
     };
@@ -160,24 +159,13 @@ fn a_server_that_does_not_answer_is_not_said_to_belong_to_no_set() {
 }
 
 #[test]
-fn force_ends_the_wait_after_a_client_has_connected_first() {
+fn nothing_ends_the_wait_of_a_set_that_was_created() {
     let servers = RedisServers::start().unwrap();
     let urls = servers.urls().join(",");
-    let begun = Instant::now();
-    std::thread::scope(|scope| {
-        let job = scope.spawn(|| leasehold(&["run", "job", "--", "true"], &urls));
-        while text(&leasehold(&["members", "show"], &urls)).matches("members: ").count() < 3 {
-            assert!(!job.is_finished(), "it did not wait for the quarantine");
-        }
-        let refused = text(&leasehold(&["members", "new"], &urls));
-        assert!(refused.contains("members new --force") && refused.contains("two holders"), "{refused}");
-        let forced = leasehold(&["members", "new", "--force", "--max-ttl", "10"], &urls);
-        assert!(forced.status.success() && text(&forced).contains("30s"), "{}", text(&forced));
-        assert!(job.join().unwrap().status.success());
-    });
-    assert!(begun.elapsed() < Duration::from_secs(30), "the job waited for the whole quarantine");
-    let again = leasehold(&["members", "new", "--force"], &urls);
-    assert!(!again.status.success() && text(&again).contains("has been voting"), "{}", text(&again));
+    assert!(leasehold(&["members", "create"], &urls).status.success());
+    assert!(!leasehold(&["members", "new"], &urls).status.success());
+    let job = text(&leasehold(&["run", "job", "--nonblock", "--", "true"], &urls));
+    assert!(job.contains("in quarantine") && !job.contains("members new"), "{job}");
 }
 
 #[test]

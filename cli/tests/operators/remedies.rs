@@ -6,28 +6,25 @@ use leasehold_test_servers::{Sentinel, Server, ServerOptions, wait_until};
 
 use crate::lists::{paste, run};
 
-/// The declaration that a message advises, which must come with its warning.
+/// The creation that a message advises, which must come with its warning.
 fn advised(told: &str) -> &str {
     assert!(told.contains("two holders") && !told.contains("s3cret"), "{told}");
-    told.split('`').find(|part| part.starts_with("leasehold members new")).unwrap_or_else(|| panic!("{told}"))
+    told.split('`')
+        .find(|part| part.starts_with("leasehold members create"))
+        .unwrap_or_else(|| panic!("{told}"))
 }
 
 #[test]
-fn a_declaration_has_the_flags_that_the_servers_state_needs() {
+fn a_creation_has_the_database_and_the_namespace() {
     let server = Server::start(ServerOptions::default()).unwrap();
     server.ask("CONFIG SET requirepass s3cret").unwrap();
     let url = server.url().replace("//", "//:s3cret@") + "/2";
     let password = [("LEASEHOLD_PASSWORD", "s3cret")];
-    paste(advised(&run("doctor --namespace blank", &url).1), &password);
-    assert!(run("run job --namespace blank --wait 5s -- true", &url).0);
-
-    // This makes the set, as any first client does.
-    assert!(run("members failovers on --namespace used", &url).0);
-    let told = ["doctor", "status", "members show", "members new"]
-        .map(|words| run(&format!("{words} --namespace used"), &url).1);
+    let told =
+        ["doctor", "status", "members show"].map(|words| run(&format!("{words} --namespace blank"), &url).1);
     assert!(told.iter().all(|other| advised(other) == advised(&told[0])), "{told:?}");
     paste(advised(&told[0]), &password);
-    assert!(run("members show --namespace used", &url).0);
+    assert!(run("run job --namespace blank --wait 60s -- true", &url).0);
 }
 
 #[test]
@@ -54,7 +51,7 @@ fn a_cluster_is_named_by_one_url() {
     wait_until("the cluster is up", || node.says("CLUSTER INFO", "cluster_state:ok")).unwrap();
     let url = node.url().replace("redis:", "redis-cluster:") + "?slot=7&slot=8&slot=9";
     paste(advised(&run("doctor", &url).1), &[]);
-    assert!(run("run job --wait 5s -- true", &url).0);
+    assert!(run("run job --wait 60s -- true", &url).0);
 }
 
 /// A client that knows only one Sentinel may follow it to an old primary.
@@ -70,5 +67,5 @@ fn every_sentinel_is_named() {
         "{told}"
     );
     paste(advised(&told), &[]);
-    assert!(run("run job --wait 5s -- true", &url).0);
+    assert!(run("run job --wait 60s -- true", &url).0);
 }

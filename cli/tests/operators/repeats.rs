@@ -18,18 +18,14 @@ fn set_of(server: &Server) -> String {
 }
 
 #[test]
-fn in_production_a_move_from_a_list_without_a_set_is_refused_unless_members_are_gone() {
+fn a_move_from_a_list_without_a_set_is_refused_unless_clients_create_sets() {
     let new = RedisServers::start().unwrap();
     let urls = new.urls().join(",");
-    let words = format!("members move --auto-create off --to {urls}");
+    let words = format!("members move --to {urls}");
     let told = fail(&words, &urls);
     assert!(told.contains("have no set") && told.contains("has changed nothing"), "{told}");
     assert!(new.servers().iter().all(|server| set_of(server) == "set=-"));
-    succeed(&format!("{words} --gone old.example:6379"), &urls);
-    assert!(
-        succeed(&format!("members move --namespace other --to {urls}"), &urls)
-            .contains("warning: the old endpoints")
-    );
+    assert!(succeed(&format!("{words} --auto-create on"), &urls).contains("warning: the old endpoints"));
 }
 
 #[test]
@@ -106,6 +102,6 @@ fn a_silent_old_server_may_vote_in_another_set_until_it_is_named_as_gone() {
 #[test]
 fn a_job_that_creates_a_set_says_so() {
     let server = Server::start(ServerOptions::default()).unwrap();
-    let told = [(); 2].map(|()| run("run job --wait 2s -- true", &server.url()).1);
+    let told = [(); 2].map(|()| run("run job --auto-create on --wait 2s -- true", &server.url()).1);
     assert_eq!(told.each_ref().map(|told| told.contains("has created a set")), [true, false], "{told:?}");
 }

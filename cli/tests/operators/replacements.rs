@@ -69,6 +69,9 @@ fn the_same_holds_in_a_set_for_failovers_and_the_remedy_works_on_managed_servers
         "--failovers",
         &ServerOptions::default().setting("save", "3600 1").setting("rename-command", "BGSAVE \"\""),
     );
+    for server in set.new.servers() {
+        server.ask("SAVE").unwrap();
+    }
     set.repoint(&[1, 2]);
     let told = fail("doctor", &set.urls);
     assert!(fail(&format!("members move --to {}", set.urls), &set.urls).contains("add --gone"));

@@ -18,7 +18,7 @@ fn servers_that_cannot_form_a_set_are_not_declared() {
         (primary.url(), "it has a replica"),
         ([other.url(), alias.url(), third.url()].join(","), "same server"),
     ] {
-        for words in ["members new", "members new --force"] {
+        for words in ["members new", "members create"] {
             let (has_succeeded, told) = run(words, &list);
             assert!(!has_succeeded && told.contains(cause) && told.contains("has changed nothing"), "{told}");
         }
@@ -36,7 +36,7 @@ fn a_declaration_without_a_set_is_shown() {
     assert_eq!(is_shown(), [false; 2]);
     server.ask("FCALL lh_new 0").unwrap();
     assert_eq!(is_shown(), [true; 2]);
-    assert!(run("run job --nonblock -- true", &server.url()).0);
+    assert!(run("run job --auto-create on --nonblock -- true", &server.url()).0);
     assert_eq!(is_shown(), [false; 2]);
 }
 
@@ -51,12 +51,12 @@ fn a_promoted_replica_gets_a_set_but_keeps_its_wait() {
         assert!(has_succeeded == succeeds && told.contains(text), "{words}: {told}");
         assert!(!told.contains("members new") && !told.contains("at once"), "{words}: {told}");
     };
-    expect("doctor", false, "members failovers on");
-    expect("run job --nonblock -- true", false, "members failovers on");
-    expect("members new --force", false, "was promoted");
+    expect("doctor", false, "members create --failovers");
+    expect("run job --nonblock -- true", false, "members create --failovers");
+    expect("members new", false, "was promoted");
     expect("members new --failovers", true, "cannot be declared new: it was promoted");
     expect("members show", false, "in quarantine");
-    expect("members new --force", false, "was promoted");
+    expect("members new", false, "was promoted");
 }
 
 #[test]

@@ -186,13 +186,27 @@ fn a_server_that_starts_with_the_printed_file_is_never_open() {
     let (users, file) = (print(), home.path().join("users.acl"));
     assert!(users == print() && !users.contains(&b'>'), "the same hashes each time, and no password");
     fs::write(&file, users).unwrap();
-    let server =
-        Server::start(ServerOptions::default().setting("aclfile", format!("\"{}\"", file.display())))
-            .unwrap();
-    assert!(server.ask("SET key value").unwrap_err().to_string().contains("NOAUTH"));
     let passwords = fs::read_to_string(home.path().join("leasehold-users")).unwrap();
     let line = passwords.lines().find(|line| line.starts_with("ACL SETUSER leasehold-operator ")).unwrap();
-    let url =
-        server.url().replace("://", &format!("://leasehold-operator:{}@", line.rsplit_once('>').unwrap().1));
-    succeed("members create", &url);
+    // `Server` would wait for an answer to the user `default`.
+    let socket = home.path().join("redis.sock");
+    let mut server = isolated("redis-server");
+    server.args(["--port", "0", "--unixsocket"]).arg(&socket).arg("--aclfile").arg(file).current_dir(&home);
+    let mut server = server.stdout(std::process::Stdio::null()).spawn().unwrap();
+    let started = leasehold_test_servers::wait_until("it listens", || socket.exists());
+    let create = |login: &[(&str, &str)]| {
+        let mut command = isolated(env!("CARGO_BIN_EXE_leasehold"));
+        command.args(["members", "create", "--endpoints", &format!("unix://{}", socket.display())]);
+        command.envs(login.iter().copied()).output().unwrap()
+    };
+    let login =
+        [("LEASEHOLD_USER", "leasehold-operator"), ("LEASEHOLD_PASSWORD", line.rsplit_once('>').unwrap().1)];
+    let (stranger, operator) = (create(&[]), create(&login));
+    server.kill().unwrap();
+    server.wait().unwrap();
+    started.unwrap();
+    assert!(
+        crate::text(&stranger).contains("NOAUTH") && operator.status.success(),
+        "{stranger:?} {operator:?}"
+    );
 }

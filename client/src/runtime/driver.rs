@@ -264,7 +264,7 @@ impl Driver {
                 let _ = connecting.send(is_connected);
             }
         }
-        self.shutdown.poll(&self.engine);
+        self.shutdown.poll(&self.engine, &self.leases);
         if !self.releasing.is_empty() && !self.engine.is_releasing() {
             self.releasing.clear();
         }

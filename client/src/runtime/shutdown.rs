@@ -21,12 +21,19 @@ pub(super) struct Shutdown {
 
 impl Shutdown {
     /// Tells the callers whose wait is over.
-    pub(super) fn poll(&mut self, engine: &Engine) {
+    pub(super) fn poll(&mut self, engine: &Engine, leases: &Registry) {
         let tell = |caller: oneshot::Sender<()>| _ = caller.send(());
         if !self.drained.is_empty() && engine.held_count() == self.abandoned.len() {
             self.drained.drain(..).for_each(tell);
         }
-        if !self.idle.is_empty() && (engine.is_idle() || engine.held_count() > 0 && !engine.is_releasing()) {
+        // A release that waits for a new connection is not in flight, so the leases are asked too.
+        let is_kept = |id| engine.lease(id).is_none_or(|held| held.loss().is_none());
+        let only_keeps = || {
+            engine.held_count() > 0
+                && !engine.is_releasing()
+                && leases.all().iter().all(|lease| is_kept(lease.id))
+        };
+        if !self.idle.is_empty() && (engine.is_idle() || only_keeps()) {
             self.idle.drain(..).for_each(tell);
         }
     }

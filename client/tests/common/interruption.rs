@@ -32,7 +32,7 @@ pub(crate) async fn interrupt<F: Future>(
 
 /// Connects a client until it has given all its endpoints their places.
 pub(crate) async fn admit_all(builder: ClientBuilder) {
-    let client = builder.connect().await.unwrap();
+    let client = builder.auto_create(true).connect().await.unwrap();
     let is_member = |status: EndpointStatus| {
         matches!(status.state, EndpointState::Ready | EndpointState::Quarantined { .. })
     };

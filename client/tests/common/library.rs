@@ -71,7 +71,7 @@ pub fn next_version() -> Library {
     let version = |number| format!("\nlocal LIBRARY_VERSION = {number}\n");
     let changes = [
         (version(LIBRARY_VERSION), version(LIBRARY_VERSION + 1)),
-        (" peers=%s',".to_owned(), " peers=%s color=red',".to_owned()),
+        (" promotion=%s',".to_owned(), " promotion=%s color=red',".to_owned()),
         ("0) / 1000}".to_owned(), "0) / 1000, 'red'}".to_owned()),
     ];
     let text = changes.iter().fold(LIBRARY.to_owned(), |text, (now, next)| {

@@ -38,7 +38,7 @@ fn every_run_folder_gives_its_counts_and_its_page() {
         assert!(output.status.success() && page.exists(), "{}", text(&output.stderr));
         let table = text(&loadgen(&format!("compare --csv {0} {0}", folder.display())).stdout);
         let granted =
-            table.lines().find(|row| row.contains(",granted,")).unwrap_or_else(|| panic!("{table}"));
+            table.lines().find(|row| row.contains("\"granted\"")).unwrap_or_else(|| panic!("{table}"));
         assert!(granted.contains(&format!(",{},", run["granted"])), "{granted}");
     }
 }

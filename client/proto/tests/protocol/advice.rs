@@ -32,7 +32,10 @@ fn words_that_look_like_a_command_or_a_setting_stay_as_they_are() {
 #[test]
 fn python_creates_a_set_with_its_own_command() {
     let told = python().word(&Action::CreateSet { failovers: true }.into());
-    assert!(told.contains("`python -m leasehold create redis://") && told.contains(" --failovers"), "{told}");
+    assert!(
+        told.contains("`python -m leasehold create 'redis://") && told.contains(" --failovers"),
+        "{told}"
+    );
     assert!(told.contains("two holders") && !told.contains("not in this package"), "{told}");
 }
 

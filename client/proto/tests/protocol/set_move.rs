@@ -275,5 +275,5 @@ fn if_clients_create_no_set_an_empty_majority_must_be_named_as_gone() {
     assert_eq!(outcome(&["b", "c"], &["b", "c"], true, false), Ok(()));
     assert_eq!(outcome(&["c"], &[], true, false), Ok(()));
     assert_eq!(outcome(&["b", "c"], &[], false, false), Ok(()));
-    assert_eq!(outcome(&["b", "c"], &[], true, true), Ok(()));
+    assert_eq!(outcome(&["b", "c"], &[], true, true), refusal);
 }

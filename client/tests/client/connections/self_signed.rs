@@ -90,7 +90,7 @@ async fn the_common_name_counts_only_without_alternative_names() {
     for (common_name, alternative_names, accepted, refused) in cases {
         let server = SelfSigned::start(&request(common_name, alternative_names));
         for host in accepted {
-            server.trusting_it_as(host).connect().await.unwrap();
+            server.trusting_it_as(host).auto_create(true).connect().await.unwrap();
         }
         for host in refused {
             assert_refused(server.trusting_it_as(host), "is for another host").await;

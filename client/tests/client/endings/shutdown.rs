@@ -65,7 +65,8 @@ async fn a_lease_that_a_task_owns_turns_invalid_and_is_renewed_until_it_is_dropp
 async fn an_owner_whose_lock_has_expired_after_a_shutdown_is_told_so() {
     let Scene { servers, end, work, .. } = shut_down_while_work_blocks(SHORT).await;
     for server in servers.servers() {
-        common::take_over(server, "job", LONG);
+        // The third server may have no lock yet.
+        server.ask("SET lh:lock:job somebody PX 30000").unwrap();
     }
     // A lease of the same TTL that is taken later ends later.
     let later = common::client(&servers)

@@ -126,7 +126,7 @@ async fn a_former_replica_and_its_master_both_come_back() {
     replica.command(&["REPLICAOF", "NO", "ONE"]).unwrap();
     // The master loses its data before any client has seen the copy.
     servers.server(1).restart(Data::Discard).unwrap();
-    let client = builder(servers.urls()).connect().await.unwrap();
+    let client = builder(servers.urls()).auto_create(true).connect().await.unwrap();
     // A promoted replica waits for the longest TTL of any set.
     client.wait_until_all_vote(Duration::from_secs(90)).await.unwrap();
     // All three vote again, so the next failure is not an outage.

@@ -136,7 +136,7 @@ async fn clients_that_meet_a_new_set_at_once_agree_on_it() {
     let servers = RedisServers::start().unwrap();
     let mut tasks = tokio::task::JoinSet::new();
     for _ in 0..6 {
-        tasks.spawn(common::builder(&servers).connect());
+        tasks.spawn(common::builder(&servers).auto_create(true).connect());
     }
     let clients: Vec<Client> = tasks.join_all().await.into_iter().map(Result::unwrap).collect();
     let all = |index: usize| clients.iter().all(|client| quarantined(client, index));

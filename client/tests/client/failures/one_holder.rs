@@ -19,7 +19,7 @@ struct Fixture {
 impl Fixture {
     async fn new(options: ServerOptions) -> Self {
         let servers = RedisServers::start_with(options).unwrap();
-        let builder = || common::builder(&servers).max_ttl(TTL);
+        let builder = || common::builder(&servers).max_ttl(TTL).auto_create(true);
         admin::declare_new(builder()).await.unwrap();
         let clients = [common::connect(builder()).await, common::connect(builder()).await];
         Self { servers, clients }

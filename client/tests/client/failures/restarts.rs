@@ -82,7 +82,7 @@ async fn all_at_once_cost_the_sets_longest_ttl_and_a_second() {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_lose_their_data_again_keep_waiting_for_the_leases_of_the_lost_set() {
     let mut servers = servers(Persistence::None).await;
-    let builder = common::builder(&servers).max_ttl(TTL_MAX);
+    let builder = common::builder(&servers).max_ttl(TTL_MAX).auto_create(true);
     let lost_at = Instant::now();
     for lost in [0..3, 0..1, 1..2] {
         lost.for_each(|index| servers.server(index).restart(Data::Discard).unwrap());

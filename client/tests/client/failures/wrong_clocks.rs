@@ -27,7 +27,8 @@ async fn servers() -> RedisServers {
 async fn a_clock_that_is_ahead_gives_no_tokens_from_the_future() {
     let mut servers = servers().await;
     servers.servers()[1].step_clock(AHEAD_MS).unwrap();
-    let client = common::client_of(&servers, 2).await;
+    let client = common::builder(&servers).auto_create(true).connect().await.unwrap();
+    common::ready(&client, 2).await;
     let told = || client.endpoints()[1].state.to_string().contains("s ahead of the other endpoints' clocks");
     common::eventually("its clock is named", told).await;
     let before = client.lease("job").acquire().await.unwrap().fencing_token().get();

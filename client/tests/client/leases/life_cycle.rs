@@ -150,12 +150,15 @@ async fn shutdown_lets_holders_finish() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn shutdown_releases_what_is_held_at_its_deadline_and_names_it() {
+async fn shutdown_ends_what_is_held_at_its_deadline_and_names_it() {
     let (endpoints, client) = client().await;
     let lease = client.lease("job").acquire().await.unwrap();
     assert_eq!(client.shutdown(Duration::from_millis(20)).await, ["job"]);
     assert_eq!(lease.lost().await, LossReason::Released);
-    while endpoints.server(0).unwrap().get("lh:lock:job").is_some() {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    let has_lock = || endpoints.server(0).unwrap().get("lh:lock:job").is_some();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert!(has_lock(), "its owner may still work");
+    drop(lease);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(!has_lock());
 }

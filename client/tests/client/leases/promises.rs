@@ -238,7 +238,7 @@ async fn the_default_ttl_does_not_shrink_on_a_fast_network() {
 }
 
 #[tokio::test]
-async fn locks_are_gone_when_shutdown_returns() {
+async fn locks_of_dropped_leases_are_gone_when_shutdown_returns_and_the_others_stay() {
     let (servers, client) = common::connected().await;
     for number in 0..15 {
         let lease = client.lease(format!("job:{number}")).ttl(TTL).acquire().await.unwrap();
@@ -249,7 +249,11 @@ async fn locks_are_gone_when_shutdown_returns() {
         }
     }
     assert_eq!(client.shutdown(Duration::from_millis(50)).await.len(), 7);
-    assert!(common::no_locks(servers.servers()), "locks stand for their TTL");
+    for number in 0..15 {
+        let has_lock = |server: &&_| common::lock_value(server, &format!("job:{number}")).is_some();
+        let locks = servers.servers().iter().filter(has_lock).count();
+        assert!(if number % 2 == 0 { locks == 0 } else { locks >= 2 }, "job:{number} has {locks} locks");
+    }
 }
 
 /// Holds 1,000 leases on real servers while all threads of a runtime are blocked for 10 s, which is twice

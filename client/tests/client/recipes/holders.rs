@@ -33,21 +33,15 @@ async fn as_many_callers_as_allowed_hold_the_lease_and_the_next_one_follows_the_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_holder_is_an_ordinary_lease_and_several_may_take_several_names() {
+async fn one_holder_is_an_ordinary_lease_and_several_take_only_one_name() {
     let (_servers, client) = common::connected().await;
     for count in [0, 1] {
         let lease = client.lease("import").holders(count).try_acquire().await.unwrap();
         assert_eq!(lease.name(), "import");
         lease.release().await.unwrap();
     }
-    let request = client.lease("import").and("mail").holders(2);
-    let names = |lease: &Lease| lease.each_name().map(|one| one.name().to_owned()).collect::<Vec<_>>();
-    let (one, two) =
-        (request.clone().try_acquire().await.unwrap(), request.clone().try_acquire().await.unwrap());
-    let mut names = [names(&one), names(&two)];
-    names.sort();
-    assert_eq!(names, [["import.1", "mail.1"], ["import.2", "mail.2"]]);
-    request.try_acquire().await.unwrap_err();
+    let refused = client.lease("import").and("mail").holders(2).try_acquire().await.unwrap_err();
+    assert!(refused.to_string().contains("only one name") && !refused.is_retryable(), "{refused}");
 }
 
 /// Time is virtual, so it counts round trips.

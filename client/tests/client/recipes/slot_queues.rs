@@ -230,17 +230,6 @@ async fn a_caller_that_is_not_polled_holds_nobody_up_and_loses_its_slot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_caller_with_and_that_waits_for_another_name_holds_nobody_up() {
-    let (_endpoints, [client]) = connect(1).await;
-    let _mail = join_all(["mail.1", "mail.2"].map(|name| client.lease(name).acquire())).await;
-    let stuck = tokio::spawn(pool(&client, 2).and("mail").acquire());
-    sleep(100 * MS).await;
-    let begun = Instant::now();
-    let _held = fill(&client, 2, 2).await;
-    assert!(begun.elapsed() < 100 * MS && !stuck.is_finished());
-}
-
-#[tokio::test(start_paused = true)]
 async fn waiters_learn_of_an_outage_a_bad_ttl_and_a_shutdown_and_pass_a_slot_that_is_no_lock() {
     let (endpoints, [client]) = connect(1).await;
     endpoints.servers().iter().for_each(|server| server.set("lh:lock:pool.1", "text", None));

@@ -12,7 +12,7 @@ use crate::common;
 async fn an_error_that_main_returns_reads_as_its_sentence() {
     let server = Server::start(ServerOptions::default()).unwrap();
     let builder = Client::builder().endpoints([server.url()]).connect_timeout(Duration::from_secs(10));
-    let client = builder.connect().await.unwrap();
+    let client = builder.auto_create(true).connect().await.unwrap();
     let errors: [Box<dyn std::error::Error>; 3] = [
         client.lease("job").wait(Duration::from_secs(1)).acquire().await.unwrap_err().into(),
         client.lease("").acquire().await.unwrap_err().into(),

@@ -13,6 +13,7 @@ use crate::{common, log_lines};
 async fn refused(urls: impl IntoIterator<Item = String>) -> String {
     let error = Client::builder()
         .endpoints(urls)
+        .auto_create(true)
         .connect_timeout(Duration::from_secs(5))
         .connect()
         .await

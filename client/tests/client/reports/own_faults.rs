@@ -63,7 +63,7 @@ async fn a_shutdown_logs_one_line_if_work_outlasts_its_drain() {
         });
         let log = log.await;
         assert_eq!(
-            log.lines().filter(|line| line.contains("cut off") && line.contains("job:")).count(),
+            log.lines().filter(|line| line.contains("after its drain") && line.contains("job:")).count(),
             lines,
             "{log}"
         );

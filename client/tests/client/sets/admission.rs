@@ -23,7 +23,7 @@ async fn a_set_declared_new_votes_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_person_with_redis_cli_can_declare_a_set_new() {
     let servers = RedisServers::start().unwrap();
-    let client = common::builder(&servers).connect().await.unwrap();
+    let client = common::builder(&servers).auto_create(true).connect().await.unwrap();
     common::eventually("all are members", || (0..3).all(|index| quarantined(&client, index))).await;
     for server in servers.servers() {
         server.command(&["FCALL", "lh_new", "0"]).unwrap();
@@ -34,7 +34,7 @@ async fn a_person_with_redis_cli_can_declare_a_set_new() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_that_nobody_declared_new_says_what_it_waits_for() {
     let servers = RedisServers::start().unwrap();
-    let client = common::builder(&servers).connect().await.unwrap();
+    let client = common::builder(&servers).auto_create(true).connect().await.unwrap();
     common::eventually("all are members", || (0..3).all(|index| quarantined(&client, index))).await;
     let EndpointState::Quarantined { left, reason } = client.endpoints()[0].state.clone() else {
         panic!("{client:?}")
@@ -60,7 +60,7 @@ async fn a_first_set_needs_every_endpoint_once() {
     let mut servers = RedisServers::start().unwrap();
     servers.server(2).kill().unwrap();
     let builder = || common::builder(&servers).connect_timeout(Duration::from_secs(3));
-    let error = builder().connect().await.unwrap_err();
+    let error = builder().auto_create(true).connect().await.unwrap_err();
     assert!(error.to_string().contains("a new set needs every endpoint once"), "{error}");
     let error = admin::declare_new(builder()).await.unwrap_err();
     assert!(error.to_string().contains(&servers.servers()[2].port().to_string()), "{error}");

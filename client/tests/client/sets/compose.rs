@@ -1,8 +1,6 @@
-//! Tests the shell commands in `docker-compose.yml` without containers: the health check, and the declaration
-//! of a new set.
+//! Tests the shell commands in `docker-compose.yml` without containers: the health check, and the steps for passwords.
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{Command, Output, Stdio};
+use std::process::Command;
 
 use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions, isolated};
 
@@ -25,10 +23,6 @@ fn shell(arguments: &[&str]) -> Command {
     shell
 }
 
-fn run(script: &str) -> Output {
-    shell(&["-euc", script]).output().unwrap()
-}
-
 /// Runs the health check. Returns whether the server is healthy, and the output.
 fn check(server: &Server) -> (bool, String) {
     check_as("default", "", server)
@@ -42,7 +36,7 @@ fn check_as(user: &str, password: &str, server: &Server) -> (bool, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_servers_are_healthy_and_a_declared_set_grants_at_once() {
+async fn new_servers_are_healthy_and_one_that_restarted_is_not() {
     let persistence = Persistence::AppendOnly(Fsync::Never);
     let mut servers =
         RedisServers::start_with(ServerOptions { persistence, ..ServerOptions::default() }).unwrap();
@@ -50,32 +44,13 @@ async fn new_servers_are_healthy_and_a_declared_set_grants_at_once() {
         let (is_healthy, said) = check(server);
         assert!(is_healthy && said.contains("PONG"), "nobody has used it yet: {said}");
     }
-    let ports = servers.servers().each_ref().map(|server| server.port().to_string()).join(" ");
-    let declare = script("command:")
-        .replace("redis-1 redis-2 redis-3", &ports)
-        .replace("-h $server", "-p $server")
-        .replace("/leasehold.lua", &format!("{ROOT}/deploy/leasehold.lua"));
-    // One server starts only after the script has found it missing.
-    servers.server(2).kill().unwrap();
-    let mut declaring =
-        shell(&["-xeuc", &declare]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut steps = BufReader::new(declaring.stderr.take().unwrap()).lines();
-    assert!(steps.any(|step| step.unwrap() == "+ sleep 1"));
-    servers.server(2).restart(Data::Discard).unwrap();
-    let steps: Vec<_> = steps.collect();
-    assert!(declaring.wait().unwrap().success(), "{steps:?}");
+    leasehold::internal::admin::declare_new(common::builder(&servers)).await.unwrap();
     let client = common::client(&servers).await;
-    drop(client.lease("job").try_acquire().await.unwrap());
-
-    // Run it again by mistake: an existing set ignores this, and a server that restarted must still wait.
-    assert!(run(&declare).status.success());
     drop(client.lease("job").acquire().await.unwrap());
+    assert!(check(&servers.servers()[0]).0);
     servers.server(0).restart(Data::Keep).unwrap();
     let (is_healthy, said) = check(&servers.servers()[0]);
     assert!(!is_healthy && said.contains("it restarted"), "{said}");
-    let output = run(&declare);
-    assert!(!output.status.success(), "{output:?}");
-    assert!(!check(&servers.servers()[0]).0);
 }
 
 #[test]
@@ -97,17 +72,15 @@ fn a_server_that_has_lost_its_passwords_is_not_healthy() {
 
 #[test]
 fn the_steps_for_passwords_leave_a_file_that_a_server_loads() {
-    let (server, home) = (common::lone_server(), tempfile::tempdir().unwrap());
+    let home = tempfile::tempdir().unwrap();
     std::fs::create_dir(home.path().join("deploy")).unwrap();
     for file in ["deploy/leasehold.acl", "deploy/users.sh"] {
         std::fs::copy(format!("{ROOT}/{file}"), home.path().join(file)).unwrap();
     }
     let compose = std::fs::read_to_string(format!("{ROOT}/docker-compose.yml")).unwrap();
     let step = |words| compose.lines().find(|line| line.contains(words)).unwrap().trim_start_matches('#');
-    let script =
-        format!("{} &&{}", step("users.sh"), step("ACL LIST")).replace("7001", &server.port().to_string());
+    let script = format!("{} &&{}", step("users.sh"), step("chmod a+x"));
     let mut shell = isolated("sh");
-    shell.env("LEASEHOLD_ENDPOINTS", server.url());
     let output = shell.args(["-c", &script]).current_dir(&home).env("HOME", home.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 

@@ -132,7 +132,7 @@ async fn no_library_gets_a_used_set_to_be_declared_new_for_its_replica() {
         assert!(used.contains(&command) && !used.contains("members new"), "{}: {used}", library.version);
         let blank = reason(builder.namespace("blank")).await;
         assert!(
-            blank.contains("members new --failovers") && blank.contains("two holders"),
+            blank.contains("members create --failovers") && blank.contains("two holders"),
             "{}: {blank}",
             library.version
         );

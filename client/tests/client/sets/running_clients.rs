@@ -91,6 +91,7 @@ async fn a_client_with_the_list_from_before_a_move_founds_no_rival_on_its_emptie
     let mut servers = RedisServers::start().unwrap();
     let (all, first) =
         (common::builder(&servers), common::builder(&servers).endpoints([servers.servers()[0].url()]));
+    let first = first.auto_create(true);
     admin::declare_new(first.clone()).await.unwrap();
     let earlier = first.clone().connect().await.unwrap();
     admin::Operator::LOG.move_set(&first, &all, &[]).await.unwrap();

@@ -118,12 +118,12 @@ async fn dead_endpoints_are_replaced_by_the_operators_word() {
     grants(&builder(&replaced).connect().await.unwrap(), "job").await;
 }
 
-/// Two servers without persistence restart at the same time. All members answer, so the set recovers without
-/// an operator.
+/// Two servers without persistence restart at the same time. All members answer, so with `auto_create` the set recovers
+/// without an operator.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_that_lost_two_of_three_heals_while_all_answer() {
     let (mut old, _new, urls) = six().await;
-    let client = common::connect(builder(&urls[..3])).await;
+    let client = common::connect(builder(&urls[..3]).auto_create(true)).await;
     for index in 0..2 {
         old.server(index).kill().unwrap();
     }

@@ -10,7 +10,8 @@ use crate::common;
 const TTL_MAX: Duration = Duration::from_secs(5);
 
 fn builder(server: &Server) -> ClientBuilder {
-    Client::builder().endpoints([server.url()]).max_ttl(TTL_MAX).connect_timeout(Duration::from_secs(10))
+    let builder = Client::builder().endpoints([server.url()]).auto_create(true);
+    builder.max_ttl(TTL_MAX).connect_timeout(Duration::from_secs(10))
 }
 
 #[tokio::test(flavor = "multi_thread")]

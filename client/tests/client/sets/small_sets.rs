@@ -118,17 +118,13 @@ async fn one_client_follows_the_set_from_one_server_to_three_and_back() {
     let servers = RedisServers::start().unwrap();
     let three = common::builder(&servers).max_ttl(Duration::from_secs(3));
     let one = three.clone().endpoints([&servers.urls()[0]]);
-    for server in servers.servers() {
-        crate::library::load(server);
-        crate::library::call(server, "lh_new", &[]).unwrap();
-    }
     admin::declare_new(one.clone()).await.unwrap();
     let client = three.clone().connect().await.unwrap();
     for (from, to, needed) in [(&one, &three, 2), (&three, &one, 1)] {
         let lease = client.lease("job").acquire().await.unwrap();
         admin::Operator::LOG.move_set(from, to, &[]).await.unwrap();
         assert_ne!(lease.lost().await, LossReason::RivalSet, "a successor is no rival");
-        drop(client.lease("other").wait(Duration::from_secs(20)).acquire().await.unwrap());
+        drop(client.lease("other").wait(Duration::from_secs(60)).acquire().await.unwrap());
         assert_eq!(client.metrics().endpoints_needed(), needed);
     }
 }

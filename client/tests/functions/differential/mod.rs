@@ -354,7 +354,7 @@ const FOREVER_MS: u64 = 1 << 50;
 /// Removes the ids that each of the two has drawn.
 fn masked(entries: Vec<Entry>) -> Vec<Entry> {
     let mask = |text: &str| {
-        let is_own = |word: &&str| word.starts_with("witness=") || word.starts_with("id=");
+        let is_own = |word: &&str| ["witness=", "id=", "promotion="].iter().any(|key| word.starts_with(key));
         text.split(' ').filter(|word| !is_own(word)).collect::<Vec<_>>().join(" ")
     };
     let masked = |(key, value, left)| match value {
