@@ -280,6 +280,7 @@ function new_space(name)
     is_promoted = false,      -- whether its data came from a replica. It may then lack the record of a set, so it is never new
     is_recalled = false,      -- whether a client has known a set here, and it has not started in one since. It is not new either
     inherited_until_us = 0,   -- its record counts as its former primary's until a batch has run after this time
+    noticed_us = 0,           -- when the record in the data last differed from the one in memory
     plain_from_us = 0,        -- from this time on, there is no quarantine and no grace lock
     grace_until_us = 0,       -- no grace lock exists after this time
     queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua
@@ -872,7 +873,7 @@ function settle(name)
       space.inherited_until_us = space.quarantine_until_us
     end
     update_plain(space)
-    space.is_unknown, space.is_declared = space.set == '-', false
+    space.is_unknown, space.is_declared, space.noticed_us = space.set == '-', false, now_us
     space.witness = random_id()
     write_record()
     spaces[name] = space
@@ -1383,7 +1384,7 @@ local has_room_for_jobs, copy_job, job_left_ms, lost_jobs_us, last_start, last_s
 do -- schedule.lua
 -- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
 --
--- After each start, a client writes the marks NAME@tick and NAME@open. It may also delete NAME@open after reading it. Clients before
+-- After each start, a client of 0.1.10 with `once_per` writes the marks NAME@tick and NAME@open. It may also delete NAME@open after reading it. Clients before
 -- 0.1.7 do both by SET, which this library does not see. So a mark's copy ends wherever such a write may follow.
 
 local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
@@ -1936,7 +1937,8 @@ do -- join.lua
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
 -- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts,
--- 1 if a client has known a set here, 1 if it has inherited its record (settle.lua), a few other spaces with a set if this one has none}.
+-- 1 if a client has known a set here, 1 if it has inherited its record (settle.lua), a few other spaces with a set if this one has none,
+-- why it may last have forgotten a job's start, ms since a request found its data changed}.
 -- Flags are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
 
@@ -2125,7 +2127,7 @@ local function join(arguments)
     left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
-    other_sets()}
+    other_sets(), space.lost_job_us > space.quarantine_until_us and EVICTED or space.quarantine_reason, max(now_us - space.noticed_us, 0) / 1000}
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -2248,7 +2250,8 @@ local ARRIVING_VERSION_MIN = 15
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'grace_until_us', 'process', 'voted_us', 'view', 'peers',
   'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
-  'lost_job_us', 'history', 'is_promoted', 'old_counter', 'uncopied_until_us', 'is_recalled', 'inherited_until_us'}
+  'lost_job_us', 'history', 'is_promoted', 'old_counter', 'uncopied_until_us', 'is_recalled', 'inherited_until_us',
+  'noticed_us'}
 
 local function depart(arguments)
   read_clock()

@@ -8,7 +8,7 @@ use nix::libc::SIGINT;
 
 use crate::endpoints::word_error;
 
-/// Another process holds the lease.
+/// Another process holds the lease, or a job has not run and somebody should know.
 pub(crate) const HELD: u8 = 122;
 /// The lease was lost.
 pub(crate) const LOST: u8 = 124;
@@ -25,7 +25,8 @@ pub(crate) const SHORT_HELP: &str =
 pub(crate) const HELP: &str = "\
 Exit status:
   That of COMMAND, or 128 and the number of the signal that ended it. Otherwise:
-  122  another process holds the lease, and COMMAND did not run
+  122  COMMAND did not run: another process holds the lease; or with
+       --min-interval, the last start is unknown, or that run has failed
   124  the lease could not be renewed, or was revoked, so COMMAND was stopped,
        or succeeded too late
   125  leasehold failed: wrong arguments, or no majority of endpoints votes

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use leasehold::internal::admin::{self, AdminError, EndpointReport, Failure, Operator};
@@ -12,6 +12,7 @@ use leasehold::internal::{LISTED_TTL_MS_MAX, remedy, settings};
 use leasehold::{ClientBuilder, ConfigError};
 
 use crate::endpoints::{Endpoints, word};
+use crate::status::timestamp;
 
 const AT_ONCE: &str = "the set is new, so clients can acquire leases at once";
 const LISTED_TTL_MAX: Duration = Duration::from_millis(LISTED_TTL_MS_MAX as u64);
@@ -48,7 +49,7 @@ pub(crate) enum MembersCommand {
     },
     /// Make the set fit for failovers, so that its servers may have replicas, or undo that
     ///
-    /// All leases end, none is granted for the set's longest TTL, and a scheduled job with --on-unknown skip may be skipped.
+    /// All leases end, none is granted for the set's longest TTL, and a scheduled job may be skipped.
     /// A set of one server may grant a lease twice while its old primary still serves clients.
     Failovers {
         /// Whether the set is made for failovers
@@ -154,6 +155,10 @@ async fn create(set: FirstSet) -> Result<(), Failure> {
     match OPERATOR.create(&builder).await? {
         Some(pause) => {
             say!("the set is made, and grants leases in {} s; {wait} returns then", pause.as_secs() + 1);
+            let begin = timestamp(SystemTime::now() + pause + Duration::from_secs(1));
+            say!(
+                "a scheduled job is skipped until its --min-interval has passed since {begin}, unless it has --on-unknown run"
+            );
         }
         None => say!("the endpoints have this set already"),
     }

@@ -4,9 +4,10 @@ use std::error::Error;
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
-use clap::{ArgGroup, Args, ValueEnum};
+use clap::{Args, ValueEnum};
+use futures::future::OptionFuture;
 use leasehold::internal::admin;
 use leasehold::internal::terminal::{log, print_error};
 use leasehold::internal::{check_start, request_now};
@@ -17,9 +18,6 @@ use crate::endpoints::Endpoints;
 use crate::job::{Daemons, OUTAGE_MAX, Output, Plan, Signals, Task, connect, own_lease, status_of, work};
 use crate::{duration, exit, other_lease, status, textfile};
 
-/// How long a scheduled job waits for endpoints: it should outlast an outage, and somebody must hear of a wrong
-/// address the same night.
-const JOB_OUTAGE_MAX: Duration = Duration::from_secs(3_600);
 /// The longest default wait of a job with a minimum interval.
 const INTERVAL_WAIT_MAX: Duration = Duration::from_secs(600);
 
@@ -31,17 +29,16 @@ const REREAD_EVERY: Duration = Duration::from_millis(20);
 #[derive(Debug, Args)]
 #[command(override_usage = "leasehold run [OPTIONS] <NAME> -- <COMMAND>...")]
 #[command(after_long_help = exit::HELP, after_help = exit::SHORT_HELP)]
-#[command(group = ArgGroup::new("schedule"))]
 pub(crate) struct RunArgs {
     /// The lease's name: any text without white space, up to 1,024 bytes; letter case counts
     name: String,
     #[command(flatten)]
     task: Task,
     /// Give up if another process still holds the lease after this time [default: wait forever; half of
-    /// --min-interval, but 10m at most; or the --once-per period]
+    /// --min-interval, but 10m at most]
     ///
     /// If endpoints do not answer when this command starts, it waits for them for the same time. Without this
-    /// option, it waits for a minute; a scheduled job waits as long as for the lease, but for an hour at most.
+    /// option, it waits for a minute; a scheduled job waits as long as for the lease.
     #[arg(short, long, value_name = "TIME", value_parser = duration::parse)]
     wait: Option<Duration>,
     /// Give up at once if another process holds the lease
@@ -57,25 +54,18 @@ pub(crate) struct RunArgs {
     /// schedule's period
     ///
     /// AN INTERVAL AS LONG AS THE SCHEDULE'S PERIOD WOULD SKIP EVERY OTHER RUN. For a nightly job, use 1h. A refused call
-    /// runs nothing and exits with 0, even if COMMAND was short or failed.
-    #[arg(long, value_name = "TIME", value_parser = duration::parse, group = "schedule")]
+    /// runs nothing. It exits with 122 if the run that has started has failed, and otherwise with 0.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     min_interval: Option<Duration>,
-    /// For workers that call all the time: start COMMAND once in each such period
-    ///
-    /// The other calls run nothing and exit with 0. This is not a minimum interval: the schedule is inferred from earlier
-    /// calls, and COMMAND can start again after half a period. A call by hand can cancel the next run, so for cron,
-    /// prefer --min-interval.
-    #[arg(long, value_name = "TIME", value_parser = duration::parse, group = "schedule")]
-    once_per: Option<Duration>,
-    /// With --min-interval or --once-per: what to do if the job's last start is unknown
-    #[arg(long, value_name = "WHAT", default_value = "run", requires = "schedule")]
+    /// With --min-interval: what to do if the job's last start is unknown, as on a new set, or after a restart of most servers
+    #[arg(long, value_name = "WHAT", default_value = "skip", requires = "min_interval")]
     on_unknown: Unknown,
     /// Hold the lease for at least this time: if COMMAND ends earlier, `leasehold` waits
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     hold_at_least: Option<Duration>,
     /// Let this many processes run COMMAND at a time. Every caller must use the same number for this name
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]
-    #[arg(conflicts_with_all = ["min_interval", "once_per"])]
+    #[arg(conflicts_with = "min_interval")]
     holders: u16,
     /// Show the output of COMMAND only if it fails, so that cron mails nothing else
     ///
@@ -92,9 +82,9 @@ pub(crate) struct RunArgs {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Unknown {
-    /// Run COMMAND, perhaps a second time
+    /// Run COMMAND, perhaps a second time; for jobs that are safe to repeat
     Run,
-    /// Exit with the status for a held lease
+    /// Say why, and exit with the status for a held lease
     Skip,
 }
 
@@ -122,7 +112,7 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
         task: &args.task,
         output: &output,
         wait: wait.saturating_sub(begun.elapsed()),
-        is_scheduled: args.schedule_option().is_some(),
+        is_scheduled: args.min_interval.is_some(),
         daemons: Daemons::Spared,
     };
     let mut holder = None;
@@ -141,30 +131,32 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
                 output.show();
             }
             if let (Some(path), Some(time)) = (&args.textfile, work.time)
-                && let Err(error) = textfile::write(path, &args.name, args.once_per, time, work.status)
+                && let Err(error) = textfile::write(path, &args.name, time, work.status)
             {
                 log!("cannot write {}: {error}", path.display());
             }
             work.status
         }
-        Err(error @ AcquireError::AlreadyStarted { .. }) => {
+        Err(error @ AcquireError::AlreadyStarted { fencing_token, .. }) => {
+            let failed =
+                OptionFuture::from(fencing_token.map(|token| admin::failed_run(&client, &args.name, token)))
+                    .await
+                    .flatten();
+            failed.iter().for_each(|run| tell_failure(&args.name, run));
             // Print this only for people, because cron would mail it.
             if io::stderr().is_terminal() {
-                log!("{error}");
+                if failed.is_none() {
+                    log!("{error}");
+                }
                 let status = admin::status(&builder, Some(&args.name), 1).await;
                 if let Some(lease) = status.as_ref().ok().and_then(|status| status.leases.first()) {
                     status::print_run(lease, print_error);
                 }
             }
-            0
+            if failed.is_some() { exit::HELD } else { 0 }
         }
-        // The client's warning has said for how long.
-        Err(AcquireError::StartUnknown { name, .. }) => {
-            log!(
-                "job {name:?} may have started already: the set is new, or endpoints have restarted, lost data or could not be \
-                 read. To start it once, check that it has not run, and then run it without {}",
-                args.schedule_option().unwrap_or_default()
-            );
+        Err(AcquireError::StartUnknown { name, cause, left, was_first_request, .. }) => {
+            tell_doubt(&name, &cause, left, was_first_request);
             args.conflict_exit_code
         }
         Err(AcquireError::Held { name, .. }) if plan.is_scheduled => {
@@ -185,6 +177,40 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
     Ok(status)
 }
 
+/// A retry must not pass for a success.
+fn tell_failure(name: &str, run: &admin::JobRun) {
+    let end = run.end.map_or_else(
+        || "has lost its lease, and recorded no end".to_owned(),
+        |(_, status)| format!("has failed with status {status}"),
+    );
+    log!(
+        "job {name:?} is not started again within its interval, although its run of {} by {} {end}. Check how far that got, and \
+         then run it without --min-interval",
+        status::timestamp(run.started),
+        run.runner
+    );
+}
+
+fn tell_doubt(name: &str, cause: &str, left: Duration, was_first_request: bool) {
+    let end = match left {
+        Duration::ZERO => "The next call can tell again".to_owned(),
+        left => format!(
+            "That lasts until {} at the latest",
+            status::timestamp(SystemTime::now() + left + Duration::from_secs(1))
+        ),
+    };
+    let line = if was_first_request {
+        ". This call was the first request since, so the wait has only begun. Next time, this line in a crontab begins it \
+         earlier: */10 * * * * /usr/local/bin/leasehold run warm-up --wait 5m -- true"
+    } else {
+        ""
+    };
+    log!(
+        "job {name:?} is skipped, because it may have started already: {cause}. {end}. To run it now, check that it has not run, \
+         and leave out --min-interval{line}"
+    );
+}
+
 /// The machine that has won the race for the lease records its start a moment later. Returns the error that says so.
 async fn find_start(request: &LeaseRequest) -> Option<AcquireError> {
     let look = async {
@@ -199,14 +225,9 @@ async fn find_start(request: &LeaseRequest) -> Option<AcquireError> {
 }
 
 impl RunArgs {
-    /// The option that makes this a scheduled job, if any.
-    fn schedule_option(&self) -> Option<&'static str> {
-        self.min_interval.map(|_| "--min-interval").or_else(|| self.once_per.map(|_| "--once-per"))
-    }
-
     /// How long a scheduled job waits by default.
     fn job_wait(&self) -> Option<Duration> {
-        self.min_interval.map(|interval| INTERVAL_WAIT_MAX.min(interval / 2)).or(self.once_per)
+        self.min_interval.map(|interval| INTERVAL_WAIT_MAX.min(interval / 2))
     }
 
     /// How long to wait for the lease.
@@ -217,11 +238,10 @@ impl RunArgs {
 
     /// How long to wait for endpoints when this command starts.
     fn outage_max(&self) -> Duration {
-        match (self.wait, self.job_wait()) {
-            _ if self.nonblock => Duration::ZERO,
-            (Some(wait), _) => wait,
-            (None, Some(wait)) => wait.min(JOB_OUTAGE_MAX),
-            (None, None) => OUTAGE_MAX,
+        if self.nonblock {
+            Duration::ZERO
+        } else {
+            self.wait.or_else(|| self.job_wait()).unwrap_or(OUTAGE_MAX)
         }
     }
 
@@ -235,9 +255,6 @@ impl RunArgs {
         }
         if let Some(interval) = self.min_interval {
             request = request.min_interval(interval);
-        }
-        if let Some(period) = self.once_per {
-            request = request.once_per(period);
         }
         request.on_unknown(match self.on_unknown {
             Unknown::Run => OnUnknown::Run,
@@ -269,10 +286,8 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_address_is_reported_within_an_hour_unless_somebody_asks_for_more() {
+    fn a_wrong_address_is_reported_within_a_minute_unless_somebody_asks_for_more() {
         let outage_max = |options: &str| parse(options).outage_max().as_secs();
-        let options =
-            ["", "--once-per 5m", "--once-per 24h", "--once-per 24h --wait 2h", "--once-per 24h --nonblock"];
-        assert_eq!(options.map(outage_max), [60, 300, 3_600, 7_200, 0]);
+        assert_eq!(["", "--wait 2h", "--nonblock"].map(outage_max), [60, 7_200, 0]);
     }
 }

@@ -163,6 +163,9 @@ pub(crate) fn print_run(lease: &LeaseReport, print: fn(Arguments<'_>)) {
             )
         }
         None if is_running(run, lease) => "not yet: it is running".to_owned(),
+        None if has_left(run, lease) && run.awaits_end => {
+            "never: its lease is over, and it recorded no end".to_owned()
+        }
         None if has_left(run, lease) => {
             "no longer running; no end was recorded, so it may have finished or crashed".to_owned()
         }
@@ -174,9 +177,9 @@ pub(crate) fn print_run(lease: &LeaseReport, print: fn(Arguments<'_>)) {
         Some(left) => print(format_args!("  next start   in {} at the earliest", hours_and_minutes(left))),
         None => {}
     }
-    print(format_args!("  not shown    runs without --min-interval or --once-per, such as a rerun by hand"));
+    print(format_args!("  not shown    runs without --min-interval, such as a rerun by hand"));
     print(format_args!(
-        "  once more    first check that the work is not done yet, then leave out --min-interval or --once-per"
+        "  once more    first check that the work is not done yet, then leave out --min-interval"
     ));
 }
 
@@ -240,7 +243,7 @@ fn age(since: SystemTime) -> Duration {
 }
 
 /// A time in UTC, to the second.
-fn timestamp(at: SystemTime) -> String {
+pub(crate) fn timestamp(at: SystemTime) -> String {
     let seconds = at.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let at = i64::try_from(seconds).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     at.map_or_else(|| "-".to_owned(), |at| at.to_string())

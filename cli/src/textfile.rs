@@ -12,15 +12,9 @@ const PERIOD: &str = "leasehold_job_period_seconds";
 /// How often a job should succeed if nobody says so.
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Replaces the file atomically. After a failure, the file keeps the time of the last success. After a run
-/// without a period, which may be an extra one by hand, it keeps the period. A minimum interval is no period: it is much shorter.
-pub(crate) fn write(
-    path: &Path,
-    name: &str,
-    period: Option<Duration>,
-    time: Duration,
-    status: u8,
-) -> io::Result<()> {
+/// Replaces the file atomically. After a failure, the file keeps the time of the last success. It always
+/// keeps the period. A minimum interval is no period: it is much shorter.
+pub(crate) fn write(path: &Path, name: &str, time: Duration, status: u8) -> io::Result<()> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let name = name.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
     let labels = format!("{{name=\"{name}\"}}");
@@ -30,8 +24,7 @@ pub(crate) fn write(
         value.map(|value| value.trim().to_owned())
     };
     let success = if status == 0 { Some(now.to_string()) } else { kept(SUCCESS) };
-    let seconds = |period: Duration| period.as_secs_f64().to_string();
-    let period = period.map(seconds).or_else(|| kept(PERIOD)).unwrap_or_else(|| seconds(DAY));
+    let period = kept(PERIOD).unwrap_or_else(|| DAY.as_secs().to_string());
     let metrics = [
         (
             "leasehold_job_last_end_timestamp_seconds",
@@ -47,7 +40,7 @@ pub(crate) fn write(
         ("leasehold_job_last_exit_status", "The job's exit status.", Some(status.to_string())),
         (
             PERIOD,
-            "How often the job should succeed on any machine: the time of --once-per, or a day.",
+            "How often the job should succeed on any machine: a day, unless this file had another period.",
             Some(period),
         ),
     ];

@@ -48,7 +48,7 @@
 //! | one holder | [`Client::lease`], [`LeaseRequest`] |
 //! | one leader | [`Client::elect`] |
 //! | up to N holders, several names | [`LeaseRequest::holders`], [`LeaseRequest::and`] |
-//! | a scheduled job that only one machine starts | [`LeaseRequest::min_interval`], [`LeaseRequest::once_per`] |
+//! | a scheduled job that only one machine starts | [`LeaseRequest::min_interval`] |
 //! | to know when a lease ends, and why | [`LeaseHandle::lost`], [`LossReason`] |
 //! | tests without servers | [`memory`] |
 //!

@@ -11,7 +11,7 @@ use crate::acquirer::Acquirer;
 use crate::error::{AcquireError, ConfigError, NAMES_MAX};
 use crate::lease::{Lease, LeaseHandle};
 use crate::recipes::holders::take_slot;
-use crate::recipes::schedule::{self, OnUnknown, Schedule, Spacing, StartGate, take_to_start};
+use crate::recipes::schedule::{self, OnUnknown, Schedule, StartGate, take_to_start};
 use crate::recipes::several_names::{Names, take_all};
 use crate::recipes::slot_queue::SlotQueues;
 use crate::runtime::router::Router;
@@ -31,12 +31,13 @@ pub struct LeaseRequest {
     holders: u16,
     slot_queues: Arc<SlotQueues>,
     wait: Duration,
-    /// For a scheduled job: its interval or its period, and what to do if its last start may be forgotten.
+    /// For a scheduled job: its interval, and what to do if its last start may be forgotten.
     min_interval: Option<Duration>,
-    once_per: Option<Duration>,
     on_unknown: OnUnknown,
     /// When the job was due, if the caller has waited for endpoints since.
     pub(crate) asked: Option<Moment>,
+    /// Whether the caller records how the job ends.
+    pub(crate) records_end: bool,
 }
 
 impl LeaseRequest {
@@ -49,9 +50,9 @@ impl LeaseRequest {
             slot_queues: Arc::clone(slot_queues),
             wait: router.common.config.limits.wait,
             min_interval: None,
-            once_per: None,
             on_unknown: OnUnknown::default(),
             asked: None,
+            records_end: false,
         }
     }
 
@@ -96,8 +97,7 @@ impl LeaseRequest {
     /// swap places. Callers with a schedule are outside that order.
     ///
     /// With more, each holder has a name and tokens of its own: `import.1`, `import.2` and so on, as with
-    /// `leasehold run --holders`. With [`min_interval`](Self::min_interval) or [`once_per`](Self::once_per), as many starts
-    /// are granted in each interval or period.
+    /// `leasehold run --holders`. With [`min_interval`](Self::min_interval), as many starts are granted in each interval.
     ///
     /// With [`and`](Self::and), the request fails with [`ConfigError::HoldersOfSeveralNames`]. Take a slot, and then the other name:
     ///
@@ -178,8 +178,8 @@ impl LeaseRequest {
     /// * A refused caller does not move the last start.
     /// * A shorter interval applies at once, and a longer one from the next start.
     /// * With [several names](Self::and), the first one identifies the job.
-    /// * Requests with neither this setting nor [`once_per`](Self::once_per) ignore earlier starts. Those with both fail with
-    ///   [`ConfigError::IntervalAndPeriod`].
+    /// * Requests without this setting ignore earlier starts.
+    /// * If the servers cannot rule out a start, as on a new set, the caller gets [`AcquireError::StartUnknown`].
     /// * An acquisition that is dropped while it records the start may count as a start.
     ///
     /// ```
@@ -204,50 +204,8 @@ impl LeaseRequest {
         self
     }
 
-    /// For workers that ask all the time, and want one run in each period: grants the lease once for each tick of a schedule, to
-    /// the first machine that asks. The others get [`AcquireError::AlreadyStarted`], even if the job was short, failed or crashed.
-    ///
-    /// The period is 1 s to 31 days. The client infers the ticks from earlier calls, so if a timer or cron starts your job,
-    /// prefer [`min_interval`](Self::min_interval). An uneven schedule needs its shortest gap as the period.
-    ///
-    /// * One of all calls for a tick starts the job, even if calls are up to half a period late. But one start off
-    ///   schedule shifts the ticks for good, and then calls must be less than four tenths of a period late.
-    /// * A start blocks other starts for nine tenths of the period, so the next tick may come early.
-    /// * A start that is up to half a period late does not block the next tick, because endpoints remember
-    ///   when the previous tick was. If there was no previous tick, a call at least half a period after the
-    ///   first start counts as the next tick. That holds again after every gap, but not on a new set.
-    /// * If callers ask between ticks, for example every minute, each start blocks the job for nine tenths of
-    ///   the period.
-    ///
-    /// With [several names](Self::and), the first one identifies the job: `a` and `b` is another job than `b` and `a`.
-    ///
-    /// Requests without this setting ignore earlier starts. An acquisition that is dropped while it records the start may
-    /// count as a start.
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let endpoints = leasehold::memory::MemoryEndpoints::new(3)?;
-    /// # let locks = leasehold::Client::builder().memory(&endpoints).connect().await?;
-    /// use leasehold::{AcquireError, RunOutcome};
-    ///
-    /// // Each machine runs this every five minutes.
-    /// match locks.lease("report").once_per(Duration::from_secs(300)).run(|_| async { /* work */ }).await {
-    ///     Ok(RunOutcome::Done { .. }) | Err(AcquireError::AlreadyStarted { .. }) => {}
-    ///     Ok(RunOutcome::Lost(reason)) => return Err(format!("the report may be unfinished: {reason}").into()),
-    ///     Err(error) => return Err(error.into()),
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub const fn once_per(mut self, period: Duration) -> Self {
-        self.once_per = Some(period);
-        self
-    }
-
-    /// With [`min_interval`](Self::min_interval) or [`once_per`](Self::once_per): whether to start the job if its last
-    /// start is unknown. Default: [`OnUnknown::Run`].
+    /// With [`min_interval`](Self::min_interval): whether to start the job if its last start is unknown. Default:
+    /// [`OnUnknown::Skip`].
     pub const fn on_unknown(mut self, on_unknown: OnUnknown) -> Self {
         self.on_unknown = on_unknown;
         self
@@ -261,20 +219,15 @@ impl LeaseRequest {
         }
     }
 
-    fn schedule(&self) -> Result<Option<Schedule>, ConfigError> {
-        let spacing = match (self.min_interval, self.once_per) {
-            (None, None) => return Ok(None),
-            (Some(interval), None) => Spacing::Interval(interval),
-            (None, Some(period)) => Spacing::Period(period),
-            (Some(_), Some(_)) => return Err(ConfigError::IntervalAndPeriod),
-        };
+    fn schedule(&self) -> Option<Schedule> {
+        let (interval, on_unknown, records_end) = (self.min_interval?, self.on_unknown, self.records_end);
         let asked = self.asked.unwrap_or_else(|| self.acquirer.router.common.now());
-        Ok(Some(Schedule { spacing, on_unknown: self.on_unknown, asked }))
+        Some(Schedule { interval, on_unknown, asked, records_end })
     }
 
     /// Fails if this is a scheduled job that has started already. It takes no lease.
     pub(crate) async fn check_start(&self) -> Result<(), AcquireError> {
-        let Some(schedule) = self.schedule()? else { return Ok(()) };
+        let Some(schedule) = self.schedule() else { return Ok(()) };
         schedule::check(&self.acquirer.router, &self.name.clone()?, schedule).await
     }
 
@@ -302,7 +255,7 @@ impl LeaseRequest {
     /// The [`AcquireError`] of the last attempt when the wait is over, or at once if another attempt cannot
     /// help.
     pub async fn acquire(self) -> Result<Lease, AcquireError> {
-        let schedule = self.check_names().and_then(|()| self.schedule());
+        let schedule = self.check_names().map(|()| self.schedule());
         let acquire = || async {
             let names = Names { first: self.name.clone()?, others: self.others };
             let schedule = schedule?;

@@ -149,7 +149,7 @@ fn a_client_made_before_the_fork_says_so_at_once() {
             let used = async {
                 let refused = client.lease("other").acquire().await;
                 assert!(matches!(refused, Err(AcquireError::Forked)), "{refused:?}");
-                let daily = client.lease("other").once_per(Duration::from_secs(86_400)).acquire().await;
+                let daily = client.lease("other").min_interval(Duration::from_secs(86_400)).acquire().await;
                 assert!(matches!(daily, Err(AcquireError::Forked)), "{daily:?}");
                 assert!(matches!(lease.renew().await, Err(RenewError::Forked { .. })));
                 assert!(matches!(lease.validate().await, Err(ValidateError::Forked { .. })));

@@ -32,7 +32,7 @@ def test_a_new_client_gives_up_whatever_its_wait(start: Start, options: str, rig
 
 def test_every_call_names_a_wrong_password(start: Start) -> None:
     locks = Client(start("--requirepass", "word").url, connect_timeout=PATIENCE_S)
-    job = locks.lease("job", once_per=3600, wait=math.inf)
+    job = locks.lease("job", min_interval=3600, wait=math.inf)
     for call in locks.declare_new, lambda: locks.holder("job"), job.__enter__:
         with pytest.raises(AccessDenied):
             call()

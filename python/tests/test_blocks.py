@@ -56,9 +56,9 @@ def test_so_many_may_hold_a_lease(locks: Client) -> None:
 
 
 def test_a_job_starts_once_in_its_period(locks: Client) -> None:
-    with locks.lease("report", once_per=timedelta(days=1), wait=math.inf):
+    with locks.lease("report", min_interval=timedelta(days=1), wait=math.inf):
         pass
-    with pytest.raises(AlreadyStarted), locks.lease("report", once_per=timedelta(days=1)):
+    with pytest.raises(AlreadyStarted), locks.lease("report", min_interval=timedelta(days=1)):
         pass
 
 

@@ -15,7 +15,7 @@ def refusal(locks: Client, wait: float = 0, kind: type[Error] = NoQuorum, ttl: f
     with pytest.raises(kind) as refused, locks.lease("job", wait=wait, ttl=ttl):
         pass
     told = str(refused.value)
-    assert not re.search(r"`leasehold |builder|::|members new|declare_new|--", told), told
+    assert not re.search(r"`leasehold |builder|::|members new|declare_new|--", re.sub("`python -m .*?`", "", told)), told
     return told
 
 
@@ -42,7 +42,7 @@ def test_a_wrong_password_names_the_arguments(start: Start) -> None:
 
 
 def test_an_empty_server_is_never_advised_to_skip_its_quarantine(start: Start) -> None:
-    locks = Client(start().url)
+    locks = Client(start().url, auto_create=True)
     eventually(lambda: "no record of earlier votes" in refusal(locks))
 
 
@@ -77,7 +77,7 @@ def test_the_first_error_names_an_eviction_of_keys_that_predate_the_policy(start
 
 def test_waiting_until_ready_names_what_it_waited_for(start: Start) -> None:
     with pytest.raises(NoQuorum, match="it has no record of earlier votes; so"):
-        asyncio.run(Client(start().url).await_until_ready(3))
+        asyncio.run(Client(start().url, auto_create=True).await_until_ready(3))
     with pytest.raises(AccessDenied, match="refused: WRONGPASS"):
         Client(start("--requirepass", "s3cret").url, password="wrong").wait_until_ready(math.inf)
 
@@ -92,7 +92,7 @@ def test_a_cache_gets_one_warning_while_it_has_room(
         import logging, redis
         logging.basicConfig(stream=sys.stdout)
         url = {start("--maxmemory", memory, "--maxmemory-policy", policy).url!r}
-        locks = leasehold.Client(url, connect_timeout={PATIENCE_S}, request_timeout=4)
+        locks = leasehold.Client(url, auto_create=False, connect_timeout={PATIENCE_S}, request_timeout=4)
         locks.declare_new()
         for _ in range(2):
             redis.from_url(url).client_kill_filter(_type="normal")
@@ -142,7 +142,7 @@ def test_a_replica_names_what_allows_it(start: Start) -> None:
     start("--bind", "127.0.0.1", "--port", str(free_port()), "--replicaof", "127.0.0.1", str(port))
     eventually(lambda: "state=online" in server.ask("INFO replication"))
     blank = Client(server.url, namespace="blank")
-    eventually(lambda: "a client with failovers=True" in refusal(blank))
+    eventually(lambda: re.search("python -m leasehold create .* --failovers --namespace blank", refusal(blank)))
     assert "call allow_failovers() once" in refusal(locks, wait=0.5)
     locks.allow_failovers()
     with locks.lease("job", wait=2 * PATIENCE_S):
@@ -151,12 +151,12 @@ def test_a_replica_names_what_allows_it(start: Start) -> None:
 
 def test_a_client_that_creates_no_set_says_what_to_check(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     server = start()
-    locks = Client(server.url, auto_create=False, connect_timeout=PATIENCE_S)
-    eventually(lambda: "its namespace and its database" in refusal(locks))
+    locks = Client(server.url, connect_timeout=PATIENCE_S)
+    eventually(lambda: "check the URLs first" in refusal(locks))
     monkeypatch.setenv("LEASEHOLD_ENDPOINTS", server.url)
     monkeypatch.setenv("LEASEHOLD_AUTO_CREATE", "off")
     from_variables = Client()
-    eventually(lambda: "this client creates none" in refusal(from_variables))
+    eventually(lambda: "python -m leasehold create" in refusal(from_variables))
     assert " set=- " in server.ask("GET lh:member")
     declared(server)
     assert_free(locks, "job")
@@ -164,11 +164,9 @@ def test_a_client_that_creates_no_set_says_what_to_check(start: Start, monkeypat
     assert "must be on or off" in refusal(Client(), kind=ConfigError)
 
 
-def test_a_client_that_creates_no_set_is_shown_no_way_around_a_quarantine(start: Start) -> None:
+def test_a_client_is_shown_no_way_around_a_quarantine(start: Start) -> None:
     server = start()
-    creator = Client(server.url, connect_timeout=PATIENCE_S)
-    eventually(lambda: "fresh_namespace" in refusal(creator))
-    locks = Client(server.url, auto_create=False, connect_timeout=PATIENCE_S)
+    locks = Client(server.url, auto_create=True, connect_timeout=PATIENCE_S)
     eventually(lambda: "Wait for longer than the quarantine" in refusal(locks))
     with pytest.raises(Error, match="is not new") as raised:
         locks.declare_new()
@@ -188,19 +186,19 @@ def test_no_url_says_to_pass_one(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
     assert "pass its URL" in refusal(Client(), kind=ConfigError)
 
 
-def test_a_job_may_be_skipped_if_its_last_start_is_forgotten(start: Start, caplog: pytest.LogCaptureFixture) -> None:
-    server = start()
+def test_a_job_is_skipped_if_its_last_start_is_forgotten(start: Start, caplog: pytest.LogCaptureFixture) -> None:
+    server = start("--appendonly", "yes")
     locks = declared(server, max_ttl=1)
-    with locks.lease("job", once_per=3600, on_unknown="skip"):
+    with locks.lease("job", min_interval=3600):
         pass
     server.restart()
     # An empty server has forgotten its longest TTL too, and so stays in quarantine for up to 32 s.
-    skipping = locks.lease("job", once_per=3600, on_unknown="skip", wait=32 + PATIENCE_S)
-    with pytest.raises(AlreadyStarted, match="may have started") as skipped, skipping:
+    skipping = locks.lease("job", min_interval=3600, wait=32 + PATIENCE_S)
+    with pytest.raises(StartUnknown, match="may have started") as skipped, skipping:
         pass
-    assert isinstance(skipped.value, StartUnknown)
-    eventually(lambda: "stays unknown for up to 54 min" in caplog.text)
-    with locks.lease("job", once_per=3600) as lease:
+    assert not isinstance(skipped.value, AlreadyStarted)
+    eventually(lambda: "lasts for up to 1 h 0 min" in caplog.text)
+    with locks.lease("job", min_interval=3600, on_unknown="run") as lease:
         assert lease.is_valid()
     with pytest.raises(ConfigError, match='"run" or "skip"'):
         locks.lease("job", on_unknown="never")  # type: ignore[arg-type]

@@ -13,7 +13,7 @@ def test_no_loss_of_data_costs_a_quarantine(start: Start, failovers: bool) -> No
     for fault in lambda: None, lambda: server.ask("FLUSHALL"), server.restart, lambda: None:
         with fresh_namespace():
             fault()
-            with locks.lease("job", once_per=3600, wait=0) as lease:
+            with locks.lease("job", min_interval=3600, wait=0) as lease:
                 assert lease.is_valid()
 
 

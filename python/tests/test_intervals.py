@@ -34,14 +34,12 @@ def test_doubt_lasts_one_interval(start: Start, caplog: pytest.LogCaptureFixture
     locks = Client(server.url, max_ttl=1, connect_timeout=PATIENCE_S, request_timeout=4)
     locks.declare_new()
     server.restart()
-    with pytest.raises(StartUnknown), locks.lease("job", min_interval=3600, on_unknown="skip", wait=32 + PATIENCE_S):
+    with pytest.raises(StartUnknown), locks.lease("job", min_interval=3600, wait=32 + PATIENCE_S):
         pass
-    eventually(lambda: "stays unknown for up to 1 h 0 min" in caplog.text)
+    eventually(lambda: "lasts for up to 1 h 0 min" in caplog.text)
 
 
 def test_wrong_settings_are_refused(locks: Client) -> None:
-    with pytest.raises(ConfigError, match="exclude each other"), locks.lease("job", min_interval=60, once_per=60):
-        pass
     with pytest.raises(ConfigError, match="500 ms; it must be 1 s to 31 days"), locks.lease("job", min_interval=0.5):
         pass
     with pytest.raises(ConfigError, match="min_interval"):

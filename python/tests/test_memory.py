@@ -28,9 +28,9 @@ def test_each_block_has_new_servers_and_the_real_ones_return(locks: Client) -> N
         for _ in range(2):
             with in_memory():
                 assert_free(locks, "job")
-                with locks.lease("report", once_per=3600):
+                with locks.lease("report", min_interval=3600):
                     pass
-                with pytest.raises(AlreadyStarted), locks.lease("report", once_per=3600):
+                with pytest.raises(AlreadyStarted), locks.lease("report", min_interval=3600):
                     pass
                 locks.shutdown(0)
         assert real.is_valid()

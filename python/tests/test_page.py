@@ -74,18 +74,6 @@ def test_the_digest_goes_out_once_a_day(page: dict[str, Any], capsys: pytest.Cap
     assert capsys.readouterr().out.count("sending") == 2
 
 
-def test_once_per_can_grant_again_before_its_period_is_over() -> None:
-    def start_job() -> bool:
-        with locks.lease("job", once_per=4):
-            return True
-
-    locks = Client()
-    with in_memory(), locks.lease("clock") as clock:
-        assert start_job() and not clock.wait_lost(2.5) and start_job()
-        with pytest.raises(AlreadyStarted):
-            start_job()
-
-
 def test_the_fixture_works_under_pytest(launch: Launch, tmp_path: Path) -> None:
     file = tmp_path / "test_mine.py"
     file.write_text(f"import leasehold\nlocks = leasehold.Client('unix://{tmp_path}/absent')\n{BLOCKS[-1]}")

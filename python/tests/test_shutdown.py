@@ -19,12 +19,12 @@ def test_a_shutdown_ends_held_leases_and_refuses_new_ones(locks: Client) -> None
         pass
 
 
-@pytest.mark.parametrize("once_per", [None, 3600])
-def test_a_block_keeps_its_locks_for_three_ttls(locks: Client, servers: list[Server], once_per: int | None) -> None:
+@pytest.mark.parametrize("min_interval", [None, 3600])
+def test_a_block_keeps_its_locks_for_three_ttls(locks: Client, servers: list[Server], min_interval: int | None) -> None:
     begun, ended = threading.Event(), threading.Event()
 
     def work() -> None:
-        with locks.lease("a", "b", ttl=2, once_per=once_per) as lease:
+        with locks.lease("a", "b", ttl=2, min_interval=min_interval) as lease:
             begun.set()
             assert lease.wait_lost(PATIENCE_S) and not lease.is_valid()
             assert lease.remaining() == 0 and lease.valid_until <= time.monotonic()

@@ -24,10 +24,10 @@ pub(crate) const NEW: &str = "members new --max-ttl 10";
 pub(crate) const CREATE: &str = "members create --max-ttl 10";
 
 const NAME: &str = "account";
-const JOB: &str = "run report --once-per 24h --wait 90s -- echo ran";
-/// A job that may start again after 90 s, half of its period. The recipes for servers that stay in their set end well before that.
-const DUE_JOB: &str = "run payout --once-per 3m --on-unknown skip --wait 90s -- echo ran";
-const DUE_AFTER: Duration = Duration::from_secs(91);
+const JOB: &str = "run report --min-interval 24h --on-unknown run --wait 90s -- echo ran";
+/// A job that may start again one interval after the last quarantine of a recipe.
+const DUE_JOB: &str = "run payout --min-interval 20s --wait 90s -- echo ran";
+const DUE_AFTER: Duration = Duration::from_secs(22);
 /// Longer than two full quarantines.
 const PATIENCE: Duration = Duration::from_secs(90);
 /// How often a holder looks at its lease.
@@ -157,8 +157,8 @@ impl Scene {
     /// Follows a recipe after which the servers must remember every job, and ends the scene. The recipe returns the endpoints.
     pub(crate) fn keeping_jobs(mut self, recipe: impl FnOnce(&mut Self) -> String) -> Verdict {
         assert_eq!(leasehold(DUE_JOB, &self.urls), (true, "ran\n".to_owned()));
-        let due = Instant::now() + DUE_AFTER;
         let urls = recipe(&mut self);
+        let due = Instant::now() + DUE_AFTER;
         if runs_job(&urls) {
             return Err(format!("the job ran twice\n{}", self.read));
         }

@@ -20,7 +20,7 @@ async fn a_run_without_an_end_is_not_called_running_once_it_has_left_its_lease()
     let client = builder.connect().await.unwrap();
     let status = || text(&leasehold(&["status", "payout"], &urls));
 
-    let lease = client.lease("payout").once_per(Duration::from_secs(3_600)).acquire().await.unwrap();
+    let lease = client.lease("payout").min_interval(Duration::from_secs(3_600)).acquire().await.unwrap();
     // The client writes the record of the run in the background.
     let during = (0..100).map(|_| status()).find(|shown| shown.contains("last run")).unwrap();
     assert!(during.contains("ended        not yet: it is running") && !during.contains(GONE), "{during}");
@@ -35,8 +35,7 @@ async fn a_run_without_an_end_is_not_called_running_once_it_has_left_its_lease()
             "{shown}"
         );
         assert!(
-            shown.contains("not shown    runs without --min-interval or --once-per")
-                && shown.contains("first check"),
+            shown.contains("not shown    runs without --min-interval") && shown.contains("first check"),
             "{shown}"
         );
     }

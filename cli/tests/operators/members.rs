@@ -1,5 +1,7 @@
 //! `leasehold members`, as used by operators.
 
+use std::time::Duration;
+
 use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions, isolated};
 
 use crate::{leasehold, text};

@@ -11,7 +11,7 @@ fn run(words: &str, urls: &str) -> String {
     text(&output)
 }
 
-const JOB: &str = "run payout --once-per 1d --ttl 2s --wait 1m -- echo ran";
+const JOB: &str = "run payout --min-interval 1d --ttl 2s --wait 1m -- echo ran";
 const WITH_INTERVAL: &str = "run report --min-interval 1h --ttl 2s --wait 1m -- echo ran";
 
 /// Three servers on which both jobs have run.
@@ -37,8 +37,8 @@ fn a_start_reaches_every_server_and_outlasts_restarts_without_persistence() {
     }
     assert_eq!([JOB, WITH_INTERVAL].map(|job| run(job, &urls)), [""; 2]);
     let status = run("status payout", &urls);
-    assert!(status.contains("with status 0") && status.contains("next start   in 1"), "{status}");
-    assert!(left_ms(&servers.servers()[0], "started:payout") < 77_760_000 - 15_000);
+    assert!(status.contains("with status 0") && status.contains("next start   in 2"), "{status}");
+    assert!(left_ms(&servers.servers()[0], "started:payout") < 86_400_000 - 15_000);
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_move_takes_the_records_along_even_those_that_were_evicted() {
     let to = new.urls().join(",");
     let told = run(&format!("members move --max-ttl 2 --to {to}"), &from);
     assert!(!told.contains("may be repeated"), "{told}");
-    assert!(new.servers().iter().all(|server| left_ms(server, "started:payout@tick") > 0));
+    assert!(new.servers().iter().all(|server| left_ms(server, "started:payout") > 0));
     assert_eq!([JOB, WITH_INTERVAL].map(|job| run(job, &to)), [""; 2]);
 }
 
@@ -78,32 +78,42 @@ fn a_user_who_may_not_scan_gets_advice_and_another_mends_a_missing_record() {
 }
 
 #[test]
-fn an_unknown_last_start_is_told_on_standard_error_with_its_end() {
+fn a_job_whose_last_start_is_unknown_is_skipped_with_the_cause_its_end_and_the_ways_out() {
     let (servers, urls) = started(ServerOptions::default());
     for server in servers.servers() {
-        server.ask("DEL lh:started:payout lh:started:payout@tick lh:started:payout@open").unwrap();
+        server.ask("DEL lh:started:payout").unwrap();
         server.ask("FUNCTION FLUSH").unwrap();
     }
-    let skipping = JOB.replace(" -- ", " --on-unknown skip -- ");
-    let skipped = leasehold(&Vec::from_iter(skipping.split(' ')), &urls);
-    let told = text(&skipped);
-    assert_eq!(skipped.status.code(), Some(122), "{told}");
-    assert!(told.contains("unknown for up to 21 h 36 min") && told.contains("without --once-per"), "{told}");
-    let told = run(JOB, &urls);
-    assert!(told.starts_with("ran\n") && told.contains("may have started in this period already"), "{told}");
+    for is_first in [true, false] {
+        let skipped = leasehold(&Vec::from_iter(JOB.split(' ')), &urls);
+        let told = text(&skipped);
+        assert_eq!(skipped.status.code(), Some(122), "{told}");
+        assert!(
+            ["(it restarted", "lasts until 20", "leave out --min-interval"]
+                .iter()
+                .all(|part| told.contains(part)),
+            "{told}"
+        );
+        assert_eq!(told.contains("*/10 * * * *"), is_first, "{told}");
+    }
+    let told = run(&JOB.replace(" -- ", " --on-unknown run -- "), &urls);
+    assert!(
+        told.starts_with("ran\n") && told.contains("may have started in this interval already"),
+        "{told}"
+    );
 }
 
 #[test]
 fn machines_that_lose_the_race_with_nonblock_exit_with_0_but_not_beside_a_plain_holder() {
     let (_servers, urls) = started(ServerOptions::default());
     for job in 0..5 {
-        let words = format!("run job-{job} --once-per 1d --nonblock -- echo ran");
+        let words = format!("run job-{job} --min-interval 1d --nonblock -- echo ran");
         let outputs = std::thread::scope(|scope| {
             [(); 3].map(|()| scope.spawn(|| run(&words, &urls))).map(|call| call.join().unwrap())
         });
         assert_eq!(outputs.concat(), "ran\n");
     }
     let program = env!("CARGO_BIN_EXE_leasehold");
-    let beside = format!("run other -- {program} run other --once-per 1d --nonblock -- true");
+    let beside = format!("run other -- {program} run other --min-interval 1d --nonblock -- true");
     assert_eq!(leasehold(&Vec::from_iter(beside.split(' ')), &urls).status.code(), Some(122));
 }

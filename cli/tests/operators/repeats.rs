@@ -35,7 +35,7 @@ fn a_finished_move_keeps_its_set_and_still_saves_and_copies() {
     let (urls, words) =
         (old.urls().join(","), format!("members move --max-ttl 10 --to {}", new.urls().join(",")));
     succeed("members new", &urls);
-    succeed("run report --once-per 1d -- true", &urls);
+    succeed("run report --min-interval 1d -- true", &urls);
     assert!(!succeed(&words, &urls).contains(KEPT));
     let (first, set) = (&new.servers()[0], set_of(&new.servers()[0]));
     // As if the command had died just after the start.
@@ -51,7 +51,7 @@ fn a_finished_move_keeps_its_set_and_still_saves_and_copies() {
 fn a_repeated_move_does_not_bring_back_what_clients_have_ended_since() {
     let [old, new] = [(); 2].map(|()| Server::start(ServerOptions::default()).unwrap());
     succeed("members new", &old.url());
-    succeed("run report --once-per 1d -- true", &old.url());
+    succeed("run report --min-interval 1d -- true", &old.url());
     succeed("members new", &new.url());
     let words = format!("members move --to {}", new.url());
     succeed(&words, &old.url());

@@ -42,7 +42,7 @@ impl Named {
 fn nothing_restores_an_empty_majority_until_the_operator_says_that_the_old_servers_are_gone() {
     let set = Named::start();
     let urls = &set.urls;
-    succeed("run report --once-per 1d -- true", urls);
+    succeed("run report --min-interval 1d -- true", urls);
     set.repoint(&[1, 2]);
 
     let (has_run, error) = run("run job --wait 2s -- true", urls);

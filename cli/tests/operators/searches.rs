@@ -113,7 +113,7 @@ fn an_applications_keys_are_no_sets_and_hide_none() {
 fn a_key_that_is_not_utf_8_stops_no_scan() {
     let (old, new) = (start(), start());
     succeed("members new", &old.url());
-    succeed("run report --once-per 1d -- true", &old.url());
+    succeed("run report --min-interval 1d -- true", &old.url());
     script(
         &old,
         r"for _, key in ipairs({'session', 'lock', 'started'}) do redis.call('SET', 'lh:' .. key .. ':\255', 'x') end",
@@ -129,11 +129,11 @@ fn a_move_says_when_its_link_is_too_slow_for_a_job_and_copies_the_others() {
     let (old, new) = (start(), start());
     let link = Proxy::start(new.port()).unwrap();
     succeed("members new", &old.url());
-    succeed("run often --once-per 1m -- true", &old.url());
-    succeed("run seldom --once-per 1d -- true", &old.url());
+    succeed("run often --min-interval 1m -- true", &old.url());
+    succeed("run seldom --min-interval 1d -- true", &old.url());
     link.begin(LinkDirection::Both, LinkFault::Latency(Delay::Constant(Duration::from_millis(150))));
     let told = succeed(&format!("members move --to {}", link.url()), &old.url());
-    assert!(told.contains("may be repeated") && told.contains("too long for the period"), "{told}");
+    assert!(told.contains("may be repeated") && told.contains("too long for the interval"), "{told}");
     assert!(new.says("GET lh:started:seldom", "period=") && !new.says("GET lh:started:often", "period="));
 }
 

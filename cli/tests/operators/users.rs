@@ -193,7 +193,7 @@ fn a_server_that_starts_with_the_printed_file_is_never_open() {
     let mut server = isolated("redis-server");
     server.args(["--port", "0", "--unixsocket"]).arg(&socket).arg("--aclfile").arg(file).current_dir(&home);
     let mut server = server.stdout(std::process::Stdio::null()).spawn().unwrap();
-    let started = leasehold_test_servers::wait_until("it listens", || socket.exists());
+    let started = wait_until("it listens", || socket.exists());
     let create = |login: &[(&str, &str)]| {
         let mut command = isolated(env!("CARGO_BIN_EXE_leasehold"));
         command.args(["members", "create", "--endpoints", &format!("unix://{}", socket.display())]);
@@ -205,8 +205,5 @@ fn a_server_that_starts_with_the_printed_file_is_never_open() {
     server.kill().unwrap();
     server.wait().unwrap();
     started.unwrap();
-    assert!(
-        crate::text(&stranger).contains("NOAUTH") && operator.status.success(),
-        "{stranger:?} {operator:?}"
-    );
+    assert!(text(&stranger).contains("NOAUTH") && operator.status.success(), "{stranger:?} {operator:?}");
 }

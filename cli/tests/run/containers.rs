@@ -40,7 +40,7 @@ fn a_machine_whose_watchdogs_cannot_start_leaves_a_scheduled_job_to_the_others()
     if without_proc("true").0 != 0 {
         return skip("this user cannot start a container; allow user namespaces");
     }
-    let job = "leasehold run report --once-per 1h -- echo ran";
+    let job = "leasehold run report --min-interval 1h -- echo ran";
     let (status, said) = without_proc(job);
     assert!(
         status == 126 && said.contains("watchdogs did not start") && said.contains("/proc"),

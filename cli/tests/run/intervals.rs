@@ -71,14 +71,14 @@ fn a_call_that_connects_for_longer_than_its_interval_does_not_know_the_last_star
     for said in [scene.read("run"), scene.read("skip")] {
         assert!(said.contains("could not read its last start for longer than its interval"), "{said}");
     }
-    assert!(scene.read("skip").contains("without --min-interval"));
+    assert!(scene.read("skip").contains("leave out --min-interval"));
 }
 
 #[test]
 fn a_run_that_an_overrun_cancels_names_the_holder() {
     let scene = Scene::new();
     let _overrun = scene.start(&["run", "report", "--", "sh", "-c", "echo started; sleep 60"]);
-    for options in ["--min-interval 2s", "--min-interval 1h --nonblock", "--once-per 1h --nonblock"] {
+    for options in ["--min-interval 2s", "--min-interval 1h --nonblock"] {
         let (status, said) = scene.run(&format!("leasehold run report {options} -- echo ran"));
         let told = "this run of job \"report\" is skipped, because its lease was still held by sh on ";
         assert!(status == 122 && said.contains(told) && said.contains(", process "), "{options}: {said}");
@@ -104,11 +104,10 @@ fn the_interval_is_never_written_as_the_period() {
 fn wrong_options_are_refused_and_the_help_warns() {
     let scene = Scene::new();
     for (options, status, text) in [
-        ("--min-interval 1h --once-per 1d", 125, "cannot be used with"),
         ("--min-interval 1h --holders 2", 125, "cannot be used with"),
         ("--on-unknown skip", 125, "--min-interval"),
         ("--min-interval 32d", 125, "is 32 days; it must be 1 s to 31 days"),
-        ("--once-per 500ms", 125, "is 500 ms; it must be 1 s to 31 days"),
+        ("--min-interval 500ms", 125, "is 500 ms; it must be 1 s to 31 days"),
         ("--help", 0, "WOULD SKIP EVERY OTHER RUN"),
     ] {
         let (found, said) = scene.run(&format!("leasehold run report {options} -- true"));

@@ -12,6 +12,7 @@ mod loss;
 #[cfg(target_os = "linux")]
 mod remote;
 mod renewals;
+mod retries;
 mod schedule;
 mod sessions;
 mod signals;

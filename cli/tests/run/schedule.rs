@@ -21,8 +21,8 @@ fn starts(scene: &Scene, options: &str) -> usize {
 fn a_short_job_runs_once_in_the_fleet() {
     let scene = Scene::new();
     assert_eq!(starts(&scene, ""), 3, "a lease alone does not help");
-    assert_eq!(starts(&scene, "--once-per 5m"), 1);
-    assert_eq!(starts(&scene, "--once-per 5m"), 0, "the period is not over");
+    assert_eq!(starts(&scene, "--min-interval 5m"), 1);
+    assert_eq!(starts(&scene, "--min-interval 5m"), 0, "the interval is not over");
     assert_eq!(starts(&scene, "--hold-at-least 5s --nonblock -E 0 2>/dev/null"), 1);
 }
 
@@ -34,7 +34,7 @@ fn a_job_outlasts_an_outage_at_its_start() {
         server.pause().unwrap();
     }
     let job = scene
-        .shell("exec leasehold run report --once-per 1h -- echo ran 2>said")
+        .shell("exec leasehold run report --min-interval 1h -- echo ran 2>said")
         .stdout(Stdio::piped())
         .spawn();
     thread::sleep(Duration::from_millis(5_500));
@@ -55,7 +55,7 @@ fn people_see_who_ran_a_job_last_and_how_it_ended() {
     let (status, before) = scene.run(look);
     assert!(status == 0 && !before.contains("last run"), "{before}");
     let (status, text) =
-        scene.run(&format!("leasehold run report --once-per 1h -- sh -c '{look}; exit 3' || {look}"));
+        scene.run(&format!("leasehold run report --min-interval 1h -- sh -c '{look}; exit 3' || {look}"));
     let (during, after) = text.split_once("nobody holds it").unwrap();
     assert!(status == 0 && during.contains("ended        not yet: it is running"), "{text}");
     assert!(after.contains("by           sh on ") && after.contains("with status 3 after"), "{text}");
@@ -76,10 +76,6 @@ fn a_job_leaves_metrics_for_the_node_exporter() {
     let bad = scene.read("report.prom");
     assert!(bad.contains("leasehold_job_last_exit_status{name=\"report\"} 3\n"), "{bad}");
     assert_eq!(success(), first_success, "it has not succeeded since");
-    let period = || scene.run("grep ^leasehold_job_period_seconds report.prom | cut -d ' ' -f 2").1;
-    assert_eq!(period(), "86400\n");
-    assert_eq!(scene.run("leasehold run report --once-per 5m --textfile report.prom -- true").0, 0);
-    assert_eq!((run("true"), &*period()), (0, "300\n"), "a run by hand does not change the schedule");
 }
 
 /// Only a job that ran has an end.
@@ -107,16 +103,16 @@ fn a_machine_that_cannot_run_a_job_leaves_it_to_the_others() {
     let missing = ["missing", "./missing", "./script", "./env", "./no-loader"].map(|program| (program, 127));
     let refused = ["./text", "./folder", "./noise", "./other-machine"].map(|program| (program, 126));
     for (program, status) in missing.into_iter().chain(refused) {
-        let (found, said) = scene.run(&format!("leasehold run report --once-per 1h -- {program}"));
+        let (found, said) = scene.run(&format!("leasehold run report --min-interval 1h -- {program}"));
         assert!(found == status && said.contains(&format!("cannot run {program}")), "{found}, {said}");
     }
-    assert_eq!(scene.run("leasehold run report --once-per 1h -- echo ran"), (0, "ran\n".to_owned()));
+    assert_eq!(scene.run("leasehold run report --min-interval 1h -- echo ran"), (0, "ran\n".to_owned()));
 }
 
 #[test]
-fn a_job_starts_again_in_the_next_period_even_if_it_crashed() {
+fn a_job_starts_again_after_its_interval_even_if_it_crashed() {
     let scene = Scene::new();
     let script =
-        "leasehold run report --once-per 1s -- sh -c 'echo ran; kill -9 $$' || test $? = 137; sleep 1";
+        "leasehold run report --min-interval 1s -- sh -c 'echo ran; kill -9 $$' || test $? = 137; sleep 1.1";
     assert_eq!(scene.run(&format!("{script}; {script}")).1, "ran\nran\n");
 }

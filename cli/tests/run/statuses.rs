@@ -51,7 +51,7 @@ fn a_shell_can_complete_the_arguments() {
     let scene = Scene::new();
     let script = "source <(leasehold completions bash); COMP_WORDS=(leasehold run --on) COMP_CWORD=2
         _leasehold leasehold --on run; echo ${COMPREPLY[*]}";
-    assert_eq!(scene.run(script), (0, "--once-per --on-unknown\n".to_owned()));
+    assert_eq!(scene.run(script), (0, "--on-unknown\n".to_owned()));
 }
 
 #[test]

@@ -60,10 +60,11 @@ fn people_are_told_why_nothing_happens() {
 #[test]
 fn people_are_told_who_ran_a_job() {
     let scene = Scene::new();
-    let script = "leasehold run report --once-per 1h -- false; leasehold run report --once-per 1h -- true";
+    let script =
+        "leasehold run report --min-interval 1h -- false; leasehold run report --min-interval 1h -- true";
     let shown = type_into(&scene, script, &[]);
     assert!(
-        shown.contains("by           false on ") && shown.contains("leave out --min-interval or --once-per"),
+        shown.contains("by           false on ") && shown.contains("leave out --min-interval"),
         "{shown}"
     );
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use leasehold_proto::job::carry::{Inventory, Item, KEYS_LEN, Sources, keys_of};
-use leasehold_proto::job::records::{Kind as Record, Records};
+use leasehold_proto::job::carry::{Inventory, Item, Sources, keys_of};
+use leasehold_proto::job::records::next_start_ms;
 use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::{JoinReply, JoinRequest, LeaseName, SetId};
 
@@ -47,9 +47,8 @@ impl Servers {
             endpoint.carry(&items, self.timeout_ms).await
         }));
         let replies = replies.await;
-        let found =
-            |at| replies.iter().flatten().filter_map(|reply| reply.entries.get(at).cloned()?).collect();
-        Records { start: found(0), tick: found(1), open: found(2) }.next_start_ms().map(Duration::from_millis)
+        next_start_ms(replies.iter().flatten().filter_map(|reply| reply.entries.first()?.as_ref()))
+            .map(Duration::from_millis)
     }
 
     /// Gives each member the records that it lacks. `scans` has each endpoint's names.
@@ -178,11 +177,6 @@ impl Members {
             for (inventory, &lost_us) in inventories.iter_mut().zip(self.lost_us.iter().flatten()) {
                 inventory.lost_us = lost_us;
             }
-            for inventory in inventories.iter_mut().filter(|_| self.is_outdated) {
-                let records =
-                    inventory.entries.chunks_mut(KEYS_LEN).flat_map(|job| job.iter_mut().zip(Record::ALL));
-                records.filter(|(_, kind)| *kind == Record::Open).for_each(|(entry, _)| *entry = None);
-            }
             let sources = Sources { keys: &keys, inventories: &inventories, members: self.len, gap_ms };
             let lacks_some = |target| {
                 Sources { gap_ms: 0, ..sources }.items_for(target).len() > sources.items_for(target).len()
@@ -203,7 +197,7 @@ impl Members {
 }
 
 fn too_slow(gap_ms: u64) -> CallError {
-    let problem = format!("the reads took {gap_ms} ms, which is too long for the period of a job");
+    let problem = format!("the reads took {gap_ms} ms, which is too long for the interval of a job");
     CallError::Refused(
         Trouble::new(problem, "run this command on a machine that is nearer to the servers")
             .of_kind(Kind::Slow),

@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use leasehold_proto::job::carry::KEYS_LEN;
-use leasehold_proto::job::prolonged::is_prolonged;
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::validity::VOTE_MS_MAX;
 use leasehold_proto::wire::lock_record::Lock;
@@ -147,8 +146,8 @@ impl Servers {
         for jobs in Vec::from_iter(&names.jobs).chunks(JOBS_LEN) {
             let inventory = endpoint.carry(&self.reads_of(jobs), self.timeout_ms).await?;
             for (job, entries) in jobs.iter().zip(inventory.entries.chunks(KEYS_LEN)) {
-                if let [Some(start), tick, ..] = entries
-                    && is_prolonged(start, tick.as_ref())
+                if let [Some(start), ..] = entries
+                    && start.is_prolonged()
                 {
                     found.late.push(endpoint.stored_key(&space.started_key(job)));
                 }

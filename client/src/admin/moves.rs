@@ -22,9 +22,9 @@ use crate::endpoint::{AdminEndpoint, Saved};
 const LONG_SAVE: Duration = Duration::from_secs(3);
 
 /// What a command costs.
-const MAY_REPEAT: &str = "all leases end, and a scheduled job may be repeated or skipped in its next period, because its records are not carried over";
-const MAY_MISS: &str = "all leases end, and a scheduled job may be repeated or skipped in its next period, because too few old members can tell its records; those that they have are carried over";
-const MAY_SKIP: &str = "all leases end, and a scheduled job with --on-unknown skip may be skipped in its next period, if it has never run or is nearly due";
+const MAY_REPEAT: &str = "all leases end, and a scheduled job may be repeated or skipped in its next interval, because its records are not carried over";
+const MAY_MISS: &str = "all leases end, and a scheduled job may be repeated or skipped in its next interval, because too few old members can tell its records; those that they have are carried over";
+const MAY_SKIP: &str = "all leases end, and a scheduled job that is due within one interval is skipped";
 
 impl Operator {
     /// Moves a set from the endpoints of one builder to those of another. This replaces, adds or removes
@@ -175,7 +175,7 @@ impl Operator {
         let mut change = Change::new(self, &servers);
         change.save(&places).await?;
         (self.tell)(
-            "leases end if these endpoints are a majority, and a scheduled job may then be repeated or skipped in its next period",
+            "leases end if these endpoints are a majority, and a scheduled job may then be repeated or skipped in its next interval",
         );
         let forgotten = servers.tell_all(&JoinRequest::Forget).await;
         change

@@ -3,9 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
-use leasehold_proto::LeaseName;
+use leasehold_proto::{FencingToken, LeaseName};
 
 use super::servers::Servers;
+use crate::Client;
 use crate::system::identity::Holder;
 
 /// The last run of a scheduled job ([`LeaseRequest::min_interval`](crate::LeaseRequest::min_interval)).
@@ -19,18 +20,55 @@ pub struct JobRun {
     /// When the job ended, and its exit status. `None` while the job runs, if its end was never recorded, or
     /// if the command `leasehold` did not run it.
     pub end: Option<(SystemTime, u8)>,
+    /// Whether the command `leasehold` has begun it, and has recorded no end yet.
+    pub awaits_end: bool,
 }
 
 impl JobRun {
-    /// Parses `STARTED_US ENDED_US STATUS HOST PROCESS APPLICATION`. `ENDED_US` is 0 until the job ends.
+    /// Parses `STARTED_US ENDED_US STATUS HOST PROCESS APPLICATION`. `ENDED_US` is 0 until the job ends, and
+    /// `STATUS` is then 1 if an end is to follow.
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.splitn(4, ' ');
         let mut number = || parts.next()?.parse::<u64>().ok();
         let (started_us, ended_us, status) = (number()?, number()?, number()?);
         let at = |us| SystemTime::UNIX_EPOCH + Duration::from_micros(us);
         let end = (ended_us > 0).then(|| Some((at(ended_us), u8::try_from(status).ok()?)));
-        Some(Self { runner: Holder::parse(parts.next()?)?, started: at(started_us), end: end.flatten() })
+        Some(Self {
+            runner: Holder::parse(parts.next()?)?,
+            started: at(started_us),
+            end: end.flatten(),
+            awaits_end: ended_us == 0 && status == 1,
+        })
     }
+}
+
+/// The run with this token, if it is known to have failed, or to have lost its lease without an end. No promise of stability.
+pub async fn failed_run(client: &Client, job: &str, token: FencingToken) -> Option<JobRun> {
+    let name = LeaseName::from_text(job).ok()?;
+    let (set, started) =
+        (client.router.route(&name), SystemTime::UNIX_EPOCH + Duration::from_micros(token.get()));
+    let (all, key) = (Vec::from_iter(0..set.status().len()), set.common.config.space.run_key(&name));
+    let read = async || {
+        let runs = set.read_from(&all, &key).await.into_iter().filter_map(|text| JobRun::parse(&text?));
+        let runs = Vec::from_iter(runs.filter(|run| run.started == started));
+        Some((runs.len(), runs.into_iter().max_by_key(|run| run.end)?))
+    };
+    let (mut copies, mut run) = read().await?;
+    if run.awaits_end {
+        // Grace locks have no token.
+        if client
+            .holder(job)
+            .await
+            .ok()?
+            .is_some_and(|holder| holder.fencing_token.is_none_or(|held| held == token))
+        {
+            return None;
+        }
+        // The end is written before the release, so only this read can miss none.
+        (copies, run) = read().await?;
+    }
+    let has_failed = run.end.map_or(run.awaits_end && copies >= set.majority(), |(_, status)| status != 0);
+    has_failed.then_some(run)
 }
 
 /// About the most records that [`Servers::forget_runs`] removes. Each takes a round trip.
@@ -48,7 +86,7 @@ impl Servers {
         runs.max_by_key(|run| (run.started, run.end))
     }
 
-    /// Lets the records of all jobs' last runs expire, as far as this user may. Nothing but `status` reads them.
+    /// Lets the records of all jobs' last runs expire, as far as this user may. No start depends on them.
     pub(super) async fn forget_runs(&self) {
         let forget = async |endpoint| {
             let found = self.names_on(endpoint, &[self.space.run_prefix()], FORGOTTEN_MAX).await;

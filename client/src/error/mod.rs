@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use leasehold_proto::advice::Remedy;
 use leasehold_proto::membership::address::{SERVICE, SLOT};
-use leasehold_proto::{LeaseName, LossReason, NameError, QuorumError, debug_as_display};
+use leasehold_proto::{FencingToken, LeaseName, LossReason, NameError, QuorumError, debug_as_display};
 
 pub use self::expiry::ExpiryCause;
 pub(crate) use self::expiry::explain_loss;
@@ -18,6 +18,8 @@ use self::reasons::{Causes, held, no_quorum, too_late, ttl_too_long};
 pub use self::reasons::{EndpointReason, EndpointReasons, HeldBy, ReasonKind};
 use self::time::{exactly, exactly_ms};
 pub use time::hours_and_minutes;
+
+const FIRST_REQUEST: &str = ". This call was the first request since, so the wait has only begun: next time, a dummy lease every ten minutes begins it earlier";
 
 /// The most names of one lease.
 pub(crate) const NAMES_MAX: usize = 1_000;
@@ -144,11 +146,6 @@ pub enum ConfigError {
         /// The largest valid value, in milliseconds.
         max_ms: u32,
     },
-    /// A request has both [`min_interval`](crate::LeaseRequest::min_interval) and [`once_per`](crate::LeaseRequest::once_per).
-    #[error(
-        "min_interval and once_per exclude each other; for a job that a schedule starts, keep min_interval"
-    )]
-    IntervalAndPeriod,
 }
 
 /// Other locks need a TTL that outlasts the work.
@@ -310,8 +307,7 @@ pub enum AcquireError {
         /// Each endpoint's reply.
         endpoints: EndpointReasons,
     },
-    /// The job has already started within its [interval](crate::LeaseRequest::min_interval), or in this
-    /// [period](crate::LeaseRequest::once_per). There is nothing to do.
+    /// The job has already started within its [interval](crate::LeaseRequest::min_interval). There is nothing to do.
     #[error("job {name:?} has started already, and may start again in {}", hours_and_minutes(*left))]
     #[non_exhaustive]
     AlreadyStarted {
@@ -319,17 +315,27 @@ pub enum AcquireError {
         name: String,
         /// The time until the job may start again.
         left: Duration,
+        /// The token of the run that has started, if its record has it.
+        fencing_token: Option<FencingToken>,
     },
-    /// The client cannot tell whether the job has started in this interval or period, and the request says to
-    /// [skip](crate::OnUnknown::Skip) it then.
+    /// The client cannot tell whether the job has started within its interval, and so [skips](crate::OnUnknown) it. It may not have
+    /// run at all, so somebody should hear of this.
     #[error(
-        "job {name:?} is skipped: it may have started already, but a majority of endpoints is down, or has restarted, lost data or been replaced since, or could not be read. \
-         The client's warning says how long that lasts. To start the job once, check that it has not run, and request it without a schedule"
+        "job {name:?} is skipped, because it may have started already: {cause}. {}. To run it now, check that it has not run, and \
+         request it without its interval{}",
+        if left.is_zero() { "The next call can tell again".to_owned() } else { format!("That lasts for up to {} more", hours_and_minutes(*left)) },
+        if *was_first_request { FIRST_REQUEST } else { "" }
     )]
     #[non_exhaustive]
     StartUnknown {
         /// The name.
         name: String,
+        /// Why the last start is unknown.
+        cause: String,
+        /// How long it stays unknown at most.
+        left: Duration,
+        /// Whether the servers have learned of their restart only by this call. An earlier request would have begun the wait.
+        was_first_request: bool,
     },
     /// The client sent no request for this lease within its wait. The endpoints or this machine are
     /// overloaded, so the client acquires fewer leases at a time. Acquire less often, or wait longer.

@@ -18,6 +18,7 @@ pub use leasehold_proto::{advice, remedy};
 use self::admin::{AdminError, Failure};
 pub use crate::config::settings;
 pub use crate::error::hours_and_minutes;
+use crate::runtime::set::RunState;
 pub use crate::system::fork::PerProcess;
 use crate::{AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, LeaseHandle, LeaseRequest};
 
@@ -29,7 +30,7 @@ pub mod admin {
     pub use crate::admin::members::{EndpointReport, members};
     pub use crate::admin::operator::{Failure, Operator};
     pub use crate::admin::revocation::revoke;
-    pub use crate::admin::runs::JobRun;
+    pub use crate::admin::runs::{JobRun, failed_run};
     pub use crate::admin::{AdminError, Holder, create_set, declare_new};
 }
 
@@ -98,9 +99,10 @@ pub fn warnings(client: &Client) -> Vec<String> {
 }
 
 /// A request for a lease whose [minimum interval](LeaseRequest::min_interval) also covers the time from now until it is awaited.
+/// Its caller promises to [record the end](record_exit) of a scheduled job.
 pub fn request_now(client: &Client, name: &str) -> LeaseRequest {
     let mut request = client.lease(name);
-    request.asked = Some(client.router.common.now());
+    (request.asked, request.records_end) = (Some(client.router.common.now()), true);
     request
 }
 
@@ -122,5 +124,5 @@ pub async fn renewed_after(lease: &LeaseHandle, generation: u32) -> u32 {
 
 /// Records the exit status of the scheduled job that ran under this lease. `leasehold status` shows it.
 pub async fn record_exit(lease: &LeaseHandle, status: u8) {
-    drop(lease.set().record_run(&lease.shared().name, lease.fencing_token(), Some(status)).await);
+    drop(lease.set().record_run(&lease.shared().name, lease.fencing_token(), RunState::Ended(status)).await);
 }

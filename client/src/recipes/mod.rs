@@ -3,6 +3,7 @@
 //! A plain request uses none of them. `holders` builds on `slot_queue`, `slots` and `schedule`, and that on `several_names`.
 //! `election` takes one name again and again.
 
+mod doubt;
 pub(crate) mod election;
 pub(crate) mod holders;
 pub(crate) mod schedule;

@@ -13,6 +13,7 @@ use leasehold_proto::engine::{
 };
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::JoinRequest;
+use leasehold_proto::membership::join::Loss;
 use leasehold_proto::wire::operation::Reply;
 use leasehold_proto::{ClientId, FencingToken, LeaseName, LockRecord};
 use tokio::sync::{oneshot, watch};
@@ -52,6 +53,17 @@ pub(crate) struct Set {
 struct EndpointHandle {
     server: Arc<dyn Endpoint>,
     session: watch::Receiver<SessionState>,
+}
+
+/// How far a scheduled job's run has got.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RunState {
+    /// It has begun, and nobody records its end.
+    Begun,
+    /// It has begun under the command, which records its end.
+    Awaited,
+    /// It has ended with this exit status.
+    Ended(u8),
 }
 
 impl Set {
@@ -280,21 +292,29 @@ impl Set {
         usize::try_from(self.counters.majority.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
     }
 
-    /// Records who runs a scheduled job, when it started, and how it ended if it has. `leasehold status`
-    /// shows this; nothing else depends on it.
+    /// Records who runs a scheduled job, when it started, and how it ended if it has. No start depends on that.
     pub(crate) fn record_run(
         &self,
         name: &LeaseName,
         started: FencingToken,
-        end: Option<u8>,
+        state: RunState,
     ) -> JoinHandle<()> {
-        let ended_us = if end.is_some() { clock::wall_us() } else { 0 };
-        let text = format!(
-            "{started} {ended_us} {} {}",
-            end.unwrap_or_default(),
-            self.common.config.identity.text()
-        );
+        let (ended_us, status) = match state {
+            RunState::Begun => (0, 0),
+            RunState::Awaited => (0, 1),
+            RunState::Ended(status) => (clock::wall_us(), status),
+        };
+        let text = format!("{started} {ended_us} {status} {}", self.common.config.identity.text());
         self.write(self.common.config.space.run_key(name), &text, RUN_TTL_MS)
+    }
+
+    /// Asks an endpoint when it may last have forgotten the start of a job. `None` if it does not tell.
+    pub(crate) async fn last_loss(&self, index: usize) -> Option<Loss> {
+        let (server, timeout_ms) =
+            (Arc::clone(&self.endpoints[index].server), self.common.config.limits.request_timeout_ms);
+        // In a task, because a call must run to its end even if nobody waits for it.
+        let look = self.common.tasks.spawn(async move { server.join(&JoinRequest::Look, timeout_ms).await });
+        look.await.ok()?.ok()?.last_loss
     }
 
     /// Describes each endpoint's reply. `None` means that the others had decided before it replied, and a

@@ -37,7 +37,6 @@ mod recipes {
     mod election;
     mod holders;
     mod intervals;
-    mod periods;
     mod schedule;
     mod several_names;
     mod slot_queues;

@@ -24,7 +24,7 @@ async fn change_behind_a_holder(
     let holder = rival.clone().endpoints([cluster.url().replace("://", "://leasehold:word@")]);
     let (holder, rival, [name, _]) =
         (common::connect(holder).await, common::connect(rival.clone()).await, names());
-    let job = || rival.lease("report").once_per(10 * PATIENCE).on_unknown(OnUnknown::Skip).acquire();
+    let job = || rival.lease("report").min_interval(10 * PATIENCE).on_unknown(OnUnknown::Skip).acquire();
     job().await.unwrap().release().await.unwrap();
     let held = holder.lease(&name).ttl(LONGEST).acquire().await.unwrap();
     let (first, waiting) = (held.handle(), rival.lease(&name).wait(2 * PATIENCE).acquire());
@@ -173,7 +173,7 @@ async fn a_start_is_unknown_after_the_directory_alone_has_lost_its_memory() {
     let (cluster, builder) = two_sets(false).await;
     DIRECTORY.iter().for_each(|&node| drop(command(&cluster.nodes()[node], "FUNCTION FLUSH")));
     let (client, [name, _]) = (builder.connect_lazy().unwrap(), names());
-    let job = client.lease(name).once_per(10 * PATIENCE).on_unknown(OnUnknown::Skip);
+    let job = client.lease(name).min_interval(10 * PATIENCE).on_unknown(OnUnknown::Skip);
     let outcome = job.wait(2 * PATIENCE).acquire().await;
     assert!(matches!(outcome, Err(AcquireError::StartUnknown { .. })), "{outcome:?}");
 }

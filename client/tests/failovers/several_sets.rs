@@ -73,7 +73,7 @@ async fn names_holders_elections_and_jobs_work_across_sets() {
 
     for job in (0..8).map(|number| format!("report{number}")) {
         let start = |client: &Client| {
-            client.lease(&job).once_per(10 * PATIENCE).on_unknown(OnUnknown::Skip).acquire()
+            client.lease(&job).min_interval(10 * PATIENCE).on_unknown(OnUnknown::Skip).acquire()
         };
         start(&client).await.unwrap().release().await.unwrap();
         assert!(matches!(start(&rival).await, Err(AcquireError::AlreadyStarted { .. })));

@@ -49,7 +49,6 @@ pub(crate) struct Terms {
     wait_ms: Option<u64>,
     holders: u16,
     min_interval_ms: Option<u64>,
-    once_per_ms: Option<u64>,
     skips_unknown: bool,
     max_hold_ms: Option<u64>,
     heartbeat: bool,
@@ -145,12 +144,7 @@ impl Client {
         if let Some(interval) = time(terms.min_interval_ms) {
             request = request.min_interval(interval);
         }
-        if let Some(period) = time(terms.once_per_ms) {
-            request = request.once_per(period);
-        }
-        if terms.skips_unknown {
-            request = request.on_unknown(OnUnknown::Skip);
-        }
+        request = request.on_unknown(if terms.skips_unknown { OnUnknown::Skip } else { OnUnknown::Run });
         if let Some(longest) = time(terms.max_hold_ms) {
             request = request.max_hold(longest);
         }

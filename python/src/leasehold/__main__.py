@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import logging
 import sys
+from datetime import datetime, timedelta, timezone
 
 from . import _native
 from ._errors import Error
@@ -58,7 +59,12 @@ def _main() -> None:
         left_s = wait(_native.create_set(variables, given["max_ttl"], given["sets"]))
     except Error as error:
         sys.exit(f"leasehold: {error}")
-    print("the servers have this set already" if left_s is None else f"the set is made, and grants leases in {left_s} s")
+    if left_s is None:
+        print("the servers have this set already")
+        return
+    begin = datetime.now(timezone.utc) + timedelta(seconds=left_s)
+    print(f"the set is made, and grants leases in {left_s} s")
+    print(f"a scheduled job is skipped until its min_interval has passed since {begin:%Y-%m-%dT%H:%M:%SZ}")
 
 
 if __name__ == "__main__":

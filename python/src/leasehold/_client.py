@@ -116,8 +116,7 @@ class Client:
         wait: Seconds | None = None,
         holders: int = 1,
         min_interval: Seconds | None = None,
-        once_per: Seconds | None = None,
-        on_unknown: Literal["run", "skip"] = "run",
+        on_unknown: Literal["run", "skip"] = "skip",
         max_hold: Seconds | None = None,
         heartbeat: bool = False,
     ) -> LeaseRequest:
@@ -128,10 +127,8 @@ class Client:
         holders: how many may hold it at a time. All callers must name the same number. It excludes `more_names`.
         min_interval: for a job that a schedule starts on many machines. It starts unless it has started within this
             time. An interval as long as the schedule's period would skip every other run: give a nightly job an hour.
-        once_per: for workers that ask all the time, and want one run in each period. It can grant again after half of
-            this period, so it is no limit of the kind "at most once a day". It excludes `min_interval`.
-        on_unknown: with either of those, what to do if the job's last start is unknown. "skip" raises
-            `StartUnknown`, a kind of `AlreadyStarted`, and logs a warning.
+        on_unknown: what to do if that job's last start is unknown, as on a new set, or after a restart of most servers.
+            "skip" raises `StartUnknown`. "run" is for jobs that are safe to repeat, and logs a warning.
         max_hold: stops renewals after this time, so that a stuck holder loses the lease.
         heartbeat: renews it only after a call of `Lease.heartbeat`.
 
@@ -150,7 +147,6 @@ class Client:
             wait_ms=to_optional_ms("wait", wait),
             holders=holders,
             min_interval_ms=to_optional_ms("min_interval", min_interval),
-            once_per_ms=to_optional_ms("once_per", once_per),
             skips_unknown=on_unknown == "skip",
             max_hold_ms=to_optional_ms("max_hold", max_hold),
             heartbeat=heartbeat,

@@ -21,11 +21,11 @@ class AccessDenied(NoQuorum):
 
 
 class AlreadyStarted(Error):
-    """The job has already started within `min_interval`, or in this period of `once_per`. But see `StartUnknown`."""
+    """The job has already started within `min_interval`. Nothing is wrong, and the block has not run."""
 
 
-class StartUnknown(AlreadyStarted):
-    """With `on_unknown="skip"`: the servers cannot tell whether the job has started, so it may not have run at all."""
+class StartUnknown(Error):
+    """The job is skipped, because the servers cannot tell whether it has started. It may not have run at all."""
 
 
 class Lost(Error):

@@ -28,7 +28,6 @@ class Terms:
     wait_ms: int | None
     holders: int
     min_interval_ms: int | None
-    once_per_ms: int | None
     skips_unknown: bool
     max_hold_ms: int | None
     heartbeat: bool

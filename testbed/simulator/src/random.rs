@@ -64,8 +64,6 @@ pub enum Stream {
     Creations = 27,
     /// Plans with a scheduled job, and their messages.
     Jobs = 28,
-    /// Plans with a scheduled job whose calls follow no even schedule.
-    UnevenJobs = 37,
     /// Plans whose callers act like `and` and `holders`, and what those callers ask for.
     Recipes = 40,
 }

@@ -4,7 +4,6 @@
 
 use leasehold_sim::jobs::checker::{JobOutcome, JobRule};
 use leasehold_sim::jobs::plan::JobPlan;
-use leasehold_sim::jobs::uneven::LATE_HUNDREDTHS_MAX;
 use leasehold_sim::jobs::{JobMutation, simulate};
 
 const SEEDS: u64 = 400;
@@ -31,47 +30,26 @@ fn breaks(plan: &JobPlan, mutation: Option<JobMutation>, rule: JobRule) -> bool 
 }
 
 #[test]
-fn a_job_starts_once_for_each_tick_and_survives_maintenance() {
-    let (seeds, JobOutcome { starts, unknown, copies, .. }) = pass(JobPlan::draw);
-    assert!(starts > 2 * seeds && unknown > seeds / 10 && copies > seeds / 2);
-}
-
-#[test]
 fn a_job_starts_unless_it_has_started_within_its_interval() {
-    let (seeds, JobOutcome { starts, refusals, unknown, copies, .. }) = pass(JobPlan::draw_uneven);
+    let (seeds, JobOutcome { starts, refusals, unknown, copies, .. }) = pass(JobPlan::draw);
     assert!(starts > 5 * seeds && refusals > 5 * seeds && unknown > seeds / 10 && copies > seeds / 10);
-}
-
-/// A caller dies while it records a start, and the next one has a shorter interval.
-#[test]
-fn a_refused_call_does_not_make_an_unconfirmed_start_look_confirmed() {
-    assert_eq!(simulate(&JobPlan::draw_uneven(2_773), None).violations, []);
-}
-
-#[test]
-fn after_a_start_off_schedule_machines_may_be_four_tenths_of_the_period_late_and_no_more() {
-    pass(|seed| JobPlan::draw_shifted(seed, LATE_HUNDREDTHS_MAX));
-    let mut later = (0..SEEDS).map(|seed| JobPlan::draw_shifted(seed, LATE_HUNDREDTHS_MAX + 2));
-    assert!(later.any(|plan| breaks(&plan, None, JobRule::Repeated)));
 }
 
 #[test]
 fn each_broken_rule_is_found() {
     for mutation in JobMutation::ALL {
-        let (even, uneven): (fn(_) -> _, fn(_) -> _) = (JobPlan::draw, JobPlan::draw_uneven);
-        let (draw, rule) = match mutation {
-            JobMutation::OneRecordSuffices | JobMutation::FirstStartForgotten => (even, JobRule::Repeated),
-            JobMutation::AlwaysInDoubt | JobMutation::NotCarried => (even, JobRule::Forgotten),
-            JobMutation::NotSpread => (even, JobRule::NotSpread),
-            JobMutation::SpreadUnconfirmed | JobMutation::CarriedUnconfirmed => (even, JobRule::Unconfirmed),
-            JobMutation::CarriedTooLong => (even, JobRule::Prolonged),
-            JobMutation::IntervalCut | JobMutation::ConnectingIgnored | JobMutation::DoubtCut => {
-                (uneven, JobRule::TooSoon)
-            }
-            JobMutation::RefusalMovesStart | JobMutation::AgeIgnored => (uneven, JobRule::Refused),
-            JobMutation::OpenKept => (uneven, JobRule::Repeated),
+        let rule = match mutation {
+            JobMutation::AlwaysInDoubt | JobMutation::NotCarried => JobRule::Forgotten,
+            JobMutation::NotSpread => JobRule::NotSpread,
+            JobMutation::SpreadUnconfirmed | JobMutation::CarriedUnconfirmed => JobRule::Unconfirmed,
+            JobMutation::CarriedTooLong => JobRule::Prolonged,
+            JobMutation::OneRecordSuffices
+            | JobMutation::IntervalCut
+            | JobMutation::ConnectingIgnored
+            | JobMutation::DoubtCut => JobRule::TooSoon,
+            JobMutation::RefusalMovesStart | JobMutation::AgeIgnored => JobRule::Refused,
         };
-        let seed = (0..5 * SEEDS).find(|&seed| breaks(&draw(seed), Some(mutation), rule));
+        let seed = (0..5 * SEEDS).find(|&seed| breaks(&JobPlan::draw(seed), Some(mutation), rule));
         println!("{mutation:?}: seed {seed:?}");
         assert!(seed.is_some(), "{mutation:?} is not found");
     }

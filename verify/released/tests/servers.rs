@@ -173,7 +173,7 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
         assert!(matches!(refused, Err(AcquireError::Held { .. })), "{name}: {refused:?}");
     }
     let month = Duration::from_secs(31 * 24 * 3_600);
-    let refused = locks.lease("nightly").once_per(month).acquire().await;
+    let refused = locks.lease("nightly").min_interval(month).acquire().await;
     assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "{refused:?}");
     if release == "5c1fb8ad" {
         let refused = locks.lease("monthly").min_interval(month / 2).acquire().await;
@@ -240,6 +240,6 @@ async fn the_released_marks_of_a_job_tell_when_it_may_start_again() {
     assert_eq!(lease(&builder, "nightly").await.next_start.map(hours), Some(12));
 
     let locks = builder.connect().await.unwrap();
-    let refused = locks.lease("nightly").once_per(Duration::from_secs(24 * 3_600)).acquire().await;
+    let refused = locks.lease("nightly").min_interval(Duration::from_secs(24 * 3_600)).acquire().await;
     assert!(matches!(refused, Err(AcquireError::AlreadyStarted { left, .. }) if hours(left) == 12));
 }

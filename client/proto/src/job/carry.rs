@@ -5,19 +5,18 @@
 //!
 //! A copy ends no doubt: a member that has lost data may still lack a later start.
 
-use super::records::{Entry, FIRST_OPEN_TENTHS, Kind, Period, TICK_TENTHS};
+use super::records::{Entry, Period};
 use crate::{LeaseName, Space};
 
-/// How many keys a job has: its three records, and its last run.
-pub const KEYS_LEN: usize = 4;
-/// A copy is older than its original by the time between the two reads. That must be this much shorter than the job's period.
+/// How many keys a job has: its last start, and its last run.
+pub const KEYS_LEN: usize = 2;
+/// A copy is older than its original by the time between the two reads. That must be this much shorter than the job's interval.
 const GAP_FACTOR: u64 = 200;
 
 /// The keys of a job.
 #[must_use]
 pub fn keys_of(space: &Space, job: &LeaseName) -> [String; KEYS_LEN] {
-    let [start, tick, open] = Kind::ALL.map(|kind| space.started_key(&kind.name(job)));
-    [start, tick, open, space.run_key(job)]
+    [space.started_key(job), space.run_key(job)]
 }
 
 /// One key in a call of `lh_carry`.
@@ -81,22 +80,16 @@ impl Sources<'_> {
 
     /// The entry to copy for a key, if any.
     fn carried(&self, at: usize) -> Option<&Entry> {
-        let first = at - at % KEYS_LEN;
-        let (kind, window_ms) = (Kind::ALL.get(at % KEYS_LEN), self.window_ms(first));
+        let start_at = at - at % KEYS_LEN;
+        let window_ms = self.window_ms(start_at);
         let is_missing_for_sure = |inventory: &&Inventory| {
             inventory.entries.get(at).is_some_and(Option::is_none)
                 && inventory.now_us >= inventory.lost_us + window_ms * 1_000
         };
         let missing = self.inventories.iter().filter(is_missing_for_sure).count();
         let entry = self.newest(at).filter(|_| missing <= self.members / 2)?;
-        let may_spread = match kind {
-            None => return Some(entry),
-            Some(Kind::Start) => self.is_confirmed(first, entry),
-            Some(Kind::Tick) => true,
-            // Its deletion reaches only the members that are up.
-            Some(Kind::Open) => missing == 0,
-        };
-        (may_spread && self.gap_ms.saturating_mul(GAP_FACTOR) <= window_ms).then_some(entry)
+        let is_fresh = self.gap_ms.saturating_mul(GAP_FACTOR) <= window_ms;
+        (at != start_at || is_fresh && self.is_confirmed(at, entry)).then_some(entry)
     }
 
     fn newest(&self, at: usize) -> Option<&Entry> {
@@ -108,27 +101,16 @@ impl Sources<'_> {
         entries.max_by_key(|entry| entry.left_ms)
     }
 
-    /// A client writes a mark and `@tick` only after a majority has confirmed the start. A `@tick` with a mark belongs to a start with
-    /// one, so it tells nothing of another.
-    fn is_confirmed(&self, first: usize, start: &Entry) -> bool {
+    /// A client writes a mark only after a majority has confirmed the start.
+    fn is_confirmed(&self, at: usize, start: &Entry) -> bool {
         start.mark().is_some()
-            || self.entries(first + 1).any(|tick| tick.mark().is_none() && tick.left_ms > start.left_ms)
-            || self.entries(first).filter(|other| other.text == start.text).count() > self.members / 2
+            || self.entries(at).filter(|other| other.text == start.text).count() > self.members / 2
     }
 
-    /// The window of doubt of the job's clients. Without a mark, the least that its records allow.
-    fn window_ms(&self, first: usize) -> u64 {
-        let newest = |offset| self.newest(first + offset);
-        let marks = (0..2).filter_map(|offset| newest(offset)?.mark());
-        let period = marks.map(|mark| mark.period).find(|&period| period != Period::UNKNOWN);
-        period.map_or_else(
-            || {
-                let lifetimes = (0..).zip([9, TICK_TENTHS, FIRST_OPEN_TENTHS]);
-                let least =
-                    lifetimes.filter_map(|(offset, tenths)| Some(newest(offset)?.left_ms / tenths * 9));
-                least.max().unwrap_or_default()
-            },
-            |period| period.start_ms().into(),
-        )
+    /// The window of doubt of the job's clients. Without a mark, the least that its start allows.
+    fn window_ms(&self, start_at: usize) -> u64 {
+        let Some(start) = self.newest(start_at) else { return 0 };
+        let period = start.mark().map(|mark| mark.period).filter(|&period| period != Period::UNKNOWN);
+        period.map_or(start.left_ms, |period| period.start_ms().into())
     }
 }

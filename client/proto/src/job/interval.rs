@@ -1,14 +1,13 @@
 //! The rule of a minimum interval: the job starts unless it has started within that time.
 //!
-//! It needs only the record of the last start, which it shares with the rule of a [period](super::start::JobStart).
-//!
 //! A call may wait for the lease while another machine starts the job. That start refuses the call, but its record lasts only one
 //! interval. So a call that has not read the record for that long does not know the last start.
 
 use std::collections::VecDeque;
 
-use super::records::{Entry, Kind, Mark, Period};
-use super::start::{Answers, Outcome, Query, Reading, Remark, Rule, Step, Write, ms_between};
+use super::records::{Aged, Entry, Kind, Mark, Period};
+use super::steps::{Answers, Outcome, Query, Reading, Remark, Step, Write};
+use crate::fence::FencingToken;
 use crate::time::Moment;
 use crate::wire::operation::Reply;
 
@@ -28,7 +27,7 @@ pub struct IntervalCall {
     pub begun: Moment,
 }
 
-/// The state machine of one call, through all its attempts.
+/// The state machine of one call. A call makes attempts: checks without the lease, and starts under it.
 #[derive(Debug)]
 pub struct IntervalStart {
     call: IntervalCall,
@@ -63,22 +62,22 @@ impl IntervalStart {
         }
     }
 
-    /// The period whose starts last one interval. With it in the mark, `status` and `doctor` need not know this rule, in any version.
+    /// What the mark has for this interval.
     const fn period(&self) -> Period {
         Period(self.call.interval_ms.saturating_add(self.call.interval_ms / 9))
     }
 
     fn read(&mut self, now: Moment, needs_doubts: bool) -> Step {
         (self.reads, self.sent, self.has_doubts) = (self.reads + 1, now, needs_doubts);
-        Step::Read(Query { window_ms: self.call.interval_ms, needs_marks: self.has_lease, needs_doubts })
+        Step::Read(Query { window_ms: self.call.interval_ms, needs_open: self.has_lease, needs_doubts })
     }
 
-    /// How long until the job may start again, if a record forbids this start.
-    fn refuse(&mut self, now: Moment, reading: &Reading) -> Option<u64> {
+    /// The refusal, if a record forbids this start.
+    fn refuse(&mut self, now: Moment, reading: &Reading) -> Option<Outcome> {
         let (period, interval_ms) = (self.period(), u64::from(self.call.interval_ms));
         let entries = [&reading.start].into_iter().chain(&reading.directory).flat_map(Answers::entries);
-        let aged = entries.map(|(_, entry)| (entry.age(period, interval_ms).age_ms, entry.left_ms));
-        let (age_ms, left_ms) = aged.min()?;
+        let aged = entries.map(|(_, entry)| (entry.age(period, interval_ms), entry.left_ms));
+        let (Aged { age_ms, mark }, left_ms) = aged.min_by_key(|(aged, left_ms)| (aged.age_ms, *left_ms))?;
         if age_ms >= interval_ms.max(ms_between(self.call.begun, now)) {
             return None;
         }
@@ -90,7 +89,7 @@ impl IntervalStart {
             reading.start.entries().filter(|(_, entry)| entry.left_ms >= least_ms).count() >= reading.majority
         };
         self.steps.extend(reading.start.missing_marks(period).filter(is_confirmed).map(Step::Write));
-        Some(early_ms.min(left_ms))
+        Some(Outcome::AlreadyStarted { left_ms: early_ms.min(left_ms), token: mark.token })
     }
 
     /// Nothing that was found forbids the start. But a majority must also exclude a later start that nobody has shown.
@@ -112,13 +111,13 @@ impl IntervalStart {
         if self.was_unknown && self.call.skips_unknown {
             return Step::Done(Outcome::Unknown);
         }
-        // A caller with a period may go by the TTL alone, so this start must not cut it.
+        // A caller of 0.1.10 with `once_per` may go by the TTL alone, so this start must not cut it.
         let longest_ms = reading.start.entries().map(|(_, entry)| entry.left_ms).fold(interval_ms, u64::max);
         self.lifetime_ms = longest_ms.try_into().unwrap_or(u32::MAX);
         self.record_without_open(now, reading)
     }
 
-    /// While `@open` exists, an earlier version takes a short record for the rest of an old one, and starts the job again.
+    /// While `@open` exists, such a caller takes a short record for the rest of an old one, and starts the job again.
     fn record_without_open(&mut self, now: Moment, reading: &Reading) -> Step {
         // Also if no reply has shown it, because not every endpoint has replied.
         self.steps.push_back(Step::Write(Write::end_of_open()));
@@ -133,19 +132,21 @@ impl IntervalStart {
             Step::Done(Outcome::NoQuorum { is_directory: false, replies: open.replies })
         }
     }
-}
 
-impl Rule for IntervalStart {
-    fn begin(&mut self, now: Moment, has_lease: bool) {
+    /// Begins an attempt. Without the lease, it only checks whether the job has started, because the job may run for a long time on
+    /// another machine. Under the lease, nobody else can start the job.
+    pub fn begin(&mut self, now: Moment, has_lease: bool) {
         *self = Self { has_lease, watched_until: self.watched_until, ..Self::new(self.call) };
         self.steps = [self.read(now, false)].into();
     }
 
-    fn poll_step(&mut self) -> Option<Step> {
+    /// The next step. `None` while the last one awaits its answer, and after the end.
+    pub fn poll_step(&mut self) -> Option<Step> {
         self.steps.pop_front()
     }
 
-    fn handle_reading(&mut self, now: Moment, reading: &Reading) {
+    /// Handles the answers to [`Step::Read`].
+    pub fn handle_reading(&mut self, now: Moment, reading: &Reading) {
         // Without its text, an old record would pass for a new one, and the job would be skipped in silence.
         let mut reading = reading.clone();
         let has_start = reading.start.entries().next().is_some();
@@ -153,7 +154,7 @@ impl Rule for IntervalStart {
             disregard(answers, |entry| entry.text.is_empty(), "the job's last start could not be read");
         }
         let step = match self.refuse(now, &reading) {
-            Some(left_ms) => Step::Done(Outcome::AlreadyStarted { left_ms }),
+            Some(refusal) => Step::Done(refusal),
             // An endpoint that has a record does not say whether it may have forgotten a later one.
             None if has_start && !self.has_doubts => self.read(now, true),
             None => self.decide(now, &reading),
@@ -161,17 +162,25 @@ impl Rule for IntervalStart {
         self.steps.push_back(step);
     }
 
-    fn handle_recorded(&mut self, _now: Moment) {
+    /// Handles the confirmation of [`Step::Record`] by a majority, under the lease with this token.
+    pub fn handle_recorded(&mut self, token: FencingToken) {
         let ttl_ms = self.lifetime_ms.into();
-        let text = Mark { period: self.period(), lifetime_ms: ttl_ms, is_first: false }.to_string();
+        let text = Mark { period: self.period(), lifetime_ms: ttl_ms, is_first: false, token: Some(token) }
+            .to_string();
         // An endpoint without the lock has refused the start.
         self.steps.push_back(Step::Write(Write { kind: Kind::Start, text, ttl_ms, endpoint: None }));
         self.steps.push_back(Step::Done(Outcome::Started { was_unknown: self.was_unknown }));
     }
 
-    fn remark(&self) -> Option<Remark> {
+    /// What people should know about the outcome of the last attempt.
+    #[must_use]
+    pub const fn remark(&self) -> Option<Remark> {
         self.remark
     }
+}
+
+const fn ms_between(earlier: Moment, later: Moment) -> u64 {
+    later.ns_since(earlier) / 1_000_000
 }
 
 /// Counts the endpoints that have such an entry as silent, for this reason.

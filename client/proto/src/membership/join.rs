@@ -213,6 +213,8 @@ pub struct JoinReply {
     pub is_inherited: bool,
     /// If it has no set: a few other spaces in which it has one, of those that were used since it started.
     pub other_sets: Vec<Space>,
+    /// When it may last have forgotten the start of a job. Library 15 does not tell.
+    pub last_loss: Option<Loss>,
     /// `false` if the client reached the server without the word of its Sentinels, which may have replaced it. The
     /// connection adds this to the reply. Such a server keeps a place that it has, and gets none.
     pub is_named: bool,
@@ -240,6 +242,7 @@ impl JoinReply {
             is_recalled: false,
             is_inherited: false,
             other_sets: Vec::new(),
+            last_loss: None,
             is_named: true,
         }
     }
@@ -260,6 +263,15 @@ pub struct Quarantine {
     pub reason: Arc<str>,
     /// Whether the only reason is that a server was empty, as a new one is.
     pub is_precaution: bool,
+}
+
+/// An event by which an endpoint may have forgotten records, also after its quarantine has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loss {
+    /// What has happened.
+    pub reason: Arc<str>,
+    /// How long ago a request found that the server had restarted, or that its data had changed.
+    pub noticed_ms: u64,
 }
 
 impl fmt::Display for Member {

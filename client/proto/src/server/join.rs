@@ -1,11 +1,14 @@
 //! Requests about membership: `join.lua` in Rust.
 
+use super::copies::EVICTED;
 use super::inspection::LibraryMemory;
 use super::keyspace::Keyspace;
 use super::library::LIBRARY_VERSION;
 use super::record::{AdmissionRecord, QUARANTINE_MS_MAX};
 use crate::Space;
-use crate::membership::join::{JoinReply, JoinRequest, MemberId, OTHER_SETS_MAX, ProcessId, Quarantine};
+use crate::membership::join::{
+    JoinReply, JoinRequest, Loss, MemberId, OTHER_SETS_MAX, ProcessId, Quarantine,
+};
 use crate::membership::roster::AcceptedRoster;
 use crate::validity::TTL_MS_MAX;
 use crate::wire::library_texts;
@@ -216,6 +219,15 @@ impl LibraryMemory {
             is_recalled: admission.is_recalled,
             is_inherited: admission.voted_us < admission.inherited_until_us,
             other_sets: if admission.set.is_none() { other_sets } else { Vec::new() },
+            last_loss: Some(Loss {
+                reason: if admission.uncopied.lost_job_us > admission.quarantine_until_us {
+                    EVICTED
+                } else {
+                    admission.quarantine_reason
+                }
+                .into(),
+                noticed_ms: now_us.saturating_sub(admission.noticed_us) / 1_000,
+            }),
             is_named: true,
         }
     }

@@ -15,7 +15,7 @@
 //! | `lh:fence:STRIPE` | the largest token drawn for any name in the stripe | never |
 //! | `lh:member` | the admission record: this endpoint's identity, its set, and a random value that changes with every loss of data | after some 100,000 years |
 //! | `lh:revoked:OWNER` | why an operator revoked a lease | after the lease |
-//! | `lh:started:NAME`, `…@tick`, `…@open` | when a scheduled job last started, and for which scheduled time (`recipes/schedule.rs`) | within two of the job's periods |
+//! | `lh:started:NAME` | when a scheduled job last started ([`job`](crate::job)) | after the job's interval |
 //! | `lh:run:NAME`, `lh:client:CLIENT` | a job's last run, and a client's host and process, for `leasehold status` | after 40 days, and 10 minutes after the client's last lease |
 //!
 //! `NAME` is percent-encoded. So it contains no space, `@` or brace. Spaces separate the fields of notifications,

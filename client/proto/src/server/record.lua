@@ -45,6 +45,7 @@ function new_space(name)
     is_promoted = false,      -- whether its data came from a replica. It may then lack the record of a set, so it is never new
     is_recalled = false,      -- whether a client has known a set here, and it has not started in one since. It is not new either
     inherited_until_us = 0,   -- its record counts as its former primary's until a batch has run after this time
+    noticed_us = 0,           -- when the record in the data last differed from the one in memory
     plain_from_us = 0,        -- from this time on, there is no quarantine and no grace lock
     grace_until_us = 0,       -- no grace lock exists after this time
     queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua

@@ -51,6 +51,8 @@ pub(super) struct AdmissionRecord {
     pub(super) promotion: Option<u64>,
     /// The record counts as its former primary's until a batch has run after this time.
     pub(super) inherited_until_us: u64,
+    /// When the record in the data last differed from the one in memory.
+    pub(super) noticed_us: u64,
     /// No grace lock exists after this time.
     pub(super) grace_until_us: u64,
     pub(super) queues: Queues,
@@ -107,6 +109,7 @@ impl AdmissionRecord {
             is_recalled: false,
             promotion: None,
             inherited_until_us: 0,
+            noticed_us: 0,
             grace_until_us: 0,
             queues: Queues::default(),
             plain_from_us: 0,

@@ -1,6 +1,6 @@
 -- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
 --
--- After each start, a client writes the marks NAME@tick and NAME@open. It may also delete NAME@open after reading it. Clients before
+-- After each start, a client of 0.1.10 with `once_per` writes the marks NAME@tick and NAME@open. It may also delete NAME@open after reading it. Clients before
 -- 0.1.7 do both by SET, which this library does not see. So a mark's copy ends wherever such a write may follow.
 
 local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three

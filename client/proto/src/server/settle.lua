@@ -58,7 +58,7 @@ function settle(name)
       space.inherited_until_us = space.quarantine_until_us
     end
     update_plain(space)
-    space.is_unknown, space.is_declared = space.set == '-', false
+    space.is_unknown, space.is_declared, space.noticed_us = space.set == '-', false, now_us
     space.witness = random_id()
     write_record()
     spaces[name] = space

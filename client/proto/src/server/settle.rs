@@ -95,6 +95,7 @@ impl LibraryMemory {
             admission.update_plain();
             admission.is_unknown = admission.set.is_none();
             admission.is_declared = false;
+            admission.noticed_us = now_us;
             admission.witness = self.random_id();
             admission.write(keys, space, now_us);
             self.spaces.insert(space.clone(), admission);

@@ -4,7 +4,7 @@
 //! know who asks, nor what the other servers say. So none of its commands reaches a reader as it is.
 
 use crate::advice::{Action, Check, RedisCli};
-use crate::membership::join::Quarantine;
+use crate::membership::join::{Loss, Quarantine};
 use crate::remedy;
 use crate::trouble::{Kind, Trouble};
 
@@ -36,6 +36,14 @@ pub fn trouble(text: &str) -> Trouble {
 #[must_use]
 pub fn advising_refusal(text: &str) -> Option<Trouble> {
     (text.starts_with(REPLICA) || text.contains("`leasehold ")).then(|| trouble(text))
+}
+
+impl Loss {
+    /// Whether the endpoint was only empty when its set was made, as a new one is.
+    #[must_use]
+    pub fn is_new_set(&self) -> bool {
+        self.reason.ends_with("has no record of earlier votes")
+    }
 }
 
 impl Quarantine {

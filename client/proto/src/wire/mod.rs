@@ -19,7 +19,7 @@ pub use self::arguments::{Arguments, Function};
 use self::lock_record::{Lock, LockRecord};
 use self::operation::{Action, HandOver, Notification, Operation, Reply};
 use super::fence::{FencingToken, OwnerId};
-use super::membership::join::{JoinReply, MemberId, Peer, ProcessId, Quarantine, SetRecord};
+use super::membership::join::{JoinReply, Loss, MemberId, Peer, ProcessId, Quarantine, SetRecord};
 use super::membership::roster::AcceptedRoster;
 use super::name::LeaseName;
 
@@ -161,6 +161,10 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     let (is_recalled, is_inherited) = (later_flag()?, later_flag()?);
     let other_sets = fields.next().map(|field| text(Some(field))).transpose()?.unwrap_or_default();
     let other_sets = other_sets.split(' ').filter_map(crate::Space::parse).collect();
+    let last_loss = match fields.next() {
+        Some(reason) => Some(Loss { reason: text(Some(reason))?, noticed_ms: unsigned(fields.next())? }),
+        None => None,
+    };
     let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
     Ok(JoinReply {
         server_time_us,
@@ -180,6 +184,7 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         is_recalled,
         is_inherited,
         other_sets,
+        last_loss,
         is_named: true,
     })
 }

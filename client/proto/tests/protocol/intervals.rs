@@ -2,7 +2,7 @@
 
 use leasehold_proto::job::interval::{IntervalCall, IntervalStart};
 use leasehold_proto::job::records::Kind;
-use leasehold_proto::job::start::{Answers, Outcome, Reading, Rule as _, Step};
+use leasehold_proto::job::steps::{Answers, Outcome, Reading, Step};
 use leasehold_proto::{FencingToken, Moment, Reply};
 
 const INTERVAL_MS: u32 = 60_000;
@@ -14,8 +14,8 @@ fn on_all(reply: Reply, text: Option<&str>) -> Answers {
 /// Three endpoints that have no record, and have forgotten none.
 fn nothing() -> Reading {
     let (missing, sure) = (Answers::new(Ok(())), Some(Reply::Granted { fence: FencingToken::new(0) }));
-    let (start, tick, open) = (missing.clone(), missing.clone(), missing);
-    Reading { majority: 2, start, tick, open, doubts: vec![sure; 3], directory: None }
+    let (start, open) = (missing.clone(), missing);
+    Reading { majority: 2, start, open, doubts: vec![sure; 3], directory: None }
 }
 
 fn call() -> IntervalStart {
@@ -81,7 +81,7 @@ fn only_reads_without_doubt_keep_a_waiting_call_informed() {
 #[test]
 fn a_start_in_the_directory_refuses_only_within_the_interval() {
     for (age_ms, outcome) in
-        [(20_000, Outcome::AlreadyStarted { left_ms: 40_000 }), (70_000, Outcome::MayStart)]
+        [(20_000, Outcome::AlreadyStarted { left_ms: 40_000, token: None }), (70_000, Outcome::MayStart)]
     {
         let start =
             on_all(Reply::Held { left_ms: 900_000 - age_ms }, Some("period=1000000 lifetime=900000 first=0"));
@@ -96,7 +96,20 @@ fn a_long_record_gets_a_mark_only_if_a_majority_has_it() {
         let mut start = on_all(Reply::Held { left_ms: 600_000 }, Some("owner"));
         start.replies[..lacking].fill(Some(Reply::Quarantined { left_ms: 0 }));
         let steps = attempt(&mut call(), 0, false, &[Reading { start, ..nothing() }]);
-        assert_eq!(steps.last(), Some(&Step::Done(Outcome::AlreadyStarted { left_ms: 60_000 })));
+        assert_eq!(steps.last(), Some(&Step::Done(Outcome::AlreadyStarted { left_ms: 60_000, token: None })));
         assert_eq!(steps.len() - 1, marks, "{steps:?}");
+    }
+}
+
+#[test]
+fn a_refusal_has_the_token_of_the_newest_start_and_of_no_earlier_one() {
+    let mut start =
+        on_all(Reply::Held { left_ms: 10_000 }, Some("period=66666 lifetime=60000 first=0 token=7"));
+    for (newest, token) in
+        [("period=66666 lifetime=60000 first=0 token=9", Some(FencingToken::new(9))), ("owner", None)]
+    {
+        (start.replies[1], start.texts[1]) = (Some(Reply::Held { left_ms: 50_000 }), Some(newest.to_owned()));
+        let steps = attempt(&mut call(), 0, false, &[Reading { start: start.clone(), ..nothing() }]);
+        assert_eq!(steps, [Step::Done(Outcome::AlreadyStarted { left_ms: 50_000, token })]);
     }
 }

@@ -24,7 +24,7 @@ async fn a_new_client_on_a_slow_link_gets_its_first_lease() {
     admin::declare_new(builder.clone()).await.unwrap();
     proxy.begin(LinkDirection::Both, LinkFault::Latency(Delay::Constant(Duration::from_millis(150))));
     let job = |name| builder.clone().connect_lazy().unwrap().lease(name);
-    let requests = [job("a"), job("b").once_per(DAY), job("c").and("d"), job("e").holders(2)];
+    let requests = [job("a"), job("b").min_interval(DAY), job("c").and("d"), job("e").holders(2)];
     futures::future::try_join_all(requests.map(|request| request.try_acquire())).await.unwrap();
 }
 
@@ -102,7 +102,7 @@ async fn the_lock_that_a_closed_connection_left_does_not_refuse_its_own_caller()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scheduled_job_starts_once_wherever_its_connection_closes() {
     close_at_each_reply(async |client, name| {
-        let job = client.lease(name).once_per(DAY);
+        let job = client.lease(name).min_interval(DAY);
         drop(job.clone().try_acquire().await.unwrap());
         let again = job.try_acquire().await;
         assert!(matches!(again, Err(AcquireError::AlreadyStarted { .. })), "{again:?}");

@@ -74,12 +74,10 @@ async fn doctor_finds_what_a_stepped_clock_left_behind() {
     let step = |ms| servers.servers().iter().for_each(|server| server.step_clock(ms).unwrap());
     step(AHEAD_MS);
     let client = common::client(&servers).await;
-    let report = client.lease("report").once_per(Duration::from_secs(5)).acquire().await.unwrap();
-    // The tick tells the period, and is written in the background.
-    let exists = ["EXISTS", "lh:started:report", "lh:started:report@tick"];
-    let with_both =
-        || servers.servers().iter().filter(|one| one.command(&exists).unwrap().integer() == Some(2));
-    common::eventually("a majority has the start and its tick", || with_both().count() >= 2).await;
+    let report = client.lease("report").min_interval(Duration::from_secs(5)).acquire().await.unwrap();
+    // The mark tells the lifetime, and is written in the background.
+    let marked = || servers.servers().iter().filter(|one| one.says("GET lh:started:report", "lifetime="));
+    common::eventually("a majority has the start and its mark", || marked().count() >= 2).await;
     let dead = format!("{:032x}:{}", 7, report.fencing_token());
     for server in servers.servers() {
         server.command(&["SET", "lh:lock:backup", &dead, "PX", "2000"]).unwrap();

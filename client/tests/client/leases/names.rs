@@ -138,7 +138,7 @@ async fn a_waiter_is_told_when_such_a_name_is_handed_to_it() {
 #[tokio::test]
 async fn a_name_cannot_reach_the_records_of_a_schedule() {
     let (servers, client) = common::connected().await;
-    let start = |name| client.lease(name).once_per(Duration::from_secs(3_600)).acquire();
+    let start = |name| client.lease(name).min_interval(Duration::from_secs(3_600)).acquire();
     let names = ["Report/1", "Report/1@tick", "Report/1@open", "report", "report@tick"];
     for name in names {
         start(name).await.unwrap().release().await.unwrap();

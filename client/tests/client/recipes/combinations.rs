@@ -48,7 +48,7 @@ impl Mix {
         let [first, second] = if is_reversed { ["b", "a"] } else { ["a", "b"] };
         let request = client.lease(first).holders(self.holders()).ttl(TTL).wait(WAIT);
         let request = if self.has_two_names { request.and(second) } else { request };
-        if self.is_scheduled { request.once_per(PERIOD) } else { request }
+        if self.is_scheduled { request.min_interval(PERIOD) } else { request }
     }
 }
 
@@ -161,7 +161,7 @@ async fn a_job_that_gets_several_slots_at_once_uses_up_one_start() {
     let (client, other) = (connect(&endpoints).await, connect(&endpoints).await);
     endpoints.servers().iter().for_each(|server| server.set_latency(ms(5)..=ms(5)));
     let all = other.lease("job.1").and("job.2").and("job.3").acquire().await.unwrap();
-    let request = client.lease("job").holders(SLOTS).once_per(PERIOD).wait(WAIT);
+    let request = client.lease("job").holders(SLOTS).min_interval(PERIOD).wait(WAIT);
     let waiting = tokio::spawn(request.clone().acquire());
     sleep(ms(300)).await;
     all.release().await.unwrap();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::memory::MemoryEndpoints;
-use leasehold::{AcquireError, Client, Lease};
+use leasehold::{AcquireError, Client};
 use tokio::time::Instant;
 
 use crate::common;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold::internal::admin;
-use leasehold::memory::MemoryEndpoints;
-use leasehold::{AcquireError, Client, ConfigError, LeaseRequest, OnUnknown};
+use leasehold::memory::{MemoryEndpoints, MemoryServer};
+use leasehold::{AcquireError, Client, LeaseRequest};
 use tokio::time::sleep;
 
 use crate::log_lines;
@@ -24,7 +24,7 @@ async fn machine() -> (MemoryEndpoints, Client) {
 }
 
 fn job(machine: &Client, interval: Duration) -> LeaseRequest {
-    machine.lease("job").min_interval(interval).on_unknown(OnUnknown::Skip)
+    machine.lease("job").min_interval(interval)
 }
 
 /// Runs a job that ends at once. `Err` has the seconds until it may start again, rounded up.
@@ -176,19 +176,48 @@ async fn only_a_refusal_in_the_last_twentieth_warns() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_start_with_either_rule_refuses_the_other() {
+async fn a_start_of_0_1_10_with_a_period_counts_and_the_next_start_ends_its_open_mark() {
     let (endpoints, machine) = machine().await;
-    let with_period = || machine.lease("job").once_per(10 * MINUTE);
-    assert_eq!(start(with_period()).await, Ok(()));
+    for server in endpoints.servers() {
+        assert!(server.set_nx_px(START, "period=600000 lifetime=540000 first=1", 9 * MINUTE));
+        assert!(server.set_nx_px("lh:started:job@open", "1", 19 * MINUTE));
+    }
     sleep(SECOND).await;
     assert_eq!(start(job(&machine, MINUTE)).await, Err(59));
-    // After a first start, the period would allow the next one by now.
     sleep(6 * MINUTE).await;
-    assert!(endpoints.servers().iter().all(|server| server.get("lh:started:job@open").is_some()));
     assert_eq!(start(job(&machine, MINUTE)).await, Ok(()));
     sleep(SECOND).await;
     assert!(endpoints.servers().iter().all(|server| server.get("lh:started:job@open").is_none()));
-    assert!(start(with_period()).await.is_err());
+}
+
+/// The cause of a doubt, its remaining minutes, and whether this call was the first request.
+async fn doubt(machine: &Client) -> (String, u64, bool) {
+    match job(machine, 60 * MINUTE).wait(MINUTE).acquire().await.unwrap_err() {
+        AcquireError::StartUnknown { cause, left, was_first_request, .. } => {
+            (cause, left.as_secs() / 60, was_first_request)
+        }
+        error => panic!("{error}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_skipped_job_is_told_the_one_cause_and_its_end() {
+    let (endpoints, machine) = machine().await;
+    endpoints.servers()[1..].iter().for_each(MemoryServer::restart);
+    let restarted =
+        "memory:1, memory:2 may have forgotten its start (it restarted, or its data was replaced)";
+    assert_eq!(doubt(&machine).await, (restarted.to_owned(), 60, true));
+    sleep(20 * MINUTE).await;
+    assert_eq!(doubt(&machine).await, (restarted.to_owned(), 40, false));
+    sleep(41 * MINUTE).await;
+
+    endpoints.servers()[0].disconnect();
+    endpoints.servers()[1].flush();
+    let (cause, ..) = doubt(&machine).await;
+    assert_eq!(
+        cause,
+        "memory:0 does not answer, and memory:1 may have forgotten its start (its data was deleted)"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -210,7 +239,7 @@ async fn the_mark_has_the_released_format_and_tells_the_status_of_the_next_start
     assert_eq!(start(job(&machine, 90 * SECOND)).await, Ok(()));
     sleep(10 * SECOND).await;
     for server in endpoints.servers() {
-        assert_eq!(server.get(START).unwrap(), "period=100000 lifetime=90000 first=0");
+        assert!(server.get(START).unwrap().starts_with("period=100000 lifetime=90000 first=0 token="));
     }
     let status = admin::status(&Client::builder().memory(&endpoints), Some("job"), 1).await.unwrap();
     assert_eq!(status.leases[0].next_start.unwrap().as_millis().div_ceil(1_000), 80);
@@ -244,8 +273,6 @@ async fn each_holder_has_one_start_in_the_interval() {
 #[tokio::test(start_paused = true)]
 async fn wrong_settings_are_refused_in_plain_units() {
     let (_endpoints, machine) = machine().await;
-    let both = job(&machine, MINUTE).once_per(MINUTE).acquire().await.unwrap_err();
-    assert!(matches!(both, AcquireError::Config(ConfigError::IntervalAndPeriod)), "{both}");
     for (interval, shown) in [(SECOND / 2, "500 ms"), (MINUTE * 60 * 24 * 32, "32 days")] {
         let error = job(&machine, interval).acquire().await.unwrap_err();
         assert_eq!(error.to_string(), format!("min_interval is {shown}; it must be 1 s to 31 days"));

@@ -192,7 +192,7 @@ async fn a_caller_keeps_its_place_from_when_it_first_asked() {
 #[tokio::test(start_paused = true)]
 async fn a_lease_has_up_to_a_thousand_names_and_then_only_one_holder() {
     let endpoints = leasehold::memory::MemoryEndpoints::with_seed(3, 1).unwrap();
-    let client = leasehold::Client::builder().memory(&endpoints).connect().await.unwrap();
+    let client = Client::builder().memory(&endpoints).connect().await.unwrap();
     let names =
         |count| (1..count).fold(client.lease("0"), |request, number: u32| request.and(number.to_string()));
     for (request, words) in

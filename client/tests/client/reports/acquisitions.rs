@@ -36,8 +36,8 @@ async fn each_call_is_reported_once_with_its_whole_wait() {
     let _slots =
         [other.lease("import.1").acquire().await.unwrap(), other.lease("import.2").acquire().await.unwrap()];
     client.lease("import").holders(2).wait(second).acquire().await.unwrap_err();
-    drop(client.lease("report").once_per(second * 60).acquire().await.unwrap());
-    client.lease("report").once_per(second * 60).acquire().await.unwrap_err();
+    drop(client.lease("report").min_interval(second * 60).acquire().await.unwrap());
+    client.lease("report").min_interval(second * 60).acquire().await.unwrap_err();
     client.lease("").acquire().await.unwrap_err();
 
     sleep(second).await;

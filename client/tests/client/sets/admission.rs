@@ -49,7 +49,7 @@ async fn a_set_that_nobody_declared_new_says_what_it_waits_for() {
 
     // Endpoints also say that they may have forgotten the last start of a job.
     let nightly =
-        client.lease("nightly").once_per(Duration::from_secs(43_200)).wait(Duration::from_millis(100));
+        client.lease("nightly").min_interval(Duration::from_secs(43_200)).wait(Duration::from_millis(100));
     let refused = nightly.acquire().await;
     assert!(matches!(refused, Err(AcquireError::NoQuorum { .. })), "{refused:?}");
     assert!((0..3).all(|index| quarantined(&client, index)), "{client:?}");

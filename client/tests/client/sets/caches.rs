@@ -81,16 +81,15 @@ async fn an_upgrade_under_a_held_lease_keeps_it_when_its_lock_is_evicted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn servers_in_memory_that_keep_copies_lose_no_lease_and_no_tick() {
+async fn servers_in_memory_that_keep_copies_lose_no_lease_and_no_start() {
     let endpoints = MemoryEndpoints::with_seed(3, 1).unwrap();
     endpoints.servers().iter().for_each(|server| server.set_may_evict(true));
     let client = Client::builder().memory(&endpoints).connect().await.unwrap();
     let held = client.lease("kept").acquire().await.unwrap();
-    // The second start is late, so only the marks allow the third.
-    for (after_s, starts) in [(0, true), (1, false), (127, true), (70, true), (1, false)] {
+    for (after_s, starts) in [(0, true), (1, false), (127, true), (70, false), (31, true), (1, false)] {
         tokio::time::sleep(Duration::from_secs(after_s)).await;
         endpoints.servers().iter().for_each(MemoryServer::flush);
-        match client.lease("job").once_per(Duration::from_secs(100)).run(|_| async {}).await {
+        match client.lease("job").min_interval(Duration::from_secs(100)).run(|_| async {}).await {
             Ok(_) => assert!(starts),
             Err(error) => assert!(!starts && matches!(error, AcquireError::AlreadyStarted { .. }), "{error}"),
         }
@@ -112,7 +111,7 @@ async fn a_start_without_a_copy_is_told_by_the_client_and_by_doctor() {
     assert!(told.contains("its function libraries hold 0.") && !told.contains("no room"), "{told}");
     for number in 0..200 {
         assert!(number > 50 || !is_told());
-        let job = client.lease(format!("{number:01000}")).once_per(Duration::from_secs(3_600));
+        let job = client.lease(format!("{number:01000}")).min_interval(Duration::from_secs(3_600));
         job.acquire().await.unwrap().release().await.unwrap();
     }
     assert!(is_told() && findings().await.contains("no room to copy the start of a job"));

@@ -242,6 +242,11 @@ impl Pair {
                 id: MemberId::new(0),
                 process: ProcessId::new(0),
                 roster,
+                // Only the store's clock stands still between two calls.
+                last_loss: reply
+                    .last_loss
+                    .clone()
+                    .map(|loss| leasehold_proto::membership::join::Loss { noticed_ms: 0, ..loss }),
                 ..reply.clone()
             }
         };

@@ -1,9 +1,9 @@
-//! A machine that asks for the job, as `leasehold run --wait 1m` does with `--min-interval` or `--once-per`.
+//! A machine that asks for the job, as `leasehold run --wait 1m` does with `--min-interval`.
 
 use leasehold_proto::engine::{Command, Event as Told, LeaseId, LeaseTerms, ValidationId};
 use leasehold_proto::job::interval::{IntervalCall, IntervalStart};
-use leasehold_proto::job::records::{Kind, Period, probe_of};
-use leasehold_proto::job::start::{Answers, Call, JobStart, Outcome, Query, Reading, Rule, Step, Write};
+use leasehold_proto::job::records::{Kind, probe_of};
+use leasehold_proto::job::steps::{Answers, Outcome, Query, Reading, Step, Write};
 use leasehold_proto::round_times::Ttl;
 use leasehold_proto::server::store::Value;
 use leasehold_proto::{FencingToken, Moment, Renewal, Reply};
@@ -17,16 +17,18 @@ use crate::time::At;
 
 const WAIT_MS: u64 = 60_000;
 const RETRY_MS: u64 = 500;
-/// The validations of one read: the three records, and the doubts. Their ids follow each other.
-const QUESTIONS: u64 = 4;
+/// The validations of one read: the records, and the doubts. Their ids follow each other.
+const QUESTIONS: u64 = 3;
+const KINDS: [Kind; 2] = [Kind::Start, Kind::Open];
 
 pub(super) struct Caller {
     pub(super) planned: PlannedCall,
     /// When it had connected, and when it sent its last read.
     connected: At,
     read: At,
-    machine: Box<dyn Rule>,
+    machine: IntervalStart,
     lease: Option<LeaseId>,
+    token: FencingToken,
     /// The id of the current read's first validation, how many are missing, and the answers so far.
     first_question: u64,
     awaited: u64,
@@ -38,28 +40,33 @@ impl World<'_> {
         let mut machine = self.rule_for(planned);
         machine.begin(self.moment(), false);
         let (connected, read, reading) = (self.now, self.now, Reading::default());
-        let caller =
-            Caller { planned, connected, read, machine, lease: None, first_question: 0, awaited: 0, reading };
+        let caller = Caller {
+            planned,
+            connected,
+            read,
+            machine,
+            lease: None,
+            token: FencingToken::new(0),
+            first_question: 0,
+            awaited: 0,
+            reading,
+        };
         let process = self.start_process(Some(caller));
         self.step(process);
     }
 
-    fn rule_for(&self, planned: PlannedCall) -> Box<dyn Rule> {
-        let (period, skips_unknown) = (Period(self.plan.period_ms), self.plan.skips_unknown);
-        let Some(interval_ms) = planned.interval_ms else {
-            return Box::new(JobStart::new(Call { period, skips_unknown, begun: self.moment() }));
-        };
-        let connects_ms =
-            if self.is_mutated(JobMutation::ConnectingIgnored) { 0 } else { planned.connects_ms };
+    fn rule_for(&self, PlannedCall { interval_ms, connects_ms, .. }: PlannedCall) -> IntervalStart {
+        let connects_ms = if self.is_mutated(JobMutation::ConnectingIgnored) { 0 } else { connects_ms };
         let cut_ms = if self.is_mutated(JobMutation::IntervalCut) { interval_ms / 10 } else { 0 };
-        let begun = Moment::from_nanos(self.now.minus_ms(connects_ms).0);
-        Box::new(IntervalStart::new(IntervalCall { interval_ms: interval_ms - cut_ms, skips_unknown, begun }))
+        let (begun, skips_unknown) =
+            (Moment::from_nanos(self.now.minus_ms(connects_ms).0), self.plan.skips_unknown);
+        IntervalStart::new(IntervalCall { interval_ms: interval_ms - cut_ms, skips_unknown, begun })
     }
 
-    /// What the checker needs of a call in a plan without ticks.
+    /// What the checker needs of a call.
     fn asked(&self, process: u64) -> Option<Asked> {
         let Caller { planned, connected, read, .. } = *self.processes.get(&process)?.caller.as_ref()?;
-        let interval_ms = planned.interval_ms.filter(|_| !self.plan.has_ticks)?.into();
+        let interval_ms = planned.interval_ms.into();
         Some(Asked { process, interval_ms, begun: connected.minus_ms(planned.connects_ms), read })
     }
 
@@ -115,12 +122,7 @@ impl World<'_> {
                     .for_each(|lease| self.command(process, Command::RecordStart(lease, id, ttl_ms)));
             }
             Some(Step::Write(write)) => {
-                let is_start = write.kind == Kind::Start;
-                if !is_start && planned.interval_ms.is_some() && self.is_mutated(JobMutation::OpenKept) {
-                    // The write is left out.
-                } else if !is_start && planned.is_released {
-                    self.write(process, Write { text: "1".to_owned(), ..write });
-                } else if !(is_start && (planned.is_released || self.is_mutated(JobMutation::NotSpread))) {
+                if write.kind != Kind::Start || !self.is_mutated(JobMutation::NotSpread) {
                     self.write(process, write);
                 }
                 self.step(process);
@@ -130,25 +132,19 @@ impl World<'_> {
     }
 
     fn end(&mut self, process: u64, planned: PlannedCall, outcome: &Outcome) {
-        let asked = self.asked(process);
+        let Some(call) = self.asked(process) else { return };
         if matches!(outcome, Outcome::Unknown | Outcome::Started { was_unknown: true }) {
             let running = self.servers.iter().filter(|server| server.up_since.is_some());
             let ends = Vec::from_iter(running.map(|server| {
                 let until_us = server.store.quarantined_until_us(&self.space);
                 self.now.minus_ms(server.time_us(self.now).saturating_sub(until_us) / 1_000)
             }));
-            match asked {
-                Some(call) => self.checker.doubted_with_interval(self.now, call, planned.connects_ms, &ends),
-                None => self.checker.doubted(self.now, planned, &ends),
-            }
+            self.checker.doubted(self.now, call, planned.connects_ms, &ends);
         }
-        match (outcome, asked) {
-            (&Outcome::Started { was_unknown }, Some(call)) => {
-                self.checker.started_with_interval(self.now, call, was_unknown);
-            }
-            (&Outcome::Started { was_unknown }, None) => self.checker.started(self.now, planned, was_unknown),
-            (Outcome::AlreadyStarted { .. }, Some(call)) => {
-                self.checker.refused_with_interval(self.now, call);
+        match outcome {
+            &Outcome::Started { was_unknown } => self.checker.started(self.now, call, was_unknown),
+            Outcome::AlreadyStarted { .. } => {
+                self.checker.refused(self.now, call);
                 if self.is_mutated(JobMutation::RefusalMovesStart) {
                     let (text, ttl_ms) = ("refused".to_owned(), call.interval_ms);
                     self.write(process, Write { kind: Kind::Start, text, ttl_ms, endpoint: None });
@@ -157,7 +153,7 @@ impl World<'_> {
             _ => {}
         }
         let has_started = matches!(outcome, Outcome::Started { .. });
-        if has_started && self.plan.is_maintenance && !planned.is_released {
+        if has_started && self.plan.is_maintenance {
             self.queue.plan(self.now.plus_ms(5 * planned.link_ms), Event::CheckSpread { since: self.now });
         }
         match outcome {
@@ -206,9 +202,9 @@ impl World<'_> {
 
     fn read(&mut self, process: u64, Query { mut window_ms, needs_doubts, .. }: Query) {
         if self.is_mutated(JobMutation::AlwaysInDoubt) {
-            window_ms = Period(self.plan.period_ms).start_ms();
+            window_ms *= 2;
         }
-        if self.is_mutated(JobMutation::DoubtCut) && self.asked(process).is_some() {
+        if self.is_mutated(JobMutation::DoubtCut) {
             window_ms /= 2;
         }
         let (first, now) = (self.next_serial() * QUESTIONS + (1 << 32), self.now);
@@ -216,7 +212,7 @@ impl World<'_> {
         caller.read = now;
         (caller.first_question, caller.awaited) = (first, QUESTIONS - u64::from(!needs_doubts));
         caller.reading = Reading { majority: SERVERS / 2 + 1, ..Reading::default() };
-        for (id, kind) in (first..).zip(Kind::ALL) {
+        for (id, kind) in (first..).zip(KINDS) {
             self.command(process, Command::LastStart(kind.name(&self.job), ValidationId(id), window_ms));
         }
         if needs_doubts {
@@ -230,8 +226,8 @@ impl World<'_> {
         let now = self.moment();
         let Some(caller) = self.caller(process) else { return };
         match event {
-            Told::Granted { lease, .. } => {
-                caller.lease = Some(lease);
+            Told::Granted { lease, fence, .. } => {
+                (caller.lease, caller.token) = (Some(lease), fence);
                 caller.machine.begin(now, true);
                 self.step(process);
             }
@@ -240,7 +236,7 @@ impl World<'_> {
                 self.take_answers(process, question, Answers::new(outcome));
             }
             Told::Validated { outcome: Ok(()), .. } => {
-                caller.machine.handle_recorded(now);
+                caller.machine.handle_recorded(caller.token);
                 self.step(process);
             }
             // A start that may count ends the call.
@@ -251,15 +247,11 @@ impl World<'_> {
     }
 
     fn take_answers(&mut self, process: u64, question: u64, mut answers: Answers) {
-        let kind = usize::try_from(question).ok().and_then(|index| Kind::ALL.get(index).copied());
-        let Some(planned) = self.caller(process).map(|caller| caller.planned) else { return };
-        let is_broken = |mutation| planned.interval_ms.is_some() && self.is_mutated(mutation);
-        if kind == Some(Kind::Open) && is_broken(JobMutation::OpenKept) {
-            answers = Answers::new(Ok(()));
-        } else if !planned.reads_marks && kind.is_some() || is_broken(JobMutation::AgeIgnored) {
+        let kind = usize::try_from(question).ok().and_then(|index| KINDS.get(index).copied());
+        if self.is_mutated(JobMutation::AgeIgnored) {
             answers.texts = vec![Some("1".to_owned()); SERVERS];
-        } else if let Some(kind) = kind {
-            answers.texts = self.texts(kind);
+        } else if kind.is_some() {
+            answers.texts = self.texts();
         } else if self.is_mutated(JobMutation::OneRecordSuffices) {
             answers.replies = vec![Some(Reply::Granted { fence: FencingToken::new(0) }); SERVERS];
         }
@@ -267,7 +259,6 @@ impl World<'_> {
         let Some(caller) = self.caller(process) else { return };
         match kind {
             Some(Kind::Start) => caller.reading.start = answers,
-            Some(Kind::Tick) => caller.reading.tick = answers,
             Some(Kind::Open) => caller.reading.open = answers,
             None => caller.reading.doubts = answers.replies,
         }
@@ -278,12 +269,11 @@ impl World<'_> {
         }
     }
 
-    fn texts(&self, kind: Kind) -> Vec<Option<String>> {
-        let key = self.space.started_key(&kind.name(&self.job));
-        let first = if self.is_mutated(JobMutation::FirstStartForgotten) { "first=0" } else { "first=1" };
+    fn texts(&self) -> Vec<Option<String>> {
+        let key = self.space.started_key(&self.job);
         let texts =
             self.servers.iter().map(|server| match server.store.get(&key, server.time_us(self.now)) {
-                Some((Value::Text(text), _)) => Some(text.replace("first=1", first)),
+                Some((Value::Text(text), _)) => Some(text.clone()),
                 _ => None,
             });
         texts.collect()

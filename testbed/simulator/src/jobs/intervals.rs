@@ -53,6 +53,14 @@ impl Intervals {
         is_allowed
     }
 
+    /// Whether a confirmed start should still refuse this call.
+    pub(super) fn has_recent_start(&self, now: At, call: Asked) -> bool {
+        let is_recent = |start: &Start| {
+            now.plus_ms(2 * DELAY_MS) < start.sent.plus_ms(start.interval_ms.min(call.interval_ms))
+        };
+        self.0.values().any(|start| start.confirmed.is_some_and(|at| at < call.read) && is_recent(start))
+    }
+
     /// Whether some start is a reason to refuse this call.
     pub(super) fn explains_refusal(&self, call: Asked) -> bool {
         self.0.values().any(|start| {

@@ -1,47 +1,40 @@
-//! What a seed determines: the job's period, its calls, and what happens to the servers.
+//! What a seed determines: the job's calls, and what happens to the servers.
 
 use crate::random::{Dice, Stream};
 
-/// How many ticks a run has. The first is at one period.
-pub(super) const TICKS: u64 = 4;
+/// The set exists by then.
+const FIRST_CALL_MS: u64 = 10_000;
+/// The longest interval of a call.
+pub(super) const INTERVAL_MS_MAX: u32 = 120_000;
 
 /// One run.
 #[derive(Clone, Debug)]
-#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct JobPlan {
     /// Its seed.
     pub seed: u64,
-    /// The job's period.
-    pub period_ms: u32,
+    /// How long it lasts.
+    pub length_ms: u64,
     /// Whether callers skip the job while its last start is unknown.
     pub skips_unknown: bool,
     /// Whether the servers may evict keys.
     pub has_caches: bool,
     /// Whether the chores are the manual's maintenance. A due job must then start.
     pub is_maintenance: bool,
-    /// Whether each call belongs to a tick. If not, all have an interval, and count from the tick 0.
-    pub has_ticks: bool,
     /// The calls.
     pub calls: Vec<PlannedCall>,
     /// What happens to the servers, one after the other.
     pub chores: Vec<Chore>,
 }
 
-/// One machine's call for one tick.
+/// One machine's call.
 #[derive(Clone, Copy, Debug)]
 pub struct PlannedCall {
-    /// The tick, from 1. A call off schedule has 0.
-    pub tick: u64,
-    /// How long after the tick the machine calls.
-    pub late_ms: u64,
-    /// Whether it writes what a client of 0.1.8 would: no marks, and the start only under the lock.
-    pub is_released: bool,
+    /// When the machine calls.
+    pub at_ms: u64,
     /// Whether it dies when it has sent its start to one server.
     pub dies: bool,
-    /// Whether it reads marks, which 0.1.8 does not.
-    pub reads_marks: bool,
-    /// Its minimum interval, if it has one in place of the period.
-    pub interval_ms: Option<u32>,
+    /// Its minimum interval.
+    pub interval_ms: u32,
     /// The longest delay of its messages.
     pub link_ms: u64,
     /// How long it takes to connect.
@@ -53,21 +46,6 @@ pub struct PlannedCall {
 impl PlannedCall {
     /// The longest delay of a message on an ordinary link.
     pub(super) const LINK_MS: u64 = 20;
-
-    /// A call of this version with the period, to which nothing happens.
-    pub(super) const fn new(tick: u64, late_ms: u64) -> Self {
-        Self {
-            tick,
-            late_ms,
-            is_released: false,
-            dies: false,
-            reads_marks: true,
-            interval_ms: None,
-            link_ms: Self::LINK_MS,
-            connects_ms: 0,
-            runs_ms: 0,
-        }
-    }
 }
 
 /// A step of an operator, or a fault. Numbers are the indices of servers.
@@ -115,47 +93,71 @@ impl JobPlan {
         let dice = &mut Dice::new(seed, Stream::Jobs, 0);
         let mut plan = Self {
             seed,
-            period_ms: dice.pick(&[300_000, 600_000, 3_600_000]),
+            length_ms: dice.pick(&[1_500_000, 3_000_000]),
             skips_unknown: dice.percent(50),
             has_caches: dice.percent(25),
-            is_maintenance: seed.is_multiple_of(2),
-            has_ticks: true,
+            is_maintenance: seed % 5 < 2,
             calls: Vec::new(),
             chores: Vec::new(),
         };
-        match seed % 4 {
-            1 => plan.draw_faults(dice),
-            3 => plan.draw_stale_record(dice),
-            _ => plan.draw_maintenance(dice),
+        plan.draw_calls(dice);
+        match seed % 5 {
+            0 => {}
+            1 => plan.draw_upkeep(dice),
+            2 => plan.draw_restores(dice),
+            _ => plan.draw_accidents(dice),
         }
         plan
     }
 
-    /// A time of the run, in hundredths of the period.
-    pub(super) fn hundredths(&self, hundredths: u64) -> u64 {
-        u64::from(self.period_ms) * hundredths / 100
+    /// Firings at uneven gaps, each on several machines, and single calls by hand. Now and then the interval changes.
+    fn draw_calls(&mut self, dice: &mut Dice) {
+        let intervals_ms = [10_000, 30_000, INTERVAL_MS_MAX];
+        let (mut interval_ms, mut firing_ms) = (dice.pick(&intervals_ms), FIRST_CALL_MS);
+        while firing_ms < self.parts(400) {
+            if dice.percent(15) {
+                interval_ms = dice.pick(&intervals_ms);
+            }
+            let span_ms = u64::from(interval_ms);
+            for _ in 0..dice.between(1, 3) {
+                self.calls.push(PlannedCall {
+                    interval_ms,
+                    link_ms: dice.pick(&[20, 20, 300]),
+                    connects_ms: if dice.percent(10) { dice.below(2 * span_ms) } else { 0 },
+                    runs_ms: if dice.percent(10) { dice.below(40_000) } else { 0 },
+                    dies: !self.is_maintenance && dice.percent(10),
+                    at_ms: firing_ms + dice.spread(1, span_ms),
+                });
+            }
+            let gaps_ms = [span_ms * 19 / 20, span_ms * 21 / 20, dice.below(3 * span_ms), self.parts(40)];
+            firing_ms += dice.pick(&gaps_ms);
+        }
     }
 
-    fn call(&mut self, tick: u64, late_ms: u64, is_released: bool) {
-        self.calls.push(PlannedCall { is_released, ..PlannedCall::new(tick, late_ms) });
-    }
-
-    fn until(&mut self, hundredths: u64) {
-        self.chores.push(Chore::Until { ms: self.hundredths(hundredths) });
-    }
-
-    fn draw_maintenance(&mut self, dice: &mut Dice) {
-        let released_ticks = dice.pick(&[0, 0, 1, 2]);
-        for tick in 1..=TICKS {
-            for late_ms in [dice.below(20), dice.below(2_000), dice.below(self.hundredths(45))] {
-                self.call(tick, late_ms, tick <= released_ticks);
+    /// Soon after some calls, all servers go back to a snapshot from before the first.
+    fn draw_restores(&mut self, dice: &mut Dice) {
+        self.chores.push(Chore::Until { ms: FIRST_CALL_MS - 1_000 });
+        self.chores.extend((0..3).map(Chore::Save));
+        for call in &self.calls {
+            if dice.percent(20) {
+                self.chores.push(Chore::Until { ms: call.at_ms + dice.below(3_000) });
+                self.chores.extend((0..3).map(|server| Chore::Restart(server, Files::Snapshot)));
+                self.chores.push(Chore::WarmUp);
             }
         }
-        self.draw_upkeep(dice);
+    }
+
+    /// A time of the run, which has 500 such parts.
+    const fn parts(&self, parts: u64) -> u64 {
+        self.length_ms * parts / 500
+    }
+
+    fn until(&mut self, parts: u64) {
+        self.chores.push(Chore::Until { ms: self.parts(parts) });
     }
 
     /// The manual's maintenance.
-    pub(super) fn draw_upkeep(&mut self, dice: &mut Dice) {
+    fn draw_upkeep(&mut self, dice: &mut Dice) {
         self.until(dice.between(101, 300));
         let doctor = Chore::Doctor { pause_ms: 0 };
         match dice.below(4) {
@@ -176,26 +178,12 @@ impl JobPlan {
         self.chores.push(Chore::Evict);
     }
 
-    fn draw_faults(&mut self, dice: &mut Dice) {
-        for tick in 1..=TICKS {
-            for _ in 0..dice.between(2, 4) {
-                let late_ms = dice.spread(1, self.hundredths(45));
-                self.calls.push(PlannedCall {
-                    is_released: dice.percent(15),
-                    dies: dice.percent(15),
-                    ..PlannedCall::new(tick, late_ms)
-                });
-            }
-        }
-        self.draw_accidents(dice);
-    }
-
     /// One server never loses all its data, because an old snapshot could then bring back a set that clients have replaced.
-    pub(super) fn draw_accidents(&mut self, dice: &mut Dice) {
-        let (keeper, mut hundredths) = (dice.index(3), 90);
-        while hundredths < 100 * (TICKS + 1) {
-            hundredths += dice.spread(1, 40);
-            self.until(hundredths);
+    fn draw_accidents(&mut self, dice: &mut Dice) {
+        let (keeper, mut parts) = (dice.index(3), 90);
+        while parts < 500 {
+            parts += dice.spread(1, 40);
+            self.until(parts);
             let server = dice.index(3);
             let files =
                 if server == keeper { Files::Snapshot } else { dice.pick(&[Files::Snapshot, Files::Empty]) };
@@ -209,30 +197,9 @@ impl JobPlan {
                 Chore::Evict,
                 Chore::WarmUp,
                 Chore::Doctor { pause_ms: 0 },
-                Chore::Doctor { pause_ms: dice.spread(5_000, self.hundredths(50)) },
+                Chore::Doctor { pause_ms: dice.spread(5_000, self.parts(50)) },
             ];
             self.chores.push(dice.pick(&chores));
         }
-    }
-
-    /// One server misses the start that follows a late one. Another forgets it, and the third stops.
-    fn draw_stale_record(&mut self, dice: &mut Dice) {
-        let tick = dice.between(1, 2);
-        if tick == 2 {
-            self.call(1, 0, false);
-        }
-        self.call(tick, self.hundredths(dice.between(0, 45)), false);
-        self.call(tick + 1, dice.below(2_000), false);
-        self.call(tick + 1, self.hundredths(dice.between(20, 45)), false);
-        let (stale, next) = (dice.index(3), 100 * (tick + 1));
-        self.until(next - 2);
-        self.chores.extend([Chore::Save(stale), Chore::Save((stale + 1) % 3), Chore::Stop(stale)]);
-        self.until(next + 3);
-        self.chores.extend([
-            dice.pick(&[Chore::Resume(stale), Chore::Restart(stale, Files::Current)]),
-            Chore::Restart((stale + 1) % 3, dice.pick(&[Files::Snapshot, Files::Empty])),
-            Chore::WarmUp,
-            Chore::Stop((stale + 2) % 3),
-        ]);
     }
 }

@@ -13,7 +13,7 @@ use leasehold_proto::{Action, ClientId, EndpointId, JoinRequest, LeaseName, Mome
 use super::JobMutation;
 use super::caller::Caller;
 use super::checker::{Checker, JobOutcome};
-use super::plan::{JobPlan, PlannedCall, TICKS};
+use super::plan::{JobPlan, PlannedCall};
 use crate::queue::Queue;
 use crate::random::{Dice, Stream};
 use crate::server::BEGIN_US;
@@ -129,15 +129,15 @@ pub fn simulate(plan: &JobPlan, mutation: Option<JobMutation>) -> JobOutcome {
     world.queue.plan(At::from_ms(5_000), Event::Exit { process: founder });
     world.queue.plan(At(0), Event::Chore);
     for &call in &plan.calls {
-        let connected_ms = call.tick * u64::from(plan.period_ms) + call.late_ms + call.connects_ms;
+        let connected_ms = call.at_ms + call.connects_ms;
         world.queue.plan(At::from_ms(connected_ms), Event::Call(call));
     }
-    let end = At::from_ms((TICKS + 1) * u64::from(plan.period_ms));
+    let end = At::from_ms(plan.length_ms);
     while let Some((at, event)) = world.queue.pop().filter(|(at, _)| *at < end) {
         world.now = at.max(world.now);
         world.handle(event);
     }
-    world.checker.finish(end)
+    world.checker.finish()
 }
 
 impl<'a> World<'a> {

@@ -52,7 +52,7 @@ async fn servers() -> Finished {
         .application("shop");
     admin::declare_new(builder.clone()).await?;
     let locks = builder.clone().connect().await?;
-    drop(locks.lease("nightly").once_per(31 * 24 * 3_600 * SECOND).acquire().await?);
+    drop(locks.lease("nightly").min_interval(31 * 24 * 3_600 * SECOND).acquire().await?);
     drop(locks.lease("monthly").min_interval(28 * 24 * 3_600 * SECOND).acquire().await?);
     locks.lease("free").acquire().await?.release().await?;
     // Two endpoints are stopped now, so that the renewals of this lease fail until they are back.

@@ -19,7 +19,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     admin::declare_new_for_failovers(builder.clone()).await?;
     let locks = builder.clone().connect().await?;
     locks.wait_until_all_vote(10 * SECOND).await?;
-    drop(locks.lease("nightly").once_per(31 * 24 * 3_600 * SECOND).acquire().await?);
+    drop(locks.lease("nightly").min_interval(31 * 24 * 3_600 * SECOND).acquire().await?);
     locks.lease("free").acquire().await?.release().await?;
     // Two endpoints are stopped now, so that the renewals of this lease fail until they are back.
     let degraded = locks.lease("degraded").acquire().await?;
