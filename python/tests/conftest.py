@@ -99,6 +99,8 @@ def servers(start: Start, monkeypatch: pytest.MonkeyPatch) -> list[Server]:
     for name in [name for name in os.environ if name.startswith("LEASEHOLD_") and name != "LEASEHOLD_SERVER"]:
         monkeypatch.delenv(name)
     monkeypatch.setenv("LEASEHOLD_ENDPOINTS", ",".join(server.url for server in three))
+    # A client that is not told this warns of servers without an append-only file.
+    monkeypatch.setenv("LEASEHOLD_AUTO_CREATE", "off")
     leasehold.Client(connect_timeout=PATIENCE_S).declare_new()
     return three
 

@@ -3,6 +3,8 @@
 import asyncio
 import re
 import sqlite3
+import subprocess
+import sys
 import threading
 from collections.abc import Iterator, MutableMapping
 from pathlib import Path
@@ -39,12 +41,15 @@ def server(start: Start) -> Server:
 def page(server: Server) -> dict[str, Any]:
     """The names that the page's code defines, after it has run."""
     names: dict[str, Any] = {}
-    for code in re.findall(r"python -c '(.*)'", PAGE) + BLOCKS:
+    Client(server.url).declare_new()
+    for code in BLOCKS:
         exec(code.replace("redis://localhost:6379", server.url), names)
     return names
 
 
-def test_the_first_program_needs_no_declaration(server: Server, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_first_steps_give_a_lease(server: Server, capsys: pytest.CaptureFixture[str]) -> None:
+    (step,) = re.findall(r"^python (-m leasehold .*)", PAGE, re.MULTILINE)
+    subprocess.run([sys.executable, *step.replace("redis://localhost:6379", server.url).split()], check=True)
     exec(BLOCKS[0].replace("redis://localhost:6379", server.url), {})
     assert re.match("waiting .*\nonly one process is here", capsys.readouterr().out)
 
@@ -95,11 +100,9 @@ def test_job(_):
     assert "20 passed" in finish(launch(f"import pytest; sys.exit(pytest.main([{str(file)!r}]))"))
 
 
-def test_a_lone_nightly_job_runs_after_a_restart(
+def test_the_nightly_job_runs_on_one_machine(
     page: dict[str, Any], server: Server, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    page["locks"].shutdown()
-    server.restart()
     for _ in range(2):
         page["locks"] = Client(server.url)
         page["nightly_report"]()

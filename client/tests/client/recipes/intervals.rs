@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::internal::admin;
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
-use leasehold::{AcquireError, Client, LeaseRequest};
+use leasehold::{AcquireError, Client, LeaseRequest, OnUnknown};
 use tokio::time::sleep;
 
 use crate::log_lines;
@@ -144,7 +144,8 @@ async fn doubt_reaches_back_one_interval() {
     machine.lease("warm-up").wait(MINUTE).acquire().await.unwrap().release().await.unwrap();
     sleep(4 * MINUTE + 50 * SECOND).await;
     assert!(is_unknown(job(&machine, 5 * MINUTE)).await);
-    assert_eq!(start(machine.lease("other").min_interval(5 * MINUTE)).await, Ok(()), "by default it starts");
+    let repeatable = machine.lease("other").min_interval(5 * MINUTE).on_unknown(OnUnknown::Run);
+    assert_eq!(start(repeatable).await, Ok(()));
     sleep(20 * SECOND).await;
     assert_eq!(start(job(&machine, 5 * MINUTE)).await, Ok(()));
 }
