@@ -13,6 +13,7 @@ use leasehold_once::{
 use serde::{Deserialize, Serialize};
 
 use crate::admin::patient;
+use crate::broker::{Answer, Broker, spawn};
 use crate::databases::on_both_databases;
 
 /// A bank that does not deduplicate, and work with any types of effect and answer.
@@ -92,7 +93,30 @@ macro_rules! unresolved {
     };
 }
 
+/// Text of this length that PostgreSQL cannot compress.
+pub(crate) fn noise(len: usize) -> String {
+    let hashes =
+        (0..=len / 64).map(|number| leasehold_once::Signature::of_bytes(&number.to_le_bytes()).to_string());
+    hashes.collect::<String>()[..len].to_owned()
+}
+
 on_both_databases! {
+    async fn the_topic_and_key_of_an_event_have_a_limit_and_its_payload_has_none(pool) {
+        let mut tx = pool.begin().await.unwrap();
+        let (text, payload) = (noise(2_601), noise(100_000));
+        for topic_len in [0, 6, 1_301, 2_600] {
+            let (topic, key) = text.split_at(topic_len);
+            let refused = Tx::<Db>::new(&mut tx).event(topic, key, "").await.unwrap_err().to_string();
+            assert!(refused.contains("2601 bytes together, and 2600 are allowed"), "{refused}");
+            Tx::<Db>::new(&mut tx).event(topic, &key[1..], &payload).await.unwrap();
+        }
+        tx.commit().await.unwrap();
+        let broker = Broker::new(|_| Answer::Confirms);
+        let relay = spawn::<Db>(&pool, Leases::database(), &broker);
+        assert!(broker.wait_for(4).await.iter().all(|event| event.topic.len() + event.key.len() == 2_600));
+        relay.abort();
+    }
+
     async fn an_answer_that_cannot_be_read_back_is_not_committed(pool) {
         let charges = Arc::new(AtomicU32::new(0));
         let wrong = Exchange { charges: Arc::clone(&charges), effect: || 1, answer: || ("rate".to_owned(), f64::NAN), key: "7" };
