@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use leasehold_once::admin::Admin;
 use leasehold_once::{CallError, Failure, InSteps, Key, Leases, Once, Outcome, RunError, StepId, Steps, Tx};
 use serde::{Deserialize, Serialize};
 use sqlx::{Pool, Sqlite, sqlite::SqlitePoolOptions};
@@ -16,9 +17,6 @@ struct Payments {
     bank: Arc<Bank>,
 }
 
-/// The bank forgets ids after a day. An hour is kept in reserve.
-const BANK_MEMORY: Duration = Duration::from_secs(23 * 3_600);
-
 impl Steps<Sqlite> for Payments {
     /// Unique for the bank account, and never changed: the bank's ids are made from it and the key.
     const NAME: &'static str = "tea-shop-payments";
@@ -26,7 +24,7 @@ impl Steps<Sqlite> for Payments {
     type Effect = Charge;
     type Answer = Charge;
 
-    /// An order that is paid stays paid, also when the record of its payment is gone.
+    /// An order that is paid stays paid, also under another key.
     async fn reserve(&self, tx: &mut Tx<'_, Sqlite>, order: &Order) -> Outcome<()> {
         if order.cents <= 0 {
             return Err(Failure::refused("the amount must be more than 0"));
@@ -38,13 +36,13 @@ impl Steps<Sqlite> for Payments {
 
     /// Calls the bank, with the same id on every attempt. An error means: nobody knows whether it charged.
     async fn act(&self, id: &StepId, order: &Order) -> Result<Charge, CallError> {
-        let charge = self.bank.charge(id.within(BANK_MEMORY)?, order.cents).await?;
+        let charge = self.bank.charge(id.as_str(), order.cents).await?;
         charge.ok_or_else(|| CallError::refused("the card was declined"))?.of(order)
     }
 
     /// After a crash or a lost answer: did the bank take the money?
     async fn resolve(&self, id: &StepId, order: &Order) -> Result<Charge, CallError> {
-        let charge = self.bank.find(id.within(BANK_MEMORY)?).await?;
+        let charge = self.bank.find(id.as_str()).await?;
         charge.ok_or_else(|| CallError::not_done("the bank has no such charge"))?.of(order)
     }
 
@@ -143,9 +141,11 @@ async fn two_clicks_are_one_payment() -> Result<(), Box<dyn Error>> {
     let charge = once.run(Key::new(&order.id), order).await?; // goes on if this caller hangs up
 
     assert_eq!(once.run(Key::new(&again.id), again.clone()).await?, charge);
-    // A month later, the customer pays again from an old mail.
-    sqlx::query("DELETE FROM leasehold_once").execute(&pool).await?;
-    let refused = once.run(Key::new(&again.id), again).await;
+    // A month later, the answer has expired, and the customer pays again from an old mail.
+    Admin::new(pool).keep(Payments::NAME, Duration::ZERO).await?;
+    let repeated = once.run(Key::new(&again.id), again.clone()).await;
+    assert!(matches!(repeated, Err(RunError::AnswerExpired { .. })));
+    let refused = once.run(Key::new("2026-A7/1"), again).await;
     assert!(matches!(refused, Err(RunError::Refused { reason, .. }) if reason == "the order is paid"));
     let negative = once.run(Key::new("2026-A8"), Order { id: "2026-A8".to_owned(), cents: -300 }).await;
     assert!(matches!(negative, Err(RunError::Refused { .. })));

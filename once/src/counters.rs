@@ -38,7 +38,7 @@ macro_rules! counters {
 counters! {
     /// Took effect now.
     completed: "completed",
-    /// Took effect earlier, and got the stored answer.
+    /// Took effect earlier, and got the stored answer unless it had expired.
     replayed: "replayed",
     /// Were refused permanently by the work, now or earlier.
     refused: "refused",
@@ -65,7 +65,7 @@ impl Counters {
         let counter = match outcome {
             Ok(Reply::Answer { is_replay: false, .. }) if is_reconciler => &self.reconciled,
             Ok(Reply::Answer { is_replay: false, .. }) => &self.completed,
-            Ok(Reply::Answer { is_replay: true, .. }) => &self.replayed,
+            Ok(Reply::Answer { is_replay: true, .. } | Reply::AnswerExpired) => &self.replayed,
             Ok(Reply::Refused { .. }) => &self.refused,
             Ok(Reply::OtherRequest) => &self.conflicts,
             Ok(Reply::InProgress { .. }) => &self.in_progress,

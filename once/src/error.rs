@@ -173,6 +173,15 @@ pub enum RunError {
         "the request has an empty key; take the id of the order or another one that no other request has"
     )]
     EmptyKey,
+    /// The request took effect earlier, and its answer was removed after [`Settings::keep`](crate::Settings::keep).
+    /// Nothing was run again. Every repetition gets this error, so acknowledge the message that brought the request.
+    #[error(
+        "request {key} took effect earlier, and its answer has expired; nothing was run again, so treat it as done"
+    )]
+    AnswerExpired {
+        /// The key.
+        key: Key,
+    },
 }
 
 leasehold::internal::debug_as_display!(RunError);

@@ -177,12 +177,12 @@ fn structured_string(value: &str) -> Option<String> {
     (rest.is_empty() || rest.starts_with(';')).then_some(text)
 }
 
-/// The statuses 400, 404, 413 and 422 are final. After any other status, the request may have taken effect,
+/// The statuses 200, 400, 404, 413 and 422 are final. After any other status, the request may have taken effect,
 /// and the caller should repeat it with the same key.
 ///
 /// | status | meaning |
 /// |---|---|
-/// | 200 | the request took effect, and an earlier release stored this answer |
+/// | 200 | the request took effect, and an earlier release stored this answer, or the answer has expired |
 /// | 400 | the request was refused, or has no id |
 /// | 413 | the request is too large |
 /// | 422 | the key belongs to another request, or a request to be refused has taken effect |
@@ -234,6 +234,12 @@ impl IntoResponse for RunError {
             Self::OldAnswer { answer, .. } => {
                 ([(header::CONTENT_TYPE, "application/json")], answer).into_response()
             }
+            // After an error status, a queue would deliver the request again, and a customer might pay with a new key.
+            Self::AnswerExpired { .. } => problem(
+                StatusCode::OK,
+                "The request took effect earlier",
+                "nothing was run again, and the answer is no longer stored",
+            ),
             Self::Refused { reason, .. } => {
                 problem(StatusCode::BAD_REQUEST, "The request was refused", &reason)
             }

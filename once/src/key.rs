@@ -110,8 +110,10 @@ impl StepId {
         &self.id
     }
 
-    /// The id, for a party that knows ids for `memory` after their first use: often a day. Use this wherever a call
-    /// could take effect again.
+    /// The id, for a party that knows ids for `memory` after their first use.
+    ///
+    /// The library applies [`Work::ID_MEMORY`](crate::Work::ID_MEMORY) before it calls `act` or `resolve`, and this
+    /// method cannot extend that limit. Use it for a shorter limit that differs between requests or calls.
     ///
     /// # Errors
     /// [`Forgotten`] if the request is older, or if its age is unknown. Return it from `act` and `resolve`: the request
@@ -150,11 +152,21 @@ impl Hash for StepId {
 /// The outside party may no longer know the id of a request, and take a repetition for a new request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the request is older than the {memory:?} for which the outside party knows ids; \
-     find out there what became of it, and settle or refuse it"
+    "the request is older than the {} for which the outside party knows ids; \
+     find out there what became of it, and settle or refuse it",
+    hours(*memory)
 )]
 pub struct Forgotten {
     memory: Duration,
+}
+
+/// A duration for people, who do not recognize 23 hours in `82800s`.
+fn hours(time: Duration) -> String {
+    const HOUR_S: u64 = 3_600;
+    match (time.as_secs() / HOUR_S, time.as_secs() % HOUR_S) {
+        (hours @ 1.., 0) => format!("{hours} h"),
+        _ => format!("{time:?}"),
+    }
 }
 
 impl fmt::Display for StepId {

@@ -57,7 +57,7 @@
 //! | you want to | use |
 //! |---|---|
 //! | refuse what is paid, reserve stock, and return it if the bank refuses | [`Steps::reserve`], [`Steps::undo`] |
-//! | leave a request to a person when the bank has forgotten its id | [`StepId::within`] |
+//! | call a party that remembers ids for more or less than a day | [`Steps::ID_MEMORY`] |
 //! | retry when a server is busy or down, and certainly did nothing | [`CallError::NotDone`] |
 //! | get the outcome later, from a webhook | [`CallError::Pending`], [`Once::settle`], [`Once::refuse`] |
 //! | call a party that cannot be asked later | no [`Steps::resolve`]; a person decides after a crash |
@@ -71,8 +71,10 @@
 //! * The rows and events of a request are committed once, together with its answer.
 //! * Before the bank is called again, it is asked for the outcome of the first call. Every call carries the
 //!   same [`StepId`].
-//! * If an instance starts a request and crashes, another instance completes it, even if the caller never
-//!   returns.
+//! * The bank gets no id that it may have forgotten. After 23 hours, a webhook or a person settles the request.
+//! * A key that took effect never runs again, even after its answer has expired.
+//! * If an instance crashes after it has reserved something or called the bank, another instance completes the
+//!   request, even if the caller never returns.
 //!
 //! Not guaranteed: a process that is paused just before it sends its call sends it when it resumes. Another process
 //! may have paid in the meantime. No lock and no database can prevent this: **the outside party must deduplicate by
@@ -121,6 +123,7 @@ mod outbox;
 mod outcome;
 mod reconciler;
 mod record;
+mod retention;
 mod settings;
 mod steps;
 mod tx;

@@ -77,8 +77,8 @@ impl<D: OnceDb, W: Work<D>> Once<D, W> {
     ///
     /// # Errors
     /// [`RunError`] says whether the request is running, is unresolved, or was not started. You can repeat it
-    /// with the same key, except after [`OtherRequest`](RunError::OtherRequest) and
-    /// [`Refused`](RunError::Refused).
+    /// with the same key, but [`OtherRequest`](RunError::OtherRequest), [`Refused`](RunError::Refused) and
+    /// [`AnswerExpired`](RunError::AnswerExpired) are final.
     pub async fn run(&self, key: Key, request: W::Request) -> Result<W::Answer, RunError> {
         self.answer(key, request).await.map(|answered| answered.answer)
     }
@@ -153,7 +153,7 @@ impl<D: OnceDb, W: Work<D>> Once<D, W> {
         let text = json::readable("effect", &effect);
         let text = text.map_err(|source| RunError::Json { key: key.clone(), source })?;
         match self.decide(key, Decision::Effect(text)).await? {
-            None => Ok(()),
+            None | Some(Reply::AnswerExpired) => Ok(()),
             Some(Reply::Refused { reason }) => {
                 let reason = format!(
                     "{reason}; it took effect all the same: return the money, or deliver and note it by hand"

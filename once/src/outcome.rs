@@ -96,8 +96,9 @@ pub enum CallError {
     Refused(String),
     /// The outside party has accepted the call and decides later. Report the decision with
     /// [`Once::settle`](crate::Once::settle) or [`Once::refuse`](crate::Once::refuse) in the handler of its
-    /// webhook. [`Steps::resolve`](crate::Steps::resolve) is also called, less and less often. After three days
-    /// without a decision, the request counts as unresolved.
+    /// webhook. [`Steps::resolve`](crate::Steps::resolve) is also called, less and less often, until the
+    /// request is older than [`Steps::ID_MEMORY`](crate::Steps::ID_MEMORY). After three days without a decision,
+    /// the request counts as unresolved.
     Pending,
     /// It is unknown whether the call took effect.
     Unknown(Box<dyn std::error::Error + Send + Sync>),

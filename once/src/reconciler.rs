@@ -16,18 +16,12 @@ use crate::db::{OnceDb, Row, Statement, sql};
 use crate::engine::Engine;
 use crate::key::{Key, RecordId};
 use crate::record::{Reply, Request, postpone};
+use crate::retention;
 use crate::work::Work;
 
 const DUE: Statement = sql!(
     "SELECT scope, key, signature, request FROM leasehold_once
      WHERE work = $1 AND expires_at_ms IS NULL AND due_at_ms <= " now " ORDER BY due_at_ms LIMIT $2"
-);
-
-const REMOVE_EXPIRED: Statement = sql!(
-    "WITH expired AS (
-         SELECT work, scope, key FROM leasehold_once WHERE work = $1 AND expires_at_ms <= " now "
-         ORDER BY expires_at_ms LIMIT $2 " skip_locked ")
-     DELETE FROM leasehold_once WHERE (work, scope, key) IN (SELECT work, scope, key FROM expired) RETURNING token"
 );
 
 /// How many requests the reconciler processes at once. Nobody waits for them, and outside parties limit the
@@ -37,8 +31,7 @@ const CONCURRENCY: usize = 32;
 const REST_MAX: Duration = Duration::from_secs(60);
 /// The number of records that one search of [`Once::reconcile`](crate::Once::reconcile) returns.
 const BATCH: usize = 200;
-/// How many expired records one transaction removes, and the number of such transactions in a row.
-const REMOVE_BATCH: i64 = 500;
+/// How many transactions in a row remove expired records.
 const REMOVE_BATCHES_MAX: u32 = 20;
 
 /// Runs until the last handle is dropped or shut down. Removing records may be slow or forbidden, and must not
@@ -171,7 +164,13 @@ async fn look_at<D: OnceDb, W: Work<D>>(engine: Arc<Engine<D, W>>, request: Requ
         Ok(Reply::NotDone { reason, retry_after }) => {
             tracing::info!(work = W::NAME, key = %request.id.key, reason, ?retry_after, "not done yet");
         }
-        Ok(Reply::Answer { .. } | Reply::Pending { .. } | Reply::Refused { .. } | Reply::OtherRequest) => {}
+        Ok(
+            Reply::Answer { .. }
+            | Reply::AnswerExpired
+            | Reply::Pending { .. }
+            | Reply::Refused { .. }
+            | Reply::OtherRequest,
+        ) => {}
     }
     Looked::Left
 }
@@ -205,12 +204,9 @@ async fn remove_expired<D: OnceDb, W: Work<D>>(engine: &Weak<Engine<D, W>>, task
 
 /// The next call continues with the rest.
 async fn remove_batches<D: OnceDb, W: Work<D>>(engine: &Engine<D, W>) -> Result<(), sqlx::Error> {
-    for _ in 0..REMOVE_BATCHES_MAX {
-        let values = vec![W::NAME.into(), REMOVE_BATCH.into()];
-        let removed = engine.store.fetch(&REMOVE_EXPIRED, values).await?;
-        if (removed.len() as i64) < REMOVE_BATCH {
-            break;
-        }
+    retention::remove_expired(&engine.store, W::NAME, REMOVE_BATCHES_MAX).await?;
+    if let Some(remember) = engine.settings.remember {
+        retention::forget(&engine.store, W::NAME, remember, REMOVE_BATCHES_MAX).await?;
     }
     Ok(())
 }

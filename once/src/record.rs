@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::db::{OnceDb, Place, Row, Statement, Store, Value, millis, sql};
 use crate::error::RunError;
 use crate::fingerprint::Signature;
+use crate::json::{self, Stored};
 use crate::key::{Key, RecordId};
 
 /// Statements on one record, which the first three parameters identify.
@@ -16,7 +17,7 @@ mod statement {
     pub(super) const LOOK: Statement = sql!(
         "SELECT state, signature, answer, problem, leased_until_ms - " now ",
              CASE WHEN step = 'NOT_DONE' THEN due_at_ms - " now " END,
-             CASE WHEN effect IS NOT NULL THEN state END
+             CASE WHEN effect IS NOT NULL THEN state END, CASE WHEN " remembered " THEN state END
          FROM leasehold_once WHERE work = $1 AND scope = $2 AND key = $3"
     );
 
@@ -251,6 +252,8 @@ impl Registered {
 pub(crate) enum Reply {
     /// The request took effect, now or earlier.
     Answer { json: String, is_replay: bool },
+    /// The request took effect earlier, and only its key is remembered.
+    AnswerExpired,
     /// The request did not take effect and never will.
     Refused { reason: String },
     /// The key belongs to another request.
@@ -279,6 +282,7 @@ impl Reply {
         const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
         Err(match self {
             Self::Answer { json, .. } => return Ok(json),
+            Self::AnswerExpired => RunError::AnswerExpired { key },
             Self::Refused { reason } => RunError::Refused { key, reason },
             Self::OtherRequest => RunError::OtherRequest { key },
             Self::InProgress { left } => {
@@ -297,7 +301,7 @@ impl Reply {
 pub(crate) struct Request {
     pub(crate) id: RecordId,
     pub(crate) signature: String,
-    /// The request as JSON.
+    /// The request as JSON. Empty if only its key is remembered.
     pub(crate) text: String,
     /// Whether the request was read from its record. Another release may have stored it.
     pub(crate) is_recorded: bool,
@@ -315,6 +319,11 @@ impl Request {
     ) -> Result<Self, serde_json::Error> {
         let signature = Signature::of(request)?.to_string();
         Ok(Self { id: RecordId { work, key }, signature, text, is_recorded: false, is_background: false })
+    }
+
+    /// Whether this stored request equals one with another signature. Without its content, nobody can tell.
+    pub(crate) fn has_content<R: Stored>(&self, request: &R) -> Result<bool, serde_json::Error> {
+        Ok(!self.text.is_empty() && json::is_same(&self.text, request)?)
     }
 }
 
@@ -337,6 +346,10 @@ fn with(id: &RecordId, more: impl IntoIterator<Item = Value>) -> Vec<Value> {
     values
 }
 
+/// The reason for a remembered key that was refused. It had a late effect, or one that was reversed.
+const REASON_EXPIRED: &str =
+    "the reason has expired, and an outside effect was reported; nothing was run again";
+
 /// Reads the record without registering. A finished record is final, and only applies to the request that it
 /// was made for.
 pub(crate) async fn look<D: OnceDb>(
@@ -348,11 +361,14 @@ pub(crate) async fn look<D: OnceDb>(
     };
     let (state, signature, json, reason) = (row.text()?, row.text()?, row.text()?, row.text()?);
     let (left, retry_after, with_effect) = (row.duration()?, row.duration()?, row.text_or_null()?);
+    let is_remembered = row.text_or_null()?.is_some();
     Ok(Some(match state.as_str() {
         // Also for another request: its caller may have missed the refusal, and takes another key now. After a late
         // effect, that would be a second payment.
         "FAILED" if with_effect.is_none() => Reply::Refused { reason },
         _ if signature != request.signature => Reply::OtherRequest,
+        "COMPLETED" if is_remembered => Reply::AnswerExpired,
+        "FAILED" if is_remembered => Reply::Refused { reason: REASON_EXPIRED.to_owned() },
         "COMPLETED" => Reply::Answer { json, is_replay: true },
         "FAILED" => Reply::Refused { reason },
         _ if left.is_zero() && !retry_after.is_zero() => Reply::NotDone { reason, retry_after },

@@ -9,12 +9,17 @@ pub(crate) const REQUEST_LEN_MAX: usize = 16 << 20;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// How long a finished record and its answer are kept. Default: 7 days.
+    /// How long a finished request is kept with its content, effect and answer. Default: 7 days.
     ///
-    /// Choose more than the longest time after which a caller may repeat a request, because a key that
-    /// returns later runs again. Its [`StepId`](crate::StepId) is the same, so a bank that still knows the id
-    /// does not charge again. But your rows are written a second time.
+    /// After that, only the key of a request that took effect is [remembered](Self::remember), and a repetition gets
+    /// [`RunError::AnswerExpired`](crate::RunError::AnswerExpired). A request that had no effect is forgotten.
     pub keep: Duration,
+    /// How long the key of a request that took effect is remembered after the request finished. It is never forgotten
+    /// before [`keep`](Self::keep) is over. Default: `None`, which means forever.
+    ///
+    /// A limit also applies to the keys that are remembered already. **A key that returns after the limit runs again,**
+    /// so choose more than the longest time after which a caller or a queue may repeat a request.
+    pub remember: Option<Duration>,
     /// The timeout for one step, such as [`Work::act`](crate::Work::act), [`resolve`](crate::Work::resolve) or
     /// [`commit`](crate::Work::commit). After that, the outcome is unknown. Default: 30 s.
     ///
@@ -39,6 +44,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             keep: Duration::from_secs(7 * 24 * 3_600),
+            remember: None,
             step_timeout: Duration::from_secs(30),
             look_after: Duration::from_secs(10),
             look_every_max: Duration::from_secs(30),

@@ -1,5 +1,7 @@
 //! Work in several steps: reserve, call, settle or undo. The engine runs it as a [`Work`].
 
+use std::time::Duration;
+
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 
@@ -8,7 +10,7 @@ use crate::json::{Stored, agree};
 use crate::key::StepId;
 use crate::outcome::{CallError, Outcome, Resolved};
 use crate::tx::Tx;
-use crate::work::{Call, DynSteps, Work};
+use crate::work::{Call, DynSteps, ID_MEMORY, Work};
 
 /// Work that needs more than [`Work`] offers. Examples are a reservation before the call, and an outside
 /// party that asks for a retry, decides later, or cannot tell you the outcome.
@@ -32,8 +34,13 @@ pub trait Steps<D: OnceDb>: Send + Sync + 'static {
     ///
     /// If you convert a [`Work`] to steps, keep its name. [`reserve`](Self::reserve) then also runs for requests
     /// that the earlier release has started, and instances of that release leave requests in steps to the new
-    /// one. That needs tables of version 2, so update this library one release before you convert.
+    /// one. If your tables have version 1, update this library one release before you convert.
     const NAME: &'static str;
+    /// How long the outside party remembers a [`StepId`], as in [`Work::ID_MEMORY`]. Default: 23 hours.
+    ///
+    /// For an older request, neither [`act`](Self::act) nor [`resolve`](Self::resolve) is called. A webhook or a person
+    /// settles it.
+    const ID_MEMORY: Duration = ID_MEMORY;
     /// The request. See [`Work::Request`] for its requirements.
     type Request: Stored;
     /// The outcome of the outside call. It is saved before [`settle`](Self::settle).
@@ -46,8 +53,7 @@ pub trait Steps<D: OnceDb>: Send + Sync + 'static {
     /// after any other one, this step runs again later. [`Failure::not_yet`](crate::Failure::not_yet) says that
     /// this may take days.
     ///
-    /// Refuse an order that your rows have as paid. The record of its payment is removed after
-    /// [`Settings::keep`](crate::Settings::keep), and a customer who repeats it later would pay twice.
+    /// Refuse an order that your rows have as paid, if it may have been paid under another key or without this crate.
     ///
     /// The effect may be known before this step has run, from an early webhook or a release without steps. This
     /// step then runs in the transaction of [`settle`](Self::settle), and a refusal does not end the request,
@@ -65,7 +71,7 @@ pub trait Steps<D: OnceDb>: Send + Sync + 'static {
     }
 
     /// Calls the outside party. The id is the same on every attempt, so that the outside party can
-    /// deduplicate by it, for as long as it remembers the id: [`StepId::within`].
+    /// deduplicate by it, for as long as it remembers the id: [`ID_MEMORY`](Self::ID_MEMORY).
     fn act(
         &self,
         id: &StepId,
@@ -136,6 +142,7 @@ macro_rules! in_steps {
         #[cfg(feature = $feature)]
         impl<S: Steps<$database>> Work<$database> for InSteps<S> {
             const NAME: &'static str = S::NAME;
+            const ID_MEMORY: Duration = S::ID_MEMORY;
             type Request = S::Request;
             type Effect = S::Effect;
             type Answer = S::Answer;

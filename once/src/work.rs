@@ -1,5 +1,7 @@
 //! The traits that users implement for work that takes effect once.
 
+use std::time::Duration;
+
 use futures::future::BoxFuture;
 
 use crate::db::OnceDb;
@@ -7,6 +9,9 @@ use crate::json::{Stored, agree};
 use crate::key::StepId;
 use crate::outcome::{CallError, Outcome, Resolved};
 use crate::tx::Tx;
+
+/// Most parties remember an id for a day. An hour is kept in reserve, for a call that is slow to arrive.
+pub(crate) const ID_MEMORY: Duration = Duration::from_secs(23 * 3_600);
 
 /// Work with an effect outside the database, such as an invoice that another company issues.
 ///
@@ -23,6 +28,14 @@ pub trait Work<D: OnceDb>: Send + Sync + 'static {
     /// the new name, and the outside party would not recognize its id: the customer pays twice. Services that already
     /// share a name keep it, and give new orders other keys.
     const NAME: &'static str;
+    /// How long the outside party remembers a [`StepId`], less a margin of an hour. Default: 23 hours.
+    ///
+    /// Once a request has this [age](StepId::age), neither [`act`](Self::act) nor [`resolve`](Self::resolve) is called,
+    /// because the party could take the id for a new one and act again. The request stays unresolved until a webhook or
+    /// a person calls [`Once::settle`](crate::Once::settle) or [`Once::refuse`](crate::Once::refuse).
+    ///
+    /// Use `Duration::MAX` if the party never forgets an id, or if it may act twice.
+    const ID_MEMORY: Duration = ID_MEMORY;
     /// The request. It is saved before [`act`](Self::act) is called.
     ///
     /// Records outlive a release, so give new fields `#[serde(default)]`. Instances that do not know a field
@@ -38,7 +51,7 @@ pub trait Work<D: OnceDb>: Send + Sync + 'static {
     type Answer: Stored;
 
     /// Calls the outside party. The id is the same on every attempt, and counts for as long as the outside party
-    /// remembers it: [`StepId::within`]. An error means that the outcome is unknown. If the call certainly had no
+    /// remembers it: [`ID_MEMORY`](Self::ID_MEMORY). An error means that the outcome is unknown. If the call certainly had no
     /// effect and never will, as with a declined card, return [`Failure::refused`](crate::Failure::refused).
     ///
     /// No other process runs this step at the same time, unless this process is paused here. The outside

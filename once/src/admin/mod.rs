@@ -1,7 +1,7 @@
 //! Lets people inspect, decide and remove requests and events. This needs none of the work's code.
 //!
 //! `requests`: finds requests. `decisions`: decides the outcome of outside calls. `removal`: removes finished
-//! requests. `retention`: changes how long they are kept. `events`: undelivered events.
+//! requests. `retention`: changes how long they are kept and remembered. `events`: undelivered events.
 //!
 //! # Columns
 //!
@@ -19,7 +19,10 @@
 //! | `step` | `RESERVED`: `reserve` has run. `NOT_DONE`: the last call did nothing. `ACCEPTED`: the outside party decides later |
 //! | `refusal`, with an `effect` | a person has reversed the effect |
 //! | `problem`, when completed | a second effect that was reported later |
-//! | `leasehold_outbox.xid` | the transaction that wrote the event, for compatibility |
+//! | `request`, when empty | only the key is remembered. `due_at_ms` and `expires_at_ms` are 10<sup>14</sup> after the request finished |
+//! | `leasehold_outbox.due_at_ms` | only earlier releases read it |
+//!
+//! The trigger `leasehold_once_remember` leaves the key when an expired request that took effect is deleted.
 
 mod decisions;
 mod events;

@@ -1,18 +1,20 @@
-//! Removes finished requests before they expire.
+//! Removes finished requests and remembered keys.
 
 use super::Admin;
 use crate::db::{OnceDb, Statement, sql};
 use crate::key::{Key, named_scope};
 
+// If a request has expired, deleting it leaves its key, which takes another pass.
 const REMOVE: Statement = sql!(
-    "DELETE FROM leasehold_once WHERE work = $1 AND scope = $2 AND key = $3 AND state IN ('COMPLETED', 'FAILED') RETURNING token"
+    "DELETE FROM leasehold_once WHERE work = $1 AND scope = $2 AND key = $3 AND state IN ('COMPLETED', 'FAILED')
+     RETURNING CASE WHEN " leaves_key " THEN state END"
 );
 
 const REMOVE_SOME: Statement = sql!(
     "DELETE FROM leasehold_once WHERE work = $1 AND scope = $2 AND key IN (
          SELECT key FROM leasehold_once
          WHERE work = $1 AND scope = $2 AND state IN ('COMPLETED', 'FAILED') ORDER BY key LIMIT $3)
-     RETURNING token"
+     RETURNING CASE WHEN " leaves_key " THEN state END"
 );
 
 const LEFT: Statement = sql!("SELECT COUNT(*) FROM leasehold_once WHERE work = $1 AND scope = $2");
@@ -34,14 +36,14 @@ const BATCH: i64 = 500;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Removed {
-    /// The number of removed requests.
+    /// The number of removed requests, including those of which only the key was remembered.
     pub removed: u64,
     /// The number of requests that stay because they are not finished.
     pub unfinished: u64,
 }
 
 impl<D: OnceDb> Admin<D> {
-    /// Removes a finished request. Returns `false` if there is no such request, or if it is not finished.
+    /// Removes a finished request with its key. Returns `false` if there is no such request, or if it is not finished.
     ///
     /// If the request is repeated later, it runs again. Its [`StepId`](crate::StepId) is the same, so an
     /// outside party that still knows the id does not act again. But your rows are written a second time.
@@ -50,11 +52,15 @@ impl<D: OnceDb> Admin<D> {
     /// Database errors.
     pub async fn remove(&self, work: &str, key: &Key) -> Result<bool, sqlx::Error> {
         let values = vec![work.into(), key.scope().into(), key.id().into()];
-        Ok(!self.store.fetch(&REMOVE, values).await?.is_empty())
+        let Some(mut row) = self.store.fetch_first(&REMOVE, values.clone()).await? else { return Ok(false) };
+        if row.text_or_null()?.is_some() {
+            self.store.fetch(&REMOVE, values).await?;
+        }
+        Ok(true)
     }
 
-    /// Removes the finished requests of a [scope](Key::scoped), for all types of work. If scopes are
-    /// customers, this removes a customer's data.
+    /// Removes the finished requests and the remembered keys of a [scope](Key::scoped), for all types of work. If
+    /// scopes are customers, this removes a customer's data.
     ///
     /// A scope that is stored as a hash can be named by itself or by the hash.
     ///
@@ -71,9 +77,14 @@ impl<D: OnceDb> Admin<D> {
             loop {
                 let mut values = named();
                 values.push(BATCH.into());
-                let removed = self.store.fetch(&REMOVE_SOME, values).await?.len();
-                sum.removed += removed as u64;
-                if (removed as i64) < BATCH {
+                let mut gone = 0;
+                let rows = self.store.fetch(&REMOVE_SOME, values).await?;
+                let deleted = rows.len();
+                for mut row in rows {
+                    gone += usize::from(row.text_or_null()?.is_none());
+                }
+                sum.removed += gone as u64;
+                if gone == deleted && (deleted as i64) < BATCH {
                     break;
                 }
             }

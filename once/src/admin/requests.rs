@@ -135,7 +135,9 @@ pub struct RequestDetails {
     pub report: RequestReport,
     /// The id that the outside party knows the request by.
     pub step_id: StepId,
-    /// The request, as JSON.
+    /// Whether the request has expired, and only its key is [remembered](crate::Settings::remember). It took effect.
+    pub is_remembered: bool,
+    /// The request, as JSON. Empty if only its key is remembered.
     pub request: String,
     /// The effect of the outside call, as JSON.
     pub effect: Option<String>,
@@ -143,7 +145,7 @@ pub struct RequestDetails {
     pub answer: Option<String>,
     /// The reason for refusing the request, if somebody has decided to and no instance has done it yet.
     pub refusal: Option<String>,
-    /// How much longer a finished request is kept.
+    /// How much longer a finished request is kept. `None` if only its key is remembered.
     pub expires_in: Option<Duration>,
 }
 
@@ -172,8 +174,8 @@ impl<D: OnceDb> Admin<D> {
         self.store.fetch(&SEARCH, values).await?.iter_mut().map(RequestReport::read).collect()
     }
 
-    /// One request with all its stored data. Returns `None` if there is no such request, or if it has expired
-    /// and was removed.
+    /// One request with all its stored data. Returns `None` if there is no such request, or if it was removed
+    /// with its key.
     ///
     /// # Errors
     /// Database errors.
@@ -182,14 +184,17 @@ impl<D: OnceDb> Admin<D> {
         let Some(mut row) = self.store.fetch_first(&FIND, values).await? else { return Ok(None) };
         let report = RequestReport::read(&mut row)?;
         let is_finished = report.state.is_finished();
+        let request = row.text()?;
+        let is_remembered = request.is_empty();
         Ok(Some(RequestDetails {
             report,
             step_id: StepId::of(work, key),
-            request: row.text()?,
-            effect: row.text_or_null()?,
+            is_remembered,
+            request,
+            effect: row.text_or_null()?.filter(|_| !is_remembered),
             answer: row.text_or_null()?,
             refusal: row.text_or_null()?,
-            expires_in: is_finished.then_some(row.duration()?),
+            expires_in: (is_finished && !is_remembered).then_some(row.duration()?),
         }))
     }
 }

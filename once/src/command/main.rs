@@ -35,15 +35,15 @@ enum Command {
     ///
     /// Every repetition of the request gets the reason. Make sure that the outside party does not act on it later.
     Refuse(Task<decide::Refuse>),
-    /// Remove a finished request before it expires
+    /// Remove a finished request, or its remembered key
     ///
     /// If it is repeated with the same key, it runs again.
     Remove(Task<requests::Remove>),
-    /// Remove the finished requests of a scope, such as a customer's, of all kinds of work
+    /// Remove the finished requests and remembered keys of a scope, such as a customer's, of all kinds of work
     RemoveScope(Task<requests::RemoveScope>),
     /// Change how long finished requests of a work are kept, and remove older ones
     ///
-    /// The service's own setting only applies to requests that finish later.
+    /// The keys of requests that took effect stay remembered, so that these never run again. The service's own setting only applies to requests that finish later.
     Keep(Task<requests::Keep>),
     /// List dead letters, which are events that were given up, or events that wait for delivery
     Events(Task<events::ListEvents>),

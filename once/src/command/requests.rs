@@ -114,7 +114,7 @@ impl RequestName {
     pub(crate) fn missing(&self) -> ExitCode {
         let (work, key) = (&self.work, self.key());
         log!(
-            "{work} has no request {key}: it never arrived, was rolled back, or has expired. Keys that callers choose also need --scope"
+            "{work} has no request {key}: it never arrived, was rolled back, was removed, or expired without an effect. Keys that callers choose also need --scope"
         );
         ExitCode::FAILURE
     }
@@ -156,6 +156,13 @@ fn print_details(request: &RequestDetails) {
     let step = step.map(|step| format!(", {step}")).unwrap_or_default();
     say!("{work} {key}: {state}{step}");
     say!("  arrived   {} ({} ago)", timestamp(request.report.created_at_ms), span(request.report.age));
+    if request.is_remembered {
+        say!(
+            "  expired   it took effect, so its key is remembered; its content, effect and answer were removed"
+        );
+        say!("  step id   {}", request.step_id);
+        return;
+    }
     say!("  request   {}", request.request);
     say!("  effect    {}", request.effect.as_deref().unwrap_or("none"));
     say!("  answer    {}", request.answer.as_deref().unwrap_or("none"));
@@ -246,19 +253,28 @@ pub(crate) struct Keep {
     /// How many days requests are kept after they finish
     #[arg(long)]
     days: u32,
+    /// Also forget the keys of removed requests that finished more than this many days ago. If such a key returns, it runs again
+    #[arg(long, value_name = "DAYS")]
+    remember_days: Option<u32>,
 }
 
 impl Subcommand for Keep {
     async fn run<D: OnceDb>(self, pool: Pool<D>) -> Outcome {
         const DAY: Duration = Duration::from_secs(24 * 3_600);
-        let kept = Admin::new(pool).keep(&self.work, DAY * self.days).await?;
+        let admin = Admin::new(pool);
+        let kept = admin.keep(&self.work, DAY * self.days).await?;
         say!(
-            "{} finished requests of {} are kept for {} days; {} older ones were removed",
+            "{} finished requests of {} are kept for {} days; {} older ones were removed, of which {} took effect and keep their keys",
             kept.kept,
             self.work,
             self.days,
-            kept.removed
+            kept.removed,
+            kept.remembered
         );
+        if let Some(days) = self.remember_days {
+            let forgotten = admin.forget(&self.work, DAY * days).await?;
+            say!("{forgotten} keys older than {days} days were forgotten");
+        }
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -309,7 +325,8 @@ impl Serialize for DetailsJson<'_> {
         let mut object = serializer.serialize_map(None)?;
         ReportJson(&details.report).add_to(&mut object)?;
         object.serialize_entry("step_id", details.step_id.as_str())?;
-        object.serialize_entry("request", &raw(&details.request))?;
+        object.serialize_entry("remembered", &details.is_remembered)?;
+        object.serialize_entry("request", &raw(&details.request).filter(|_| !details.is_remembered))?;
         object.serialize_entry("effect", &details.effect.as_deref().and_then(raw))?;
         object.serialize_entry("answer", &details.answer.as_deref().and_then(raw))?;
         object.serialize_entry("refusal", &details.refusal)?;

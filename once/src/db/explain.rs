@@ -15,6 +15,10 @@ pub(super) fn explain(error: sqlx::Error) -> sqlx::Error {
         }
         // in_failed_sql_transaction
         Some("25P02") => "an earlier error in this transaction was ignored; return it from the step",
+        // program_limit_exceeded
+        Some("54000") if message.contains("index row") => {
+            "use a shorter name or key; if a waiting event stops a migration, let the old release deliver it first"
+        }
         // undefined_table, undefined_column
         Some("42P01" | "42703") => MISSING,
         _ if message.starts_with("no such ") || message.contains(" has no column named ") => MISSING,

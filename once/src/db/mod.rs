@@ -120,6 +120,18 @@ macro_rules! part {
     ($database:ident unfinished) => {
         "state IN ('PENDING', 'PROCESSING')"
     };
+    // A time that no clock reaches. The trigger in `schema/` adds it to the times of a remembered key.
+    ($database:ident never) => {
+        "100000000000000"
+    };
+    // A record of which only the key is left. Every other one has JSON here.
+    ($database:ident remembered) => {
+        "request = ''"
+    };
+    // A record whose key the trigger in `schema/` remembers if the record is deleted now.
+    ($database:ident leaves_key) => {
+        concat!("(expires_at_ms <= ", $crate::db::part!($database now), " AND (state = 'COMPLETED' OR effect IS NOT NULL))")
+    };
     // Why a request is to be refused although its effect is known: the effect was reversed.
     ($database:ident reversal) => {
         "CASE WHEN effect IS NOT NULL THEN refusal END"
@@ -269,8 +281,8 @@ pub trait OnceDb: Database + sealed::Sealed {
     #[doc(hidden)]
     const BEGIN: &'static str;
 
-    /// The SQL that creates the tables of the newest version. If tables exist, it changes nothing on SQLite,
-    /// and migrates them on PostgreSQL.
+    /// The SQL that creates the tables of the newest version. If tables exist, it migrates them on PostgreSQL.
+    /// On SQLite, it migrates only those of version 2.
     const SCHEMA: &'static str;
 
     /// The scripts that migrate existing tables to the newest version. The first leads from version 1 to

@@ -5,9 +5,11 @@ use super::{OnceDb, Statement, Value, setup, sql};
 
 /// Writes an event, unless another one has its number. Also returns a later event, which only exists if the numbers
 /// have started again, from 1.
+///
+/// The event is never due for a relay of version 1, which would send its number in place of its idempotency key.
 const WRITE: Statement = sql!(
     "INSERT INTO leasehold_outbox AS e (topic, key, payload, idempotency_key, created_at_ms, due_at_ms)
-     VALUES ($1, $2, $3, " uuid ", " now ", " now " + 600000) ON CONFLICT (id) DO NOTHING RETURNING id, " later_event
+     VALUES ($1, $2, $3, " uuid ", " now ", " never ") ON CONFLICT (id) DO NOTHING RETURNING id, " later_event
 );
 
 const REMOVE: Statement = sql!("DELETE FROM leasehold_outbox WHERE id = $1 RETURNING id");

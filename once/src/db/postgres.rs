@@ -16,9 +16,13 @@ impl OnceDb for Postgres {
     const BEGIN: &'static str =
         "BEGIN; SET LOCAL lock_timeout = '10s'; SET LOCAL idle_in_transaction_session_timeout = '30s'";
     // Each statement checks whether there is anything to do.
-    const SCHEMA: &'static str =
-        concat!(include_str!("schema/postgres.sql"), include_str!("schema/postgres-2.sql"));
-    const MIGRATIONS: &'static [&'static str] = &[include_str!("schema/postgres-2.sql")];
+    const SCHEMA: &'static str = concat!(
+        include_str!("schema/postgres.sql"),
+        include_str!("schema/postgres-2.sql"),
+        include_str!("schema/postgres-3.sql")
+    );
+    const MIGRATIONS: &'static [&'static str] =
+        &[include_str!("schema/postgres-2.sql"), include_str!("schema/postgres-3.sql")];
 
     fn fetch<'c>(
         connection: &'c mut PgConnection,

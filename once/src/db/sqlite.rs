@@ -15,8 +15,10 @@ impl OnceDb for Sqlite {
     // The first statement of each transaction in this crate writes. Taking the lock at the start avoids a
     // failure halfway.
     const BEGIN: &'static str = "BEGIN IMMEDIATE";
-    const SCHEMA: &'static str = include_str!("schema/sqlite.sql");
-    const MIGRATIONS: &'static [&'static str] = &[include_str!("schema/sqlite-2.sql")];
+    const SCHEMA: &'static str =
+        concat!(include_str!("schema/sqlite.sql"), include_str!("schema/sqlite-3.sql"));
+    const MIGRATIONS: &'static [&'static str] =
+        &[include_str!("schema/sqlite-2.sql"), include_str!("schema/sqlite-3.sql")];
 
     fn fetch<'c>(
         connection: &'c mut SqliteConnection,

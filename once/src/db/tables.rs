@@ -1,10 +1,10 @@
 //! Creates the tables, and migrates them from one version to the next.
 //!
-//! A new version needs a script `schema/*-N.sql` for each database, and the new columns in
-//! `schema/sqlite.sql`. It also needs a line in [`VERSION`] with the last column that the script adds. On
-//! PostgreSQL, an empty line separates the tables, and each statement can run again.
-//! Instances of earlier releases continue to work on the new tables, because no column is removed and each
-//! new one has a default.
+//! A new version needs a script `schema/*-N.sql` for each database, in `OnceDb::MIGRATIONS` and in `OnceDb::SCHEMA`. It
+//! also needs a line in [`VERSION`] with the last thing that the script changes. An empty line separates the tables.
+//! On PostgreSQL, each statement can run again. Released scripts never change.
+//! Instances of the previous release must continue to work on the new tables: every column that they use stays, and
+//! each new one has a default.
 
 use std::time::Duration;
 
@@ -30,19 +30,23 @@ const PAYMENTS: Statement = Statement {
 const PAUSE_FIRST: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(256);
 
-/// The version of the tables, derived from their columns. 0 if a table is missing.
+/// The version of the tables, derived from their columns and triggers. 0 if a table is missing.
 const VERSION: Statement = Statement {
     postgres: "SELECT CAST(CASE
          WHEN to_regclass('leasehold_fence') IS NULL OR to_regclass('leasehold_once') IS NULL
              OR to_regclass('leasehold_outbox') IS NULL THEN 0
          WHEN NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('leasehold_fence')
              AND attname = 'holder' AND NOT attisdropped) THEN 1
-         ELSE 2 END AS BIGINT)",
+         WHEN NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('leasehold_once')
+             AND tgname = 'leasehold_once_remember') OR EXISTS (SELECT FROM pg_attribute
+             WHERE attrelid = to_regclass('leasehold_outbox') AND attname = 'xid' AND NOT attisdropped) THEN 2
+         ELSE 3 END AS BIGINT)",
     sqlite: "SELECT CASE
          WHEN (SELECT COUNT(*) FROM sqlite_schema
              WHERE type = 'table' AND name IN ('leasehold_fence', 'leasehold_once', 'leasehold_outbox')) < 3 THEN 0
          WHEN NOT EXISTS (SELECT 1 FROM pragma_table_info('leasehold_fence') WHERE name = 'holder') THEN 1
-         ELSE 2 END",
+         WHEN NOT EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND name = 'leasehold_once_remember') THEN 2
+         ELSE 3 END",
 };
 
 /// The version that this release requires. Later versions work too.
@@ -73,7 +77,7 @@ async fn version<D: OnceDb>(connection: &mut D::Connection) -> Result<usize, sql
 
 /// Creates the tables `leasehold_once`, `leasehold_fence` and `leasehold_outbox` if they are missing, and
 /// migrates those of an earlier release. Otherwise it only reads, so call it whenever an instance starts.
-/// Instances of the earlier release continue to work.
+/// Instances that were written for tables of version 2 continue to work.
 ///
 /// While a long transaction uses a table, such as a backup, this retries for up to nine minutes for each table. Give
 /// the service's startup probe that much time, or migrate before the release.
@@ -90,17 +94,21 @@ async fn version<D: OnceDb>(connection: &mut D::Connection) -> Result<usize, sql
 /// If you run the script yourself, `SET lock_timeout = '2s'` first, and repeat the script if it fails. If the
 /// script runs in a single transaction, it blocks all payments until it ends.
 ///
+/// # Tables of version 2
+///
+/// * With your own migration tool, run `OnceDb::MIGRATIONS[1]`. The script has a trigger, so the tool must not split it
+///   at semicolons.
+/// * The migration rewrites no row, so it is quick on tables of any size.
+///
 /// # Tables of version 1
 ///
-/// * `create_tables` migrates them to version 2. With your own migration tool, run `OnceDb::MIGRATIONS[0]`.
+/// * Stop the outboxes of the old instances before you migrate. On PostgreSQL they fail afterwards, and on SQLite they
+///   skip the events of new instances.
+/// * With your own migration tool, run both scripts of `OnceDb::MIGRATIONS`.
 /// * The migration builds two indexes, which blocks event writes for about a second per million events.
 /// * Before you convert a `Work` to `Steps`, deploy your service once with this version of the library.
-/// * Old and new relays can run side by side. An event that an old instance wrote keeps its number as its
-///   idempotency key, because an old relay may already have sent it. Only the holder of the old relays' lease
-///   delivers such events.
-/// * After a rollback, old relays deliver the events of new instances 10 minutes after they were written. By then,
-///   no new relay works on them.
-/// * The column `leasehold_outbox.xid` names the transaction that wrote an event. Only old relays need it.
+/// * An event that an old instance wrote keeps its number as its idempotency key, because an old relay may already
+///   have sent it.
 ///
 /// # Errors
 /// Database errors.

@@ -67,7 +67,7 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         let reply = self.advance_signed(request, value).await?;
         if matches!(reply, Reply::OtherRequest)
             && let Some(recorded) = recorded(self.alone(), &request.id).await?
-            && json::is_same(&recorded.text, value)?
+            && recorded.has_content(value)?
         {
             return self.advance_signed(&recorded, value).await;
         }

@@ -68,7 +68,10 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         Err(format!("the work panicked: {text}").into())
     }
 
+    /// Asks the outside party for the outcome of a call, unless it may have forgotten the id. It would then deny the
+    /// call, or act again if asking means repeating the call.
     pub(super) async fn resolve(&self, id: &StepId, value: &W::Request) -> Result<W::Effect, CallError> {
+        id.within(W::ID_MEMORY)?;
         if let Some(steps) = W::in_steps(&self.work) {
             return self.bounded(steps.resolve(id, value)).await;
         }

@@ -13,7 +13,7 @@ use futures::{FutureExt as _, StreamExt as _};
 
 use super::slots::{Slot, Slots, load_max};
 use super::table::Head;
-use super::term::{FormerLease, Term};
+use super::term::Term;
 use super::{Event, Outbox, Relay, RetryAfter};
 use crate::db::OnceDb;
 use crate::outcome::{Failure, Outcome, with_causes};
@@ -71,7 +71,6 @@ impl Unrecorded {
 pub(super) struct Dispatcher<'a, D: OnceDb, R> {
     outbox: &'a Outbox<D, R>,
     term: &'a Term<D>,
-    former_lease: &'a FormerLease,
     unrecorded: &'a mut Unrecorded,
     slots: Slots,
     under_way: FuturesUnordered<BoxFuture<'a, Delivered>>,
@@ -91,12 +90,7 @@ pub(super) struct Dispatcher<'a, D: OnceDb, R> {
 }
 
 impl<'a, D: OnceDb, R: Relay> Dispatcher<'a, D, R> {
-    pub(super) fn new(
-        outbox: &'a Outbox<D, R>,
-        term: &'a Term<D>,
-        former_lease: &'a FormerLease,
-        unrecorded: &'a mut Unrecorded,
-    ) -> Self {
+    pub(super) fn new(outbox: &'a Outbox<D, R>, term: &'a Term<D>, unrecorded: &'a mut Unrecorded) -> Self {
         let mut busy = HashMap::new();
         let names = unrecorded.confirmed.iter().map(|(_, name)| name);
         for name in names.chain(unrecorded.failed.iter().map(|failed| &failed.name)) {
@@ -105,7 +99,6 @@ impl<'a, D: OnceDb, R: Relay> Dispatcher<'a, D, R> {
         Self {
             outbox,
             term,
-            former_lease,
             unrecorded,
             slots: Slots::new(outbox.settings.concurrency, outbox.settings.back_off_max),
             under_way: FuturesUnordered::new(),
@@ -119,12 +112,12 @@ impl<'a, D: OnceDb, R: Relay> Dispatcher<'a, D, R> {
         }
     }
 
-    /// Delivers events until the term ends.
+    /// Delivers events until the term ends, or the service shuts down.
     pub(super) async fn run(mut self) {
         let (settings, now) = (&self.outbox.settings, Instant::now());
         // When to search next: if a key has become available, and if not.
         let (mut search_soon_at, mut search_at, mut clean_at) = (now, now, now + CLEAN_EVERY);
-        while self.term.is_valid() {
+        while self.term.is_valid() && !self.outbox.is_shut_down() {
             if let Err(error) = self.record().await {
                 self.can_record = false;
                 tracing::warn!(%error, "deliveries cannot be recorded; nothing new is delivered until they are");
@@ -212,9 +205,6 @@ impl<'a, D: OnceDb, R: Relay> Dispatcher<'a, D, R> {
         let now = Instant::now();
         let is_current = now.duration_since(run.loaded_at) < LOADED_FOR;
         let Some(event) = run.events.front().filter(|_| is_current) else { return Some(run) };
-        if event.is_numbered() && !self.former_lease.is_held() {
-            return Some(run);
-        }
         let Some(slot) = self.slots.take(&event.topic, event.failures > 0, now) else { return Some(run) };
         let Some(event) = run.events.pop_front() else { return Some(run) };
         let (relay, timeout) = (&self.outbox.relay, self.outbox.settings.deliver_timeout);
@@ -332,8 +322,7 @@ impl<'a, D: OnceDb, R: Relay> Dispatcher<'a, D, R> {
                 Some(head) => drop(self.cursors.insert(topic.clone(), head.key.clone())),
                 None => drop(self.cursors.remove(topic)),
             }
-            let takes_numbered = self.former_lease.is_held();
-            heads.retain(|head| head.is_due(takes_numbered));
+            heads.retain(|head| !head.is_delayed);
             heads.sort_unstable_by_key(|head| head.id);
             // If many keys fail, alternate between the oldest events and the newest, which may well succeed.
             if !room.is_trusted && heads.len() > room.fresh {
@@ -367,7 +356,7 @@ impl<'a, D: OnceDb, R: Relay> Dispatcher<'a, D, R> {
             return Ok(is_complete);
         }
         let ids: Vec<i64> = chosen.into_values().collect();
-        let events = table.events(&ids, self.load_max, self.former_lease.is_held());
+        let events = table.events(&ids, self.load_max);
         let events = self.meanwhile(events).await?;
         self.load_max = load_max(events.len(), events.iter().map(|event| event.payload.len()).sum());
         if is_broken(Mutation::MarkBeforeConfirmation) {
@@ -396,9 +385,6 @@ impl<'a, D: OnceDb, R: Relay> Dispatcher<'a, D, R> {
     async fn clean(&mut self) {
         let (table, keep) = (&self.outbox.table, self.outbox.settings.keep);
         let cleaned = async {
-            if !self.former_lease.is_held() {
-                table.reserve().await?;
-            }
             // The next cleaning continues with the rest.
             for _ in 0..10 {
                 if !table.remove_sent(keep).await? {

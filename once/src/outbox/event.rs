@@ -25,14 +25,6 @@ pub struct Event {
     pub failures: u32,
 }
 
-impl Event {
-    /// Whether the event has no key but its number. Instances with tables of version 1 wrote such events, and may
-    /// have sent them.
-    pub(super) fn is_numbered(&self) -> bool {
-        self.idempotency_key == self.id.to_string()
-    }
-}
-
 /// Delivers events to a broker.
 ///
 /// ```

@@ -15,12 +15,9 @@ mod stdout;
 mod table;
 mod term;
 
-use std::convert::Infallible;
 use std::fmt;
-use std::future::pending;
 use std::time::{Duration, Instant};
 
-use leasehold::AcquireError;
 use sqlx::Pool;
 
 use self::dispatch::{Dispatcher, Unrecorded};
@@ -32,15 +29,11 @@ pub use self::redis::{RedisRelayError, RedisStreamRelay};
 pub use self::stdout::StdoutRelay;
 use self::table::Table;
 pub(crate) use self::table::revive;
-use self::term::{FormerLease, Taken, Term};
+use self::term::{Taken, Term};
 use crate::db::OnceDb;
 use crate::leases::Leases;
-use crate::name::lease_name;
 
-/// The row of `leasehold_fence` that elects the relay. There is one for the table, whatever the outbox is
-/// named.
-const RESOURCE: &str = "leasehold_outbox";
-/// How long the row stays taken after a crash, unless [`Leases`] specifies it.
+/// How long the relay's row stays taken after a crash, unless [`Leases`] specifies it.
 const TTL: Duration = Duration::from_secs(10);
 /// How often to log that another outbox uses the same table.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
@@ -75,8 +68,8 @@ const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
 /// (`outboxid` in a CloudEvent, `id` elsewhere), because other databases use the same numbers. Payloads arrive
 /// unchanged, with all digits of their numbers.
 ///
-/// **A Redis stream is trimmed** to about a million events, including unread ones. Raise `stream_len_max` if
-/// consumers may fall further behind.
+/// **A Redis stream grows until its consumers trim it,** because only they know which events have been read.
+/// `RedisStreamRelay` says how.
 ///
 /// Send access tokens with `HttpRelay::header`, not in the URL, which proxies log. The relay writes no headers,
 /// paths or queries to logs or tables.
@@ -90,6 +83,9 @@ const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
 /// **A receiver is down.** Its events wait, and none is given up. The relay retries with exponential backoff, from
 /// 0.2 s up to `back_off_max` (2 minutes). A `Retry-After` header pauses deliveries for up to an hour; your own
 /// relay can return `RetryAfter`.
+///
+/// **The receiver is not done with one event,** and answers HTTP 409. Only that event and the later ones of its key
+/// wait. Your own relay can return `RetryAfter::for_key`.
 ///
 /// **One event fails.** A failure counts against the event only if the receiver has confirmed another event of that
 /// topic since the previous attempt. After `failures_max` (20) such failures, or one `Failure::refused`, the outbox
@@ -189,8 +185,9 @@ impl OutboxSettings {
 impl<D: OnceDb, R: Relay> Outbox<D, R> {
     /// An outbox with default [`OutboxSettings`].
     ///
-    /// `name` identifies this database among all that share the Redis servers. One relay is elected for each
-    /// name.
+    /// `name` is the same in all instances of a service, and tells their outbox from another one on the same table. A
+    /// row of the database elects the instance that delivers, whatever `leases` is. With [`Leases::Database`], that
+    /// row has its TTL.
     pub fn new(name: impl AsRef<str>, pool: Pool<D>, leases: impl Into<Leases>, relay: R) -> Self {
         Self {
             name: name.as_ref().to_owned(),
@@ -218,19 +215,13 @@ impl<D: OnceDb, R: Relay> Outbox<D, R> {
     pub async fn run(self) {
         let mut unrecorded = Unrecorded::default();
         let mut complain_at = Instant::now();
-        loop {
-            let ttl = match &self.leases {
-                Leases::Redis(client) if leasehold::internal::is_shut_down(client) => return,
-                Leases::Redis(_) => TTL,
-                Leases::Database { ttl } => *ttl,
-            };
-            match Term::take(&self.table, RESOURCE, &self.name, ttl).await {
-                Ok(Taken::Term(term)) => {
-                    if let Err(error) = self.work(&term, &mut unrecorded).await {
-                        tracing::error!(%error, "this instance no longer delivers the outbox");
-                        return;
-                    }
-                }
+        let ttl = match &self.leases {
+            Leases::Redis(_) => TTL,
+            Leases::Database { ttl } => *ttl,
+        };
+        while !self.is_shut_down() {
+            match Term::take(&self.table, &self.name, ttl).await {
+                Ok(Taken::Term(term)) => Dispatcher::new(&self, &term, &mut unrecorded).run().await,
                 Ok(Taken::Held(Some(holder))) if holder != self.name && Instant::now() >= complain_at => {
                     complain_at = Instant::now() + COMPLAIN_EVERY;
                     tracing::error!(
@@ -256,41 +247,9 @@ impl<D: OnceDb, R: Relay> Outbox<D, R> {
         self.table.revive().await
     }
 
-    /// Delivers events during one term. An error is permanent.
-    async fn work(&self, term: &Term<D>, unrecorded: &mut Unrecorded) -> Result<(), AcquireError> {
-        let former_lease = FormerLease::default();
-        let dispatcher = Dispatcher::new(self, term, &former_lease, unrecorded);
-        tokio::select! {
-            () = dispatcher.run() => Ok(()),
-            error = self.stand_among_former_relays(&former_lease) => Err(error),
-        }
-    }
-
-    /// Competes for the lease that elects relays with tables of version 1. These send events under their numbers, so
-    /// nobody else may send such events at the same time.
-    async fn stand_among_former_relays(&self, lease: &FormerLease) -> AcquireError {
-        let name = lease_name(["outbox", &self.name]);
-        match &self.leases {
-            Leases::Redis(client) => {
-                let hold = |held: leasehold::LeaseHandle| {
-                    lease.hold(move || held.is_valid());
-                    pending::<Infallible>()
-                };
-                match client.elect(&name).run(hold).await {
-                    Ok(never) => match never {},
-                    Err(error) => error,
-                }
-            }
-            Leases::Database { ttl } => loop {
-                if let Ok(Taken::Term(term)) = Term::take(&self.table, &name, &self.name, *ttl).await {
-                    lease.hold(move || term.is_valid());
-                    while lease.is_held() {
-                        tokio::time::sleep(self.settings.poll_every).await;
-                    }
-                }
-                tokio::time::sleep(self.settings.poll_every.max(*ttl / 10)).await;
-            },
-        }
+    /// Whether the service has shut its `leasehold` client down.
+    fn is_shut_down(&self) -> bool {
+        matches!(&self.leases, Leases::Redis(client) if leasehold::internal::is_shut_down(client))
     }
 }
 

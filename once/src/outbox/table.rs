@@ -41,7 +41,7 @@ macro_rules! heads {
              heads AS MATERIALIZED (
                  SELECT k.n, (SELECT o.id FROM leasehold_outbox AS o WHERE o.topic = $1 AND o.key = k.key AND " waiting " ORDER BY o.id LIMIT 1) AS id
                  FROM keys AS k WHERE k.key IS NOT NULL)
-             SELECT e.id, e.key, e.failures, e.retry_at_ms - " now ", e.due_at_ms - " now ", e.idempotency_key
+             SELECT e.id, e.key, e.failures, e.retry_at_ms - " now ", e.idempotency_key
              FROM heads AS h " $($event)+ " ORDER BY h.n"
         )
     };
@@ -70,7 +70,7 @@ const NEWEST: Statement = sql!(
 const EVENTS: Statement = Statement {
     postgres: sql!(
         "WITH given (id) AS " ids "
-         SELECT e.id, e.key, e.failures, e.retry_at_ms - " now ", e.due_at_ms - " now ", e.idempotency_key, e.topic, e.payload, e.created_at_ms
+         SELECT e.id, e.key, e.failures, e.retry_at_ms - " now ", e.idempotency_key, e.topic, e.payload, e.created_at_ms
          FROM given AS g
          CROSS JOIN LATERAL (SELECT o.topic, o.key FROM leasehold_outbox AS o WHERE o.id = g.id OFFSET 0) AS k
          CROSS JOIN LATERAL (
@@ -84,7 +84,7 @@ const EVENTS: Statement = Statement {
              SELECT h.topic, h.key, (SELECT o.id FROM leasehold_outbox AS o
                                      WHERE o.topic = h.topic AND o.key = h.key AND " waiting " ORDER BY o.id LIMIT 1 OFFSET $2) AS stop
              FROM leasehold_outbox AS h WHERE h.id IN " ids ")
-         SELECT e.id, e.key, e.failures, e.retry_at_ms - " now ", e.due_at_ms - " now ", e.idempotency_key, e.topic, e.payload, e.created_at_ms
+         SELECT e.id, e.key, e.failures, e.retry_at_ms - " now ", e.idempotency_key, e.topic, e.payload, e.created_at_ms
          FROM keys AS k JOIN leasehold_outbox AS e
            ON e.topic = k.topic AND e.key = k.key AND e.id < COALESCE(k.stop, 9223372036854775807)
          WHERE " waiting " ORDER BY e.id"
@@ -98,15 +98,13 @@ const MARK_SENT: Statement =
 const MARK_FAILED: Statement = sql!(
     "UPDATE leasehold_outbox
      SET failures = failures + 1, strikes = strikes + $4, problem = $2, retry_at_ms = " now " + $3,
-         due_at_ms = " now " + $3 + CASE WHEN idempotency_key IS NULL THEN 0 ELSE 600000 END,
          dead_at_ms = CASE WHEN strikes + $4 >= $5 THEN " now " END
      WHERE id = $1 AND sent_at_ms IS NULL RETURNING CASE WHEN dead_at_ms IS NULL THEN 0 ELSE id END"
 );
 
 const REVIVE: Statement = sql!(
     "UPDATE leasehold_outbox
-     SET dead_at_ms = NULL, failures = 0, strikes = 0, retry_at_ms = 0,
-         due_at_ms = CASE WHEN idempotency_key IS NULL THEN 0 ELSE " now " + 600000 END
+     SET dead_at_ms = NULL, failures = 0, strikes = 0, retry_at_ms = 0
      WHERE id BETWEEN $1 AND $2 AND dead_at_ms IS NOT NULL AND sent_at_ms IS NULL RETURNING id"
 );
 
@@ -123,13 +121,6 @@ const REMOVE_SENT: Statement = Statement {
     )
     .sqlite,
 };
-
-/// Keeps relays with tables of version 1 from sending events that have their own idempotency key. They would send the
-/// number instead.
-const RESERVE: Statement = sql!(
-    "UPDATE leasehold_outbox SET due_at_ms = " now " + 600000
-     WHERE " waiting " AND idempotency_key IS NOT NULL AND due_at_ms < " now " + 300000"
-);
 
 /// Changes nothing, but fails on a standby.
 const TOUCH: Statement = sql!("UPDATE leasehold_outbox SET failures = failures WHERE id = 0 RETURNING id");
@@ -152,28 +143,16 @@ pub(super) struct Head {
     pub(super) id: i64,
     pub(super) key: String,
     pub(super) failures: u32,
-    /// Whether a relay with tables of version 1 may have sent the event, under its number.
-    pub(super) is_numbered: bool,
     /// Whether the event failed recently and must wait.
-    is_delayed: bool,
+    pub(super) is_delayed: bool,
+    /// `None` if it was written for tables of version 1. Receivers may know it by its number.
     idempotency_key: Option<String>,
 }
 
 impl Head {
     fn read(row: &mut Row) -> Result<Self, sqlx::Error> {
         let (id, key, failures) = (row.int()?, row.text()?, row.count()?);
-        let (retry_in_ms, due_in_ms) = (row.int()?, row.int()?);
-        let idempotency_key = row.text_or_null()?;
-        let is_numbered = idempotency_key.is_none();
-        // Relays with tables of version 1 only know the column `due_at_ms`.
-        let is_delayed = if is_numbered { due_in_ms > 0 } else { retry_in_ms > 0 };
-        Ok(Self { id, key, failures, is_numbered, is_delayed, idempotency_key })
-    }
-
-    /// Whether the event may be delivered now. `takes_numbered` says whether this relay may deliver numbered
-    /// events.
-    pub(super) const fn is_due(&self, takes_numbered: bool) -> bool {
-        !self.is_delayed && (takes_numbered || !self.is_numbered)
+        Ok(Self { id, key, failures, is_delayed: row.int()? > 0, idempotency_key: row.text_or_null()? })
     }
 }
 
@@ -221,12 +200,7 @@ impl<D: OnceDb> Table<D> {
     }
 
     /// About `count_max` due events of the keys that these events belong to, in order.
-    pub(super) async fn events(
-        &self,
-        ids: &[i64],
-        count_max: usize,
-        takes_numbered: bool,
-    ) -> Result<Vec<Event>, sqlx::Error> {
+    pub(super) async fn events(&self, ids: &[i64], count_max: usize) -> Result<Vec<Event>, sqlx::Error> {
         let of_each = (count_max / ids.len().max(1)).max(1) as i64;
         let rows = self.fetch(&EVENTS, vec![json(ids)?, of_each.into()]).await?;
         let mut events = Vec::with_capacity(rows.len());
@@ -235,7 +209,7 @@ impl<D: OnceDb> Table<D> {
             let head = Head::read(&mut row)?;
             let topic = row.text()?;
             // Later events of the key must wait too.
-            if !head.is_due(takes_numbered) {
+            if head.is_delayed {
                 delayed.insert((topic, head.key));
                 continue;
             }
@@ -293,10 +267,6 @@ impl<D: OnceDb> Table<D> {
     pub(super) async fn remove_sent(&self, keep: Duration) -> Result<bool, sqlx::Error> {
         let removed = self.fetch(&REMOVE_SENT, vec![millis(keep).into(), REMOVED_MAX.into()]).await?;
         Ok(removed.len() as i64 == REMOVED_MAX)
-    }
-
-    pub(super) async fn reserve(&self) -> Result<(), sqlx::Error> {
-        self.fetch(&RESERVE, Vec::new()).await.map(drop)
     }
 }
 

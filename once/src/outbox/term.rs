@@ -1,6 +1,5 @@
 //! Elects the relay that delivers. A row of `leasehold_fence` is its lease.
 
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -9,7 +8,9 @@ use super::table::Table;
 use crate::clock;
 use crate::db::{OnceDb, Statement, millis, sql};
 use crate::leases::RowLease;
-use crate::locked;
+
+/// The row that elects the relay. There is one for the table, whatever the outbox is named.
+const RESOURCE: &str = "leasehold_outbox";
 
 const LOOK: Statement =
     sql!("SELECT holder FROM leasehold_fence WHERE resource = $1 AND leased_until_ms > " now);
@@ -33,7 +34,6 @@ const RELEASE: Statement =
 pub(super) struct Term<D: OnceDb> {
     lease: RowLease,
     table: Table<D>,
-    resource: String,
     token: i64,
 }
 
@@ -47,30 +47,25 @@ pub(super) enum Taken<D: OnceDb> {
 
 impl<D: OnceDb> Term<D> {
     /// Takes the row if it is free. Otherwise, this only reads.
-    pub(super) async fn take(
-        table: &Table<D>,
-        resource: &str,
-        holder: &str,
-        ttl: Duration,
-    ) -> Result<Taken<D>, sqlx::Error> {
-        if let Some(mut row) = table.store.fetch_first(&LOOK, vec![resource.into()]).await? {
+    pub(super) async fn take(table: &Table<D>, holder: &str, ttl: Duration) -> Result<Taken<D>, sqlx::Error> {
+        if let Some(mut row) = table.store.fetch_first(&LOOK, vec![RESOURCE.into()]).await? {
             return Ok(Taken::Held(row.text_or_null()?));
         }
         let t0 = clock::now();
-        let values = vec![resource.into(), millis(ttl).into(), holder.into()];
+        let values = vec![RESOURCE.into(), millis(ttl).into(), holder.into()];
         let Some(mut row) = table.store.fetch_first(&TAKE, values).await? else {
             return Ok(Taken::Held(None));
         };
         let token = row.int()?;
-        let (renewed, name) = (table.clone(), resource.to_owned());
+        let renewed = table.clone();
         let lease = RowLease::keep(t0, ttl, move || {
-            let (table, name) = (renewed.clone(), name.clone());
+            let table = renewed.clone();
             Box::pin(async move {
-                let values = vec![name.into(), token.into(), millis(ttl).into()];
+                let values = vec![RESOURCE.into(), token.into(), millis(ttl).into()];
                 Ok(!table.fetch(&RENEW, values).await?.is_empty())
             })
         });
-        Ok(Taken::Term(Self { lease, table: table.clone(), resource: resource.to_owned(), token }))
+        Ok(Taken::Term(Self { lease, table: table.clone(), token }))
     }
 
     pub(super) fn is_valid(&self) -> bool {
@@ -83,28 +78,11 @@ impl<D: OnceDb> Drop for Term<D> {
     /// free when its lease expires.
     fn drop(&mut self) {
         let Ok(runtime) = Handle::try_current() else { return };
-        let (table, resource, token) = (self.table.clone(), std::mem::take(&mut self.resource), self.token);
+        let (table, token) = (self.table.clone(), self.token);
         runtime.spawn(async move {
-            if let Err(error) = table.fetch(&RELEASE, vec![resource.into(), token.into()]).await {
+            if let Err(error) = table.fetch(&RELEASE, vec![RESOURCE.into(), token.into()]).await {
                 tracing::debug!(%error, "the relay's row stays taken until its lease expires");
             }
         });
-    }
-}
-
-/// The lease that elects relays with tables of version 1. Only its holder may deliver events that are identified by
-/// their number.
-#[derive(Clone, Default)]
-pub(super) struct FormerLease(Arc<Mutex<Option<IsValid>>>);
-
-type IsValid = Box<dyn Fn() -> bool + Send + Sync>;
-
-impl FormerLease {
-    pub(super) fn hold(&self, is_valid: impl Fn() -> bool + Send + Sync + 'static) {
-        *locked(&self.0) = Some(Box::new(is_valid));
-    }
-
-    pub(super) fn is_held(&self) -> bool {
-        locked(&self.0).as_ref().is_some_and(|is_valid| is_valid())
     }
 }

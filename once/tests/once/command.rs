@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use sqlx::{ConnectOptions as _, Pool};
 
 use crate::admin::patient;
-use crate::databases::on_both_databases;
+use crate::databases::{on_both_databases, pass_hours};
 use crate::payments::{Bank, Mood, Payments, order, written};
 
 fn url<D: OnceDb>(pool: &Pool<D>) -> String {
@@ -114,6 +114,24 @@ on_both_databases! {
         assert!(listed.contains(r"\u{1b}[2J7\n"), "{listed}");
         let missing = text(&run(&url, &["show", "\u{1b}[2J", "7"]).await);
         assert!(!missing.contains('\u{1b}'), "{missing}");
+    }
+
+    async fn keep_removes_requests_and_forgets_their_keys_only_if_told_to(pool) {
+        let once = Once::new(pool.clone(), Leases::database(), Payments::at(&Bank::new(Mood::Charges)));
+        once.run(Key::new("7"), order("7", 100)).await.unwrap();
+        pass_hours!(pool, 3 * 24);
+        let url = url::<Db>(&pool);
+        let kept = text(&run(&url, &["keep", "payments", "--days", "1"]).await);
+        assert!(kept.contains("1 older ones were removed, of which 1 took effect"), "{kept}");
+        let shown = text(&run(&url, &["show", "payments", "7"]).await);
+        assert!(shown.contains("its key is remembered"), "{shown}");
+        let shown = in_json(&run(&url, &["show", "payments", "7", "--json"]).await);
+        assert_eq!((&shown["remembered"], &shown["request"]), (&json!(true), &Value::Null));
+        for (days, forgotten) in [("4", "0 keys"), ("2", "1 keys")] {
+            let said = text(&run(&url, &["keep", "payments", "--days", "1", "--remember-days", days]).await);
+            assert!(said.contains(forgotten), "{said}");
+        }
+        assert_eq!(run(&url, &["show", "payments", "7"]).await.status.code(), Some(1));
     }
 
     async fn finished_requests_are_removed_by_key_or_scope(pool) {

@@ -1,8 +1,9 @@
-//! Creates a database for each test.
+//! Creates a database for each test, and waits for what happens in it.
 
 use std::str::FromStr as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use leasehold_test_servers::{PostgresServer, Tool};
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
@@ -42,6 +43,39 @@ macro_rules! on_both_databases {
     };
 }
 pub(crate) use on_both_databases;
+
+/// Makes all requests this many hours older.
+macro_rules! pass_hours {
+    ($pool:ident, $hours:expr) => {
+        let older = "UPDATE leasehold_once
+            SET created_at_ms = created_at_ms - $1, due_at_ms = due_at_ms - $1, expires_at_ms = expires_at_ms - $1";
+        sqlx::query(older).bind(3_600_000_i64 * $hours).execute(&$pool).await.unwrap();
+    };
+}
+pub(crate) use pass_hours;
+
+/// Waits until a query returns this number.
+macro_rules! until_count {
+    ($pool:ident, $query:expr, $count:expr) => {
+        let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(60);
+        loop {
+            let found: i64 = sqlx::query_scalar($query).fetch_one(&$pool).await.unwrap();
+            if found == $count {
+                break;
+            }
+            assert!(tokio::time::Instant::now() < deadline, "{}: {found}", $query);
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    };
+}
+pub(crate) use until_count;
+
+pub(crate) async fn until_a_lock_is_awaited(pool: &Pool<Postgres>) {
+    let waiting = "SELECT COUNT(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()";
+    while sqlx::query_scalar::<_, i64>(waiting).fetch_one(pool).await.unwrap() == 0 {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
 
 const TABLES: &str = "CREATE TABLE ledger (order_id TEXT NOT NULL, charge TEXT NOT NULL)";
 

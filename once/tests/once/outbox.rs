@@ -14,6 +14,18 @@ use crate::databases::on_both_databases;
 use crate::payments::{Bank, Mood, Payments};
 
 on_both_databases! {
+    async fn an_outbox_ends_and_gives_up_its_row_when_its_client_shuts_down(pool) {
+        let endpoints = MemoryEndpoints::new(3).unwrap();
+        let locks = leasehold::Client::builder().memory(&endpoints).connect().await.unwrap();
+        let broker = Broker::new(|_| Answer::Confirms);
+        let relay = spawn::<Db>(&pool, locks.clone(), &broker);
+        write::<Db>(&pool, "orders", "7", "paid").await;
+        broker.wait_for(1).await;
+        locks.shutdown(Duration::ZERO).await;
+        tokio::time::timeout(Duration::from_secs(60), relay).await.unwrap().unwrap();
+        crate::databases::until_count!(pool, "SELECT MAX(leased_until_ms) FROM leasehold_fence", 0);
+    }
+
     async fn events_of_one_key_arrive_in_order_from_several_relays(pool) {
         let endpoints = MemoryEndpoints::new(3).unwrap();
         let broker = Broker::new(|event| match event.id % 3 == 0 && event.failures == 0 {

@@ -101,7 +101,7 @@ on_both_databases! {
     async fn requests_are_completed_while_expired_records_cannot_be_removed(pool) {
         let expired = "INSERT INTO leasehold_once
                 (work, scope, key, signature, lease, request, state, token, leased_until_ms, created_at_ms, due_at_ms, expires_at_ms)
-            VALUES ('payments', '', 'old', '', '', '{}', 'COMPLETED', 1, 0, 0, 0, 1)";
+            VALUES ('payments', '', 'old', '', '', '{}', 'FAILED', 1, 0, 0, 0, 1)";
         let audit = "CREATE TABLE audit (work TEXT, scope TEXT, key TEXT,
             FOREIGN KEY (work, scope, key) REFERENCES leasehold_once (work, scope, key))";
         for sql in [expired, audit, "INSERT INTO audit VALUES ('payments', '', 'old')"] {

@@ -21,7 +21,7 @@ async fn write_expired(pool: &Pool<Postgres>, count: u32) {
 async fn wait_until_left(pool: &Pool<Postgres>, count: i64, within: Duration) {
     let deadline = Instant::now() + within;
     loop {
-        let left = sqlx::query_scalar("SELECT COUNT(*) FROM leasehold_once");
+        let left = sqlx::query_scalar("SELECT COUNT(*) FROM leasehold_once WHERE request <> ''");
         let left: i64 = left.fetch_one(pool).await.unwrap();
         if left == count {
             return;
@@ -56,6 +56,8 @@ async fn nobody_waits_for_a_row_that_another_one_removes() {
     wait_until_left(&pool, 3, Duration::from_secs(60)).await;
     other.rollback().await.unwrap();
     wait_until_left(&pool, 0, Duration::from_secs(60)).await;
+    let keys: i64 = sqlx::query_scalar("SELECT COUNT(*) FROM leasehold_once").fetch_one(&pool).await.unwrap();
+    assert_eq!(keys, 2_000);
 }
 
 mod long {

@@ -10,7 +10,7 @@ use crate::databases::on_both_databases;
 use crate::payments::{Bank, Mood, Order, Payments, order, written};
 
 /// Work inside the database.
-struct Ledger;
+pub(crate) struct Ledger;
 
 macro_rules! ledger {
     ($database:ty) => {

@@ -1,15 +1,16 @@
 //! Databases that are copied, restored, or shared by two releases. Each event arrives, and counts once.
 
 use std::collections::HashSet;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use leasehold_once::Leases;
+use leasehold_once::admin::Admin;
 use leasehold_test_servers::{PostgresServer, Proxy};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{Executor as _, Pool, Postgres};
 
 use crate::broker::{Answer, Broker, payloads, spawn, write};
-use crate::databases::on_both_databases;
+use crate::databases::{on_both_databases, until_count};
 
 /// Writes an event with the statement of version 0.1.0.
 macro_rules! old_event {
@@ -22,15 +23,6 @@ macro_rules! old_event {
             .unwrap()
     };
 }
-
-/// The events that a relay of version 0.1.0 delivers at the time `$1`, by the conditions of its statement.
-const DUE_FOR_OLD_RELAY: &str = "SELECT e.payload FROM leasehold_outbox AS e
-    WHERE e.sent_at_ms IS NULL AND e.dead_at_ms IS NULL AND e.due_at_ms <= $1
-      AND NOT EXISTS (
-          SELECT 1 FROM leasehold_outbox AS d
-          WHERE d.topic = e.topic AND d.key = e.key AND d.id < e.id
-            AND d.sent_at_ms IS NULL AND d.dead_at_ms IS NULL AND d.due_at_ms > 0 AND d.due_at_ms > $1)
-    ORDER BY e.id";
 
 on_both_databases! {
     // Both databases number their events from 1.
@@ -62,29 +54,27 @@ on_both_databases! {
         relay.abort();
     }
 
-    // During a rollout, a relay of version 0.1.0 works next to one of this release. Each event belongs to one
-    // of them.
-    async fn relays_of_two_releases_share_a_table(pool) {
-        old_event!(pool, "a", "1");
-        write::<Db>(&pool, "orders", "a", "2").await;
-        old_event!(pool, "a", "3");
-        write::<Db>(&pool, "orders", "b", "4").await;
-        // The lease as a relay of version 0.1.0 takes and renews it.
-        let lease = "INSERT INTO leasehold_fence (resource, token, leased_until_ms) VALUES ('id:outbox:test', 1, 9000000000000000)";
-        sqlx::query(lease).execute(&pool).await.unwrap();
+    // A relay of version 0.1.0 would send the number of an event in place of its idempotency key.
+    async fn a_relay_of_the_first_release_gets_no_new_event(pool) {
+        write::<Db>(&pool, "orders", "a", "new").await;
+        let broker = Broker::new(|_| Answer::Refuses);
+        let relay = spawn::<Db>(&pool, Leases::database(), &broker);
+        until_count!(pool, "SELECT COUNT(dead_at_ms) FROM leasehold_outbox", 1);
+        relay.abort();
+        assert!(Admin::new(pool.clone()).revive(1).await.unwrap());
+        let in_a_century = jiff::Timestamp::now().as_millisecond() + 100 * 365 * 86_400_000;
+        let due = sqlx::query("SELECT id FROM leasehold_outbox WHERE due_at_ms <= $1").bind(in_a_century);
+        assert!(due.fetch_all(&pool).await.unwrap().is_empty());
+    }
+
+    async fn one_row_elects_the_relay_for_all_events(pool) {
+        old_event!(pool, "a", "old");
         let broker = Broker::new(|_| Answer::Confirms);
         let relay = spawn::<Db>(&pool, Leases::database(), &broker);
-        assert_eq!(payloads(&broker.wait_for(1).await), ["4"]);
-        for (due, expected) in [("1", 1), ("3", 2)] {
-            let now_ms = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
-            let found: Vec<String> = sqlx::query_scalar(DUE_FOR_OLD_RELAY).bind(now_ms).fetch_all(&pool).await.unwrap();
-            assert_eq!(found, [format!("\"{due}\"")]);
-            sqlx::query("UPDATE leasehold_outbox SET sent_at_ms = 1 WHERE payload = $1").bind(format!("\"{due}\"")).execute(&pool).await.unwrap();
-            if expected == 1 {
-                assert_eq!(payloads(&broker.wait_for(2).await), ["4", "2"]);
-                crate::outbox::until_recorded::<Db>(&pool, 1).await;
-            }
-        }
+        broker.wait_for(1).await;
+        // Relays of version 0.1.10 compete for the same row.
+        let rows: Vec<String> = sqlx::query_scalar("SELECT resource FROM leasehold_fence").fetch_all(&pool).await.unwrap();
+        assert_eq!(rows, ["leasehold_outbox"]);
         relay.abort();
     }
 }
@@ -105,7 +95,7 @@ async fn the_numbers_of_events_continue_on_a_logical_replica() {
     assert_eq!((event().await, event().await), (4, 5));
 }
 
-/// On another server, transaction ids start again, and a copy continues from the moment of the backup.
+/// On another server, a copy continues from the moment of the backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs PostgreSQL: make test-once"]
 async fn a_restored_copy_delivers_everything_and_repeats_nothing_under_another_key() {
@@ -114,7 +104,6 @@ async fn a_restored_copy_delivers_everything_and_repeats_nothing_under_another_k
     for number in 1..=3 {
         write(&pool, "orders", "a", &number.to_string()).await;
     }
-    pool.execute("UPDATE leasehold_outbox SET xid = '1000000000000'").await.unwrap();
     let name: String = sqlx::query_scalar("SELECT current_database()").fetch_one(&pool).await.unwrap();
     let copy = tokio::task::spawn_blocking({
         let server = std::sync::Arc::clone(&server);

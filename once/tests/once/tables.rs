@@ -2,32 +2,37 @@
 
 use std::time::Duration;
 
-use leasehold_once::{Key, Leases, Once, OnceDb, create_tables};
+use leasehold_once::admin::Admin;
+use leasehold_once::{Key, Leases, Once, OnceDb, RunError, create_tables};
 use sqlx::{Executor, Pool, Postgres, Sqlite};
 
 use crate::admin::patient;
-use crate::databases::on_both_databases;
+use crate::databases::{on_both_databases, until_a_lock_is_awaited};
 use crate::payments::{Bank, Mood, Payments, order, written};
 
 /// The tables as created by release 0.1.0.
 trait Released: OnceDb {
     const TABLES: &'static str;
-    /// Lists each column with its type, nullability and default, and each index.
+    /// Lists each column with its type, nullability and default, and each index and trigger.
     const COLUMNS: &'static str;
+    const DROP_TRIGGER: &'static str;
 }
 
 impl Released for Sqlite {
     const TABLES: &'static str = include_str!("version-1/sqlite.sql");
+    const DROP_TRIGGER: &'static str = "DROP TRIGGER leasehold_once_remember";
     const COLUMNS: &'static str = "SELECT m.name || '.' || c.name || ' ' || c.type || c.\"notnull\" || coalesce(c.dflt_value, '')
         FROM sqlite_schema AS m, pragma_table_info(m.name) AS c WHERE m.name LIKE 'leasehold_%' AND m.type = 'table'
-        UNION ALL SELECT name FROM sqlite_schema WHERE type = 'index' ORDER BY 1";
+        UNION ALL SELECT name FROM sqlite_schema WHERE type IN ('index', 'trigger') ORDER BY 1";
 }
 
 impl Released for Postgres {
     const TABLES: &'static str = include_str!("version-1/postgres.sql");
+    const DROP_TRIGGER: &'static str = "DROP TRIGGER leasehold_once_remember ON leasehold_once";
     const COLUMNS: &'static str = "SELECT table_name || '.' || column_name || ' ' || data_type || is_nullable || coalesce(column_default, '')
         FROM information_schema.columns WHERE table_name LIKE 'leasehold_%'
-        UNION ALL SELECT indexname FROM pg_indexes WHERE tablename LIKE 'leasehold_%' ORDER BY 1";
+        UNION ALL SELECT indexname FROM pg_indexes WHERE tablename LIKE 'leasehold_%'
+        UNION ALL SELECT tgname FROM pg_trigger WHERE NOT tgisinternal ORDER BY 1";
 }
 
 const DROP: &str = "DROP TABLE leasehold_once; DROP TABLE leasehold_outbox; DROP TABLE leasehold_fence";
@@ -53,29 +58,49 @@ where
 }
 
 on_both_databases! {
-    async fn tables_of_the_first_release_are_migrated_with_their_rows(pool) {
+    async fn tables_of_each_earlier_version_are_migrated_with_their_rows(pool) {
         let columns = async || sqlx::query_scalar::<Db, String>(Db::COLUMNS).fetch_all(&pool).await.unwrap();
         let newest = columns().await;
-        pool.execute(sqlx::raw_sql(DROP)).await.unwrap();
-        pool.execute(sqlx::raw_sql(<Db as Released>::TABLES)).await.unwrap();
-        pool.execute(sqlx::raw_sql(ROWS)).await.unwrap();
+        for version in [1, 2] {
+            let mut connection = pool.acquire().await.unwrap();
+            let scripts = [DROP, "DELETE FROM ledger", <Db as Released>::TABLES, ROWS];
+            for script in scripts.iter().chain(&Db::MIGRATIONS[..version - 1]) {
+                connection.execute(sqlx::raw_sql(*script)).await.unwrap();
+            }
+            drop(connection);
+            let recent = sqlx::query("UPDATE leasehold_once SET created_at_ms = $1");
+            recent.bind(jiff::Timestamp::now().as_millisecond()).execute(&pool).await.unwrap();
 
+            let refused = once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap_err().to_string();
+            assert!(refused.contains(&format!("have version {version}, and this release needs version 3")), "{refused}");
+            assert!(refused.contains("create_tables"), "{refused}");
+
+            // Several instances start at the same time.
+            futures::future::try_join_all((0..4).map(|_| create_tables(&pool))).await.unwrap();
+            assert_eq!(columns().await, newest);
+            let once = once(&pool);
+            assert_eq!(once.run(Key::new("7"), order("7", 100)).await.unwrap(), "7 paid");
+            assert_eq!(once.reconcile().await.unwrap(), 1);
+            assert_eq!(written::<Db>(&pool).await, (1, 2));
+
+            // What was paid before the migration is remembered too. These rows have no true signature.
+            assert_eq!(Admin::new(pool.clone()).keep("payments", Duration::ZERO).await.unwrap().remembered, 2);
+            let again = once.run(Key::new("7"), order("7", 100)).await;
+            assert!(matches!(again, Err(RunError::OtherRequest { .. })), "{again:?}");
+
+            // An instance of the first release may still be running.
+            pool.execute("DELETE FROM leasehold_once").await.unwrap();
+            pool.execute("DELETE FROM leasehold_fence").await.unwrap();
+            pool.execute(sqlx::raw_sql(ROWS)).await.unwrap();
+        }
+    }
+
+    async fn tables_that_were_copied_without_their_trigger_get_it_back(pool) {
+        pool.execute(<Db as Released>::DROP_TRIGGER).await.unwrap();
         let refused = once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap_err().to_string();
-        assert!(refused.contains("have version 1, and this release needs version 2"), "{refused}");
         assert!(refused.contains("create_tables"), "{refused}");
-
-        // Several instances start at the same time.
-        futures::future::try_join_all((0..4).map(|_| create_tables(&pool))).await.unwrap();
-        assert_eq!(columns().await, newest);
-        let once = once(&pool);
-        assert_eq!(once.run(Key::new("7"), order("7", 100)).await.unwrap(), "7 paid");
-        assert_eq!(once.reconcile().await.unwrap(), 1);
-        assert_eq!(written::<Db>(&pool).await, (1, 2));
-
-        // An instance of the first release may still be running.
-        pool.execute("DELETE FROM leasehold_once").await.unwrap();
-        pool.execute("DELETE FROM leasehold_fence").await.unwrap();
-        pool.execute(sqlx::raw_sql(ROWS)).await.unwrap();
+        create_tables(&pool).await.unwrap();
+        assert_eq!(once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap(), "7 paid");
     }
 
     async fn tables_that_are_made_by_hand_are_migrated_by_hand(pool) {
@@ -107,6 +132,22 @@ async fn on_postgres_the_script_of_all_tables_migrates_old_ones() {
     pool.execute(sqlx::raw_sql(Postgres::TABLES)).await.unwrap();
     pool.execute(sqlx::raw_sql(Postgres::SCHEMA)).await.unwrap();
     assert_eq!(once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap(), "7 paid");
+}
+
+/// Tables of version 1 took such an event, because they had no index of waiting keys.
+#[tokio::test]
+#[ignore = "needs PostgreSQL: make test-once"]
+async fn an_event_that_cannot_be_indexed_stops_the_migration_until_it_is_delivered() {
+    let Some((_kept, pool)) = crate::databases::postgres().await else { return };
+    for script in [DROP, Postgres::TABLES, ROWS] {
+        pool.execute(sqlx::raw_sql(script)).await.unwrap();
+    }
+    let long = sqlx::query("UPDATE leasehold_outbox SET key = $1").bind(crate::values::noise(2_800));
+    long.execute(&pool).await.unwrap();
+    let refused = create_tables(&pool).await.unwrap_err().to_string();
+    assert!(refused.contains("let the old release deliver"), "{refused}");
+    pool.execute("UPDATE leasehold_outbox SET sent_at_ms = 1").await.unwrap();
+    create_tables(&pool).await.unwrap();
 }
 
 /// Running payments lock their record and then write an event. Other transactions write the event first.
@@ -156,11 +197,4 @@ async fn payments_go_on_while_the_migration_waits_for_a_long_transaction() {
     report.commit().await.unwrap();
     migrating.await.unwrap().unwrap();
     assert_eq!(once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap(), "7 paid");
-}
-
-async fn until_a_lock_is_awaited(pool: &Pool<Postgres>) {
-    let waiting = "SELECT COUNT(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()";
-    while sqlx::query_scalar::<_, i64>(waiting).fetch_one(pool).await.unwrap() == 0 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }

@@ -100,21 +100,4 @@ on_both_databases! {
         assert!(matches!(other, Err(RunError::Refused { .. })), "{other:?}");
         assert_eq!(bank.charged(), (0, 0));
     }
-
-    async fn expired_answers_are_removed(pool) {
-        let bank = Bank::new(Mood::Charges);
-        let mut settings = settings();
-        settings.keep = Duration::ZERO;
-        settings.reconcile_every = Duration::from_millis(20);
-        let once = Once::with_settings(pool.clone(), leases(), Payments::at(&bank), settings);
-        once.run(Key::new("7"), order("7", 100)).await.unwrap();
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
-        let records = || async {
-            sqlx::query_scalar::<Db, i64>("SELECT COUNT(*) FROM leasehold_once").fetch_one(&pool).await.unwrap()
-        };
-        while records().await > 0 {
-            assert!(tokio::time::Instant::now() < deadline);
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
 }

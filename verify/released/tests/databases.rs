@@ -33,6 +33,8 @@ macro_rules! payments {
     ($($database:ty),+) => {$(
         impl Work<$database> for Payments {
             const NAME: &'static str = "payments";
+            // The stored requests are as old as their release.
+            const ID_MEMORY: Duration = Duration::MAX;
             type Request = String;
             type Effect = String;
             type Answer = String;
@@ -85,6 +87,7 @@ macro_rules! parcels {
     ($($database:ty),+) => {$(
         impl Steps<$database> for Parcels {
             const NAME: &'static str = "parcels";
+            const ID_MEMORY: Duration = Duration::MAX;
             type Request = String;
             type Effect = String;
             type Answer = String;
@@ -210,6 +213,12 @@ where
     expected.sort();
     assert_eq!(made, expected);
 
+    // What was paid before the migration stays paid when its answer expires.
+    let kept = Admin::new(pool.clone()).keep("payments", Duration::ZERO).await.unwrap();
+    assert_eq!((kept.removed, kept.remembered), (6, 5));
+    let again = outcome(&payments, "completed").await;
+    assert!(matches!(again, Err(RunError::AnswerExpired { .. })), "{again:?}");
+
     let status = payments.status().await.unwrap();
     assert_eq!((status.unfinished, status.outbox_pending, status.outbox_dead), (0, 3, 1));
     let broker = Broker::default();
@@ -244,13 +253,15 @@ const POSTGRES_COLUMNS: &str = "
         || CASE WHEN is_nullable = 'NO' AND column_default IS NULL THEN '!' ELSE '' END
     FROM information_schema.columns WHERE table_schema = 'public' AND table_name LIKE 'leasehold%'";
 
-/// During a rollout, instances of the released version write to the new tables: no column may go, and a new one
-/// needs a default.
+/// During a rollout, instances of the released version write to the new tables: no column that they write may go,
+/// and a new one needs a default.
 #[track_caller]
 fn assert_old_instances_can_write(before: &[String], after: &[String]) {
     let name = |column: &String| column.trim_end_matches('!').to_owned();
     let names: Vec<_> = after.iter().map(name).collect();
-    let gone: Vec<_> = before.iter().filter(|column| !names.contains(&name(column))).collect();
+    // No release names this column in an INSERT, and only the relay of the first one reads it.
+    let written = before.iter().filter(|column| *column != "leasehold_outbox.xid");
+    let gone: Vec<_> = written.filter(|column| !names.contains(&name(column))).collect();
     let needed: Vec<_> =
         after.iter().filter(|column| column.ends_with('!') && !before.contains(column)).collect();
     assert!(
@@ -278,9 +289,6 @@ async fn open_postgres(release: &str) -> (PgPool, PostgresServer) {
     let first = PgPool::connect(&server.url()).await.unwrap();
     let mut connection = first.acquire().await.unwrap().detach();
     sqlx::raw_sql(sqlx::AssertSqlSafe(dump)).execute(&mut connection).await.unwrap();
-    // The relay waits for transactions that are older than an event, so a new server must have come as far as the one that was dumped.
-    let is_behind = "SELECT pg_current_xact_id() <= max(xid) FROM public.leasehold_outbox";
-    while sqlx::query_scalar(is_behind).fetch_one(&mut connection).await.unwrap() {}
     let pool = PgPool::connect(&server.url()).await.unwrap();
     let columns = || sqlx::query_scalar(POSTGRES_COLUMNS).fetch_all(&pool);
     let before = columns().await.unwrap();

@@ -1,15 +1,10 @@
 //! Calls the bank, which deduplicates by id, forgets ids after a day, and can be asked for the outcome of a call.
 
-use std::time::Duration;
-
 use axum::http::StatusCode;
 use leasehold_once::{CallError, StepId};
 use serde::{Deserialize, Serialize};
 
 use crate::http::{Answer, Http};
-
-/// The bank forgets ids after a day. An hour is kept in reserve.
-const BANK_MEMORY: Duration = Duration::from_secs(23 * 3_600);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Bank {
@@ -34,12 +29,12 @@ pub(crate) struct Movement {
 
 impl Bank {
     pub(crate) async fn book(&self, id: &StepId, movement: &Movement) -> Result<Option<String>, CallError> {
-        let url = format!("{}/movements/{}", self.url, id.within(BANK_MEMORY)?);
+        let url = format!("{}/movements/{id}", self.url);
         said(&self.http.post(&url, movement).await?, movement.cents)
     }
 
     pub(crate) async fn find(&self, id: &StepId, cents: i64) -> Result<Option<String>, CallError> {
-        let url = format!("{}/movements/{}", self.url, id.within(BANK_MEMORY)?);
+        let url = format!("{}/movements/{id}", self.url);
         said(&self.http.get(&url).await?, cents)
     }
 }

@@ -1,6 +1,8 @@
 //! Mails. The server neither deduplicates nor can be asked for an outcome, so a mail whose answer was lost is
 //! sent again.
 
+use std::time::Duration;
+
 use axum::http::StatusCode;
 use leasehold_once::{CallError, Outcome, StepId, Steps, Tx};
 use serde::{Deserialize, Serialize};
@@ -22,6 +24,8 @@ pub(crate) struct Mail {
 
 impl Steps<Postgres> for Mails {
     const NAME: &'static str = "tea-shop-mails";
+    /// The server gets no id, so an old mail is as safe to send as a new one.
+    const ID_MEMORY: Duration = Duration::MAX;
     type Request = Mail;
     type Effect = ();
     type Answer = ();

@@ -12,9 +12,6 @@ use sqlx::Postgres;
 use crate::http::Http;
 use crate::mails::{Mail, Mails};
 
-/// The warehouse forgets ids after a week. An hour is kept in reserve.
-const WAREHOUSE_MEMORY: Duration = Duration::from_secs((7 * 24 - 1) * 3_600);
-
 #[derive(Debug)]
 pub(crate) struct Parcels {
     pub(crate) warehouse: String,
@@ -30,12 +27,14 @@ pub(crate) struct Parcel {
 
 impl Steps<Postgres> for Parcels {
     const NAME: &'static str = "tea-shop-parcels";
+    /// The warehouse forgets ids after a week. An hour is kept in reserve.
+    const ID_MEMORY: Duration = Duration::from_secs((7 * 24 - 1) * 3_600);
     type Request = Parcel;
     type Effect = ();
     type Answer = ();
 
     async fn act(&self, id: &StepId, parcel: &Parcel) -> Result<(), CallError> {
-        let order = json!({ "id": id.within(WAREHOUSE_MEMORY)?, "order": parcel.order, "item": parcel.item });
+        let order = json!({ "id": id.as_str(), "order": parcel.order, "item": parcel.item });
         match self.http.post(&format!("{}/parcels", self.warehouse), &order).await?.status {
             StatusCode::OK => Ok(()),
             other => Err(format!("the warehouse answered {other}").into()),

@@ -38,7 +38,7 @@ impl Steps<Postgres> for Payments {
     type Effect = Option<String>;
     type Answer = String;
 
-    /// One payment at a time, and none for a paid order, also when the record of its payment is gone.
+    /// One payment at a time, and none for a paid order, also under another key.
     async fn reserve(&self, tx: &mut Tx<'_, Postgres>, order: &Order) -> Outcome<()> {
         // The bank would take a negative payment for a refund.
         if order.cents <= 0 {

@@ -159,9 +159,12 @@ pub(crate) async fn bank_has_news(
     match noted {
         // Too late to change anything. If it was money, an alert has called somebody.
         Ok(())
-        | Err(RunError::Refused { .. } | RunError::TookEffect { .. } | RunError::OtherRequest { .. }) => {
-            StatusCode::NO_CONTENT
-        }
+        | Err(
+            RunError::Refused { .. }
+            | RunError::TookEffect { .. }
+            | RunError::OtherRequest { .. }
+            | RunError::AnswerExpired { .. },
+        ) => StatusCode::NO_CONTENT,
         // Ours, and not found, as after a restore, or the database is down: the bank must say it again.
         Err(_) => StatusCode::SERVICE_UNAVAILABLE,
     }

@@ -126,6 +126,11 @@ async fn a_second_transfer_is_reported_and_a_paid_order_stays_paid() {
     assert_eq!(world.late_effects().await, 1);
 
     // A month later, the customer pays again from an old mail.
+    world.sql("UPDATE leasehold_once SET expires_at_ms = 1 WHERE state = 'COMPLETED'").await;
+    world.sql("DELETE FROM leasehold_once WHERE expires_at_ms = 1").await;
+    let again = world.pay(json!({})).await;
+    assert!(matches!(again, Err(RunError::AnswerExpired { .. })), "{again:?}");
+    // The ledger still knows the order if somebody removes its key.
     world.sql("DELETE FROM leasehold_once").await;
     for retry in 0..2 {
         let refused = world.pay(json!({ "retry": retry })).await;
@@ -143,6 +148,10 @@ async fn a_debit_that_comes_back_can_be_paid_again_and_is_sent_once() {
         assert!(world.pay(json!({ "retry": 1 })).await.is_err(), "a part is still paid");
         assert!(world.hears("returned", json!({ "number": number, "cents": cents })).await);
     }
+    // The bank repeats a report whose answer has expired.
+    world.sql("UPDATE leasehold_once SET expires_at_ms = 1 WHERE work = 'tea-shop-returns'").await;
+    world.sql("DELETE FROM leasehold_once WHERE expires_at_ms = 1").await;
+    assert!(world.hears("returned", json!({ "number": "r1", "cents": 400 })).await);
     assert_eq!(world.counts().await, (0, 0, 1));
     world.pay(json!({ "retry": 2 })).await.unwrap();
     // The bank closes an earlier payment that was given up.
