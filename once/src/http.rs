@@ -194,9 +194,9 @@ fn structured_string(value: &str) -> Option<String> {
 /// The body is problem+json, without internal details.
 impl IntoResponse for RunError {
     fn into_response(self) -> Response {
+        const REPEAT: &str = "repeat the request later, with the same Idempotency-Key";
         let later = |status, title, retry_after: Duration| {
-            let mut response =
-                problem(status, title, "repeat the request later, with the same Idempotency-Key");
+            let mut response = problem(status, title, REPEAT);
             let seconds = retry_after.as_millis().div_ceil(1_000).max(1);
             if let Ok(seconds) = HeaderValue::try_from(seconds.to_string()) {
                 response.headers_mut().insert(header::RETRY_AFTER, seconds);
@@ -249,18 +249,16 @@ impl IntoResponse for RunError {
                 "The request is too large",
                 &format!("at most {limit} bytes are allowed"),
             ),
-            Self::RolledBack { .. }
-            | Self::Overloaded { .. }
-            | Self::Shutdown
-            | Self::Lease { .. }
-            | Self::Database { .. } => {
+            // Without `Retry-After`: a sender would pause all its requests because of this one.
+            Self::RolledBack { .. } => {
+                problem(StatusCode::SERVICE_UNAVAILABLE, "The service is not available", REPEAT)
+            }
+            Self::Overloaded { .. } | Self::Shutdown | Self::Lease { .. } | Self::Database { .. } => {
                 later(StatusCode::SERVICE_UNAVAILABLE, "The service is not available", soon)
             }
-            Self::Json { .. } | Self::NameTaken { .. } => problem(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "The request cannot be processed now",
-                "repeat the request later, with the same Idempotency-Key",
-            ),
+            Self::Json { .. } | Self::NameTaken { .. } => {
+                problem(StatusCode::INTERNAL_SERVER_ERROR, "The request cannot be processed now", REPEAT)
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 
-use super::slots::{Slot, Slots, load_max};
+use super::slots::{Scope, Slot, Slots, load_max};
 use super::table::Head;
 use super::term::Term;
 use super::{Event, Outbox, Relay, RetryAfter};
@@ -240,15 +240,17 @@ impl<'a, D: OnceDb, R: Relay> Dispatcher<'a, D, R> {
             }
             Err(failure) => failure,
         };
-        let is_strike = self.slots.failed(topic, event.id, slot, now);
-        let (problem, pause, is_final) = match failure {
-            Failure::Refused(reason) => (reason, None, true),
+        let (problem, pause, scope, is_final) = match failure {
+            Failure::Refused(reason) => (reason, None, Scope::Topic, true),
             // `Failure` has no variant for a pause, because users may match it exhaustively.
             Failure::Unknown(error) => {
-                (with_causes(&*error), error.downcast_ref().map(RetryAfter::after), false)
+                let retry = error.downcast_ref::<RetryAfter>();
+                let scope = retry.map_or(Scope::Topic, RetryAfter::scope);
+                (with_causes(&*error), retry.and_then(RetryAfter::after), scope, false)
             }
         };
-        if let Some(pause) = pause {
+        let is_strike = self.slots.failed(topic, event.id, slot, scope, now);
+        if let (Some(pause), Scope::Topic) = (pause, scope) {
             self.slots.pause(topic, now + pause);
         }
         tracing::warn!(id = event.id, topic, problem, "event not delivered");

@@ -1,7 +1,9 @@
 //! Events, and the relays that deliver them.
 
+use std::fmt;
 use std::time::Duration;
 
+use super::slots::Scope;
 use crate::outcome::Outcome;
 
 /// An event that was written in a transaction, to be delivered.
@@ -53,7 +55,7 @@ pub trait Relay: Send + Sync + 'static {
 }
 
 /// An error for a [`Relay`] whose receiver asks for a pause. No event of the same topic is delivered until
-/// the pause ends.
+/// the pause ends. If the pause is about one event, use [`for_key`](Self::for_key).
 ///
 /// ```
 /// use std::time::Duration;
@@ -72,9 +74,10 @@ pub trait Relay: Send + Sync + 'static {
 /// }
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{reason}; try again after {after:?}")]
 pub struct RetryAfter {
-    after: Duration,
+    /// `None` if the outbox chooses the pause, as after any other failure.
+    after: Option<Duration>,
+    scope: Scope,
     reason: String,
 }
 
@@ -86,10 +89,33 @@ impl RetryAfter {
 
     /// Asks for a pause. It lasts between 0.2 s and an hour.
     pub fn new(after: Duration, reason: impl Into<String>) -> Self {
-        Self { after: after.clamp(Self::MIN, Self::MAX), reason: reason.into() }
+        Self { after: Some(after.clamp(Self::MIN, Self::MAX)), scope: Scope::Topic, reason: reason.into() }
     }
 
-    pub(super) const fn after(&self) -> Duration {
+    /// Asks for a pause for this event, and so for the later ones of its key. Other keys continue. The pause lasts
+    /// between 0.2 s and an hour, and does not count towards [`failures_max`](crate::OutboxSettings::failures_max).
+    pub fn for_key(after: Duration, reason: impl Into<String>) -> Self {
+        Self { scope: Scope::Key, ..Self::new(after, reason) }
+    }
+
+    /// A failure of this event alone, for which the receiver names no pause.
+    #[cfg(feature = "relay-http")]
+    pub(super) const fn back_off_key(reason: String) -> Self {
+        Self { after: None, scope: Scope::Key, reason }
+    }
+
+    pub(super) const fn after(&self) -> Option<Duration> {
         self.after
+    }
+
+    pub(super) const fn scope(&self) -> Scope {
+        self.scope
+    }
+}
+
+impl fmt::Display for RetryAfter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.reason)?;
+        self.after.map_or(Ok(()), |after| write!(f, "; try again after {after:?}"))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper_util::client::legacy::connect::{Connect, HttpConnector};
 use hyper_util::client::legacy::{Client, Error};
@@ -20,9 +20,10 @@ use crate::outcome::{Failure, Outcome};
 /// Posts each event to a URL as a JSON [CloudEvent](https://cloudevents.io). `type` is the topic, `subject` is the
 /// key, and `time` is when the event was written.
 ///
-/// Any 2xx status confirms the event. After any other response, the event is sent again, after the pause
-/// given by a `Retry-After` header. The event's [`idempotency_key`](Event::idempotency_key) is sent as its
-/// `id`, and in the header `Idempotency-Key`.
+/// Any 2xx status confirms the event. After any other response, the event is sent again. A `Retry-After` header
+/// pauses all topics, except with the status 409, which delays only the event's key.
+///
+/// The event's [`idempotency_key`](Event::idempotency_key) is sent as its `id`, and in the header `Idempotency-Key`.
 #[derive(Clone)]
 pub struct HttpRelay<C = HttpConnector> {
     client: Client<C, Full<Bytes>>,
@@ -125,9 +126,17 @@ impl<C: Connect + Clone + Send + Sync + 'static> Relay for HttpRelay<C> {
             return Ok(());
         }
         let problem = format!("{} answered {}", self.receiver(), head.status);
-        let Some(after) = retry_after(&head.headers) else { return Err(problem.into()) };
-        let retry = RetryAfter::new(after, problem);
-        *locked(&self.paused_until) = Some(Instant::now() + retry.after());
+        let retry = match (head.status, retry_after(&head.headers)) {
+            // A conflict is about one event, such as a payment that the receiver's bank has not decided yet.
+            (StatusCode::CONFLICT, Some(after)) => RetryAfter::for_key(after, problem),
+            (StatusCode::CONFLICT, None) => RetryAfter::back_off_key(problem),
+            (_, Some(after)) => {
+                let retry = RetryAfter::new(after, problem);
+                *locked(&self.paused_until) = retry.after().map(|after| Instant::now() + after);
+                retry
+            }
+            (_, None) => return Err(problem.into()),
+        };
         Err(retry.into())
     }
 }

@@ -23,10 +23,14 @@ const RECONNECT_EVERY: Duration = Duration::from_secs(1);
 /// and `created_at_ms`. Consumers deduplicate by `idempotency_key`.
 ///
 /// Redis confirms an event once it is in memory. Use `appendfsync always` if a server crash must not lose it.
+///
+/// The relay removes no event, so **consumers must trim each stream.** Run `XTRIM topic MINID id` with the oldest entry
+/// that a consumer still needs. For consumer groups, that is the smallest of their pending entries (`XPENDING`) and their
+/// last delivered ones (`XINFO GROUPS`).
 #[derive(Clone)]
 pub struct RedisStreamRelay {
     client: Client,
-    stream_len_max: u64,
+    stream_len_max: Option<u64>,
     reconnected_at: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -42,7 +46,7 @@ leasehold::internal::debug_as_display!(RedisRelayError);
 
 impl RedisStreamRelay {
     /// Connects to one server: `redis://[[user]:password@]host[:port]`, or `rediss://` with the feature
-    /// `tls` or `tls-aws-lc`. Streams are trimmed to about a million events.
+    /// `tls` or `tls-aws-lc`.
     ///
     /// # Errors
     /// If the URL does not name a server, or the server does not answer.
@@ -91,13 +95,14 @@ impl RedisStreamRelay {
             .set_policy(ReconnectPolicy::new_exponential(0, 100, 5_000, 2))
             .build()?;
         client.init().await?;
-        Ok(Self { client, stream_len_max: 1_000_000, reconnected_at: Arc::default() })
+        Ok(Self { client, stream_len_max: None, reconnected_at: Arc::default() })
     }
 
-    /// Trims each stream to about this many events, and never to fewer. The default is a million.
+    /// Trims each stream to about this many events, and never to fewer. **This also removes events that nobody has
+    /// read.** By default, nothing is trimmed.
     #[must_use]
     pub const fn stream_len_max(mut self, events: u64) -> Self {
-        self.stream_len_max = events;
+        self.stream_len_max = Some(events);
         self
     }
 
@@ -151,7 +156,8 @@ fn encrypt(_: &mut Config, _: &Tls) -> Result<(), String> {
 impl Relay for RedisStreamRelay {
     async fn deliver(&self, event: &Event) -> Outcome<()> {
         let add = CustomCommand::new_static("XADD", ClusterHash::FirstKey, false);
-        let (len, id) = (self.stream_len_max.to_string(), event.id.to_string());
+        let (len, id) = (self.stream_len_max.map(|len| len.to_string()), event.id.to_string());
+        let trim = len.as_deref().map(|len| ["MAXLEN", "~", len]);
         let created_at_ms = event.created_at_ms.to_string();
         let fields = [
             ["id", &id],
@@ -160,7 +166,7 @@ impl Relay for RedisStreamRelay {
             ["idempotency_key", &event.idempotency_key],
             ["created_at_ms", &created_at_ms],
         ];
-        let args = [&[&event.topic, "MAXLEN", "~", &len, "*"], fields.as_flattened()].concat();
+        let args = [&[&*event.topic], trim.as_slice().as_flattened(), &["*"], fields.as_flattened()].concat();
         let added: Result<String, Error> = self.client.custom(add, args).await;
         added.map(drop).map_err(|error| {
             self.reconnect_after(&error);

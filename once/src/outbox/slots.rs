@@ -38,6 +38,15 @@ pub(super) struct Slot {
     is_doubtful: bool,
 }
 
+/// What a failed delivery is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// The receiver may be down, which concerns all events of its topic.
+    Topic,
+    /// The receiver is up, and has said that only this event is concerned.
+    Key,
+}
+
 /// The state of a receiver, as seen during this term.
 #[derive(Debug, Default)]
 struct Topic {
@@ -142,19 +151,21 @@ impl Slots {
     /// Notes a failed delivery. Returns whether the event seems to be the cause, and not the receiver. This
     /// is so if another event was confirmed since its previous attempt failed, and no other event first failed
     /// after that. A confirmation counts only once, because the receiver may have gone down right after it.
-    pub(super) fn failed(&mut self, topic: &str, id: i64, slot: Slot, now: Instant) -> bool {
+    pub(super) fn failed(&mut self, topic: &str, id: i64, slot: Slot, scope: Scope, now: Instant) -> bool {
         self.give_back(topic, &slot);
         let (pause_max, tries_at_once) = (self.pause_max, self.doubtful_max());
         let topic = self.topic(topic);
         let seen = topic.confirmations_seen.insert(id, topic.confirmations);
-        if seen.is_none() {
-            topic.new_failures.insert(id);
-        }
-        topic.failed_in_row = topic.failed_in_row.saturating_add(1);
-        let rounds = topic.failed_in_row as usize / tries_at_once.max(4);
-        if rounds > 0 {
-            let pause = PAUSE_MIN.saturating_mul(1 << rounds.min(10)).min(pause_max);
-            topic.paused_until = topic.paused_until.max(Some(now + pause));
+        if scope == Scope::Topic {
+            if seen.is_none() {
+                topic.new_failures.insert(id);
+            }
+            topic.failed_in_row = topic.failed_in_row.saturating_add(1);
+            let rounds = topic.failed_in_row as usize / tries_at_once.max(4);
+            if rounds > 0 {
+                let pause = PAUSE_MIN.saturating_mul(1 << rounds.min(10)).min(pause_max);
+                topic.paused_until = topic.paused_until.max(Some(now + pause));
+            }
         }
         seen.is_some_and(|seen| seen < topic.confirmations)
             && topic.new_failures.iter().all(|&other| other == id)
@@ -249,7 +260,7 @@ mod tests {
     /// Fails one delivery. Returns whether the event seems to be the cause.
     fn fail(slots: &mut Slots, id: i64, has_failed: bool, now: Instant) -> bool {
         let slot = slots.take("orders", has_failed, now).unwrap();
-        slots.failed("orders", id, slot, now)
+        slots.failed("orders", id, slot, Scope::Topic, now)
     }
 
     #[test]
@@ -292,6 +303,17 @@ mod tests {
             now += SECOND / 100;
         }
         confirm(&mut slots, "orders", 99, now);
+        assert_eq!(slots.room("orders", now).fresh, 16);
+    }
+
+    #[test]
+    fn failures_of_single_keys_take_no_slot_and_no_time_from_others() {
+        let (mut slots, now) = slots();
+        confirm(&mut slots, "orders", 0, now);
+        for id in 1..100 {
+            let slot = slots.take("orders", false, now).unwrap();
+            slots.failed("orders", id, slot, Scope::Key, now);
+        }
         assert_eq!(slots.room("orders", now).fresh, 16);
     }
 

@@ -1,9 +1,13 @@
 //! The `Idempotency-Key` header, from the request to the stored answer.
 
+use std::time::Duration;
+
 use axum::body::{Body, to_bytes};
 use axum::extract::State;
 use axum::http::{Request, StatusCode, header};
+use axum::response::IntoResponse as _;
 use axum::{Extension, Json, Router, routing::post};
+use leasehold_once::admin::Admin;
 use leasehold_once::{IdempotencyKeyLayer, Key, Leases, Once, RunError};
 use serde_json::Value;
 use sqlx::Sqlite;
@@ -82,4 +86,31 @@ async fn the_record_answers_as_the_draft_demands() {
     let (status, _, problem) = send(&app, alice, Some("\"k2\""), 100).await;
     assert_eq!((status, &problem["detail"]), (StatusCode::BAD_REQUEST, &"no such account".into()));
     assert_eq!(written::<Sqlite>(&pool).await, (2, 2));
+}
+
+/// After an error status, a queue would deliver the request again.
+#[tokio::test]
+async fn a_request_whose_answer_has_expired_is_confirmed() {
+    let (_kept, pool) = sqlite().await;
+    let bank = Bank::new(Mood::Charges);
+    let app = app(Once::new(pool.clone(), Leases::database(), Payments::at(&bank)));
+    let (alice, key) = (Some("alice"), Some("\"k1\""));
+    send(&app, alice, key, 100).await;
+    Admin::new(pool).keep("payments", Duration::ZERO).await.unwrap();
+    let (status, retries, body) = send(&app, alice, key, 100).await;
+    assert_eq!(
+        (status, retries, &body["title"]),
+        (StatusCode::OK, false, &"The request took effect earlier".into())
+    );
+    assert_eq!(send(&app, alice, key, 200).await.0, StatusCode::UNPROCESSABLE_ENTITY);
+    assert_eq!(bank.charged(), (1, 1));
+}
+
+/// With a 503, that header makes a sender pause all its requests.
+#[test]
+fn a_request_whose_own_work_failed_asks_for_no_pause() {
+    let response =
+        RunError::RolledBack { key: Key::new("7"), problem: "no such item".to_owned() }.into_response();
+    assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
+    assert!(!response.headers().contains_key(header::RETRY_AFTER));
 }

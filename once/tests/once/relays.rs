@@ -16,7 +16,8 @@ use serde_json::Value;
 use sqlx::{Pool, Sqlite};
 use tokio::time::sleep;
 
-use crate::databases::sqlite;
+use crate::broker::{settings, write};
+use crate::databases::{sqlite, until_count};
 use crate::log::Log;
 
 async fn write_events(pool: &Pool<Sqlite>) {
@@ -28,9 +29,7 @@ async fn write_events(pool: &Pool<Sqlite>) {
 }
 
 async fn deliver_all(pool: &Pool<Sqlite>, relay: impl Relay) {
-    let relay = Outbox::new("test", pool.clone(), Leases::database(), relay)
-        .settings(crate::broker::settings())
-        .run();
+    let relay = Outbox::new("test", pool.clone(), Leases::database(), relay).settings(settings()).run();
     tokio::select! {
         () = relay => {}
         () = crate::outbox::until_recorded::<Sqlite>(pool, 0) => {}
@@ -153,6 +152,85 @@ async fn retry_after_is_honoured() {
         let pause = received[times].at - received[0].at;
         assert!(pause >= Duration::from_millis(pause_ms), "{pause:?}");
     }
+}
+
+/// The receiver is not done with the first event, and asks for an hour.
+#[tokio::test]
+async fn a_conflict_delays_only_its_key() {
+    let pending = (StatusCode::CONFLICT, [(header::RETRY_AFTER, "3600")]).into_response();
+    let receiver = Receiver::start([pending]).await;
+    let (_kept, pool) = sqlite().await;
+    write_events(&pool).await;
+    let outbox = Outbox::new("test", pool.clone(), Leases::database(), receiver.relay()).settings(settings());
+    let relay = tokio::spawn(outbox.run());
+    until_count!(pool, "SELECT SUM(failures) FROM leasehold_outbox", 1);
+    write(&pool, "orders", "8", "same topic").await;
+    write(&pool, "mails", "ü/7", "other topic").await;
+    crate::outbox::until_recorded::<Sqlite>(&pool, 2).await;
+    relay.abort();
+    let waiting = "SELECT id, strikes, retry_at_ms / 1000 - unixepoch() > 3000 FROM leasehold_outbox WHERE sent_at_ms IS NULL ORDER BY id";
+    let waiting: Vec<(i64, i64, bool)> = sqlx::query_as(waiting).fetch_all(&pool).await.unwrap();
+    assert_eq!(waiting, [(1, 0, true), (2, 0, false)]);
+    assert_eq!(receiver.received.lock().unwrap().len(), 3);
+}
+
+#[tokio::test]
+async fn a_redirect_or_a_conflict_without_a_pause_is_an_ordinary_failure() {
+    let moved = (StatusCode::FOUND, [(header::LOCATION, "/events")]).into_response();
+    let receiver = Receiver::start([moved, StatusCode::CONFLICT.into_response()]).await;
+    let (_kept, pool) = sqlite().await;
+    write(&pool, "orders", "7", "paid").await;
+    deliver_all(&pool, receiver.relay()).await;
+    let failed = "SELECT failures, problem FROM leasehold_outbox";
+    let failed: (i64, String) = sqlx::query_as(failed).fetch_one(&pool).await.unwrap();
+    assert_eq!(failed, (2, format!("127.0.0.1:{} answered 409 Conflict", receiver.port)));
+}
+
+/// A server whose stream `orders` has this many events that nobody has read.
+async fn with_unread(events: u32) -> Server {
+    let start = move || {
+        let server = Server::start(ServerOptions::default()).unwrap();
+        let fill = "for _ = 1, ARGV[1] do redis.call('XADD', KEYS[1], '*', 'n', 1) end";
+        for _ in 0..events / 1_000 {
+            server.command(&["EVAL", fill, "1", "orders", "1000"]).unwrap();
+        }
+        server
+    };
+    tokio::task::spawn_blocking(start).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_stream_is_trimmed_only_if_its_length_is_limited() {
+    let server = with_unread(1_001_000).await;
+    let (_kept, pool) = sqlite().await;
+    let relay = RedisStreamRelay::connect(&server.url()).await.unwrap();
+    write_events(&pool).await;
+    deliver_all(&pool, relay.clone()).await;
+    assert_eq!(server.command(&["XLEN", "orders"]).unwrap(), Reply::Integer(1_001_002));
+    write_events(&pool).await;
+    deliver_all(&pool, relay.stream_len_max(1_000_000)).await;
+    let len = server.command(&["XLEN", "orders"]).unwrap();
+    assert!(matches!(len, Reply::Integer(1_000_000..1_001_000)), "{len:?}");
+}
+
+#[tokio::test]
+async fn events_wait_while_a_stream_fills_its_server_until_a_consumer_trims_it() {
+    let server = with_unread(400_000).await;
+    let (_kept, pool) = sqlite().await;
+    let relay = RedisStreamRelay::connect(&server.url()).await.unwrap();
+    server.command(&["CONFIG", "SET", "maxmemory", "4mb"]).unwrap();
+    write_events(&pool).await;
+    let trimmed = async {
+        until_count!(
+            pool,
+            "SELECT COUNT(*) FROM leasehold_outbox WHERE problem LIKE '%OOM%' AND failures > 2",
+            1
+        );
+        let read_until = jiff::Timestamp::now().as_millisecond().to_string();
+        server.command(&["XTRIM", "orders", "MINID", &read_until]).unwrap();
+    };
+    tokio::join!(deliver_all(&pool, relay), trimmed);
+    assert_eq!(server.command(&["XLEN", "orders"]).unwrap(), Reply::Integer(2));
 }
 
 #[tokio::test]
