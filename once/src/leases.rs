@@ -88,8 +88,10 @@ impl RowLease {
             Arc::new(Validity { valid_until: Mutex::new(t0 + holds), is_over: AtomicBool::new(false) });
         let renewed = Arc::clone(&validity);
         let renewal = tokio::spawn(async move {
+            // The row may have been taken in a slow transaction.
+            let mut pause = (ttl / 3).saturating_sub(clock::now().saturating_sub(t0));
             while renewed.is_valid(clock::now()) {
-                tokio::time::sleep(ttl / 3).await;
+                tokio::time::sleep(std::mem::replace(&mut pause, ttl / 3)).await;
                 let t0 = clock::now();
                 match tokio::time::timeout(ttl / 3, renew()).await {
                     Ok(Ok(true)) => renewed.extend(clock::now(), t0 + holds),

@@ -72,7 +72,7 @@ pub(crate) const fn is_broken(_: Mutation) -> bool {
 pub const POINTS: [&str; 12] = [
     // The lease is held, but no token is registered. This point does not exist if the row is the lease.
     "leased",
-    // The token is registered, and the record is PENDING.
+    // The token is registered. For a new request in steps, this is in the transaction that reserves.
     "registered",
     // In the transaction that reserves what the call needs. Only `Steps` have one.
     "reserved",

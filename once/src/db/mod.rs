@@ -1,9 +1,11 @@
 //! Runs the same statements on SQLite and PostgreSQL.
 //!
 //! `sqlite`, `postgres`: the differences between them. `pooler`: detects a connection pooler in front of
-//! PostgreSQL. `store`: connections and retries. `explain`: adds remedies to errors. `tables`: creates and
+//! PostgreSQL. `store`: the pool and retries. `connection`: one of its connections.
+//! `explain`: adds remedies to errors. `tables`: creates and
 //! migrates the tables. `numbers`: writes events. `schema/`: the tables in SQL.
 
+mod connection;
 mod explain;
 mod numbers;
 #[cfg(feature = "postgres")]
@@ -20,8 +22,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use sqlx::{Database, Pool};
 
+pub(crate) use self::connection::{PooledConnection, commit_checked};
 pub(crate) use self::numbers::write_event;
-pub(crate) use self::store::{Attempts, Place, PooledConnection, Stop, Store, within};
+pub(crate) use self::store::{Attempts, Place, Stop, Store, within};
 pub use self::tables::create_tables;
 
 /// One SQL statement, in the dialect of each database. Both use the parameters `$1`, `$2`, …
@@ -280,6 +283,10 @@ pub trait OnceDb: Database + sealed::Sealed {
     /// Begins a transaction that neither waits nor blocks others indefinitely.
     #[doc(hidden)]
     const BEGIN: &'static str;
+
+    /// Commits a transaction, fails if it was aborted, and begins an empty one. `None` if `COMMIT` alone would fail.
+    #[doc(hidden)]
+    const CHECKED_COMMIT: Option<&'static str>;
 
     /// The SQL that creates the tables of the newest version. If tables exist, it migrates them on PostgreSQL.
     /// On SQLite, it migrates only those of version 2.

@@ -3,8 +3,7 @@
 
 use sqlx::{Connection as _, PgConnection, Pool, Postgres};
 
-use super::store::PooledConnection;
-use super::{Sessions, setup};
+use super::{PooledConnection, Sessions, setup};
 
 /// Which of two connections asks next. If they simply alternated, a pooler that assigns sessions in turn
 /// could give each the same one every time.

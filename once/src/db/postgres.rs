@@ -15,6 +15,10 @@ impl OnceDb for Postgres {
     // code may need as long as `Settings::step_timeout` between two statements.
     const BEGIN: &'static str =
         "BEGIN; SET LOCAL lock_timeout = '10s'; SET LOCAL idle_in_transaction_session_timeout = '30s'";
+    // After an error that the user's code ignored, PostgreSQL answers `COMMIT` by rolling back, without an error. Any
+    // other statement fails, and in the same message it costs no round trip. sqlx does not see this commit, and still
+    // expects a transaction to end: hence `AND CHAIN`.
+    const CHECKED_COMMIT: Option<&'static str> = Some("SELECT 1; COMMIT AND CHAIN");
     // Each statement checks whether there is anything to do.
     const SCHEMA: &'static str = concat!(
         include_str!("schema/postgres.sql"),

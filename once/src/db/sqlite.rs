@@ -15,6 +15,7 @@ impl OnceDb for Sqlite {
     // The first statement of each transaction in this crate writes. Taking the lock at the start avoids a
     // failure halfway.
     const BEGIN: &'static str = "BEGIN IMMEDIATE";
+    const CHECKED_COMMIT: Option<&'static str> = None;
     const SCHEMA: &'static str =
         concat!(include_str!("schema/sqlite.sql"), include_str!("schema/sqlite-3.sql"));
     const MIGRATIONS: &'static [&'static str] =

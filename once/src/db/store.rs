@@ -1,24 +1,19 @@
 //! Access to the database: the user's pool, its checked properties, and retries.
 
 use std::error::Error;
-use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
-use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, Pool};
-use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 
+use super::connection::{PooledConnection, acquire};
 use super::{OnceDb, Row, Sessions, Statement, Value, tables};
 
 /// The timeout for one statement, and for one transaction without the user's code.
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a request waits for a connection. This is less than `TIMEOUT`, so that the error names the pool.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a connection may take to return to the pool, including the rollback of its transaction.
-const RETURN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a transaction is retried after conflicts with others.
 const CONFLICTS_MAX: u32 = 20;
 
@@ -28,66 +23,6 @@ pub(crate) struct Store<D: OnceDb> {
     pool: Pool<D>,
     /// Set by the first successful check.
     sessions: OnceCell<Sessions>,
-}
-
-/// A connection of the pool, which waits for no answer when it is dropped. Otherwise a database host that
-/// vanishes would keep the connection's place in the pool until the kernel gives up, after 15 minutes.
-#[derive(Debug)]
-pub(crate) struct PooledConnection<D: OnceDb> {
-    connection: PoolConnection<D>,
-    is_answered: bool,
-}
-
-impl<D: OnceDb> PooledConnection<D> {
-    pub(super) const fn new(connection: PoolConnection<D>) -> Self {
-        Self { connection, is_answered: false }
-    }
-
-    /// Notes how the last call on this connection ended. An error of the database is an answer too.
-    pub(crate) fn note(&mut self, error: Option<&sqlx::Error>) {
-        self.is_answered = error.is_none_or(|error| error.as_database_error().is_some());
-    }
-}
-
-impl<D: OnceDb> Deref for PooledConnection<D> {
-    type Target = D::Connection;
-
-    fn deref(&self) -> &D::Connection {
-        &self.connection
-    }
-}
-
-impl<D: OnceDb> DerefMut for PooledConnection<D> {
-    fn deref_mut(&mut self) -> &mut D::Connection {
-        &mut self.connection
-    }
-}
-
-impl<D: OnceDb> Drop for PooledConnection<D> {
-    fn drop(&mut self) {
-        // SQLite always answers, and a database in memory ends with its connection.
-        if D::NAME != "PostgreSQL" {
-            return;
-        }
-        if !self.is_answered {
-            self.connection.close_on_drop();
-        } else if let Ok(runtime) = Handle::try_current() {
-            // sqlx tests a connection that is returned, without a timeout.
-            let returned = self.connection.return_to_pool();
-            runtime.spawn(async { tokio::time::timeout(RETURN_TIMEOUT, returned).await });
-        }
-    }
-}
-
-/// Takes a connection from the pool. Boxed, because the compiler limits how deeply the futures of a service may be nested.
-pub(super) fn acquire<D: OnceDb>(
-    pool: &Pool<D>,
-) -> BoxFuture<'static, Result<PoolConnection<D>, sqlx::Error>> {
-    if D::NAME == "PostgreSQL" {
-        return pool.acquire().boxed();
-    }
-    // sqlx closes a connection if its caller leaves while it is tested, and a database in memory would end with it.
-    tokio::spawn(pool.acquire()).map(|acquired| acquired.unwrap_or(Err(sqlx::Error::WorkerCrashed))).boxed()
 }
 
 /// Where a statement runs.
@@ -175,6 +110,16 @@ impl<D: OnceDb> Store<D> {
         statement: &Statement,
         values: Vec<Value>,
     ) -> Result<Vec<Row>, sqlx::Error> {
+        self.fetch_keeping(statement, values).await.map(|(rows, _)| rows)
+    }
+
+    /// Like [`fetch`](Self::fetch), and also returns the connection. The pool would test another one first, which takes
+    /// a round trip.
+    pub(crate) async fn fetch_keeping(
+        &self,
+        statement: &Statement,
+        values: Vec<Value>,
+    ) -> Result<(Vec<Row>, PooledConnection<D>), sqlx::Error> {
         within(async {
             let mut attempts = Attempts::default();
             loop {
@@ -184,9 +129,12 @@ impl<D: OnceDb> Store<D> {
                     Sessions::Shared => in_transaction::<D>(&mut connection, statement, values.clone()).await,
                 };
                 connection.note(rows.as_ref().err());
-                let stop = rows.as_ref().err().and_then(|error| Stop::of(error));
-                if !self.may_repeat(connection, stop, &mut attempts).await {
-                    return rows;
+                let error = match rows {
+                    Ok(rows) => return Ok((rows, connection)),
+                    Err(error) => error,
+                };
+                if !self.may_repeat(connection, Stop::of(&error), &mut attempts).await {
+                    return Err(error);
                 }
             }
         })
@@ -205,7 +153,7 @@ impl<D: OnceDb> Store<D> {
     /// Decides whether to repeat a transaction that was aborted. Returns its connection to the pool.
     pub(crate) async fn may_repeat(
         &self,
-        mut connection: PooledConnection<D>,
+        connection: PooledConnection<D>,
         stop: Option<Stop>,
         attempts: &mut Attempts,
     ) -> bool {
@@ -220,12 +168,14 @@ impl<D: OnceDb> Store<D> {
             Some(Stop::ReadOnly) => {
                 // The address referred to a standby for a while. Connections opened during that time still
                 // lead there.
-                connection.is_answered = false;
-                drop(connection);
+                connection.close();
                 self.close_idle();
                 !std::mem::replace(&mut attempts.is_reconnected, true)
             }
-            None => false,
+            None => {
+                connection.release();
+                false
+            }
         }
     }
 

@@ -56,7 +56,7 @@ const fn newest<D: OnceDb>() -> usize {
 
 /// The version of the tables. This uses a transaction, because a pooler may require one.
 async fn found<D: OnceDb>(pool: &Pool<D>) -> Result<usize, sqlx::Error> {
-    let mut connection = PooledConnection::new(super::store::acquire(pool).await?);
+    let mut connection = PooledConnection::new(super::connection::acquire(pool).await?);
     let read = async {
         let mut tx = connection.begin().await?;
         let version = version::<D>(&mut tx).await?;

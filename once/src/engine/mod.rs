@@ -1,31 +1,32 @@
 //! Advances one request from its current state to its answer. Callers and the reconciler use the same code.
 //!
-//! `outside`: calls the outside party. `back_off`: when to call or ask it again. `decision`: outcomes that
-//! others report. `transaction`: writes the outcome.
+//! `hold`: takes the record. `outside`: calls the outside party. `back_off`: when to call or ask it again.
+//! `decision`: outcomes that others report. `transaction`: writes the outcome.
 
 mod back_off;
 mod decision;
+mod hold;
 mod outside;
 mod transaction;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::AcquireError;
 use tokio::sync::Semaphore;
 
+use self::hold::{Holding, Progress};
 use self::transaction::Write;
 use crate::clock;
 use crate::counters::Counters;
-use crate::db::{OnceDb, Place, Store, millis, within};
+use crate::db::{OnceDb, Place, PooledConnection, Store};
 use crate::error::{EngineError, RunError};
 use crate::json;
-use crate::key::{RecordId, StepId};
-use crate::leases::{Held, Leases, RowLease};
+use crate::key::{Forgotten, RecordId, StepId};
+use crate::leases::{Held, Leases};
 use crate::outcome::{CallError, Failure, NotYet, with_causes};
 use crate::record::{
-    Change, Decision, Holder, Registered, Reply, Request, Step, Suspension, change, decide, look, postpone,
-    recorded, register, reread,
+    Change, Decision, Registered, Reply, Request, Step, Suspension, change, decide, look, postpone, recorded,
+    reread, save_effect,
 };
 use crate::settings::Settings;
 use crate::verification::{Mutation, is_broken, point};
@@ -97,21 +98,19 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         if let Some(nothing) = W::no_effect() {
             return self.commit_at_once(request, value, &nothing).await;
         }
-        // A finished record needs no lease, and can be read while Redis is down.
-        if matches!(self.leases, Leases::Redis(_))
-            && let Some(found) = look(self.alone(), request).await?
-            && !matches!(found, Reply::InProgress { .. })
-        {
-            return Ok(found);
-        }
         let asked_at = clock::now();
-        let (held, registered) = match self.hold(request).await? {
-            Ok(held) => held,
+        let Holding { held, registered, progress } = match self.hold(request, value).await? {
+            Ok(holding) => holding,
             Err(reply) => return Ok(reply),
         };
-        point("registered");
         let step = request.id.step(registered.age, asked_at);
-        self.complete(request, value, &step, &held, registered).await
+        match progress {
+            Progress::Registered => self.complete(request, value, &step, &held, registered).await,
+            Progress::Begun => self.call_and_conclude(request, value, &step, &held, &registered).await,
+            Progress::NotReserved(failure) => {
+                self.stop(request, value, &registered, not_reserved(failure, &registered)).await
+            }
+        }
     }
 
     /// Leaves the request to another release. This one does not know a field, and would do something else
@@ -128,15 +127,7 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
 
     /// Leaves a request in steps to the release that has them. This one would not settle what is reserved.
     async fn leave_to_steps(&self, request: &Request, registered: &Registered) -> Result<Reply, EngineError> {
-        let to = Suspension {
-            is_begun: registered.is_begun,
-            step: registered.step,
-            unknown_count: registered.unknown_count.saturating_add(1),
-            problem: Some(NO_STEPS.to_owned()),
-            look_after: OTHER_RELEASE_AFTER,
-            is_decided: true,
-            is_new: false,
-        };
+        let to = Suspension::unresolved(registered, NO_STEPS, OTHER_RELEASE_AFTER);
         self.change(&request.id, registered.token, Change::Suspend(to)).await?;
         Ok(Reply::Unresolved { problem: NO_STEPS.to_owned(), retry_after: OTHER_RELEASE_AFTER })
     }
@@ -149,57 +140,15 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         value: &W::Request,
         nothing: &W::Effect,
     ) -> Result<Reply, EngineError> {
-        match self.write_reply(request, value, Write::Work(nothing)).await? {
+        match self.write_reply(None, request, value, Write::Work(nothing)).await? {
             Ok(reply) => Ok(reply),
             Err(Failure::Refused(reason)) => {
-                let refused = self.write_reply(request, value, Write::Refusal(&reason)).await?;
+                let refused = self.write_reply(None, request, value, Write::Refusal(&reason)).await?;
                 Ok(refused.unwrap_or_else(|failure| Reply::RolledBack { problem: failure.into_problem() }))
             }
             // Nothing was written. Unless it was recorded before, the request leaves no trace.
             Err(Failure::Unknown(error)) => Ok(Reply::RolledBack { problem: with_causes(&*error) }),
         }
-    }
-
-    /// Acquires the lease of the record, and registers its token before reading anything.
-    async fn hold(
-        self: &Arc<Self>,
-        request: &Request,
-    ) -> Result<Result<(Held, Registered), Reply>, EngineError> {
-        let held = match &self.leases {
-            Leases::Redis(client) => {
-                let lease = match client.lease(request.id.lease_name()).try_acquire().await {
-                    Ok(lease) => lease,
-                    Err(AcquireError::Held { left, .. }) => return Ok(Err(Reply::InProgress { left })),
-                    Err(error) => return Err(error.into()),
-                };
-                point("leased");
-                let token = i64::try_from(lease.fencing_token().get())
-                    .map_err(|error| sqlx::Error::Encode(error.into()))?;
-                let registered = self.register(request, Holder::Lease { token }).await?;
-                registered.map(|registered| (Held::Lease(lease), registered))
-            }
-            Leases::Database { ttl } => {
-                // The first access to the database takes longer, and must not use up the lease's time.
-                within(self.store.sessions()).await?;
-                let (t0, ttl) = (clock::now(), *ttl);
-                let ttl_ms = millis(ttl);
-                let registered = self.register(request, Holder::Row { ttl_ms }).await?;
-                registered.map(|registered| {
-                    let (engine, id, token) = (Arc::clone(self), request.id.clone(), registered.token);
-                    let row = RowLease::keep(t0, ttl, move || {
-                        let (engine, id) = (Arc::clone(&engine), id.clone());
-                        Box::pin(
-                            async move { change(engine.alone(), &id, token, Change::Renew { ttl_ms }).await },
-                        )
-                    });
-                    (Held::Row(row), registered)
-                })
-            }
-        };
-        if let Some(held) = held {
-            return Ok(Ok(held));
-        }
-        Ok(Err(self.look(request).await?))
     }
 
     /// Continues from the state of the record: makes the call, asks for its outcome, or only writes a known
@@ -234,19 +183,63 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
                 if let Some(reply) = self.begin(request, value, &mut registered).await? {
                     return Ok(reply);
                 }
-                // The last check of the lease before the call. A process that was paused past its end stops
-                // here.
-                if !held.is_valid() && !is_broken(Mutation::ActWithoutLease) {
-                    self.take_begin_back(request, &registered).await?;
-                    return Ok(self.look(request).await?);
-                }
-                self.call(step, value, registered.token).await
+                return self.call_and_conclude(request, value, step, held, &registered).await;
             }
             (Some(Err(error)), None) => Err(error),
         };
+        self.conclude(request, value, &registered, outcome).await
+    }
+
+    /// Makes the call that the record announces, unless it has become unsafe, and writes its outcome.
+    async fn call_and_conclude(
+        &self,
+        request: &Request,
+        value: &W::Request,
+        step: &StepId,
+        held: &Held,
+        registered: &Registered,
+    ) -> Result<Reply, EngineError> {
+        if let Err(forgotten) = step.within(W::ID_MEMORY) {
+            return self.leave_to_a_person(request, value, registered, forgotten).await;
+        }
+        // The last check of the lease before the call. A process that was paused past its end stops here.
+        if !held.is_valid() && !is_broken(Mutation::ActWithoutLease) {
+            self.take_begin_back(request, registered).await?;
+            return Ok(self.look(request).await?);
+        }
+        let outcome = self.call(step, value, registered.token).await;
+        self.conclude(request, value, registered, outcome).await
+    }
+
+    /// Suspends a request that is too old for a call. Its state still says whether an earlier call may have been made.
+    async fn leave_to_a_person(
+        &self,
+        request: &Request,
+        value: &W::Request,
+        registered: &Registered,
+        forgotten: Forgotten,
+    ) -> Result<Reply, EngineError> {
+        let (problem, retry_after) = (forgotten.to_string(), self.settings.look_every_max);
+        let to =
+            Suspension { is_decided: false, ..Suspension::unresolved(registered, &problem, retry_after) };
+        if self.change(&request.id, registered.token, Change::Suspend(to)).await? {
+            Ok(Reply::Unresolved { problem, retry_after })
+        } else {
+            self.follow_change(request, value, registered.token).await
+        }
+    }
+
+    /// Writes what the outside party has said.
+    async fn conclude(
+        &self,
+        request: &Request,
+        value: &W::Request,
+        registered: &Registered,
+        outcome: Result<W::Effect, CallError>,
+    ) -> Result<Reply, EngineError> {
         match outcome {
-            Ok(effect) => self.save_and_commit(request, value, &effect, &registered).await,
-            Err(error) => self.stop(request, value, &registered, error).await,
+            Ok(effect) => self.save_and_commit(request, value, &effect, registered).await,
+            Err(error) => self.stop(request, value, registered, error).await,
         }
     }
 
@@ -258,10 +251,12 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         effect: &W::Effect,
         registered: &Registered,
     ) -> Result<Reply, EngineError> {
+        let mut kept = None;
         match json::readable("effect", effect) {
             Ok(text) => {
-                let save = || self.change(&request.id, registered.token, Change::SaveEffect(text.clone()));
-                if !self.insist(&request.id, save).await? {
+                let save = || save_effect(&self.store, &request.id, registered.token, &text);
+                kept = self.insist(&request.id, save).await?;
+                if kept.is_none() {
                     return self.report_effect(request, text).await;
                 }
             }
@@ -271,7 +266,7 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
             }
         }
         point("effect-saved");
-        self.commit(request, value, effect, registered).await
+        self.commit(kept, request, value, effect, registered).await
     }
 
     /// Resets the record, because the call was not made. The next holder need not ask for its outcome.
@@ -285,15 +280,15 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
 
     /// Saves the outcome of a call. With `Steps`, nobody else may know the outcome, so this is repeated while
     /// the database fails.
-    async fn insist<F>(&self, id: &RecordId, save: impl Fn() -> F + Send) -> Result<bool, sqlx::Error>
+    async fn insist<T, F>(&self, id: &RecordId, save: impl Fn() -> F + Send) -> Result<T, sqlx::Error>
     where
-        F: Future<Output = Result<bool, sqlx::Error>> + Send,
+        F: Future<Output = Result<T, sqlx::Error>> + Send,
     {
         let mut pause = Duration::from_millis(500);
         let attempts = if W::in_steps(&self.work).is_some() { INSIST_MAX } else { 1 };
         for _ in 1..attempts {
             match save().await {
-                Ok(is_changed) => return Ok(is_changed),
+                Ok(saved) => return Ok(saved),
                 Err(
                     error
                     @ (sqlx::Error::Configuration(_) | sqlx::Error::Encode(_) | sqlx::Error::PoolClosed),
@@ -321,7 +316,7 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
             // With an effect, the refusal says that it was reversed.
             (_, Some(reason)) => Some(self.refuse(request, value, registered, reason.clone()).await?),
             (Some(text), None) => match serde_json::from_str(text) {
-                Ok(effect) => Some(self.commit(request, value, &effect, registered).await?),
+                Ok(effect) => Some(self.commit(None, request, value, &effect, registered).await?),
                 Err(_) => None,
             },
             (None, None) => None,
@@ -341,33 +336,27 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         if !registered.is_begun || (in_steps && registered.step.is_none()) {
             let is_reserved = registered.step.is_some() && !is_broken(Mutation::ReserveAgain);
             let begun = if in_steps && !is_reserved {
-                let reserved = self.write(request, value, Write::Reservation(registered)).await;
-                reserved.map(|reserved| reserved.map(|stopped| stopped.is_none()))
+                let reserved = self.write(None, request, value, Write::Reservation(registered)).await?;
+                reserved.map(|stopped| stopped.is_none())
             } else {
                 let begin = Change::Begin(registered.step.map(|_| Step::Reserved));
-                self.change(&request.id, registered.token, begin).await.map(Ok).map_err(EngineError::from)
+                let begun = self.change(&request.id, registered.token, begin).await;
+                if begun.is_err() && in_steps {
+                    // The change may have been written despite the error. The outside party may not be able to tell
+                    // that there was no call.
+                    drop(self.take_begin_back(request, registered).await);
+                }
+                Ok(begun?)
             };
-            if begun.is_err() && in_steps {
-                // The change may have been written despite the error. The outside party may not be able to tell
-                // that there was no call.
-                drop(self.take_begin_back(request, registered).await);
-            }
-            let problem = match begun? {
-                Ok(true) => None,
+            match begun {
+                Ok(true) => {}
                 Ok(false) => return self.follow_change(request, value, registered.token).await.map(Some),
-                Err(Failure::Refused(reason)) if registered.is_begun => {
-                    let problem =
-                        format!("may have taken effect before, and now nothing can be reserved: {reason}");
-                    Some(CallError::Unknown(problem.into()))
+                Err(failure) => {
+                    return self
+                        .stop(request, value, registered, not_reserved(failure, registered))
+                        .await
+                        .map(Some);
                 }
-                Err(Failure::Refused(reason)) => Some(CallError::Refused(reason)),
-                Err(Failure::Unknown(error)) if error.is::<NotYet>() => {
-                    Some(CallError::retry_after(back_off::NOT_YET, error))
-                }
-                Err(Failure::Unknown(error)) => Some(CallError::not_done(with_causes(&*error))),
-            };
-            if let Some(problem) = problem {
-                return self.stop(request, value, registered, problem).await.map(Some);
             }
             point("begun");
         }
@@ -379,12 +368,13 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
     /// Writes the consequences of a known effect in one transaction, checked by the token.
     async fn commit(
         &self,
+        kept: Option<PooledConnection<D>>,
         request: &Request,
         value: &W::Request,
         effect: &W::Effect,
         registered: &Registered,
     ) -> Result<Reply, EngineError> {
-        match self.write_reply(request, value, Write::Outcome(effect, registered)).await? {
+        match self.write_reply(kept, request, value, Write::Outcome(effect, registered)).await? {
             Ok(reply) => Ok(reply),
             Err(failure) => self.park(request, registered, failure.into_problem()).await,
         }
@@ -406,7 +396,7 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
                 Ok(self.look(request).await?)
             };
         }
-        let written = self.write_reply(request, value, Write::Undoing(&reason, registered)).await;
+        let written = self.write_reply(None, request, value, Write::Undoing(&reason, registered)).await;
         if let Ok(Ok(reply)) = written {
             return Ok(reply);
         }
@@ -487,15 +477,7 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         problem: String,
     ) -> Result<Reply, EngineError> {
         let look_after = back_off::after_unknown(registered.unknown_count, self.settings.look_every_max);
-        let to = Suspension {
-            is_begun: true,
-            step: registered.step,
-            unknown_count: registered.unknown_count.saturating_add(1),
-            problem: Some(problem.clone()),
-            look_after,
-            is_decided: true,
-            is_new: false,
-        };
+        let to = Suspension { is_begun: true, ..Suspension::unresolved(registered, &problem, look_after) };
         if self.change(&request.id, registered.token, Change::Suspend(to)).await? {
             Ok(Reply::Unresolved { problem, retry_after: look_after })
         } else {
@@ -529,12 +511,20 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         Ok(look(self.alone(), request).await?.unwrap_or(Reply::SUPERSEDED))
     }
 
-    async fn register(&self, request: &Request, holder: Holder) -> Result<Option<Registered>, sqlx::Error> {
-        register(self.alone(), request, holder, self.settings.look_after).await
-    }
-
     async fn change(&self, id: &RecordId, token: i64, to: Change) -> Result<bool, sqlx::Error> {
         change(self.alone(), id, token, to).await
+    }
+}
+
+/// What a failed reservation means for the call that should have followed it.
+fn not_reserved(failure: Failure, registered: &Registered) -> CallError {
+    match failure {
+        Failure::Refused(reason) if registered.is_begun => {
+            format!("may have taken effect before, and now nothing can be reserved: {reason}").into()
+        }
+        Failure::Refused(reason) => CallError::Refused(reason),
+        Failure::Unknown(error) if error.is::<NotYet>() => CallError::retry_after(back_off::NOT_YET, error),
+        Failure::Unknown(error) => CallError::not_done(with_causes(&*error)),
     }
 }
 

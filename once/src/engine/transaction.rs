@@ -1,15 +1,18 @@
 //! The transactions of a request: business rows, events, and the changes to its record.
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use sqlx::{Connection as _, SqlStr};
 
 use super::{Engine, NO_STEPS};
-use crate::db::{Attempts, OnceDb, Place, PooledConnection, Stop, within};
+use crate::db::{Attempts, OnceDb, Place, PooledConnection, Stop, commit_checked, within};
 use crate::error::EngineError;
 use crate::json;
 use crate::outcome::Failure;
-use crate::record::{Change, Holder, Registered, Reply, Request, Step, change, look, register, reread};
+use crate::record::{
+    Change, Holder, Registered, Reply, Request, Step, change, look, register, reread, start,
+};
 use crate::tx::Tx;
 use crate::verification::point;
 use crate::work::Work;
@@ -20,12 +23,21 @@ pub(super) enum Write<'a, E> {
     Work(&'a E),
     /// The refusal of work inside the database.
     Refusal(&'a str),
-    /// The reservation before an outside call.
+    /// The record of a new request, with its holder and its reservation.
+    Start(&'a Registered, Holder),
+    /// The reservation before an outside call, for a request that has its record.
     Reservation(&'a Registered),
     /// The consequences of an outside effect.
     Outcome(&'a E, &'a Registered),
     /// A refusal that undoes the reservation.
     Undoing(&'a str, &'a Registered),
+}
+
+impl<E> Write<'_, E> {
+    /// Whether the user's code runs last, so that no statement of this crate would notice an aborted transaction.
+    const fn needs_check(&self) -> bool {
+        matches!(self, Self::Start(..) | Self::Reservation(_) | Self::Undoing(..))
+    }
 }
 
 /// The result of a transaction.
@@ -42,28 +54,58 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
     /// Like [`write`](Self::write), for transactions that end with a reply.
     pub(super) async fn write_reply(
         &self,
+        kept: Option<PooledConnection<D>>,
         request: &Request,
         value: &W::Request,
         write: Write<'_, W::Effect>,
     ) -> Result<Result<Reply, Failure>, EngineError> {
-        let written = self.write(request, value, write).await?;
+        let written = self.write(kept, request, value, write).await?;
         Ok(written.map(|reply| reply.unwrap_or(Reply::SUPERSEDED)))
     }
 
     /// Runs one transaction, and repeats it if a concurrent one aborts it. If the work fails, nothing is
-    /// written. `None` means that the outside call comes next.
+    /// written. `None` means that the outside call comes next. `kept` is a connection that the caller has just used.
     pub(super) async fn write(
         &self,
+        mut kept: Option<PooledConnection<D>>,
         request: &Request,
         value: &W::Request,
         write: Write<'_, W::Effect>,
     ) -> Result<Result<Option<Reply>, Failure>, EngineError> {
-        let _turn = if request.is_background { self.turns.acquire().await.ok() } else { None };
-        let mut attempts = Attempts::default();
+        let _turn = if request.is_background {
+            // Requests that wait for their turn must not take the pool.
+            kept = None;
+            self.turns.acquire().await.ok()
+        } else {
+            None
+        };
         let mut failed_commit = None;
+        let written = self.write_until_known(kept, request, value, &write, &mut failed_commit).await;
+        if let (Err(_), Some(_), Write::Start(registered, _) | Write::Reservation(registered)) =
+            (&written, failed_commit, write)
+        {
+            // The transaction may be on disk, and the outside party may not be able to tell that there was no call.
+            drop(self.take_begin_back(request, registered).await);
+        }
+        written
+    }
+
+    /// After an error, `failed_commit` is set if nobody knows whether the transaction was written.
+    async fn write_until_known(
+        &self,
+        mut kept: Option<PooledConnection<D>>,
+        request: &Request,
+        value: &W::Request,
+        write: &Write<'_, W::Effect>,
+        failed_commit: &mut Option<sqlx::Error>,
+    ) -> Result<Result<Option<Reply>, Failure>, EngineError> {
+        let mut attempts = Attempts::default();
         loop {
-            let mut connection = within(self.store.connection()).await?;
-            let written = self.write_once(&mut connection, request, value, &write, &mut failed_commit).await;
+            let mut connection = match kept.take() {
+                Some(connection) => connection,
+                None => within(self.store.connection()).await?,
+            };
+            let written = self.write_once(&mut connection, request, value, write, failed_commit).await;
             let stop = match &written {
                 Err(EngineError::Database(error)) | Ok(Written::Unknown(error)) => Stop::of(error),
                 Ok(Written::Nothing(Err(Failure::Unknown(error)))) => Stop::of(&**error),
@@ -77,7 +119,7 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
                 Written::Nothing(outcome) => return Ok(outcome),
                 // A server can crash, or a pooler lose it, after the transaction is on disk. No error code tells,
                 // but the record does. So the next transaction only looks at it.
-                Written::Unknown(error) => failed_commit = Some(error),
+                Written::Unknown(error) => *failed_commit = Some(error),
             }
         }
     }
@@ -103,8 +145,14 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
             }
         };
         if let Written::Whole(reply) = written {
-            let committed = within(tx.commit()).await;
-            connection.note(committed.as_ref().err());
+            let committed;
+            if write.needs_check() {
+                committed = within(commit_checked(tx)).await;
+                connection.note_checked(committed.as_ref().err());
+            } else {
+                committed = within(tx.commit()).await;
+                connection.note(committed.as_ref().err());
+            }
             if let Err(error) = committed {
                 return Ok(Written::Unknown(error));
             }
@@ -131,8 +179,8 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         failed_commit: &mut Option<sqlx::Error>,
     ) -> Result<Written, EngineError> {
         let Some(registered) = self.enter(tx, request, write).await? else {
-            if let (Write::Reservation(Registered { token, .. }), Some(_)) = (write, failed_commit)
-                && let Some(found) = reread::<D>(Place::Within(tx), &request.id, *token).await?
+            if let (Write::Start(ours, _) | Write::Reservation(ours), Some(_)) = (write, failed_commit)
+                && let Some(found) = reread::<D>(Place::Within(tx), &request.id, ours.token).await?
                 && found.effect.is_none()
                 && found.refusal.is_none()
             {
@@ -155,15 +203,15 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
                 None => self.commit_within(tx, request, value, effect, token).await,
             },
             Write::Refusal(reason) => self.refuse_within(tx, request, token, reason).await,
-            Write::Reservation(_) => {
-                let reserved = self.reserve_within(tx, request, value).await;
+            Write::Start(..) | Write::Reservation(_) => {
+                let reserved = self.reserve_within(tx, value).await;
                 Ok(reserved.map_or_else(|failure| Written::Nothing(Err(failure)), |()| Written::Whole(None)))
             }
             Write::Outcome(effect, _) => {
                 point("locked");
                 // Somebody reported the effect before this release could reserve.
                 if registered.step.is_none()
-                    && let Err(failure) = self.reserve_within(tx, request, value).await
+                    && let Err(failure) = self.reserve_within(tx, value).await
                 {
                     return Ok(Written::Nothing(Err(match failure {
                         Failure::Refused(reason) => {
@@ -180,10 +228,6 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
                     None => Ok(()),
                 };
                 point("undone");
-                let undone = match undone {
-                    Ok(()) => self.check_intact(tx, request).await,
-                    failed => failed,
-                };
                 let refused = Written::Whole(Some(Reply::Refused { reason: (*reason).to_owned() }));
                 Ok(undone.map_or_else(|failure| Written::Nothing(Err(failure)), |()| refused))
             }
@@ -191,7 +235,7 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
     }
 
     /// Makes the first change to the record, which locks it until the transaction ends. Returns `None` if the
-    /// record is finished, has a later holder, or was decided in the meantime.
+    /// record is finished, has a later holder, was decided in the meantime, or should be new and is not.
     async fn enter<'a>(
         &self,
         tx: &mut D::Connection,
@@ -201,6 +245,15 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         let (registered, first) = match *write {
             Write::Work(_) | Write::Refusal(_) => {
                 return Ok(self.take_within(tx, request).await?.map(Cow::Owned));
+            }
+            Write::Start(registered, holder) => {
+                let (step, look_after) = (Some(Step::Reserved), self.settings.look_after);
+                if !start::<D>(Place::Within(tx), request, holder, registered.token, step, look_after).await?
+                {
+                    return Ok(None);
+                }
+                point("registered");
+                return Ok(Some(Cow::Borrowed(registered)));
             }
             Write::Reservation(registered) => (registered, Change::Begin(Some(Step::Reserved))),
             Write::Outcome(_, registered) => (registered, Change::Lock),
@@ -216,7 +269,13 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         tx: &mut D::Connection,
         request: &Request,
     ) -> Result<Option<Registered>, sqlx::Error> {
-        register::<D>(Place::Within(tx), request, Holder::Row { ttl_ms: 0 }, self.settings.look_after).await
+        register::<D>(
+            Place::Within(tx),
+            request,
+            Holder::Row { ttl: Duration::ZERO },
+            self.settings.look_after,
+        )
+        .await
     }
 
     async fn refuse_within(
@@ -234,24 +293,11 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
     }
 
     /// Runs the work's own reservation, if it has steps.
-    async fn reserve_within(
-        &self,
-        tx: &mut D::Connection,
-        request: &Request,
-        value: &W::Request,
-    ) -> Result<(), Failure> {
+    async fn reserve_within(&self, tx: &mut D::Connection, value: &W::Request) -> Result<(), Failure> {
         let Some(steps) = W::in_steps(&self.work) else { return Ok(()) };
         let reserved = self.bounded(steps.reserve(&mut Tx::new(tx), value)).await;
         point("reserved");
-        reserved?;
-        self.check_intact(tx, request).await
-    }
-
-    /// Fails if the transaction cannot be committed any more. After an error that the user's code ignored,
-    /// PostgreSQL would answer a commit by rolling back, without an error.
-    async fn check_intact(&self, tx: &mut D::Connection, request: &Request) -> Result<(), Failure> {
-        look::<D>(Place::Within(tx), request).await?;
-        Ok(())
+        reserved
     }
 
     /// Writes the user's rows and the answer.

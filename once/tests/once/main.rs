@@ -11,6 +11,7 @@ mod conversion;
 mod databases;
 mod failovers;
 mod fencing;
+mod first_commit;
 mod forgotten_ids;
 mod http;
 mod in_memory;

@@ -69,7 +69,7 @@ async fn a_user_without_rights_is_told_which_ones_are_missing() {
     create_tables(&pool).await.unwrap();
     create_tables(&limited).await.unwrap();
 
-    run("ALTER TABLE leasehold_once RENAME COLUMN unknown_count TO count".to_owned()).await;
+    run("ALTER TABLE leasehold_once RENAME COLUMN signature TO hash".to_owned()).await;
     let refused = once.run(Key::new("8"), order("8", 100)).await.unwrap_err().to_string();
-    assert!(refused.contains("unknown_count") && refused.contains("once/docs/databases.md"), "{refused}");
+    assert!(refused.contains("signature") && refused.contains("once/docs/databases.md"), "{refused}");
 }

@@ -1,184 +1,16 @@
-//! One record for each request: the statements that read and write it, and the rules for interpreting it.
+//! One record for each request: how it is read and changed, and the rules for interpreting it. `statement` has the SQL.
+
+mod statement;
 
 use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::db::{OnceDb, Place, Row, Statement, Store, Value, millis, sql};
+use crate::db::{OnceDb, Place, PooledConnection, Row, Store, Value, millis};
 use crate::error::RunError;
 use crate::fingerprint::Signature;
 use crate::json::{self, Stored};
 use crate::key::{Key, RecordId};
-
-/// Statements on one record, which the first three parameters identify.
-mod statement {
-    use super::{Statement, sql};
-
-    pub(super) const LOOK: Statement = sql!(
-        "SELECT state, signature, answer, problem, leased_until_ms - " now ",
-             CASE WHEN step = 'NOT_DONE' THEN due_at_ms - " now " END,
-             CASE WHEN effect IS NOT NULL THEN state END, CASE WHEN " remembered " THEN state END
-         FROM leasehold_once WHERE work = $1 AND scope = $2 AND key = $3"
-    );
-
-    pub(super) const RECORDED: Statement =
-        sql!("SELECT signature, request FROM leasehold_once WHERE work = $1 AND scope = $2 AND key = $3");
-
-    /// Adds a request for the reconciler.
-    pub(super) const ADD: Statement = sql!(
-        "INSERT INTO leasehold_once
-             (work, scope, key, signature, lease, request, state, token, leased_until_ms, created_at_ms, due_at_ms)
-         VALUES ($1, $2, $3, $4, $5, $6, 'PENDING', 0, 0, " now ", " now ")
-         ON CONFLICT (work, scope, key) DO NOTHING RETURNING token, " durable
-    );
-
-    /// Registers the token of a lease. Returns the record as it is *after* that, when no earlier holder can
-    /// change it.
-    pub(super) const REGISTER_NEW: Statement = sql!(
-        "INSERT INTO leasehold_once AS r
-             (work, scope, key, signature, lease, request, state, token, leased_until_ms, created_at_ms, due_at_ms)
-         VALUES ($1, $2, $3, $4, $5, $6, 'PENDING', $8, 0, " now ", " now " + $7)
-         ON CONFLICT (work, scope, key) DO UPDATE SET token = excluded.token, due_at_ms = excluded.due_at_ms
-         WHERE r.token < excluded.token AND r.signature = excluded.signature AND " free "
-         RETURNING " registered ", " durable
-    );
-
-    /// Like `REGISTER_NEW`, for a request that was read from its record. If the record has been removed since,
-    /// the request was finished, and must not run again.
-    pub(super) const REGISTER: Statement = sql!(
-        "UPDATE leasehold_once AS r SET token = $6, due_at_ms = " now " + $5
-         WHERE work = $1 AND scope = $2 AND key = $3 AND signature = $4 AND token < $6 AND " free "
-         RETURNING " registered ", " durable
-    );
-
-    /// Like `REGISTER_NEW`, for a row that is itself the lease. Takes the row with the next token if it is free.
-    pub(super) const TAKE_NEW: Statement = sql!(
-        "INSERT INTO leasehold_once AS r
-             (work, scope, key, signature, lease, request, state, token, leased_until_ms, created_at_ms, due_at_ms)
-         VALUES ($1, $2, $3, $4, $5, $6, 'PENDING', 1, " now " + $8, " now ", " now " + $7)
-         ON CONFLICT (work, scope, key) DO UPDATE SET
-             token = r.token + 1, leased_until_ms = excluded.leased_until_ms, due_at_ms = excluded.due_at_ms
-         WHERE r.signature = excluded.signature AND " free "
-         RETURNING " registered ", " durable
-    );
-
-    /// Like `TAKE_NEW`, for a request that was read from its record.
-    pub(super) const TAKE: Statement = sql!(
-        "UPDATE leasehold_once AS r SET token = token + 1, leased_until_ms = " now " + $6, due_at_ms = " now " + $5
-         WHERE work = $1 AND scope = $2 AND key = $3 AND signature = $4 AND " free "
-         RETURNING " registered ", " durable
-    );
-
-    /// Reads the record for the holder that registered last.
-    pub(super) const REREAD: Statement = sql!(
-        "SELECT " registered " FROM leasehold_once
-         WHERE work = $1 AND scope = $2 AND key = $3 AND token = $4 AND " unfinished
-    );
-
-    /// Extends the lease of a row. A row that its holder has released stays free.
-    pub(super) const RENEW: Statement = sql!(
-        "UPDATE leasehold_once SET leased_until_ms = " now " + $5
-         WHERE work = $1 AND scope = $2 AND key = $3 AND token = $4 AND leased_until_ms > 0 AND " unfinished "
-         RETURNING token, " durable
-    );
-
-    /// A record without a step may be begun already, by an earlier release that had no steps.
-    pub(super) const BEGIN: Statement = sql!(
-        "UPDATE leasehold_once SET state = 'PROCESSING', step = $5
-         WHERE work = $1 AND scope = $2 AND key = $3 AND token = $4 AND " unfinished "
-           AND (state = 'PENDING' OR step IS NULL) AND effect IS NULL AND refusal IS NULL
-         RETURNING token, " durable
-    );
-
-    pub(super) const TAKE_BEGIN_BACK: Statement = sql!(
-        "UPDATE leasehold_once SET state = 'PENDING', due_at_ms = " now ", leased_until_ms = 0
-         WHERE work = $1 AND scope = $2 AND key = $3 AND token = $4 AND state = 'PROCESSING' AND effect IS NULL
-         RETURNING token, " durable
-    );
-
-    pub(super) const SAVE_EFFECT: Statement = sql!(
-        "UPDATE leasehold_once SET effect = $5, refusal = " reversal "
-         WHERE work = $1 AND scope = $2 AND key = $3 AND token = $4 AND state = 'PROCESSING' RETURNING token, " durable
-    );
-
-    /// Locks the record until the transaction ends. A later holder must wait to register. The state may be
-    /// PENDING if the effect was reported while another instance suspended the request.
-    pub(super) const LOCK: Statement = sql!(
-        "UPDATE leasehold_once SET due_at_ms = due_at_ms
-         WHERE work = $1 AND scope = $2 AND key = $3 AND token = $4 AND " unfinished " AND " reversal " IS NULL
-         RETURNING token, " durable
-    );
-
-    pub(super) const COMPLETE: Statement = sql!(
-        "UPDATE leasehold_once
-         SET state = 'COMPLETED', answer = $5, expires_at_ms = " now " + $6, leased_until_ms = 0, problem = NULL
-         WHERE work = $1 AND scope = $2 AND key = $3 AND token = $4 AND " unfinished " RETURNING token, " durable
-    );
-
-    pub(super) const REFUSE: Statement = sql!(
-        "UPDATE leasehold_once
-         SET state = 'FAILED', problem = $5, expires_at_ms = " now " + $6, leased_until_ms = 0
-         WHERE work = $1 AND scope = $2 AND key = $3 AND token = $4 AND " unfinished "
-           AND (effect IS NULL OR refusal IS NOT NULL)
-         RETURNING token, " durable
-    );
-
-    /// Suspends the request. `$10` says whether its outcome is decided. If not, a decision made in the meantime
-    /// takes precedence. `$11` says whether the request counts as new.
-    pub(super) const SUSPEND: Statement = sql!(
-        "UPDATE leasehold_once
-         SET state = $5, step = $6, unknown_count = $7, problem = $8, due_at_ms = " now " + $9, leased_until_ms = 0,
-             created_at_ms = CASE $11 WHEN 1 THEN " now " ELSE created_at_ms END
-         WHERE work = $1 AND scope = $2 AND key = $3 AND token = $4 AND " unfinished "
-           AND ($10 = 1 OR (effect IS NULL AND refusal IS NULL))
-         RETURNING token, " durable
-    );
-
-    /// A known outside effect overrides a decision to refuse.
-    pub(super) const DECIDE_EFFECT: Statement = sql!(
-        "UPDATE leasehold_once SET effect = $4, refusal = " reversal ", state = 'PROCESSING', due_at_ms = " now "
-         WHERE work = $1 AND scope = $2 AND key = $3 AND " unfinished " RETURNING token, " durable
-    );
-
-    /// Keeps the effect of a request that was refused, if it is the first one.
-    pub(super) const SAVE_LATE_EFFECT: Statement = sql!(
-        "UPDATE leasehold_once SET effect = $4
-         WHERE work = $1 AND scope = $2 AND key = $3 AND state = 'FAILED' AND effect IS NULL RETURNING token, " durable
-    );
-
-    /// The effect of a request, and the problem if it is completed: `SAVE_SECOND_EFFECT`.
-    pub(super) const EFFECTS: Statement = sql!(
-        "SELECT effect, CASE state WHEN 'COMPLETED' THEN problem END
-         FROM leasehold_once WHERE work = $1 AND scope = $2 AND key = $3"
-    );
-
-    /// Keeps another effect of a completed request for people, and to recognise it when it is reported again.
-    pub(super) const SAVE_SECOND_EFFECT: Statement = sql!(
-        "UPDATE leasehold_once SET problem = $4
-         WHERE work = $1 AND scope = $2 AND key = $3 AND state = 'COMPLETED' AND problem IS NULL RETURNING token, " durable
-    );
-
-    /// `$5` says whether a known effect was reversed. Earlier releases would still write it, but not if the state
-    /// is PENDING.
-    pub(super) const DECIDE_REFUSAL: Statement = sql!(
-        "UPDATE leasehold_once
-         SET refusal = $4, state = CASE WHEN effect IS NULL THEN state ELSE 'PENDING' END, due_at_ms = " now "
-         WHERE work = $1 AND scope = $2 AND key = $3 AND ($5 = 1 OR effect IS NULL) AND " unfinished "
-         RETURNING token, " durable
-    );
-
-    pub(super) const POSTPONE: Statement = sql!(
-        "UPDATE leasehold_once SET due_at_ms = " now " + $4
-         WHERE work = $1 AND scope = $2 AND key = $3 AND " unfinished " AND due_at_ms <= " now " RETURNING token, " durable
-    );
-
-    /// The first problem is reported at once, even if the request has just been registered.
-    pub(super) const REPORT: Statement = sql!(
-        "UPDATE leasehold_once SET due_at_ms = " now " + $4, unknown_count = unknown_count + 1, problem = $5
-         WHERE work = $1 AND scope = $2 AND key = $3 AND " unfinished " AND (due_at_ms <= " now " OR unknown_count = 0)
-         RETURNING token, " durable
-    );
-}
 
 /// The record as its holder finds it after registering.
 #[derive(Clone, Debug)]
@@ -234,6 +66,24 @@ impl Step {
 }
 
 impl Registered {
+    /// A request that has just arrived.
+    pub(crate) const fn new(token: i64) -> Self {
+        Self {
+            token,
+            is_begun: false,
+            effect: None,
+            unknown_count: 0,
+            refusal: None,
+            step: None,
+            age: Duration::ZERO,
+        }
+    }
+
+    /// Whether nothing was reserved, sent or decided.
+    pub(crate) const fn is_untouched(&self) -> bool {
+        !self.is_begun && self.step.is_none() && self.effect.is_none() && self.refusal.is_none()
+    }
+
     fn read(mut row: Row) -> Result<Self, sqlx::Error> {
         Ok(Self {
             is_begun: row.text()? == "PROCESSING",
@@ -333,7 +183,17 @@ pub(crate) enum Holder {
     /// The holder of a lease with this token.
     Lease { token: i64 },
     /// Any holder that finds the row free. It takes the row for this long.
-    Row { ttl_ms: i64 },
+    Row { ttl: Duration },
+}
+
+impl Holder {
+    /// How long the row itself is leased.
+    pub(crate) const fn row_ttl(self) -> Duration {
+        match self {
+            Self::Lease { .. } => Duration::ZERO,
+            Self::Row { ttl } => ttl,
+        }
+    }
 }
 
 fn named(id: &RecordId) -> Vec<Value> {
@@ -344,6 +204,12 @@ fn with(id: &RecordId, more: impl IntoIterator<Item = Value>) -> Vec<Value> {
     let mut values = named(id);
     values.extend(more);
     values
+}
+
+/// The first parameters of the statements that insert a record.
+fn new_row(request: &Request) -> Vec<Value> {
+    let Request { id, signature, text, .. } = request;
+    with(id, [signature.as_str().into(), id.lease_name().into(), text.as_str().into()])
 }
 
 /// The reason for a remembered key that was refused. It had a late effect, or one that was reversed.
@@ -394,6 +260,25 @@ pub(crate) async fn recorded<D: OnceDb>(
     row.map(request).transpose()
 }
 
+/// Adds a request whose call comes next, with the token of its holder. Returns `false` if a record with this key exists.
+pub(crate) async fn start<D: OnceDb>(
+    place: Place<'_, D>,
+    request: &Request,
+    holder: Holder,
+    token: i64,
+    step: Option<Step>,
+    look_after: Duration,
+) -> Result<bool, sqlx::Error> {
+    let mut values = new_row(request);
+    values.extend([
+        millis(look_after).into(),
+        token.into(),
+        millis(holder.row_ttl()).into(),
+        Step::value(step),
+    ]);
+    Ok(!place.fetch(&statement::START, values).await?.is_empty())
+}
+
 /// Registers a token before anything is read. Returns `None` if the record is finished, belongs to another
 /// request, or has a later holder.
 pub(crate) async fn register<D: OnceDb>(
@@ -408,11 +293,15 @@ pub(crate) async fn register<D: OnceDb>(
         (Holder::Row { .. }, false) => &statement::TAKE_NEW,
         (Holder::Row { .. }, true) => &statement::TAKE,
     };
-    let (Holder::Lease { token: last } | Holder::Row { ttl_ms: last }) = holder;
-    let mut values = with(&request.id, [request.signature.as_str().into()]);
-    if !request.is_recorded {
-        values.extend([request.id.lease_name().into(), request.text.as_str().into()]);
-    }
+    let last = match holder {
+        Holder::Lease { token } => token,
+        Holder::Row { ttl } => millis(ttl),
+    };
+    let mut values = if request.is_recorded {
+        with(&request.id, [request.signature.as_str().into()])
+    } else {
+        new_row(request)
+    };
     values.extend([millis(look_after).into(), last.into()]);
     place.fetch_first(statement, values).await?.map(Registered::read).transpose()
 }
@@ -434,8 +323,6 @@ pub(crate) enum Change {
     Begin(Option<Step>),
     /// The call was not made.
     TakeBeginBack,
-    /// The effect of the call, as JSON.
-    SaveEffect(String),
     /// Blocks later holders until the transaction ends.
     Lock,
     /// COMPLETED, with the answer as JSON.
@@ -445,7 +332,7 @@ pub(crate) enum Change {
     /// The request continues later.
     Suspend(Suspension),
     /// Extends the lease of the row.
-    Renew { ttl_ms: i64 },
+    Renew { ttl: Duration },
 }
 
 /// How a request is suspended.
@@ -465,6 +352,21 @@ pub(crate) struct Suspension {
     pub(crate) is_new: bool,
 }
 
+impl Suspension {
+    /// Reports a problem, and leaves the state and the step as the holder found them, even after a decision.
+    pub(crate) fn unresolved(registered: &Registered, problem: &str, look_after: Duration) -> Self {
+        Self {
+            is_begun: registered.is_begun,
+            step: registered.step,
+            unknown_count: registered.unknown_count.saturating_add(1),
+            problem: Some(problem.to_owned()),
+            look_after,
+            is_decided: true,
+            is_new: false,
+        }
+    }
+}
+
 /// Makes a change. Returns `false` if a later holder has registered or the record is finished. Nothing was
 /// changed then.
 pub(crate) async fn change<D: OnceDb>(
@@ -476,7 +378,6 @@ pub(crate) async fn change<D: OnceDb>(
     let (statement, more) = match change {
         Change::Begin(step) => (&statement::BEGIN, vec![Step::value(step)]),
         Change::TakeBeginBack => (&statement::TAKE_BEGIN_BACK, vec![]),
-        Change::SaveEffect(effect) => (&statement::SAVE_EFFECT, vec![effect.into()]),
         Change::Lock => (&statement::LOCK, vec![]),
         Change::Complete { answer, keep } => (&statement::COMPLETE, vec![answer.into(), millis(keep).into()]),
         Change::Refuse { reason, keep } => (&statement::REFUSE, vec![text(reason), millis(keep).into()]),
@@ -492,10 +393,23 @@ pub(crate) async fn change<D: OnceDb>(
             ];
             (&statement::SUSPEND, more)
         }
-        Change::Renew { ttl_ms } => (&statement::RENEW, vec![ttl_ms.into()]),
+        Change::Renew { ttl } => (&statement::RENEW, vec![millis(ttl).into()]),
     };
     let values = with(id, [Value::Int(token)].into_iter().chain(more));
     Ok(!place.fetch(statement, values).await?.is_empty())
+}
+
+/// Saves the effect of a call, as JSON, in a commit of its own. Returns the connection for the transaction that
+/// follows, or `None` if a later holder has registered or the record is finished.
+pub(crate) async fn save_effect<D: OnceDb>(
+    store: &Store<D>,
+    id: &RecordId,
+    token: i64,
+    effect: &str,
+) -> Result<Option<PooledConnection<D>>, sqlx::Error> {
+    let values = with(id, [token.into(), effect.into()]);
+    let (rows, connection) = store.fetch_keeping(&statement::SAVE_EFFECT, values).await?;
+    Ok((!rows.is_empty()).then_some(connection))
 }
 
 /// The outcome of a request, as decided by somebody who does not hold it.
@@ -572,9 +486,7 @@ pub(crate) async fn note_late_effect<D: OnceDb>(
 
 /// Adds a request for the reconciler. Returns `false` if a record with this key exists.
 pub(crate) async fn add<D: OnceDb>(place: Place<'_, D>, request: &Request) -> Result<bool, sqlx::Error> {
-    let values =
-        [request.signature.as_str().into(), request.id.lease_name().into(), request.text.as_str().into()];
-    Ok(!place.fetch(&statement::ADD, with(&request.id, values)).await?.is_empty())
+    Ok(!place.fetch(&statement::ADD, new_row(request)).await?.is_empty())
 }
 
 /// Delays the reconciler's next check of a record. With a problem, the request becomes unresolved and visible
