@@ -206,8 +206,8 @@ fn tell_doubt(name: &str, cause: &str, left: Duration, was_first_request: bool) 
         ""
     };
     log!(
-        "job {name:?} is skipped, because it may have started already: {cause}. {end}. To run it now, check that it has not run, \
-         and leave out --min-interval{line}"
+        "job {name:?} is skipped, because it may have started already: {cause}. {end}. To run it by hand, wait until every \
+         machine's call has ended, check that it has not run, and leave out --min-interval{line}"
     );
 }
 

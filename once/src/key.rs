@@ -20,8 +20,9 @@ const TEXT_LEN_MAX: usize = 500;
 /// id or one with the year in it, not a number that starts again.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Key {
-    scope: String,
-    id: String,
+    // Not `String`: most errors have a key, and Clippy warns users of an error of 128 bytes.
+    scope: Box<str>,
+    id: Box<str>,
 }
 
 impl Key {
@@ -35,14 +36,14 @@ impl Key {
     /// could read another's answer.
     #[must_use]
     pub fn scoped(scope: impl AsRef<str>, id: impl AsRef<str>) -> Self {
-        Self { scope: stored(scope.as_ref()), id: stored(id.as_ref()) }
+        Self::of_record(stored(scope.as_ref()), stored(id.as_ref()))
     }
 
     /// A key as stored in the table `leasehold_once`, and as the command shows it. Text that is too long is
     /// stored as a hash.
     #[must_use]
-    pub const fn of_record(scope: String, id: String) -> Self {
-        Self { scope, id }
+    pub fn of_record(scope: String, id: String) -> Self {
+        Self { scope: scope.into(), id: id.into() }
     }
 
     /// The caller who chose the id. Empty for your own ids.

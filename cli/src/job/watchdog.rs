@@ -301,7 +301,10 @@ pub(crate) fn run() -> ExitCode {
             // A stopped process handles the signal only after it is continued.
             let _ = killpg(run.group(), Signal::SIGCONT);
             // Starting a process is slow on a busy machine, so do it ahead of time.
-            let _ = std::thread::Builder::new().spawn(|| *REFUGE);
+            // The other watchdog may never hear of the sessions, and would kill this one with the group.
+            let has_sessions = !run.sessions().is_empty();
+            let _ =
+                std::thread::Builder::new().spawn(move || REFUGE.is_some() && has_sessions && take_refuge());
         }
         if !is_told {
             run.forget_ended_sessions();
@@ -345,11 +348,16 @@ fn kill_all(run: &Run) {
         std::thread::sleep(KILLING_TIME);
         killpg(group, Signal::SIGKILL)
     });
-    if REFUGE.is_some_and(|refuge| setpgid(getpid(), refuge).is_ok()) {
+    if take_refuge() {
         let _ = killpg(group, Signal::SIGSTOP);
     }
     run.kill();
     let _ = killpg(group, Signal::SIGKILL);
+}
+
+/// Leaves the command's process group. Returns whether that has worked.
+fn take_refuge() -> bool {
+    REFUGE.is_some_and(|refuge| setpgid(getpid(), refuge).is_ok())
 }
 
 /// The process group that this watchdog moves to before it stops the command's. A leader cannot create another

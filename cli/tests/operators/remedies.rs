@@ -21,10 +21,17 @@ fn a_creation_has_the_database_and_the_namespace() {
     let url = server.url().replace("//", "//:s3cret@") + "/2";
     let password = [("LEASEHOLD_PASSWORD", "s3cret")];
     let told =
-        ["doctor", "status", "members show"].map(|words| run(&format!("{words} --namespace blank"), &url).1);
+        ["doctor --namespace blank", "run job --namespace blank -n -- true"].map(|words| run(words, &url).1);
     assert!(told.iter().all(|other| advised(other) == advised(&told[0])), "{told:?}");
     paste(advised(&told[0]), &password);
     assert!(run("run job --namespace blank --wait 60s -- true", &url).0);
+
+    // Beside that set, a slip is likelier than a second application, so there is nothing to paste.
+    let (_, told) = run("run job --namespace blank -n -- true", &url.replace("/2", "/3"));
+    assert!(
+        told.contains("a set in namespace blank in database 2") && !told.contains("members create"),
+        "{told}"
+    );
 }
 
 #[test]

@@ -53,7 +53,7 @@ fn a_promoted_replica_gets_a_set_but_keeps_its_wait() {
     };
     expect("doctor", false, "members create --failovers");
     expect("run job --nonblock -- true", false, "members create --failovers");
-    expect("members new", false, "was promoted");
+    expect("members new", false, "it has a replica");
     expect("members new --failovers", true, "cannot be declared new: it was promoted");
     expect("members show", false, "in quarantine");
     expect("members new", false, "was promoted");

@@ -22,9 +22,9 @@ fn a_problem_that_keeps_nobody_from_voting_is_reported_at_once() {
 #[test]
 fn declared_servers_without_a_set_are_said_to_be_expected() {
     let server = Server::start(ServerOptions::default()).unwrap();
-    assert!(!fail("doctor", &server.url()).contains("expected"));
+    assert!(!fail("doctor --auto-create on", &server.url()).contains("expected"));
     server.ask("FCALL lh_new 0").unwrap();
-    let told = fail("doctor", &server.url());
+    let told = fail("doctor --auto-create on", &server.url());
     assert!(
         told.contains("expected until the first client connects") && told.contains("if it is a spare"),
         "{told}"

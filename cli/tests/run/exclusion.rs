@@ -60,7 +60,7 @@ fn callers_that_name_another_number_of_holders_are_told() {
 }
 
 #[test]
-fn callers_that_leave_out_the_namespace_are_told() {
+fn callers_that_leave_out_the_namespace_are_refused() {
     let scene = Scene::new();
     let script = r#"
         printf 'LEASEHOLD_ENDPOINTS=%s\nLEASEHOLD_NAMESPACE="shop"\n' $LEASEHOLD_ENDPOINTS >settings
@@ -68,7 +68,7 @@ fn callers_that_leave_out_the_namespace_are_told() {
         (unset LEASEHOLD_ENDPOINTS; leasehold members new; exec leasehold run backup -- sleep 60) >/dev/null &
         until LEASEHOLD_NAMESPACE=shop leasehold status backup --exit-code >/dev/null; do sleep 0.05; done
         for command in 'run backup -- true' 'status backup' 'revoke backup --reason test'; do
-            leasehold $command 2>&1 | grep -o 'namespace "lh", and settings names "shop"'
+            leasehold $command 2>&1 | grep -o 'settings names the namespace "shop"'
         done
         kill $!"#;
     assert_eq!(scene.run(script).1.lines().count(), 3);

@@ -22,7 +22,7 @@ fn each_end_has_its_status() {
         ("leasehold run job -- leasehold run job -n -E 1 -- true", 1, "held by another"),
         ("leasehold run job -- leasehold run job -w 2s -- true", 122, "already runs under that lease"),
         ("env -u LEASEHOLD_ENDPOINTS leasehold run job -- true", 125, "LEASEHOLD_ENDPOINTS"),
-        ("leasehold run ${EMPTY-} -- nice true", 0, "the lease is called \"nice\""),
+        ("leasehold run ${EMPTY-} -- nice true", 125, "would be called \"nice\""),
         ("perl -e '$SIG{CHLD} = \"IGNORE\"; exec @ARGV' leasehold run job -- sh -c 'exit 3'", 3, ""),
         ("echo 'echo $1; exit 6' >script; chmod +x script; leasehold run job ./script one", 6, "one"),
         ("TMPDIR=/missing leasehold run job --output-on-failure -c 'echo kept; exit 3'", 3, "kept"),

@@ -67,7 +67,8 @@ pub async fn failed_run(client: &Client, job: &str, token: FencingToken) -> Opti
         // The end is written before the release, so only this read can miss none.
         (copies, run) = read().await?;
     }
-    let has_failed = run.end.map_or(run.awaits_end && copies >= set.majority(), |(_, status)| status != 0);
+    let has_failed =
+        run.end.map_or_else(|| run.awaits_end && copies >= set.majority(), |(_, status)| status != 0);
     has_failed.then_some(run)
 }
 

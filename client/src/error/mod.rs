@@ -321,8 +321,8 @@ pub enum AcquireError {
     /// The client cannot tell whether the job has started within its interval, and so [skips](crate::OnUnknown) it. It may not have
     /// run at all, so somebody should hear of this.
     #[error(
-        "job {name:?} is skipped, because it may have started already: {cause}. {}. To run it now, check that it has not run, and \
-         request it without its interval{}",
+        "job {name:?} is skipped, because it may have started already: {cause}. {}. To run it by hand, wait until every \
+         machine's call has ended, check that it has not run, and request it without its interval{}",
         if left.is_zero() { "The next call can tell again".to_owned() } else { format!("That lasts for up to {} more", hours_and_minutes(*left)) },
         if *was_first_request { FIRST_REQUEST } else { "" }
     )]

@@ -56,7 +56,7 @@ impl Run {
         self.servers.settle(&self.clients.hosts())?;
         match self.servers.kind.sets() {
             1 => self.clients.declare()?,
-            sets => self.administer(|builder| admin::declare_new(builder.sets(sets)))?,
+            sets => self.administer(|builder: ClientBuilder| admin::declare_new(builder.sets(sets)))?,
         }
         self.clients.begin()?;
         for round in rounds {

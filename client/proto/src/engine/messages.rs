@@ -198,6 +198,7 @@ pub enum Ask {
 
 /// The result of a call.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "an answer is handled at once, and never stored")]
 pub enum Answer {
     /// The result of [`Ask::Join`].
     Join(Result<JoinReply, CallError>),

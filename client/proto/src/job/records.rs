@@ -101,7 +101,10 @@ impl Entry {
     #[must_use]
     pub fn is_prolonged(&self) -> bool {
         self.left_ms
-            > self.mark().map_or(u32::MAX.into(), |mark| mark.lifetime_ms).saturating_add(VOTE_MS_MAX.into())
+            > self
+                .mark()
+                .map_or_else(|| u32::MAX.into(), |mark| mark.lifetime_ms)
+                .saturating_add(VOTE_MS_MAX.into())
     }
 
     /// Its age by its mark. `None` without a mark, or if the endpoint's clock was set back.

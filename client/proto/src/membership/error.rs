@@ -285,10 +285,14 @@ impl MembershipError {
 
 /// A wrong URL is the likeliest cause, and a set that is created for it would grant the same leases.
 fn find_set(others: &str, create: Option<&Action>) -> Remedy {
-    let others =
-        if others.is_empty() { String::new() } else { format!(" (these servers have a set in {others})") };
-    let check = format!("check the URLs first, with their database number, and the namespace{others}");
+    let check = "check the URLs first, with their database number, and the namespace";
     let runbook = "see \"No set\" in docs/runbooks.md";
+    if !others.is_empty() {
+        // People paste a command, and this one would contain their typo.
+        return remedy![format!(
+            "{check}: these servers have a set in {others}. Only if this application is meant to have locks of its own, {runbook}"
+        )];
+    }
     match create {
         Some(create) => remedy![format!("{check}. Then {runbook}. To create a set, "), create.clone()],
         None => remedy![format!("{check}. Not every server answers, and those may have the set: {runbook}")],

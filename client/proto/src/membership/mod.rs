@@ -92,7 +92,6 @@ pub enum NextStep {
 
 /// What a client knows about its endpoints.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Membership {
     /// The addresses in the client's list. They identify a member that lost its data.
     addresses: Vec<Arc<str>>,

@@ -242,6 +242,8 @@ impl Pair {
                 id: MemberId::new(0),
                 process: ProcessId::new(0),
                 roster,
+                // A demoted server gets no data here, which only the library sees. Real replicas test this elsewhere.
+                is_inherited: false,
                 // Only the store's clock stands still between two calls.
                 last_loss: reply
                     .last_loss

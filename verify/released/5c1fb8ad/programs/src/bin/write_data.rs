@@ -7,7 +7,8 @@ use std::future::pending;
 use std::str::FromStr as _;
 use std::time::Duration;
 
-use leasehold::{Client, FencingToken, LeaseState, admin};
+use leasehold::internal::admin;
+use leasehold::{Client, FencingToken, LeaseState};
 use leasehold_once::{
     DatabaseWork, Event, Failure, Key, Leases, Once, OnceDb, Outbox, OutboxSettings, Outcome, Relay,
     Resolved, RunError, Settings, StepId, Tx, Work, create_tables, fence,

@@ -4,7 +4,8 @@
 use std::error::Error;
 use std::time::Duration;
 
-use leasehold::{Client, LeaseState, admin};
+use leasehold::internal::admin;
+use leasehold::{Client, LeaseState};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -16,7 +17,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .max_ttl(3 * SECOND)
         .ttl(3 * SECOND)
         .application("shop");
-    admin::declare_new_for_failovers(builder.clone()).await?;
+    admin::declare_new(builder.clone().failovers(true)).await?;
     let locks = builder.clone().connect().await?;
     locks.wait_until_all_vote(10 * SECOND).await?;
     drop(locks.lease("nightly").min_interval(31 * 24 * 3_600 * SECOND).acquire().await?);
