@@ -26,7 +26,7 @@ fn the_declarations_succeed_fail_withdraw_and_die() {
         simulate(&Plan::draw_from(Some(Bias::Declared), seed), Options { trace: true, mutation: None }).trace
     };
     let traces: String = (0..60).map(trace).collect();
-    for event in ["ends: Ok", "NotNew", "HasVoted", "operator's Join(Withdraw)", " dies"] {
+    for event in ["ends: Ok", "NotNew", "Recalled", "operator's Join(Withdraw)", " dies"] {
         assert!(traces.contains(event), "{event}");
     }
 }

@@ -134,12 +134,16 @@ impl JobPlan {
         }
     }
 
-    /// Soon after some calls, all servers go back to a snapshot from before the first.
+    /// Soon after some calls, all servers go back to a snapshot. That may have the record of an earlier start.
     fn draw_restores(&mut self, dice: &mut Dice) {
         self.chores.push(Chore::Until { ms: FIRST_CALL_MS - 1_000 });
         self.chores.extend((0..3).map(Chore::Save));
         for call in &self.calls {
             if dice.percent(20) {
+                if dice.percent(50) {
+                    self.chores.push(Chore::Until { ms: call.at_ms - 500 });
+                    self.chores.extend((0..3).map(Chore::Save));
+                }
                 self.chores.push(Chore::Until { ms: call.at_ms + dice.below(3_000) });
                 self.chores.extend((0..3).map(|server| Chore::Restart(server, Files::Snapshot)));
                 self.chores.push(Chore::WarmUp);

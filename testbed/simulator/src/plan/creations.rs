@@ -79,7 +79,6 @@ impl Plan {
         self.work.wait_ms = 15_000;
         self.servers.resize_with(self.endpoints, || draw_server(dice));
         self.hosts.iter_mut().for_each(|host| host.endpoints = all);
-
         self.failovers = dice.percent(40);
 
         let survivors = (0..self.endpoints / 2).fold(0, |bits, _| bits | 1 << dice.index(self.endpoints));

@@ -51,12 +51,15 @@ impl Plan {
     }
 
     /// Keeps one server. The first host has the first lease there, and is cut off at this moment.
-    fn keep_one_server(&mut self, cut_us: u64) {
+    ///
+    /// The others may begin only afterwards. A client that has known the set would keep a server from being declared new.
+    fn keep_one_server(&mut self, dice: &mut Dice, cut_us: u64) {
+        let others_us = dice.pick(&[3 * S, cut_us + 2 * S]);
         self.endpoints = 1;
         self.servers.truncate(1);
         for host in 0..self.hosts.len() {
             self.hosts[host].endpoints = 1;
-            self.add_fault(FaultKind::CrashHost { host }, 0, if host == 0 { S } else { 3 * S });
+            self.add_fault(FaultKind::CrashHost { host }, 0, if host == 0 { S } else { others_us });
         }
         self.cut(1, u32::MAX, Direction::Both, cut_us, 15 * S);
     }
@@ -64,7 +67,7 @@ impl Plan {
     /// The operator declares a spare new, which later takes the only server's address.
     fn draw_declared_spare(&mut self, dice: &mut Dice) {
         let at_us = dice.between(4 * S, 6 * S);
-        self.keep_one_server(at_us);
+        self.keep_one_server(dice, at_us);
         self.servers.push(draw_server(dice));
         self.sets = vec![1];
         self.make_set(dice, SetCommand::New, 0b10, S / 10);
@@ -75,7 +78,7 @@ impl Plan {
     fn draw_promoted_replica(&mut self, dice: &mut Dice) {
         let at_us = dice.between(4 * S, 6 * S);
         self.failovers = true;
-        self.keep_one_server(at_us);
+        self.keep_one_server(dice, at_us);
         self.add_fault(FaultKind::ReplicaCutOff { endpoint: 0 }, 0, at_us);
         self.add_fault(
             FaultKind::MakeSet { command: SetCommand::New, members: 1, steps: u32::MAX },
