@@ -15,7 +15,8 @@ def refusal(locks: Client, wait: float = 0, kind: type[Error] = NoQuorum, ttl: f
     with pytest.raises(kind) as refused, locks.lease("job", wait=wait, ttl=ttl):
         pass
     told = str(refused.value)
-    assert not re.search(r"`leasehold |builder|::|members new|declare_new|--", re.sub("`python -m .*?`", "", told)), told
+    prose = re.sub("`python -m .*?`", "", told)
+    assert not re.search(r"`leasehold |builder|::|members new|declare_new|--", prose), told
     return told
 
 

@@ -15,7 +15,7 @@ import redis
 from conftest import PATIENCE_S, Launch, Server, Start, assert_free, assert_held, finish
 from fastapi import Depends, FastAPI
 
-from leasehold import AlreadyStarted, Client, Held, Lost, in_memory
+from leasehold import Client, Held, Lost, in_memory
 
 PAGE = (Path(__file__).parents[1] / "README.md").read_text()
 BLOCKS: list[str] = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)

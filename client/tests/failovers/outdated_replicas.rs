@@ -43,7 +43,7 @@ impl Fixture {
     /// Lets all primaries restart empty, and a client create a new set.
     async fn lose_set(&mut self) {
         (0..3).for_each(|member| self.primaries.server(member).restart(Data::Discard).unwrap());
-        let client = self.builder.clone().connect().await.unwrap();
+        let client = self.builder.clone().auto_create(true).connect().await.unwrap();
         for member in 0..3 {
             await_state(&client, member, is_long_quarantine).await;
         }

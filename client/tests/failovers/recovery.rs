@@ -22,9 +22,10 @@ async fn with_consent_a_client_makes_a_set_of_an_empty_primary_that_waits_for_an
     primary.restart(Data::Discard).unwrap();
     replica.await_following(&primary).unwrap();
 
-    let refused = builder([primary.url()]).connect().await.unwrap_err().to_string();
+    let creating = builder([primary.url()]).auto_create(true);
+    let refused = creating.clone().connect().await.unwrap_err().to_string();
     assert!(refused.contains("ClientBuilder::failovers"), "{refused}");
-    let consenting = builder([primary.url()]).failovers(true);
+    let consenting = creating.failovers(true);
     let client = consenting.clone().connect().await.unwrap();
     // This client's own longest TTL would give five seconds.
     let is_long = |state: &EndpointState| matches!(state, EndpointState::Quarantined { left, .. } if *left > Duration::from_secs(10));
@@ -76,7 +77,8 @@ async fn a_member_whose_slot_is_migrating_is_not_shown_as_voting() {
 async fn doctor_names_a_member_without_a_replica_and_a_user_without_channels() {
     let primary = Server::start(support::options()).unwrap();
     let replica = replica_of(&primary);
-    let builder = builder([primary.url()]);
+    // The server keeps no data, which would be a finding too.
+    let builder = builder([primary.url()]).auto_create(true);
     admin::declare_new(builder.clone().failovers(true)).await.unwrap();
     assert_eq!(findings(&builder).await, "[]");
 

@@ -67,7 +67,7 @@ async fn mistakes_are_refused_with_the_way_out() {
             "it is no Sentinel".to_owned(),
         ),
         // A single primary needs an operator's consent.
-        (sentinel.url("a"), "`leasehold members new --failovers --endpoints ".to_owned()),
+        (sentinel.url("a"), "`leasehold members create --failovers --endpoints ".to_owned()),
     ];
     for (url, remedy) in cases {
         let told = common::refused(builder([url])).await.to_string();

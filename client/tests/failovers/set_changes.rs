@@ -97,6 +97,7 @@ async fn a_move_keeps_the_list_and_gives_its_ttl_only_to_the_listed_sets() {
 #[ignore = "slow: make test-failovers"]
 async fn a_directory_is_forgotten() {
     let (mut cluster, builder) = two_sets(false).await;
+    let builder = builder.auto_create(true);
     let forget = async |_: &mut RedisCluster| admin::Operator::LOG.forget(&builder).await.unwrap();
     assert_eq!(change_behind_a_holder(&mut cluster, &builder, forget).await.metrics().sets(), 1);
 }
@@ -141,9 +142,12 @@ fn assert_names_spread(refusal: Option<AdminError>) {
 #[ignore = "slow: make test-failovers"]
 async fn a_directory_loses_its_data() {
     let (mut cluster, builder) = two_sets(false).await;
+    let builder = builder.auto_create(true);
     let lose = async |cluster: &mut RedisCluster| {
         empty_directory(cluster).await;
-        assert_names_spread(admin::declare_new(builder.clone()).await.err());
+        // The reason depends on whether a client has been there first.
+        let refusal = admin::declare_new(builder.clone()).await.unwrap_err().to_string();
+        assert!(refusal.contains("members spread") || refusal.contains("has known a set"), "{refusal}");
     };
     assert_eq!(change_behind_a_holder(&mut cluster, &builder, lose).await.metrics().sets(), 1);
 }

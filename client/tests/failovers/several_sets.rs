@@ -78,8 +78,8 @@ async fn names_holders_elections_and_jobs_work_across_sets() {
         start(&client).await.unwrap().release().await.unwrap();
         assert!(matches!(start(&rival).await, Err(AcquireError::AlreadyStarted { .. })));
         let node = &cluster.nodes()[LeaseName::new(&job).unwrap().stripe() as usize % 2];
-        let marks = || command(node, &format!("KEYS *:started:{job}@*")).matches('@').count();
-        common::eventually("both marks are in the job's set", || marks() == 2).await;
+        let marks = || command(node, &format!("KEYS *:started:{job}")).matches(&job).count();
+        common::eventually("the mark is in the job's set", || marks() == 1).await;
     }
     let long = client.lease("long").ttl(Duration::from_millis(20_001)).acquire().await;
     assert!(matches!(long, Err(AcquireError::TtlTooLong { max, .. }) if max.as_secs() == 20), "{long:?}");

@@ -153,7 +153,7 @@ async fn a_single_primary_that_was_a_replica_unnoticed_does_not_grant_its_succes
     let first = Server::start(support::options()).unwrap();
     let mut second = replica_of(&first);
     let refused = builder([first.url()]).connect().await.unwrap_err().to_string();
-    assert!(refused.contains("`leasehold members new --failovers --endpoints "), "{refused}");
+    assert!(refused.contains("`leasehold members create --failovers --endpoints "), "{refused}");
     admin::declare_new(builder([first.url()]).failovers(true)).await.unwrap();
 
     // Nobody calls the first server while it is a replica. Its link then leads nowhere.

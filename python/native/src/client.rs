@@ -237,6 +237,8 @@ impl Client {
     }
 
     fn allow_failovers(&self) -> PyResult<Pending> {
-        self.administer(async |builder| admin::Operator::LOG.set_failovers(&builder, true).await.map(drop).map_err(admin::Failure::logged))
+        self.administer(async |builder| {
+            admin::Operator::LOG.set_failovers(&builder, true).await.map(drop).map_err(admin::Failure::logged)
+        })
     }
 }

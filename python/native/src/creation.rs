@@ -15,7 +15,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `variables` override the environment. Gives the seconds until the set grants leases, or `None` if the servers have it already.
 #[pyfunction]
-pub(crate) fn create_set(variables: HashMap<String, String>, max_ttl_s: u64, sets: usize) -> PyResult<Pending> {
+pub(crate) fn create_set(
+    variables: HashMap<String, String>,
+    max_ttl_s: u64,
+    sets: usize,
+) -> PyResult<Pending> {
     log::install();
     let builder = builder_from_env(move |name| variables.get(name).cloned(), Operator::LOG.tell);
     let builder = for_python(builder.map_err(errors::of_settings)?);

@@ -88,9 +88,9 @@ pub(crate) async fn of_admin(error: AdminError, builder: &ClientBuilder) -> PyEr
         AdminError::NotNew { endpoint, .. } => other(format!(
             "endpoint {endpoint} is not new. Use it as it is: a set that has just been made grants leases within 31 s"
         )),
-        AdminError::HasVoted { endpoint, trace } => {
-            other(format!("endpoint {endpoint} is not new: {trace}. Give it a set with `python -m leasehold create`"))
-        }
+        AdminError::HasVoted { endpoint, trace } => other(format!(
+            "endpoint {endpoint} is not new: {trace}. Give it a set with `python -m leasehold create`"
+        )),
         error => other(for_python(&error)),
     }
 }

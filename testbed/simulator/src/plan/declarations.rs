@@ -85,7 +85,7 @@ impl Plan {
             S / 10,
             1_000,
         );
-        let after_us = dice.spread(1, S);
+        let after_us = dice.pick(&[0, 0, 3 * S]) + dice.spread(1, S);
         self.make_set(dice, SetCommand::New, 1, at_us + after_us);
     }
 }
