@@ -142,8 +142,8 @@ def test_a_replica_names_what_allows_it(start: Start) -> None:
     locks = declared(server, max_ttl=1)
     start("--bind", "127.0.0.1", "--port", str(free_port()), "--replicaof", "127.0.0.1", str(port))
     eventually(lambda: "state=online" in server.ask("INFO replication"))
-    blank = Client(server.url, namespace="blank")
-    eventually(lambda: re.search("python -m leasehold create .* --failovers --namespace blank", refusal(blank)))
+    blank = Client(server.url, namespace="blank", auto_create=True)
+    eventually(lambda: "a client with failovers=True" in refusal(blank))
     assert "call allow_failovers() once" in refusal(locks, wait=0.5)
     locks.allow_failovers()
     with locks.lease("job", wait=2 * PATIENCE_S):
@@ -188,12 +188,12 @@ def test_no_url_says_to_pass_one(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 
 
 def test_a_job_is_skipped_if_its_last_start_is_forgotten(start: Start, caplog: pytest.LogCaptureFixture) -> None:
-    server = start("--appendonly", "yes")
+    server = start()
     locks = declared(server, max_ttl=1)
+    server.ask("SAVE")
     with locks.lease("job", min_interval=3600):
         pass
     server.restart()
-    # An empty server has forgotten its longest TTL too, and so stays in quarantine for up to 32 s.
     skipping = locks.lease("job", min_interval=3600, wait=32 + PATIENCE_S)
     with pytest.raises(StartUnknown, match="may have started") as skipped, skipping:
         pass

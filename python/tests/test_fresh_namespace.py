@@ -37,13 +37,14 @@ def test_a_fork_shares_it(launch: Launch) -> None:
     assert finish(launch(program)) == "True"
 
 
-def test_the_errors_after_a_flush_name_it(locks: Client, servers: list[Server]) -> None:
+def test_no_error_after_a_flush_advises_it(locks: Client, servers: list[Server]) -> None:
     for server in servers:
         server.ask("FLUSHALL")
-    with pytest.raises(Error, match="not new.*tests only, use leasehold.fresh_namespace"):
+    with pytest.raises(Error, match="not new") as declared:
         locks.declare_new()
-    with pytest.raises(NoQuorum, match="tests only, use leasehold.fresh_namespace"), locks.lease("job", wait=1):
+    with pytest.raises(NoQuorum, match="in quarantine") as refused, locks.lease("job", wait=1):
         pass
+    assert "fresh_namespace" not in f"{declared.value} {refused.value}"
 
 
 def test_a_missing_server_is_not_ready(start: Start) -> None:

@@ -56,9 +56,10 @@ pub(crate) fn new_namespaces_beside_a_used_one() -> Verdict {
     let (_servers, mut scene) = three(options());
     let urls = scene.urls.clone();
     let told = scene.ask("doctor --namespace blank", &urls);
-    scene.paste(&told, "members create");
+    assert!(told.contains("have a set in namespace lh") && !told.contains("members create"), "{told}");
     let told = scene.ask("run job --namespace early --wait 1s -- true", &urls);
-    let told = scene.paste(&told, "members create");
+    assert!(told.contains("have a set in namespace lh") && !told.contains("members create"), "{told}");
+    let told = scene.ask("members create --namespace early", &urls);
     assert!(told.contains("the set is made"), "{told}");
     scene.end(&urls)
 }
@@ -79,6 +80,8 @@ pub(crate) fn a_new_namespace_on_a_server_with_a_replica() -> Verdict {
     replica.follow(&server).unwrap();
     let mut scene = Scene::begin(&server.url(), &format!("{NEW} --failovers"));
     let told = scene.ask("doctor --namespace blank", &server.url());
+    assert!(told.contains("have a set in namespace lh"), "{told}");
+    let told = scene.ask("members create --namespace blank", &server.url());
     assert!(scene.paste(&told, "members create --failovers").contains("the set is made"));
     scene.end(&server.url())
 }

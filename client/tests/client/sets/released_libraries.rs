@@ -130,7 +130,7 @@ async fn no_library_gets_a_used_set_to_be_declared_new_for_its_replica() {
         let used = reason(builder.clone()).await;
         let command = format!("`leasehold members failovers on --endpoints {}`", server.url());
         assert!(used.contains(&command) && !used.contains("members new"), "{}: {used}", library.version);
-        let blank = reason(builder.namespace("blank")).await;
+        let blank = reason(builder.namespace("blank").auto_create(true)).await;
         assert!(
             blank.contains("members create --failovers") && blank.contains("two holders"),
             "{}: {blank}",

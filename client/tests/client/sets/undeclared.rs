@@ -10,7 +10,7 @@ use crate::{common, log_lines};
 
 /// A client's error, once it has heard from all servers that they have no set.
 async fn refusal(client: &Client) -> String {
-    let is_told = |state: &EndpointState| matches!(state, EndpointState::Waiting { reason } if reason.contains("To create a set"));
+    let is_told = |state: &EndpointState| matches!(state, EndpointState::Waiting { reason } if reason.contains("To create a set") || reason.contains("have a set in"));
     common::eventually("all have answered", || {
         client.endpoints().iter().all(|status| is_told(&status.state))
     })
@@ -26,14 +26,10 @@ async fn a_wrong_database_gets_no_set_and_is_told_of_the_right_one() {
     let logged = || log.about(&servers.servers()[0]).into_iter().find(|line| line.contains("no set"));
     common::eventually("it is logged", || logged().is_some()).await;
     for told in [error, logged().unwrap()] {
-        let parts = [
-            "check the URLs first",
-            "namespace lh in database 0",
-            "docs/runbooks.md",
-            "`leasehold members create --endpoints",
-        ];
+        let parts = ["check the URLs first", "namespace lh in database 0", "docs/runbooks.md"];
         assert!(
-            parts.map(|part| told.find(part).expect(&told)).is_sorted() && !told.contains("members new"),
+            parts.map(|part| told.find(part).expect(&told)).is_sorted()
+                && !told.contains("leasehold members"),
             "{told}"
         );
     }
