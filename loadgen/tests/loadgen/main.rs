@@ -148,3 +148,10 @@ fn declare_new(servers: &leasehold_test_servers::RedisServers) {
     let builder = leasehold::Client::builder().endpoints(servers.urls()).connect_timeout(timeout);
     tokio::runtime::Runtime::new().unwrap().block_on(leasehold::admin::declare_new(builder)).unwrap();
 }
+
+/// Gives these servers a set, which is in quarantine for 31 s.
+fn create_set(servers: &leasehold_test_servers::RedisServers) {
+    let timeout = std::time::Duration::from_secs(10);
+    let builder = leasehold::Client::builder().endpoints(servers.urls()).connect_timeout(timeout);
+    tokio::runtime::Runtime::new().unwrap().block_on(leasehold::admin::create_set(builder)).unwrap();
+}

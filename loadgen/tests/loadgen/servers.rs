@@ -58,6 +58,7 @@ fn servers_outlives_its_command_until_it_is_ended() {
 #[ignore = "trial: make trials"]
 fn a_quarantine_is_announced_with_its_reason() {
     let servers = RedisServers::start().unwrap();
+    crate::create_set(&servers);
     let urls = servers.urls().join(",");
     let results = tempfile::tempdir().unwrap();
     let mut run = command(&format!("run --endpoints {urls} --out {}", results.path().display()));
@@ -65,7 +66,6 @@ fn a_quarantine_is_announced_with_its_reason() {
     let mut lines = BufReader::new(run.stderr.take().unwrap()).lines().map(Result::unwrap);
     let told = lines.find(|line| line.contains("quarantine")).expect("the quarantine is told");
     assert!(told.contains("127.0.0.1:") && told.contains("no record of earlier votes"), "{told}");
-    lines.find(|line| line.contains("leasehold members new")).expect("what an operator can do");
     lines.find(|line| line.contains("s left")).expect("how long it takes");
     rustix::process::kill_process(rustix::process::Pid::from_child(&run), rustix::process::Signal::INT)
         .unwrap();
@@ -165,6 +165,7 @@ fn a_self_signed_certificate_serves_each_lock_but_rslock_which_is_named() {
 fn an_interrupted_suite_reports_the_runs_that_finished() {
     let _machine = crate::machine();
     let servers = RedisServers::start().unwrap();
+    crate::create_set(&servers);
     let results = tempfile::tempdir().unwrap();
     let load =
         "--nodes 3 --rate 50 --keys 2 --hold 20ms --warm-up 0s --duration 1s --cool-down 0s --no-mutations";
@@ -173,7 +174,7 @@ fn an_interrupted_suite_reports_the_runs_that_finished() {
     suite.arg("--out").arg(results.path()).stderr(Stdio::piped()).stdout(Stdio::piped());
     let mut suite = suite.spawn().unwrap();
     let mut lines = BufReader::new(suite.stderr.take().unwrap()).lines().map(Result::unwrap);
-    lines.find(|line| line.contains("quarantine")).expect("leasehold waits, because the servers are new");
+    lines.find(|line| line.contains("quarantine")).expect("leasehold waits, because the set is new");
     rustix::process::kill_process(rustix::process::Pid::from_child(&suite), rustix::process::Signal::INT)
         .unwrap();
     let rest = lines.collect::<Vec<_>>().join("\n");

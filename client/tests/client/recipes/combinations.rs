@@ -31,7 +31,8 @@ struct Mix {
 impl Mix {
     const fn of(seed: u64) -> Self {
         Self {
-            has_two_names: seed & 1 != 0,
+            // Slots exclude several names.
+            has_two_names: seed & 3 == 1,
             has_slots: seed & 2 != 0,
             is_scheduled: seed & 4 != 0,
             drops_futures: seed & 8 != 0,
