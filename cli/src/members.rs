@@ -266,6 +266,11 @@ async fn forget(endpoints: &Endpoints) -> Result<(), Failure> {
             report.members.join(", ")
         );
     }
+    let ttl_ms = max_ttl(&reports).and_then(|ttl| ttl.as_millis().try_into().ok()).unwrap_or_default();
+    let spread = reports
+        .last()
+        .and_then(|report| report.set)
+        .map(|sets| word(&Action::Spread { sets, ttl_ms }.into()));
     if !settings::reader(&builder).creates_sets {
         let failovers = reports.iter().any(|report| report.failovers);
         let doctor = word(&Check::Doctor.into());
@@ -273,12 +278,14 @@ async fn forget(endpoints: &Endpoints) -> Result<(), Failure> {
             "the endpoints forgot their set. If a majority remains, a client restores these; if fewer do, see {doctor}"
         );
         say!("if none remains, {}", word(&Action::CreateSet { failovers }.into()));
+        if let Some(spread) = spread {
+            say!("that set grants all names, until you {spread}");
+        }
         return Ok(());
     }
     say!("the endpoints forgot their set; the next client adds them to one");
-    if let Some(sets) = reports.last().and_then(|report| report.set) {
-        let ttl_ms = max_ttl(&reports).and_then(|ttl| ttl.as_millis().try_into().ok()).unwrap_or_default();
-        say!("that set grants all names, until you {}", word(&Action::Spread { sets, ttl_ms }.into()));
+    if let Some(spread) = spread {
+        say!("that set grants all names, until you {spread}");
     }
     say!(
         "a new set waits 31 s, gets that client's longest TTL, and is made for failovers only with its consent"

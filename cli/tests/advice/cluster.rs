@@ -86,7 +86,9 @@ pub(crate) fn the_directory_forgets_its_list() -> Verdict {
     let (cluster, mut scene) = begin(2, "");
     let told = scene.ask("members forget", &cluster.url());
     let refusal = scene.ask("members new --sets 2 --max-ttl 10", &cluster.url());
-    assert!(refusal.contains("members spread --sets 2"), "{refusal}");
+    // The reason depends on whether the holder has been there first.
+    assert!(refusal.contains("members spread --sets 2") || refusal.contains("has known a set"), "{refusal}");
+    assert!(scene.paste(&told, "members create").contains("the set is made"));
     scene.paste(&told, "members spread");
     scene.end(&cluster.url())
 }

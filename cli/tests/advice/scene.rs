@@ -158,6 +158,7 @@ impl Scene {
     pub(crate) fn keeping_jobs(mut self, recipe: impl FnOnce(&mut Self) -> String) -> Verdict {
         assert_eq!(leasehold(DUE_JOB, &self.urls), (true, "ran\n".to_owned()));
         let urls = recipe(&mut self);
+        assert!(leasehold("run warm-up --wait 90s -- true", &urls).0);
         let due = Instant::now() + DUE_AFTER;
         if runs_job(&urls) {
             return Err(format!("the job ran twice\n{}", self.read));

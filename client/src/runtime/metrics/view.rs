@@ -162,7 +162,7 @@ impl Metrics {
         self.source(None).voting()
     }
 
-    /// The sets over which the names were [spread](crate::admin::spread) when this value was made. Usually one.
+    /// The sets over which the names were spread when this value was made. Usually one.
     #[must_use]
     pub fn sets(&self) -> u64 {
         self.source(None).granting_sets()
