@@ -153,5 +153,5 @@ fn declare_new(servers: &leasehold_test_servers::RedisServers) {
 fn create_set(servers: &leasehold_test_servers::RedisServers) {
     let timeout = std::time::Duration::from_secs(10);
     let builder = leasehold::Client::builder().endpoints(servers.urls()).connect_timeout(timeout);
-    tokio::runtime::Runtime::new().unwrap().block_on(leasehold::admin::create_set(builder)).unwrap();
+    tokio::runtime::Runtime::new().unwrap().block_on(leasehold::admin::create_set(&builder)).unwrap();
 }
