@@ -116,7 +116,12 @@ async fn two_from_before_a_loss_of_all_data_need_the_move_that_doctor_advises() 
     };
     assert_eq!(findings.iter().filter(advises_move).count(), 3, "{findings:#?}");
 
-    assert!(fixture.move_set(TTL).await >= Duration::from_secs(30));
+    // Only a person can know that their old primaries are gone.
+    let builder = &fixture.builder;
+    let refusal = admin::Operator::LOG.move_set(builder, builder, &[]).await.unwrap_err().to_string();
+    let (gone, _) = refusal.split_once("add --gone ").unwrap().1.split_once(", but").unwrap();
+    let gone = Vec::from_iter(gone.split(',').map(str::to_owned));
+    assert!(admin::Operator::LOG.move_set(builder, builder, &gone).await.unwrap() >= Duration::from_secs(30));
     let client = fixture.builder.clone().connect().await.unwrap();
     for member in 0..3 {
         await_state(&client, member, is_long_quarantine).await;

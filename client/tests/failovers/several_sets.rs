@@ -84,6 +84,7 @@ async fn names_holders_elections_and_jobs_work_across_sets() {
     let long = client.lease("long").ttl(Duration::from_millis(20_001)).acquire().await;
     assert!(matches!(long, Err(AcquireError::TtlTooLong { max, .. }) if max.as_secs() == 20), "{long:?}");
     assert_eq!(client.shutdown(Duration::ZERO).await.len(), slots.len());
+    drop(slots);
     common::eventually("all are released", || {
         cluster.nodes().iter().all(|node| command(node, "KEYS *:lock:*") == "[]")
     })
