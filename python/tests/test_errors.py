@@ -143,7 +143,7 @@ def test_a_replica_names_what_allows_it(start: Start) -> None:
     start("--bind", "127.0.0.1", "--port", str(free_port()), "--replicaof", "127.0.0.1", str(port))
     eventually(lambda: "state=online" in server.ask("INFO replication"))
     blank = Client(server.url, namespace="blank", auto_create=True)
-    eventually(lambda: "a client with failovers=True" in refusal(blank))
+    eventually(lambda: "A client with failovers=True" in refusal(blank))
     assert "call allow_failovers() once" in refusal(locks, wait=0.5)
     locks.allow_failovers()
     with locks.lease("job", wait=2 * PATIENCE_S):
