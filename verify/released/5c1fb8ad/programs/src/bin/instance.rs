@@ -157,6 +157,7 @@ async fn main() -> Finished {
         match locks
             .lease("nightly")
             .min_interval(31 * 24 * 3_600 * SECOND)
+            .on_unknown(leasehold::OnUnknown::Run)
             .run(|_| async { println!("nightly") })
             .await
         {
