@@ -35,6 +35,12 @@ fn a_job_starts_unless_it_has_started_within_its_interval() {
     assert!(starts > 5 * seeds && refusals > 5 * seeds && unknown > seeds / 10 && copies > seeds / 10);
 }
 
+/// Two callers die while they record a start, each on another server. The next one has a shorter interval.
+#[test]
+fn two_unconfirmed_starts_do_not_look_like_a_confirmed_one() {
+    assert_eq!(simulate(&JobPlan::draw(5_488), None).violations, []);
+}
+
 #[test]
 fn each_broken_rule_is_found() {
     for mutation in JobMutation::ALL {

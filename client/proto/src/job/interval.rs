@@ -85,8 +85,9 @@ impl IntervalStart {
         self.remark = (1..=interval_ms / PARTS).contains(&early_ms).then_some(Remark::NearlyDue);
         // `doctor` takes a mark for a sign of confirmation. So a majority must have a record that lasts about as long.
         let is_confirmed = |write: &Write| {
-            let least_ms = write.ttl_ms - write.ttl_ms / 64;
-            reading.start.entries().filter(|(_, entry)| entry.left_ms >= least_ms).count() >= reading.majority
+            // One that lasts longer may be the start of another caller that has died.
+            let is_same = |left_ms: u64| left_ms.abs_diff(write.ttl_ms) <= write.ttl_ms / 64;
+            reading.start.entries().filter(|(_, entry)| is_same(entry.left_ms)).count() >= reading.majority
         };
         self.steps.extend(reading.start.missing_marks(period).filter(is_confirmed).map(Step::Write));
         Some(Outcome::AlreadyStarted { left_ms: early_ms.min(left_ms), token: mark.token })
