@@ -130,35 +130,36 @@ groups:
 
       - alert: LeaseholdEndpointLost
         # Only two of three endpoints are left. A server that restarts is back sooner.
+        # The Prometheus Operator gives each target its own label `endpoint`. Ours is then called `exported_endpoint`.
         expr: |
-          max by (job, endpoint, state) (leasehold_endpoint_state{state=~"unreachable|refused|waiting"}) == 1
+          max by (job, endpoint, exported_endpoint, state) (leasehold_endpoint_state{state=~"unreachable|refused|waiting"}) == 1
           unless on (job) ALERTS{alertname="LeaseholdNoQuorum"}
         for: 30s
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.job }}: endpoint {{ $labels.endpoint }} is {{ $labels.state }}; one more failure may stop all leases"
+          summary: "{{ $labels.job }}: endpoint {{ or $labels.exported_endpoint $labels.endpoint }} is {{ $labels.state }}; one more failure may stop all leases"
           runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdendpointlost
 
       - alert: LeaseholdEndpointQuarantined
         # The quarantine lasts as long as the set's longest TTL. If it is short, there is nothing to do.
         expr: |
-          max by (job, endpoint) (leasehold_endpoint_state{state="quarantined"}) == 1
+          max by (job, endpoint, exported_endpoint) (leasehold_endpoint_state{state="quarantined"}) == 1
           unless on (job) ALERTS{alertname="LeaseholdNoQuorum"}
         for: 15s
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.job }}: endpoint {{ $labels.endpoint }} may have forgotten votes, and does not vote for a while"
+          summary: "{{ $labels.job }}: endpoint {{ or $labels.exported_endpoint $labels.endpoint }} may have forgotten votes, and does not vote for a while"
           runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdendpointquarantined
 
       - alert: LeaseholdEndpointUnstable
         # The endpoint always returns before it counts as lost. It does not vote for half a minute after each restart.
         expr: |
-          avg by (job, endpoint) (avg_over_time(leasehold_endpoint_state{state="ready"}[10m])) < 0.8
-          and max by (job, endpoint) (changes(leasehold_endpoint_state{state="ready"}[10m])) >= 4
+          avg by (job, endpoint, exported_endpoint) (avg_over_time(leasehold_endpoint_state{state="ready"}[10m])) < 0.8
+          and max by (job, endpoint, exported_endpoint) (changes(leasehold_endpoint_state{state="ready"}[10m])) >= 4
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.job }}: endpoint {{ $labels.endpoint }} keeps failing, and votes only {{ $value | humanizePercentage }} of the time"
+          summary: "{{ $labels.job }}: endpoint {{ or $labels.exported_endpoint $labels.endpoint }} keeps failing, and votes only {{ $value | humanizePercentage }} of the time"
           runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdendpointunstable
 
       - alert: LeaseholdSetsLost

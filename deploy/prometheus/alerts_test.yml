@@ -316,3 +316,23 @@ tests:
       - expr: count by (alertname) (ALERTS{alertname!="LeaseholdEndpointQuarantined", alertstate="firing"})
         eval_time: 13m
         exp_samples: [{ labels: '{alertname="LeaseholdEndpointUnstable"}', value: 1 }]
+
+  - name: the Prometheus Operator has renamed the label of the endpoints, one of which keeps failing
+    interval: 30s
+    input_series:
+      - { series: 'leasehold_endpoint_state{job="shop", instance="a", endpoint="web", exported_endpoint="r1", state="ready"}', values: "1x4 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1" }
+      - { series: 'leasehold_endpoint_state{job="shop", instance="a", endpoint="web", exported_endpoint="r2", state="ready"}', values: "1x28" }
+      - { series: 'leasehold_endpoint_state{job="shop", instance="a", endpoint="web", exported_endpoint="r3", state="ready"}', values: "1x28" }
+      - { series: 'leasehold_endpoint_state{job="mail", instance="b", endpoint="web", exported_endpoint="r4", state="unreachable"}', values: "1x28" }
+    alert_rule_test:
+      - eval_time: 13m
+        alertname: LeaseholdEndpointLost
+        exp_alerts:
+          - exp_labels: { job: mail, endpoint: web, exported_endpoint: r4, state: unreachable, severity: ticket }
+            exp_annotations:
+              summary: "mail: endpoint r4 is unreachable; one more failure may stop all leases"
+              runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdendpointlost
+    promql_expr_test:
+      - expr: count by (exported_endpoint) (ALERTS{alertname="LeaseholdEndpointUnstable", alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{ labels: '{exported_endpoint="r1"}', value: 1 }]
