@@ -207,3 +207,32 @@ fn a_server_that_starts_with_the_printed_file_is_never_open() {
     started.unwrap();
     assert!(text(&stranger).contains("NOAUTH") && operator.status.success(), "{stranger:?} {operator:?}");
 }
+
+#[test]
+fn it_takes_each_form_of_a_login_and_shows_no_password() {
+    const PASSWORD: &str = r#"s3c,r"e\t:@/ x"#;
+    let encoded = PASSWORD.replace('@', "%40").replace(' ', "%20");
+    for (url, variable, succeeds) in [
+        (format!("redis://:{PASSWORD}@HOST/0"), "", true),
+        (format!("redis://default:{encoded}@HOST"), "", true),
+        (format!("redis://HOST?password={encoded}"), "", true),
+        ("redis://HOST".to_owned(), PASSWORD, true),
+        (format!("redis://:not-{PASSWORD}@HOST"), "", false),
+    ] {
+        let site = Site::start();
+        let ports = site.servers.each_ref().map(|server| {
+            server.command(&["CONFIG", "SET", "requirepass", PASSWORD]).unwrap();
+            server.port()
+        });
+        let urls = ports.map(|port| url.replace("HOST", &format!("127.0.0.1:{port}"))).join(",");
+        // This `redis-cli` notes its arguments, which any user could see.
+        let script = format!(
+            r#"printf '#!/bin/sh\necho "$*" >>arguments\nexec %s "$@"\n' "$(command -v redis-cli)" >redis-cli; chmod +x redis-cli
+            PATH="$PWD:$PATH" LEASEHOLD_PASSWORD='{variable}' "$ROOT/deploy/users.sh""#
+        );
+        let output = site.shell(&script, &urls);
+        let shown = text(&output) + &fs::read_to_string(site.home.path().join("arguments")).unwrap();
+        assert!(output.status.success() == succeeds && !shown.contains("s3c"), "{url}: {shown}");
+        assert_eq!(shown.contains("WRONGPASS"), !succeeds, "{url}: {shown}");
+    }
+}
