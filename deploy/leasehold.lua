@@ -7,6 +7,7 @@
 --   lh_ready   reports whether this server may vote, for health checks and operators
 --   lh_new     declares that this server has never voted, so that it need not wait
 --   lh_join    joins this server to a set, and handles other membership requests (join.lua)
+--   lh_look    gives the same reply if that changes nothing, so that it can be sent before a login has succeeded (join.lua)
 --   lh_run     runs a batch of operations on locks (batch.lua)
 --   lh_run_oom the same while the server is out of memory
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
@@ -625,7 +626,7 @@ function fold_counters(of)
 end
 end
 
-local inspected_us, replication, trouble, is_promoted, has_replicated, history, is_cluster, CLUSTER, counts_evictions, INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, is_forbidden, reason_of, inspect
+local inspected_us, replication, trouble, is_promoted, has_replicated, history, is_cluster, CLUSTER, counts_evictions, counts_only_writes, INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, is_forbidden, reason_of, inspect
 do -- inspection.lua
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
 -- change at any time, so INFO is read again once it is 0.1 s old.
@@ -644,6 +645,7 @@ CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-
 local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
   .. 'or run `leasehold members failovers on`'
 counts_evictions = false
+counts_only_writes = false -- whether its eviction policy takes a key for unused unless it is written
 local evicted_keys = '0'
 INSPECTION_US = 100000
 
@@ -728,7 +730,9 @@ local function inspect_evictions(info, limit)
   -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
   local evicted = info_field(info, 'evicted_keys')
   local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or is_copying)
-  local may_evict = limit ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
+  local policy = info_field(info, 'maxmemory_policy')
+  local may_evict = limit ~= '0' and policy ~= 'noeviction'
+  counts_only_writes = may_evict and sub(policy, -4) == '-lrm'
   evicted_keys, counts_evictions = evicted, false
   if not (is_copying or has_lost or may_evict) then return end
   for _, of in pairs(spaces) do
@@ -811,17 +815,16 @@ function check_slot()
 end
 end
 
-local settle
+local touch_record, is_settled, settle
 do -- settle.lua
--- Compares the record in memory with the one in the data. If they differ, votes may be lost, or old ones may be back: the record
--- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
-function settle(name)
+-- Reads the record in the data. Returns false if there is none.
+local function read_member(name)
   inspect()
   space = spaces[name] or new_space(name)
   -- Without a hash tag, the keys would be in different slots.
   if is_cluster and not find(name, '{', 1, true) then error({err = 'NOTREADY ' .. CLUSTER}) end
   call('SELECT', space.database)
-  local found, reason = pcall_redis('GET', space.member), nil
+  local found = pcall_redis('GET', space.member)
   if type(found) == 'table' then
     -- A user who may not read the record must not start a quarantine for everyone else.
     if is_forbidden(found) then
@@ -832,6 +835,31 @@ function settle(name)
   end
   -- A primary that is cut off from its cluster may still allow reads. This write changes nothing, and fails there.
   if is_cluster then call('PEXPIRE', space.member, '1', 'GT') end
+  return found
+end
+
+local function has_expiry_of_record()
+  return math.abs(clock_by_record() - now_us) < INSPECTION_US
+end
+
+-- Keeps the server from evicting the record as unused. `found` is the reply to reading it, which is use enough under most policies.
+function touch_record(found)
+  if counts_only_writes and found == space.record then pcall_redis('SET', space.member, found, 'XX', 'KEEPTTL') end
+  space.touch_us = now_us + INSPECTION_US
+end
+
+-- Whether `settle` would find the data that the server voted with, and write no record.
+function is_settled(name)
+  local found = read_member(name)
+  if not found or found ~= space.record or not has_expiry_of_record() then return false end
+  if is_cluster then check_slot() end
+  return true
+end
+
+-- Compares the record in memory with the one in the data. If they differ, votes may be lost, or old ones may be back: the record
+-- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
+function settle(name)
+  local found, reason = read_member(name), nil
   -- Copies make up for missing keys, but not for another process's votes. The missing record may have been that process's, if this
   -- server was a replica meanwhile, or if its slot was elsewhere.
   if not found and space.record and history and history == space.history and not is_cluster then
@@ -877,11 +905,11 @@ function settle(name)
     space.witness = random_id()
     write_record()
     spaces[name] = space
-  elseif math.abs(clock_by_record() - now_us) >= INSPECTION_US then
+  elseif not has_expiry_of_record() then
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
   space.history = history
-  if is_copying then space.touch_us = now_us + INSPECTION_US end
+  if is_copying then touch_record(found) end
   if is_cluster then check_slot() end
   return reason
 end
@@ -1521,8 +1549,7 @@ function begin(name, voter)
     local reason = settle(name)
     if reason then return reason end
   elseif now_us >= space.touch_us then -- another space has had the inspection, and PTTL is no use of a key
-    pcall_redis('GET', space.member)
-    space.touch_us = now_us + INSPECTION_US
+    touch_record(pcall_redis('GET', space.member))
   end
   if voter ~= space.voter then return 'it does not vote as this member of this set' end
   quarantine_ms, space.voted_us = 0, now_us
@@ -2114,12 +2141,7 @@ local requests = {
   end,
 }
 
-local function join(arguments)
-  local exact_us = read_clock()
-  settle(arguments[1])
-  check_some_keys()
-  local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
-  request(unpack(arguments, 3))
+local function describe(exact_us)
   local left_ms = quarantine_left_ms()
   -- Commands of 0.1.10 force a declaration unless the server says that it has voted.
   local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
@@ -2128,6 +2150,23 @@ local function join(arguments)
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
     other_sets(), space.lost_job_us > space.quarantine_until_us and EVICTED or space.quarantine_reason, max(now_us - space.noticed_us, 0) / 1000}
+end
+
+local function join(arguments)
+  local exact_us = read_clock()
+  settle(arguments[1])
+  check_some_keys()
+  local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
+  request(unpack(arguments, 3))
+  return describe(exact_us)
+end
+
+-- lh_look SPACE PROTOCOL: returns the same as `lh_join SPACE look`, or 0 if this server has no set, or would have to write its record.
+function functions.lh_look(arguments)
+  local exact_us = read_clock()
+  if not is_settled(arguments[1]) or space.set == '-' then return 0 end
+  check_some_keys()
+  return describe(exact_us)
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.
@@ -2181,7 +2220,7 @@ local NAMES_MAX = 256
 -- Returns a key's text and PTTL as they will be once it is put back.
 local function read_lock(key)
   local left_ms = call('PTTL', key) -- fails for a user who may not read the key
-  local text, copy, copy_ms = read_text(key), copy_of(key)
+  local text, copy, copy_ms = left_ms ~= -2 and read_text(key), copy_of(key)
   if copy and copy ~= text then return copy, copy_ms end
   return text or '', left_ms
 end
@@ -2197,8 +2236,9 @@ local function show(arguments)
     local lock, lock_ms = read_lock(space.lock .. name)
     local grace, grace_ms = read_lock(space.grace .. name)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
-    local parts = {lock, lock_ms, grace, grace_ms, count_waiters(name),
-      read_text(space.revoked .. owner) or copy_of(space.revoked .. owner) or '', read_text(space.client .. client_of(owner)) or ''}
+    local revocation = owner ~= '' and (read_text(space.revoked .. owner) or copy_of(space.revoked .. owner))
+    local client = owner ~= '' and read_text(space.client .. client_of(owner))
+    local parts = {lock, lock_ms, grace, grace_ms, count_waiters(name), revocation or '', client or ''}
     for _, part in ipairs(parts) do reply[#reply + 1] = part end
   end
   return reply
@@ -2332,6 +2372,7 @@ register('lh_release', {'allow-oom'})
 register('lh_write', {'allow-oom'})
 register('lh_carry', {'allow-oom'})
 register('lh_join', {'allow-oom'})
+register('lh_look', {'allow-oom'})
 register('lh_ready', {'allow-oom'})
 register('lh_new', {'allow-oom'})
 register('lh_show', {'no-writes', 'allow-oom'})

@@ -8,5 +8,10 @@ pub(crate) const fn is_held(lease: &LeaseReport) -> bool {
 }
 
 pub(crate) fn holder(lease: &LeaseReport) -> String {
-    lease.holder.as_ref().map_or_else(|| "unknown".to_owned(), Holder::to_string)
+    let name =
+        |holder: &Option<Holder>| holder.as_ref().map_or_else(|| "unknown".to_owned(), Holder::to_string);
+    match &*lease.rivals {
+        [] => name(&lease.holder),
+        rivals => format!("one of: {}", Vec::from_iter(rivals.iter().map(name)).join("; ")),
+    }
 }

@@ -1,20 +1,14 @@
 //! `leasehold revoke`: takes a lease away from its holder.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::Args;
-use leasehold::internal::admin::{self, AdminError, LeaseReport, LeaseStanding};
+use leasehold::internal::admin::{AdminError, Lookout};
 use leasehold::internal::terminal::{log, say, span};
 
 use crate::endpoints::Endpoints;
 use crate::holder::holder;
 use crate::status;
-
-/// How often to check whether a revoked lease is over, and the number of checks. A lease may last 30 s, and
-/// be extended once.
-const LOOK: Duration = Duration::from_millis(250);
-const LOOKS_MAX: u32 = 260;
 
 /// Arguments of `leasehold revoke`.
 #[derive(Debug, Args)]
@@ -24,7 +18,7 @@ pub(crate) struct RevokeArgs {
     /// The reason, shown in the holder's log and by `leasehold status`
     #[arg(long)]
     reason: String,
-    /// Return when the holder has confirmed the end, or its TTL has passed
+    /// Return when the holder has released the lease, or its locks have expired
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
@@ -33,34 +27,30 @@ pub(crate) struct RevokeArgs {
 
 /// Revokes a lease. With `--wait`, waits for its end.
 pub(crate) async fn run(args: RevokeArgs) -> Result<ExitCode, AdminError> {
-    let builder = args.endpoints.builder()?;
-    let revoked = admin::revoke(&builder, &args.name, &args.reason).await;
+    let mut lookout = Lookout::connect(&args.endpoints.builder()?)?;
+    let revoked = lookout.revoke(&args.name, &args.reason).await;
     // After any other error, the name of a slot would fail in the same way.
-    let may_mean_slot = matches!(revoked, Err(AdminError::NotHeld { .. }));
-    for slot in status::find_slots(&builder, &args.name, may_mean_slot).await {
-        log!("{} has a name of its own, and is not revoked", slot.name);
+    if let Ok(_) | Err(AdminError::NotHeld { .. }) = revoked {
+        let status = lookout.status(Some(&args.name), 1).await?;
+        for slot in status.leases.iter().skip(1) {
+            log!("{} has a name of its own, and is not revoked", slot.name);
+        }
+        if status.is_cut && revoked.is_err() {
+            status::tell_missed_slots();
+        }
     }
-    let lease = revoked?;
-    say!("revoked: {} can no longer be renewed by its holder, {}", lease.name, holder(&lease));
+    let revoked = revoked?;
+    let lease = &revoked.lease;
+    say!("revoked: {} can no longer be renewed by its holder, {}", lease.name, holder(lease));
     if !args.wait {
         say!("it ends within {}; the next holder gets it then", span(lease.left.unwrap_or_default()));
-        return Ok(ExitCode::SUCCESS);
+    } else if lookout.await_end(&revoked).await {
+        say!("the lease has ended");
+    } else {
+        log!("the lease is not known to have ended; see `leasehold status {}`", argument(&args.name));
+        return Ok(ExitCode::FAILURE);
     }
-    for _ in 0..LOOKS_MAX {
-        let status = admin::status(&builder, Some(&args.name), 1).await?;
-        if status.leases.first().is_none_or(|now| is_over(&lease, now)) {
-            say!("the lease has ended");
-            return Ok(ExitCode::SUCCESS);
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-    log!("the lease has not ended yet; see `leasehold status {}`", argument(&args.name));
-    Ok(ExitCode::FAILURE)
-}
-
-/// Whether the lease is free, or has a new holder.
-fn is_over(revoked: &LeaseReport, now: &LeaseReport) -> bool {
-    now.standing == LeaseStanding::Free || now.fencing_token > revoked.fencing_token
+    Ok(ExitCode::SUCCESS)
 }
 
 /// A name as the last argument of a command that people paste into a shell.

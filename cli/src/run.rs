@@ -104,7 +104,7 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
     if let Some(signal) = connect(&client, &args.name, args.outage_max(), &mut signals).await? {
         return Ok(status_of(signal));
     }
-    other_lease::warn(&client, &builder, &args.name, args.holders).await;
+    let warned = other_lease::warn(&client, &args.name, args.holders);
     let mut output = if args.output_on_failure { Output::keep()? } else { Output::Shared };
     let plan = Plan {
         name: &args.name,
@@ -173,6 +173,7 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
         }
         Err(error) => return Err(error.into()),
     };
+    warned.await;
     client.shutdown(Duration::ZERO).await;
     Ok(status)
 }

@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
-use leasehold::ClientBuilder;
 use leasehold::internal::admin::{
     self, AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Status,
 };
@@ -21,8 +20,6 @@ use crate::members::{has_majorities, list_problem};
 const FREE: u8 = 3;
 /// From this number of waiters on, people should know how to limit them.
 const MANY: u32 = 10;
-/// How many held leases to search for those of `--holders`.
-const SEARCHED_MAX: usize = 10_000;
 
 /// Arguments of `leasehold status`.
 #[derive(Debug, Args)]
@@ -46,13 +43,10 @@ pub(crate) struct StatusArgs {
 pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
     let builder = args.endpoints.builder()?;
     let name = args.name.as_deref();
-    let mut status = admin::status(&builder, name, args.limit).await?;
-    if let Some(name) = name {
-        // A job has no slots, and without a majority the output is in doubt anyway.
-        let seems_unused = |lease: &LeaseReport| !is_held(lease) && lease.last_run.is_none();
-        let tells_doubt =
-            !args.json && has_majorities(&status.endpoints) && status.leases.iter().all(seems_unused);
-        status.leases.extend(find_slots(&builder, name, tells_doubt).await);
+    let status = admin::status(&builder, name, args.limit).await?;
+    // Otherwise the output is in doubt anyway.
+    if status.is_cut && status.leases.first().is_some_and(|lease| lease.standing == LeaseStanding::Free) {
+        tell_missed_slots();
     }
     if args.json {
         print_json(&format!("{:#}", in_json(&status)));
@@ -74,25 +68,14 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
     }
     Ok(match status.leases.first().filter(|_| args.exit_code) {
         Some(_) if status.leases.iter().any(is_held) => ExitCode::SUCCESS,
-        Some(LeaseReport { standing: LeaseStanding::Free, .. }) => FREE.into(),
+        Some(LeaseReport { standing: LeaseStanding::Free, .. }) if !status.is_cut => FREE.into(),
         None if has_majorities(&status.endpoints) => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
     })
 }
 
-/// The held leases of `leasehold run NAME --holders`. If `tells_doubt`, this says when it may have missed some.
-pub(crate) async fn find_slots(builder: &ClientBuilder, name: &str, tells_doubt: bool) -> Vec<LeaseReport> {
-    let is_slot = |lease: &LeaseReport| {
-        let number = lease.name.strip_prefix(name).and_then(|rest| rest.strip_prefix('.'));
-        number.is_some_and(|number| number.parse::<u16>().is_ok())
-    };
-    let all = admin::status(builder, None, SEARCHED_MAX).await.ok();
-    if tells_doubt && all.as_ref().is_none_or(|all| all.is_cut) {
-        log!(
-            "not all leases could be listed, so slots of `--holders` may be held: name one, such as {name}.1"
-        );
-    }
-    all.into_iter().flat_map(|all| all.leases).filter(is_slot).collect()
+pub(crate) fn tell_missed_slots() {
+    log!("slots of `--holders` may be held, because too few endpoints can tell");
 }
 
 fn print_leases(status: &Status) {

@@ -21,9 +21,10 @@ const DESCRIPTION_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeaseHolder {
-    /// The holder's application, host and process. `None` if the endpoints have no description of it.
+    /// The holder's application, host and process. `None` if the endpoints have no description of it, or disagree while
+    /// others do not answer.
     pub client: Option<Holder>,
-    /// The holder's token. `None` if only grace locks are left, which contain none.
+    /// The holder's token. `None` in that last case, or if only grace locks are left, which contain none.
     pub fencing_token: Option<FencingToken>,
 }
 
@@ -91,7 +92,7 @@ async fn read_holder(set: &Set, name: &LeaseName) -> Result<Option<LeaseHolder>,
         }
     }
     if records.iter().flatten().count() >= majority {
-        return Ok(LeaseHolder::most_likely(&records, majority));
+        return Ok(LeaseHolder::of(&records, majority));
     }
     reasons.sort_unstable_by_key(|(place, _)| *place);
     let reason = |(place, reason): (usize, _)| EndpointReason::new(&endpoints[place].label, reason);
@@ -100,8 +101,13 @@ async fn read_holder(set: &Set, name: &LeaseName) -> Result<Option<LeaseHolder>,
 }
 
 impl LeaseHolder {
-    fn most_likely(records: &[Option<LockRecord>], majority: usize) -> Option<Self> {
-        let (owner, _) = possible_holders(records, majority).into_iter().next()?;
+    fn of(records: &[Option<LockRecord>], majority: usize) -> Option<Self> {
+        let owner = match possible_holders(records, majority)[..] {
+            [] => return None,
+            [(owner, _)] => owner,
+            // A waiter's lock on one endpoint looks like the holder's on another.
+            _ => return Some(Self { client: None, fencing_token: None }),
+        };
         let owned = || records.iter().flatten().filter(|record| record.owner() == Some(owner));
         let token = |record: &LockRecord| match record.lock? {
             Lock::Owned { fence, .. } => Some(fence),

@@ -8,7 +8,7 @@ use leasehold_proto::{LeaseName, LossReason, Moment, NameError, Renewal};
 use tracing::Instrument as _;
 
 use crate::acquirer::Acquirer;
-use crate::error::{AcquireError, ConfigError, NAMES_MAX};
+use crate::error::{AcquireError, ConfigError, HOLDERS_MAX, NAMES_MAX};
 use crate::lease::{Lease, LeaseHandle};
 use crate::recipes::holders::take_slot;
 use crate::recipes::schedule::{self, OnUnknown, Schedule, StartGate, take_to_start};
@@ -97,7 +97,8 @@ impl LeaseRequest {
     /// swap places. Callers with a schedule are outside that order.
     ///
     /// With more, each holder has a name and tokens of its own: `import.1`, `import.2` and so on, as with
-    /// `leasehold run --holders`. With [`min_interval`](Self::min_interval), as many starts are granted in each interval.
+    /// `leasehold run --holders`. With [`min_interval`](Self::min_interval), as many starts are granted in each interval. A request for
+    /// more than 1,000 holders fails with [`ConfigError::TooManyHolders`].
     ///
     /// With [`and`](Self::and), the request fails with [`ConfigError::HoldersOfSeveralNames`]. Take a slot, and then the other name:
     ///
@@ -214,6 +215,7 @@ impl LeaseRequest {
     fn check_names(&self) -> Result<(), ConfigError> {
         match 1 + self.others.len() {
             2.. if self.holders > 1 => Err(ConfigError::HoldersOfSeveralNames),
+            _ if self.holders > HOLDERS_MAX => Err(ConfigError::TooManyHolders { count: self.holders }),
             count if count > NAMES_MAX => Err(ConfigError::TooManyNames { count }),
             _ => Ok(()),
         }

@@ -85,8 +85,12 @@ pub(crate) fn a_server_that_could_not_write_rewrites_its_file() -> Verdict {
     assert!(remedy.is_some_and(|remedy| !remedy.contains("restart")), "{told}");
 
     std::fs::remove_dir(snapshot).unwrap();
-    server.ask("SAVE").unwrap();
-    scene.paste(&told, "redis-cli");
+    let advised = told.split('`').skip(1).step_by(2).filter(|part| part.starts_with("redis-cli"));
+    scene.shell(&Vec::from_iter(advised).join("\n"), &[]);
+    wait_until("the save has succeeded", || server.says("INFO persistence", "rdb_last_bgsave_status:ok"))
+        .unwrap();
+    wait_until("the rewrite has begun", || server.says("INFO persistence", "aof_rewrite_scheduled:0"))
+        .unwrap();
     wait_until("the file is rewritten", || server.says("INFO persistence", "aof_rewrite_in_progress:0"))
         .unwrap();
     servers.server(0).restart(Data::Keep).unwrap();

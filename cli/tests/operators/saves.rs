@@ -104,3 +104,27 @@ fn a_server_that_has_a_file_and_forbids_saving_is_told_its_ways_out() {
         "{told}"
     );
 }
+
+#[test]
+fn a_move_whose_save_makes_the_server_refuse_writes_says_so_and_its_advice_ends_that() {
+    let server = Server::start(ServerOptions::default().setting("save", "3600 1")).unwrap();
+    assert!(run("members new --max-ttl 1", &server.url()).0);
+    // A folder in the snapshot's place stands for a full disk, which needs root.
+    let snapshot = server.dir().join("data/dump.rdb");
+    drop(std::fs::remove_file(&snapshot));
+    std::fs::create_dir(&snapshot).unwrap();
+    let (has_moved, told) = run(MOVE, &server.url());
+    assert!(
+        !has_moved && told.contains("refuses every write") && !told.contains("changed nothing"),
+        "{told}"
+    );
+    assert!(
+        server.ask("SET order:1 paid").is_err() && told.contains(&format!("-p {} BGSAVE`", server.port())),
+        "{told}"
+    );
+
+    std::fs::remove_dir(snapshot).unwrap();
+    server.ask("BGSAVE").unwrap();
+    wait_until("it accepts writes", || server.ask("SET order:1 paid").is_ok()).unwrap();
+    assert!(run(MOVE, &server.url()).0);
+}

@@ -145,7 +145,7 @@ fn a_list_of_leases_from_a_minority_is_incomplete() {
     for (server, is_cut) in servers.servers().iter().zip([false, true]) {
         server.ask("ACL SETUSER default -scan").unwrap();
         assert!(succeed("status --json", &urls).contains(&format!("\"is_cut\": {is_cut}")));
-        assert_eq!(succeed("status import", &urls).contains("slots of `--holders` may be held"), is_cut);
+        assert!(!succeed("status import", &urls).contains("may be held"), "one name needs no scan");
     }
 }
 
@@ -173,4 +173,16 @@ fn doctor_finds_a_foreign_key_among_thousands_of_locks() {
     server.ask("SET lh:lock:z x").unwrap();
     let (is_well, told) = run("doctor", &server.url());
     assert!(!is_well && told.contains("key lh:lock:z is not a lock"), "{told}");
+}
+
+#[test]
+fn doctor_and_status_read_a_servers_keys_once() {
+    let server = start();
+    succeed("members new", &server.url());
+    server.ask("HSET cart:7:member field value").unwrap();
+    for command in ["doctor", "status"] {
+        server.ask("CONFIG RESETSTAT").unwrap();
+        assert!(!succeed(command, &server.url()).contains(INCOMPLETE));
+        assert!(server.says("INFO commandstats", "cmdstat_scan:calls=1,"), "{command}");
+    }
 }

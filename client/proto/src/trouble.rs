@@ -48,6 +48,8 @@ pub enum Kind {
     ClusterNode,
     /// The function library cannot be loaded, because the server has it already.
     LibraryExists,
+    /// A save that this client asked for has failed, and the server refuses all writes until one succeeds.
+    RefusesWrites,
     /// Any other problem.
     Other,
 }

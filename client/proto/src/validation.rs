@@ -122,6 +122,19 @@ impl Validation {
         self.until = self.until.max(until);
     }
 
+    /// Whether a majority has shown a job's start. The other replies then hardly ever change what its caller does.
+    #[must_use]
+    pub fn has_found_start(&self) -> bool {
+        let starts = self.replies.iter().filter(|reply| matches!(reply, Some(Reply::Held { .. })));
+        matches!(self.question, Question::MayStart { .. })
+            && starts.count() >= self.tally.quorum().majority() as usize
+    }
+
+    /// Waits for replies until this moment at most.
+    pub fn shorten(&mut self, until: Moment) {
+        self.until = self.until.min(until);
+    }
+
     /// Handles the timeout.
     pub fn handle_timeout(&mut self, now: Moment) {
         if self.outcome.is_none() && self.until <= now {

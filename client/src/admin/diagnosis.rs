@@ -10,12 +10,12 @@ use leasehold_proto::server::library::LIBRARY_VERSION;
 use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation;
-use leasehold_proto::{ClientId, LeaseName, Moment, Operation, OwnerId, Reply, remedy};
+use leasehold_proto::{ClientId, LeaseName, Operation, OwnerId, Reply, remedy};
 
 use super::finding::{Checkup, Finding, redis_cli, server};
 use super::memory::check_memory;
 use super::persistence::check_persistence;
-use super::servers::Servers;
+use super::servers::{Servers, Timed};
 use super::votes::check_votes;
 use super::{AdminError, DECLARED};
 use crate::config::{ClientBuilder, UNVERIFIED};
@@ -85,10 +85,12 @@ impl Diagnosis {
     pub async fn complete(self) -> Vec<Finding> {
         let mut findings = self.check_cluster().await;
         findings.extend(self.findings);
-        findings.extend(
-            join_all(self.sets.iter().map(|(set, checkups)| set.check_keys(checkups))).await.concat(),
-        );
-        findings.extend(self.sets[0].0.find_neighbours(None).await.findings());
+        let scans = join_all(self.sets.iter().map(|(set, checkups)| set.scan_all(checkups))).await;
+        let checks =
+            self.sets.iter().zip(&scans).map(|((set, checkups), scans)| set.check_keys(checkups, scans));
+        let (of_keys, neighbours) =
+            tokio::join!(join_all(checks), self.sets[0].0.find_neighbours(None, &scans[0]));
+        findings.extend(of_keys.into_iter().flatten().chain(neighbours.findings()));
         findings.sort_by_key(|finding| !finding.is_fault);
         findings
     }
@@ -220,11 +222,7 @@ impl Servers {
     }
 
     /// The checkup of an endpoint of which only this look is known.
-    fn after_look(
-        &self,
-        place: usize,
-        (sent, reply, received): (Moment, Result<JoinReply, CallError>, Moment),
-    ) -> Checkup {
+    fn after_look(&self, place: usize, (sent, reply, received): Timed) -> Checkup {
         let redis_cli_tls = self.redis_cli_tls.get(place).cloned().unwrap_or_default();
         Checkup {
             endpoint: Arc::clone(&self.endpoints[place]),

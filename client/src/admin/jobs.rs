@@ -42,10 +42,7 @@ impl Servers {
     /// How long until a job may start again, if its records have a mark.
     pub(super) async fn next_start(&self, job: &LeaseName) -> Option<Duration> {
         let items = keys_of(&self.space, job).map(Item::read);
-        let replies = join_all(self.endpoints.iter().map(async |endpoint| {
-            self.wait_for(endpoint).await?;
-            endpoint.carry(&items, self.timeout_ms).await
-        }));
+        let replies = join_all(self.endpoints.iter().map(|endpoint| endpoint.carry(&items, self.timeout_ms)));
         let replies = replies.await;
         next_start_ms(replies.iter().flatten().filter_map(|reply| reply.entries.first()?.as_ref()))
             .map(Duration::from_millis)

@@ -15,12 +15,12 @@ use super::finding::{Checkup, Finding, redis_cli};
 use super::jobs::JOBS_LEN;
 use super::scan::Names;
 use super::servers::Servers;
-use crate::endpoint::{CallError, NAMES_LEN_MAX};
+use crate::endpoint::CallError;
 
 /// The remedy for a user who may not list keys.
 pub(super) const AS_OPERATOR: &str = "run this command as the operator of deploy/leasehold.acl";
-/// How many keys are read at once. A connection refuses more than 64 pending calls.
-const READS_MAX: usize = 32;
+/// How many counters are read at once: all of a set.
+const READS_MAX: usize = 4_096;
 /// The most further keys that a finding names.
 const NAMED_MAX: usize = 4_096;
 /// How far a token may be ahead of the endpoint's clock, which may have been corrected by a little.
@@ -42,16 +42,24 @@ struct BlockingKeys {
 }
 
 impl Servers {
-    /// Finds keys that keep a name from being locked, or a job from starting. Also gives each member the records of jobs that it
-    /// lacks, so that each server is scanned only once.
-    pub(super) async fn check_keys(&self, checkups: &[Checkup]) -> Vec<Finding> {
-        let scans = join_all(checkups.iter().map(async |checkup| match checkup.reply {
+    /// Reads the keys of each endpoint that answers.
+    pub(super) async fn scan_all(&self, checkups: &[Checkup]) -> Vec<Result<Names, CallError>> {
+        let scans = checkups.iter().map(async |checkup| match checkup.reply {
             Ok(_) => self.scan(&checkup.endpoint).await,
             Err(_) => Ok(Names::default()),
-        }));
-        let scans = scans.await;
-        let mut findings = Vec::from_iter(self.share_jobs(checkups, &scans).await);
-        let found = join_all(checkups.iter().zip(&scans).map(async |(checkup, names)| {
+        });
+        join_all(scans).await
+    }
+
+    /// Finds keys that keep a name from being locked, or a job from starting. Also gives each member the records of jobs that it
+    /// lacks, so that each server is scanned only once.
+    pub(super) async fn check_keys(
+        &self,
+        checkups: &[Checkup],
+        scans: &[Result<Names, CallError>],
+    ) -> Vec<Finding> {
+        let mut findings = Vec::from_iter(self.share_jobs(checkups, scans).await);
+        let found = join_all(checkups.iter().zip(scans).map(async |(checkup, names)| {
             let mut found = BlockingKeys::default();
             found.error = match names {
                 Ok(names) => self.find_keys(checkup, names, &mut found).await.err(),
@@ -119,18 +127,17 @@ impl Servers {
         let (Ok(reply), endpoint, space) = (&checkup.reply, &checkup.endpoint, &self.space) else {
             return Ok(());
         };
-        for names in Vec::from_iter(names.locks.iter().cloned()).chunks(NAMES_LEN_MAX) {
-            for (name, record) in names.iter().zip(endpoint.show(names, self.timeout_ms).await?) {
-                match record.lock {
-                    Some(Lock::Foreign { left_ms: None }) => {
-                        found.foreign.push(endpoint.stored_key(&space.lock_key(name)));
-                    }
-                    Some(Lock::Foreign { .. }) => {}
-                    _ if record.left_ms() > Some(VOTE_MS_MAX.into()) => {
-                        found.late.push(endpoint.stored_key(&space.lock_key(name)));
-                    }
-                    _ => {}
+        let locks = Vec::from_iter(names.locks.iter().cloned());
+        for (name, record) in locks.iter().zip(self.show_on(&**endpoint, &locks).await?) {
+            match record.lock {
+                Some(Lock::Foreign { left_ms: None }) => {
+                    found.foreign.push(endpoint.stored_key(&space.lock_key(name)));
                 }
+                Some(Lock::Foreign { .. }) => {}
+                _ if record.left_ms() > Some(VOTE_MS_MAX.into()) => {
+                    found.late.push(endpoint.stored_key(&space.lock_key(name)));
+                }
+                _ => {}
             }
         }
         let tokens = names

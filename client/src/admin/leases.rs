@@ -1,24 +1,29 @@
 //! Shows which client holds which lease.
 
 use std::collections::BTreeSet;
-use std::iter::repeat;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
-use leasehold_proto::LeaseName;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use leasehold_proto::membership::join::JoinReply;
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::lock_record::{Lock, LockRecord, possible_holders};
+use leasehold_proto::{LeaseName, OwnerId};
 
-use super::servers::{Seen, Servers};
+use super::lookout::Lookout;
+use super::servers::{Seen, Servers, Sets};
 use super::{AdminError, EndpointReport, Holder, JobRun};
 use crate::config::ClientBuilder;
 use crate::endpoint::search::{Incomplete, go_on_if, scan};
 use crate::endpoint::{AdminEndpoint, CallError, KeySource, NAMES_LEN_MAX};
+use crate::error::HOLDERS_MAX;
+use crate::recipes::slots;
 
 /// The most `SCAN` calls per endpoint. Each covers about a thousand keys, so this many take about a second.
 const SCANS_MAX: u32 = 2_000;
+/// How many calls for locks are sent at once: enough for all slots of a name. Together they delay a vote by some milliseconds.
+const SHOWS_MAX: usize = (HOLDERS_MAX as usize).div_ceil(NAMES_LEN_MAX);
 
 /// What the endpoints of a set report.
 #[derive(Clone, Debug)]
@@ -26,10 +31,10 @@ const SCANS_MAX: u32 = 2_000;
 pub struct Status {
     /// Each endpoint, and whether it votes.
     pub endpoints: Vec<EndpointReport>,
-    /// Leases by name. A lease requested by name is listed even if nobody holds it.
+    /// Leases by name. A lease requested by name is listed even if nobody holds it, and its held slots follow.
     pub leases: Vec<LeaseReport>,
     /// Whether the list is incomplete: there are more leases than requested, more keys than were read, or too few
-    /// endpoints have listed theirs.
+    /// endpoints have listed theirs, or can tell of a slot.
     pub is_cut: bool,
 }
 
@@ -41,8 +46,11 @@ pub struct LeaseReport {
     pub name: String,
     /// Whether the lease is held.
     pub standing: LeaseStanding,
-    /// The holder. `None` if nobody holds the lease, or the holder's client has not identified itself.
+    /// The holder. `None` if nobody holds the lease, the holder's client has not identified itself, or there
+    /// are `rivals`.
     pub holder: Option<Holder>,
+    /// The clients that may hold it, if there are several, because endpoints disagree while others do not answer.
+    pub rivals: Vec<Option<Holder>>,
     /// The fencing token. `None` if only grace locks exist.
     pub fencing_token: Option<u64>,
     /// When the lease was granted, to within a second.
@@ -84,48 +92,80 @@ pub enum LeaseStanding {
     NotALock,
 }
 
-/// Shows the lease with this name, or all held leases if there is no name, but at most `len_max`.
+/// [`Lookout::status`], over connections of its own.
 ///
 /// # Errors
-/// [`AdminError::Config`] or [`AdminError::Name`]. An endpoint that does not answer is part of the report,
-/// with the reason.
+/// [`AdminError::Config`], and those of that method.
 pub async fn status(
     builder: &ClientBuilder,
     name: Option<&str>,
     len_max: usize,
 ) -> Result<Status, AdminError> {
-    let name = name.map(LeaseName::from_text).transpose()?;
-    let sets = Servers::connect(builder)?.look_at_sets().await;
-    let mut status = Status { endpoints: sets.reports(), leases: Vec::new(), is_cut: false };
-    if let Some(name) = name {
-        let set = sets.route(&name);
-        let last_run = set.servers.last_run(&name).await;
-        let next_start = if last_run.is_some() { set.servers.next_start(&name).await } else { None };
-        let lease = set.leases(&[name]).await.pop();
-        status.leases.extend(lease.map(|lease| LeaseReport { last_run, next_start, ..lease }));
-        return Ok(status);
+    Lookout::connect(builder)?.status(name, len_max).await
+}
+
+impl Lookout {
+    /// Shows the lease with this name and its slots, or all held leases if there is no name, but at most `len_max`.
+    ///
+    /// # Errors
+    /// [`AdminError::Name`]. An endpoint that does not answer is part of the report, with the reason.
+    pub async fn status(&mut self, name: Option<&str>, len_max: usize) -> Result<Status, AdminError> {
+        let name = name.map(LeaseName::from_text).transpose()?;
+        let sets = self.look().await;
+        let mut status = Status { endpoints: sets.reports(), leases: Vec::new(), is_cut: false };
+        if let Some(name) = name {
+            let (lease, slots) = tokio::join!(sets.route(&name).lease_with_run(&name), sets.slots(&name));
+            status.is_cut = slots.iter().any(|slot| slot.standing == LeaseStanding::Unknown);
+            let exists =
+                |slot: &LeaseReport| !matches!(slot.standing, LeaseStanding::Free | LeaseStanding::Unknown);
+            status.leases.extend(lease.into_iter().chain(slots.into_iter().filter(exists)));
+            return Ok(status);
+        }
+        for set in sets.granting() {
+            let (names, is_cut) = set.servers.held_names(&set.replies, len_max).await?;
+            status.leases.extend(set.leases(&names).await);
+            status.is_cut |= is_cut || status.leases.len() > len_max;
+        }
+        status.leases.sort_by(|one, other| one.name.cmp(&other.name));
+        status.leases.truncate(len_max);
+        Ok(status)
     }
-    for set in sets.granting() {
-        let (names, is_cut) = set.servers.held_names(&set.replies, len_max).await?;
-        status.leases.extend(set.leases(&names).await);
-        status.is_cut |= is_cut || status.leases.len() > len_max;
+}
+
+impl Sets {
+    /// Every slot that a name can have, in order. A lone holder can have any of them.
+    async fn slots(&self, of: &LeaseName) -> Vec<LeaseReport> {
+        let all = Vec::from_iter((1..=HOLDERS_MAX).filter_map(|number| slots::name(of, number).ok()));
+        let reads = self.granting().iter().map(async |set| {
+            let is_its = |slot: &&LeaseName| std::ptr::eq(self.route(slot), set);
+            set.leases(&Vec::from_iter(all.iter().filter(is_its).cloned())).await
+        });
+        let mut slots = join_all(reads).await.concat();
+        slots.sort_by(|one, other| (one.name.len(), &one.name).cmp(&(other.name.len(), &other.name)));
+        slots
     }
-    status.leases.sort_by(|one, other| one.name.cmp(&other.name));
-    status.leases.truncate(len_max);
-    Ok(status)
 }
 
 impl Seen {
+    async fn lease_with_run(&self, name: &LeaseName) -> Option<LeaseReport> {
+        let answering = self.answering();
+        let (mut leases, last_run) =
+            tokio::join!(self.leases(std::slice::from_ref(name)), answering.last_run(name));
+        let next_start = if last_run.is_some() { answering.next_start(name).await } else { None };
+        Some(LeaseReport { last_run, next_start, ..leases.pop()? })
+    }
+
+    /// The endpoints that have answered the look.
+    fn answering(&self) -> Servers {
+        let all = self.servers.endpoints.iter().zip(&self.replies);
+        let endpoints = all.filter(|(_, reply)| reply.is_ok()).map(|(endpoint, _)| Arc::clone(endpoint));
+        Servers { endpoints: endpoints.collect(), ..self.servers.clone() }
+    }
+
     async fn leases(&self, names: &[LeaseName]) -> Vec<LeaseReport> {
-        let members = member_count(&self.replies);
-        let mut leases = Vec::with_capacity(names.len());
-        for names in names.chunks(NAMES_LEN_MAX) {
-            let shown = self.servers.show(&self.replies, names).await;
-            for (at, name) in names.iter().enumerate() {
-                leases.push(LeaseReport::new(name, &records_at(at, &self.replies, &shown), members));
-            }
-        }
-        leases
+        let (members, shown) = (member_count(&self.replies), self.servers.show(&self.replies, names).await);
+        let report = |(at, name)| LeaseReport::new(name, &records_at(at, &self.replies, &shown), members);
+        names.iter().enumerate().map(report).collect()
     }
 }
 
@@ -158,10 +198,21 @@ impl Servers {
         names: &[LeaseName],
     ) -> Vec<Result<Vec<LockRecord>, CallError>> {
         let calls = self.endpoints.iter().zip(replies).map(async |(endpoint, reply)| match reply {
-            Ok(_) => endpoint.show(names, self.timeout_ms).await,
+            Ok(_) => self.show_on(&**endpoint, names).await,
             Err(error) => Err(error.clone()),
         });
         join_all(calls).await
+    }
+
+    /// The same for one endpoint.
+    pub(super) async fn show_on(
+        &self,
+        endpoint: &dyn AdminEndpoint,
+        names: &[LeaseName],
+    ) -> Result<Vec<LockRecord>, CallError> {
+        let calls =
+            Vec::from_iter(names.chunks(NAMES_LEN_MAX).map(|names| endpoint.show(names, self.timeout_ms)));
+        stream::iter(calls).buffered(SHOWS_MAX).try_concat().await
     }
 
     /// The names of all locks, and whether there may be more. Only a majority's answers include every held lease.
@@ -205,12 +256,14 @@ impl Servers {
         prefixes: &[String],
         len_max: usize,
     ) -> Result<(BTreeSet<LeaseName>, bool), CallError> {
-        let mut names = BTreeSet::new();
-        // Copies first: a large cache has more keys than are read.
-        let sources = [KeySource::Copies, KeySource::Data];
-        for (&source, prefix) in sources.iter().flat_map(|source| repeat(source).zip(prefixes)) {
+        let (mut names, all) = (BTreeSet::new(), format!("{}:", self.space.namespace));
+        // Copies first: a large cache has more keys than are read. One pass over those serves all prefixes.
+        let copies = prefixes.iter().map(|prefix| (KeySource::Copies, prefix));
+        for (source, prefix) in copies.chain([(KeySource::Data, &all)]) {
             let add = |key: &str| {
-                names.extend(key.strip_prefix(prefix).and_then(LeaseName::from_key));
+                names.extend(
+                    prefixes.iter().find_map(|prefix| key.strip_prefix(prefix)).and_then(LeaseName::from_key),
+                );
                 go_on_if(names.len() <= len_max)
             };
             match scan(SCANS_MAX, |cursor| endpoint.scan(source, prefix, cursor, self.timeout_ms), add).await
@@ -227,10 +280,17 @@ impl Servers {
 impl LeaseReport {
     pub(super) fn new(name: &LeaseName, records: &[Option<LockRecord>], members: usize) -> Self {
         let majority = members / 2 + 1;
-        let holder = possible_holders(records, majority).into_iter().next();
+        let possible = possible_holders(records, majority);
+        let (holder, rivals) =
+            if let [only] = &possible[..] { (Some(only), &[][..]) } else { (None, &possible[..]) };
         let answers = || records.iter().flatten();
-        let owned =
-            |record: &&LockRecord| holder.as_ref().is_some_and(|(owner, _)| record.owner() == Some(*owner));
+        let owned = |record: &&LockRecord| holder.is_some_and(|(owner, _)| record.owner() == Some(*owner));
+        let of = |owner: OwnerId| answers().filter(move |record| record.owner() == Some(owner));
+        let client = |owner| of(owner).find_map(|record| Holder::parse(record.client.as_ref()?));
+        // It is revoked only if that is true whoever holds it.
+        let reasons =
+            possible.iter().map(|(owner, _)| of(*owner).find_map(|record| record.revocation.as_ref()));
+        let revocation = reasons.reduce(|one, other| other.and(one)).flatten().map(ToString::to_string);
         let mut fence = None;
         let mut has_lock = 0;
         for record in answers().filter(owned) {
@@ -239,7 +299,7 @@ impl LeaseReport {
                 has_lock += 1;
             }
         }
-        let votes = holder.as_ref().map_or(0, |(_, places)| places.len());
+        let votes = possible.first().map_or(0, |(_, places)| places.len());
         let is_foreign = |record: &&LockRecord| matches!(record.lock, Some(Lock::Foreign { .. }));
         let is_anywhere = answers().any(LockRecord::exists);
         let standing = match () {
@@ -257,7 +317,8 @@ impl LeaseReport {
         Self {
             name: name.to_string(),
             standing,
-            holder: answers().filter(owned).find_map(|record| Holder::parse(record.client.as_ref()?)),
+            holder: holder.and_then(|(owner, _)| client(*owner)),
+            rivals: rivals.iter().map(|(owner, _)| client(*owner)).collect(),
             fencing_token: fence,
             // Tokens come from the endpoints' time of day, in microseconds.
             since: fence.map(|token| SystemTime::UNIX_EPOCH + Duration::from_micros(token)),
@@ -265,9 +326,7 @@ impl LeaseReport {
             members,
             left: (left_ms != u64::MAX).then(|| Duration::from_millis(left_ms)),
             waiters: answers().map(|record| record.waiters).max().unwrap_or_default(),
-            revocation: answers()
-                .filter(owned)
-                .find_map(|record| Some(record.revocation.as_ref()?.to_string())),
+            revocation,
             last_run: None,
             next_start: None,
         }

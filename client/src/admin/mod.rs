@@ -17,6 +17,7 @@ mod first_set;
 mod jobs;
 mod keys;
 pub(crate) mod leases;
+pub(crate) mod lookout;
 pub(crate) mod members;
 mod memory;
 mod moves;

@@ -9,6 +9,7 @@ use futures::future::join_all;
 use leasehold_proto::membership::address::{SLOT, is_found, is_same};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
+use leasehold_proto::trouble::Kind;
 use tokio::time::timeout;
 
 use super::neighbours::Neighbours;
@@ -57,7 +58,7 @@ impl Operator {
         let (old, new) = (Servers::connect(from)?, Servers::connect(to)?);
         check_same_nodes(&old, &new)?;
         check_same_space(&old, &new)?;
-        let mut neighbours = old.find_neighbours(Some(&new)).await;
+        let mut neighbours = old.find_neighbours(Some(&new), &[]).await;
         let is_old = |label: &str| old.endpoints.iter().any(|other| is_same(other.label(), label));
         gone.iter().filter(|label| !is_old(label)).for_each(|label| neighbours.miss(label));
         let doubt = neighbours
@@ -173,7 +174,7 @@ impl Operator {
             |&place: &usize| replies[place].record.as_ref().is_none_or(|record| !record.failovers);
         let places: Vec<usize> = (0..replies.len()).filter(must_save).collect();
         let mut change = Change::new(self, &servers);
-        change.save(&places).await?;
+        change.save(&places).await.map_err(|error| Failure { error, effect: change.effect })?;
         (self.tell)(
             "leases end if these endpoints are a majority, and a scheduled job may then be repeated or skipped in its next interval",
         );
@@ -425,6 +426,9 @@ impl<'a> Change<'a> {
                      that were deleted since; if the server is meant to restart empty, delete that file"
                 ),
                 Err(error) if self.must_save => {
+                    if error.trouble().kind == Kind::RefusesWrites {
+                        self.effect.get_or_insert(Effect::Unsaved);
+                    }
                     failure.get_or_insert_with(|| servers.failed(endpoint, &error));
                     continue;
                 }

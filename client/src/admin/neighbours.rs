@@ -8,7 +8,9 @@ use leasehold_proto::membership::address::{SLOT, is_same};
 use leasehold_proto::{SetRecord, Space};
 
 use super::Finding;
+use super::scan::Names;
 use super::servers::Servers;
+use crate::endpoint::CallError;
 use crate::endpoint::search::Search;
 
 /// The most sets that a message names.
@@ -69,8 +71,13 @@ impl Neighbours {
 }
 
 impl Servers {
-    /// The other sets on these servers, except those whose members are the endpoints `moved`.
-    pub(super) async fn find_neighbours(&self, moved: Option<&Self>) -> Neighbours {
+    /// The other sets on these servers, except those whose members are the endpoints `moved`. `scans` has the
+    /// keys of the first endpoints, as far as they were read already.
+    pub(super) async fn find_neighbours(
+        &self,
+        moved: Option<&Self>,
+        scans: &[Result<Names, CallError>],
+    ) -> Neighbours {
         let has_moved = |record: &SetRecord| {
             let is_member = |label: &str| record.members.iter().any(|member| is_same(&member.address, label));
             moved.is_some_and(|to| {
@@ -78,12 +85,14 @@ impl Servers {
                     && to.endpoints.iter().all(|endpoint| is_member(endpoint.label()))
             })
         };
-        let found =
-            join_all(self.endpoints.iter().map(async |endpoint| match self.wait_for(endpoint).await {
-                Ok(()) => endpoint.sets().await,
+        let scanned = |place: usize| scans.get(place)?.as_ref().ok()?.namespaces.as_ref();
+        let found = join_all(self.endpoints.iter().enumerate().map(async |(place, endpoint)| {
+            match self.wait_for(endpoint).await {
+                Ok(()) => endpoint.sets(scanned(place)).await,
                 // The command reports the cause by itself, unless the server is said to be gone.
                 Err(_) => Search { found: Vec::new(), gap: Some("there is no connection to it".into()) },
-            }));
+            }
+        }));
         let found = found.await;
         let gap = self.endpoints.iter().zip(&found).find_map(|(endpoint, search)| {
             Some(format!("{}: {}", endpoint.label(), search.gap.as_ref()?.problem).as_str().into())

@@ -35,6 +35,8 @@ pub enum Effect {
     NoSet,
     /// It was to make a first set, and there is one.
     HasSet,
+    /// A save has failed, and makes its server refuse writes.
+    Unsaved,
     /// Some servers may have left their set.
     Halfway,
     /// Its set was made, and has been replaced.
@@ -51,6 +53,9 @@ impl Effect {
                     Check::Doctor,
                     " says what it lacks"
                 ]
+            }
+            Self::Unsaved => {
+                remedy!["The set is as it was: run this command again when that server accepts writes"]
             }
             Self::Halfway => remedy![
                 "The change is half done, so grants may have stopped, and do not resume by themselves: remove the cause, and run \

@@ -6,8 +6,8 @@ use futures::future::join_all;
 use leasehold_proto::{FencingToken, LeaseName};
 
 use super::servers::Servers;
-use crate::Client;
 use crate::system::identity::Holder;
+use crate::{Client, EndpointState};
 
 /// The last run of a scheduled job ([`LeaseRequest::min_interval`](crate::LeaseRequest::min_interval)).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,13 +47,20 @@ pub async fn failed_run(client: &Client, job: &str, token: FencingToken) -> Opti
     let name = LeaseName::from_text(job).ok()?;
     let (set, started) =
         (client.router.route(&name), SystemTime::UNIX_EPOCH + Duration::from_micros(token.get()));
-    let (all, key) = (Vec::from_iter(0..set.status().len()), set.common.config.space.run_key(&name));
-    let read = async || {
-        let runs = set.read_from(&all, &key).await.into_iter().filter_map(|text| JobRun::parse(&text?));
+    let (endpoints, key) = (set.status(), set.common.config.space.run_key(&name));
+    let all = Vec::from_iter(0..endpoints.len());
+    let voting =
+        Vec::from_iter(all.iter().copied().filter(|&place| endpoints[place].state == EndpointState::Ready));
+    let read = async |places: &[usize]| {
+        let runs = set.read_from(places, &key).await.into_iter().filter_map(|text| JobRun::parse(&text?));
         let runs = Vec::from_iter(runs.filter(|run| run.started == started));
         Some((runs.len(), runs.into_iter().max_by_key(|run| run.end)?))
     };
-    let (mut copies, mut run) = read().await?;
+    // The others may hang, so they are asked only if they can change the answer.
+    let (mut copies, mut run) = match read(&voting).await {
+        Some(found) => found,
+        None => read(&all).await?,
+    };
     if run.awaits_end {
         // Grace locks have no token.
         if client
@@ -65,7 +72,7 @@ pub async fn failed_run(client: &Client, job: &str, token: FencingToken) -> Opti
             return None;
         }
         // The end is written before the release, so only this read can miss none.
-        (copies, run) = read().await?;
+        (copies, run) = read(&all).await?;
     }
     let has_failed =
         run.end.map_or_else(|| run.awaits_end && copies >= set.majority(), |(_, status)| status != 0);
@@ -79,10 +86,8 @@ impl Servers {
     /// The latest run that any endpoint has a record of.
     pub(super) async fn last_run(&self, name: &LeaseName) -> Option<JobRun> {
         let key = self.space.run_key(name);
-        let replies = join_all(self.endpoints.iter().map(async |endpoint| {
-            self.wait_for(endpoint).await?;
-            endpoint.read(key.clone(), self.timeout_ms).await
-        }));
+        let replies =
+            join_all(self.endpoints.iter().map(|endpoint| endpoint.read(key.clone(), self.timeout_ms)));
         let runs = replies.await.into_iter().filter_map(|reply| JobRun::parse(&reply.ok()??));
         runs.max_by_key(|run| (run.started, run.end))
     }

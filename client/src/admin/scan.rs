@@ -1,6 +1,7 @@
 //! Finds the names of a set's keys on one endpoint, in one complete pass. A server may have millions of other keys.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use leasehold_proto::LeaseName;
@@ -9,7 +10,7 @@ use leasehold_proto::trouble::Trouble;
 
 use super::servers::Servers;
 use crate::endpoint::search::{Incomplete, go_on_if, scan};
-use crate::endpoint::{AdminEndpoint, CallError, KeySource};
+use crate::endpoint::{AdminEndpoint, CallError, Candidates, KeySource};
 
 /// The most locks that are kept, and the most counters.
 const LOCKS_MAX: usize = 100_000;
@@ -29,6 +30,8 @@ pub(super) struct Names {
     pub(super) stripes: BTreeSet<LeaseName>,
     /// All that have any record of a job.
     pub(super) jobs: BTreeSet<LeaseName>,
+    /// The namespaces of the keys in its database that look like a member's record. `None` if it was not scanned.
+    pub(super) namespaces: Option<Candidates>,
     /// Why locks or counters are missing, if any are.
     pub(super) gap: Option<CallError>,
 }
@@ -60,15 +63,22 @@ impl Servers {
             go_on_if(names.jobs.len() <= JOBS_MAX)
         };
 
-        let all = format!("{}:", space.namespace);
-        let copies = [&lock, &grace, &started].map(|prefix| (KeySource::Copies, prefix));
-        for (source, prefix) in copies.into_iter().chain([(KeySource::Data, &all)]) {
-            let read = |cursor| endpoint.scan(source, prefix, cursor, self.timeout_ms);
-            scan(SCANS_MAX, read, &mut add).await.map_err(|incomplete| match incomplete {
-                Incomplete::Failed(error) => error,
-                _ => CallError::Refused("it has over a million jobs, or a billion keys".into()),
-            })?;
+        let give_up = |incomplete| match incomplete {
+            Incomplete::Failed(error) => error,
+            _ => CallError::Refused("it has over a million jobs, or a billion keys".into()),
+        };
+        for prefix in [&lock, &grace, &started] {
+            let read = |cursor| endpoint.scan(KeySource::Copies, prefix, cursor, self.timeout_ms);
+            scan(SCANS_MAX, read, &mut add).await.map_err(give_up)?;
         }
-        Ok(names)
+        let (stored, mut namespaces) = (endpoint.stored_key(&space.namespace), Candidates::default());
+        let add_stored = |key: &str| {
+            namespaces.add(key);
+            key.strip_prefix(&stored)
+                .map_or(ControlFlow::Continue(()), |rest| add(&[&space.namespace, rest].concat()))
+        };
+        let read = |cursor| endpoint.scan(KeySource::AllSpaces, "", cursor, self.timeout_ms);
+        scan(SCANS_MAX, read, add_stored).await.map_err(give_up)?;
+        Ok(Names { namespaces: Some(namespaces), ..names })
     }
 }

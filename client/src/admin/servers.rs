@@ -1,6 +1,7 @@
 //! The endpoints that an operator's command talks to.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -17,6 +18,7 @@ use crate::client::endpoints;
 use crate::config::ClientBuilder;
 use crate::endpoint::{AdminEndpoint, CallError, Connection};
 use crate::system::clock::{self, Clock};
+use crate::system::sync::lock;
 
 /// How long to keep trying an endpoint that refuses connections.
 const REFUSED_MS_MAX: u32 = 1_000;
@@ -42,7 +44,12 @@ pub(super) struct Servers {
     /// The list that has this set, if any, and the set's number in it, from 1.
     pub(super) list: Option<SetList>,
     pub(super) number: Option<usize>,
+    /// The labels of the endpoints for which this command has waited in vain. It still asks them, but does not wait again.
+    pub(super) missed: Arc<Mutex<BTreeSet<String>>>,
 }
+
+/// A reply to a request to join, between the moments at which it was sent and answered.
+pub(super) type Timed = (Moment, Result<JoinReply, CallError>, Moment);
 
 /// A set, and its endpoints' replies to a look.
 pub(super) struct Seen {
@@ -86,6 +93,7 @@ impl Servers {
             failovers: config.failovers,
             list: None,
             number: None,
+            missed: Arc::default(),
         })
     }
 
@@ -101,10 +109,18 @@ impl Servers {
         &self,
         replies: impl Iterator<Item = &'a Result<JoinReply, CallError>> + Clone,
     ) -> Vec<Self> {
+        self.list_in(replies).map(|list| self.of_list(&list)).unwrap_or_default()
+    }
+
+    /// The list of sets that the endpoints with these replies have, if they are a directory.
+    pub(super) fn list_in<'a>(
+        &self,
+        replies: impl Iterator<Item = &'a Result<JoinReply, CallError>> + Clone,
+    ) -> Option<Arc<SetList>> {
         let membership = self.membership_after(replies.clone().map(|reply| reply.as_ref().ok()));
         // During a move, no set votes.
         let record = membership.set().or_else(|| replies.flatten().find_map(|reply| reply.record.as_ref()));
-        record.and_then(|record| record.list.as_ref()).map(|list| self.of_list(list)).unwrap_or_default()
+        record?.list.clone()
     }
 
     /// Looks at these endpoints, and then at each set that they list.
@@ -120,6 +136,11 @@ impl Servers {
         let looks =
             join_all(self.endpoints.iter().map(|endpoint| self.ask_timed(endpoint, &JoinRequest::Look)))
                 .await;
+        self.after_looks(looks)
+    }
+
+    /// What these looks tell, one at each endpoint.
+    pub(super) fn after_looks(self, looks: Vec<Timed>) -> Seen {
         let mut membership = self.membership();
         membership.handle_wall_clock(self.clock.now(), clock::wall_us());
         for (id, (sent, reply, received)) in membership.quorum().ids().zip(&looks) {
@@ -150,11 +171,7 @@ impl Servers {
     }
 
     /// Like [`ask`](Self::ask), between the moments at which the request was sent and answered.
-    pub(super) async fn ask_timed(
-        &self,
-        endpoint: &Arc<dyn AdminEndpoint>,
-        request: &JoinRequest,
-    ) -> (Moment, Result<JoinReply, CallError>, Moment) {
+    pub(super) async fn ask_timed(&self, endpoint: &Arc<dyn AdminEndpoint>, request: &JoinRequest) -> Timed {
         let connected = self.wait_for(endpoint).await;
         let sent = self.clock.now();
         let reply = async {
@@ -236,10 +253,14 @@ impl Servers {
         let begun = Instant::now();
         let after = |ms: u32| begun + Duration::from_millis(ms.into());
         let mut connection = endpoint.connection();
-        let mut until = after(self.timeout_ms);
+        let mut until =
+            if lock(&self.missed).contains(endpoint.label()) { begun } else { after(self.timeout_ms) };
         loop {
             let trouble = match &*connection.borrow_and_update() {
-                Connection::Up { .. } => return Ok(()),
+                Connection::Up { .. } => {
+                    lock(&self.missed).remove(endpoint.label());
+                    return Ok(());
+                }
                 Connection::Down(trouble) => {
                     until = until.min(after(REFUSED_MS_MAX));
                     trouble.clone()
@@ -247,6 +268,7 @@ impl Servers {
                 Connection::Connecting => Trouble::unanswered(),
             };
             if !matches!(timeout_at(until, connection.changed()).await, Ok(Ok(()))) {
+                lock(&self.missed).insert(endpoint.label().to_owned());
                 return Err(CallError::Unknown(trouble));
             }
         }

@@ -1,5 +1,7 @@
 //! What operators' commands require of an endpoint, beyond what clients do.
 
+use std::collections::BTreeSet;
+
 use futures::future::BoxFuture;
 use leasehold_proto::job::carry::{Inventory, Item};
 use leasehold_proto::trouble::Trouble;
@@ -37,8 +39,9 @@ pub(crate) trait AdminEndpoint: Endpoint {
         Box::pin(async { Vec::new() })
     }
 
-    /// The sets of which the server is a member, in any namespace and database. Empty for endpoints in memory.
-    fn sets(&self) -> BoxFuture<'_, Spaces> {
+    /// The sets of which the server is a member, in any namespace and database. Empty for endpoints in memory. `scanned` saves
+    /// a second scan of the endpoint's own database.
+    fn sets<'a>(&'a self, _scanned: Option<&'a Candidates>) -> BoxFuture<'a, Spaces> {
         Box::pin(async { Search::default() })
     }
 
@@ -50,6 +53,28 @@ pub(crate) trait AdminEndpoint: Endpoint {
 /// The spaces in which a server is a member, each with its set's record. That is `None` if the server has evicted it, or does not
 /// show it.
 pub(crate) type Spaces = Search<Vec<(Space, Option<SetRecord>)>>;
+
+/// The namespaces of the keys in one database that look like a member's record.
+#[derive(Clone, Default)]
+pub(crate) struct Candidates {
+    pub(crate) namespaces: BTreeSet<String>,
+}
+
+impl Candidates {
+    /// The most that are read. Each takes a round trip.
+    pub(crate) const LEN_MAX: usize = 500;
+
+    /// Notes any key, as it is stored.
+    pub(crate) fn add(&mut self, key: &str) {
+        if !self.is_overfull() {
+            self.namespaces.extend(key.strip_suffix(":member").map(str::to_owned));
+        }
+    }
+
+    pub(crate) fn is_overfull(&self) -> bool {
+        self.namespaces.len() > Self::LEN_MAX
+    }
+}
 
 /// What a [save](AdminEndpoint::save) has left on a server's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +91,8 @@ pub(crate) enum Saved {
 #[derive(Clone, Copy)]
 pub(crate) enum KeySource {
     Data,
+    /// The same, whatever the prefix is: the keys of any namespace that a diagnosis needs, as they are stored, and some others.
+    AllSpaces,
     /// The function library's copies of locks, grace locks and the records of jobs, whose keys may have been evicted.
     Copies,
 }

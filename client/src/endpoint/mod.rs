@@ -18,7 +18,7 @@ use leasehold_proto::wire::operation::Operation;
 use leasehold_proto::{ClientId, LeaseName, LockRecord, Moment};
 use tokio::sync::{mpsc, watch};
 
-pub(crate) use self::admin::{AdminEndpoint, ClusterNode, KeySource, Saved, ServerFacts, Spaces};
+pub(crate) use self::admin::{AdminEndpoint, Candidates, ClusterNode, KeySource, Saved, ServerFacts, Spaces};
 
 /// The most names in one call to [`Endpoint::show`].
 pub(crate) const NAMES_LEN_MAX: usize = 256;
@@ -62,6 +62,12 @@ pub(crate) trait Endpoint: Send + Sync + 'static {
         request: &'a JoinRequest,
         timeout_ms: u32,
     ) -> BoxFuture<'a, Result<JoinReply, CallError>>;
+
+    /// The reply to a look that went out with the login of the endpoint's first connection, if the server had a set. It can be
+    /// taken once. It was [asked earlier](JoinReply::early_ns), so it may not show what anybody has done since.
+    fn take_first_look(&self) -> Option<JoinReply> {
+        None
+    }
 
     /// Starts or stops to dial because the endpoint is silent. One side may not know that the other has closed the
     /// connection.

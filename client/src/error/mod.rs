@@ -23,6 +23,8 @@ const FIRST_REQUEST: &str = ". This call was the first request since, so the wai
 
 /// The most names of one lease.
 pub(crate) const NAMES_MAX: usize = 1_000;
+/// The most holders of one name. `leasehold status` reads all of their slots.
+pub(crate) const HOLDERS_MAX: u16 = 1_000;
 
 /// An invalid setting. Nothing has been sent.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
@@ -120,6 +122,12 @@ pub enum ConfigError {
         "a lease with several holders has only one name: take it first, and inside it a second lease on the other names"
     )]
     HoldersOfSeveralNames,
+    /// A request allows more than 1,000 [`holders`](crate::LeaseRequest::holders).
+    #[error("a name has at most {HOLDERS_MAX} holders, not {count}: divide the callers among several names")]
+    TooManyHolders {
+        /// How many were asked for.
+        count: u16,
+    },
     /// A request has more than 1,000 [names](crate::LeaseRequest::and).
     #[error(
         "a lease has at most {NAMES_MAX} names, not {count}: split the work, or use one name for all of it"

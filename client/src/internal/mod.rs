@@ -27,9 +27,10 @@ pub mod admin {
     pub use crate::admin::diagnosis::{Diagnosis, diagnose};
     pub use crate::admin::finding::Finding;
     pub use crate::admin::leases::{LeaseReport, LeaseStanding, Status, status};
+    pub use crate::admin::lookout::Lookout;
     pub use crate::admin::members::{EndpointReport, members};
     pub use crate::admin::operator::{Failure, Operator};
-    pub use crate::admin::revocation::revoke;
+    pub use crate::admin::revocation::{Revoked, revoke};
     pub use crate::admin::runs::{JobRun, failed_run};
     pub use crate::admin::{AdminError, Holder, create_set, declare_new};
 }

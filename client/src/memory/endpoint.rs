@@ -226,7 +226,9 @@ impl AdminEndpoint for MemoryEndpoint {
         let prefix = prefix.to_owned();
         self.call(timeout_ms, move |process| {
             let keys: Vec<&str> = match source {
-                KeySource::Data => process.store.iter(process.now_us()).map(|(key, _, _)| key).collect(),
+                KeySource::Data | KeySource::AllSpaces => {
+                    process.store.iter(process.now_us()).map(|(key, _, _)| key).collect()
+                }
                 KeySource::Copies => {
                     let (store, now_us) = (&process.store, process.now_us());
                     store.copied_keys(now_us).chain(store.copied_jobs(now_us)).collect()

@@ -9,4 +9,4 @@ pub(crate) mod holders;
 pub(crate) mod schedule;
 pub(crate) mod several_names;
 pub(crate) mod slot_queue;
-mod slots;
+pub(crate) mod slots;

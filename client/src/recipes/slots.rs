@@ -8,7 +8,7 @@ use crate::runtime::router::Router;
 /// The most slots to read side by side. More would delay this client's renewals.
 pub(super) const READS_MAX: usize = 256;
 
-pub(super) fn name(of: &LeaseName, number: u16) -> Result<LeaseName, NameError> {
+pub(crate) fn name(of: &LeaseName, number: u16) -> Result<LeaseName, NameError> {
     LeaseName::from_text(&format!("{of}.{number}"))
 }
 

@@ -9,11 +9,13 @@ use leasehold_proto::job::records::Entry;
 use super::finder::Finder;
 use super::library::NO_KEYS;
 use super::reply::closed;
-use super::scan::{self, SCAN_LEN};
+use super::scan::{self, ANY_SPACE, SCAN_LEN};
 use super::spaces;
 use super::{RedisEndpoint, deadline, notifications};
 use crate::endpoint::search::{Page, Search};
-use crate::endpoint::{AdminEndpoint, CallError, ClusterNode, KeySource, Saved, ServerFacts, Spaces};
+use crate::endpoint::{
+    AdminEndpoint, CallError, Candidates, ClusterNode, KeySource, Saved, ServerFacts, Spaces,
+};
 
 impl AdminEndpoint for RedisEndpoint {
     fn stored_key(&self, key: &str) -> String {
@@ -32,9 +34,13 @@ impl AdminEndpoint for RedisEndpoint {
             let pattern = format!("{prefix}*");
             let words = match source {
                 KeySource::Data => ["SCAN", &cursor, "MATCH", &pattern, "COUNT", SCAN_LEN],
+                KeySource::AllSpaces => ["SCAN", &cursor, "MATCH", ANY_SPACE, "COUNT", SCAN_LEN],
                 KeySource::Copies => ["FCALL", "lh_copies", NO_KEYS, &self.space_text, &cursor, &prefix],
             };
             let (cursor, keys) = scan::page(&self.call(&words, timeout_ms).await?)?;
+            if matches!(source, KeySource::AllSpaces) {
+                return Ok((cursor, keys));
+            }
             let key = |stored: &String| {
                 Some([&self.namespace, stored.strip_prefix(&self.space.namespace)?].concat())
             };
@@ -64,9 +70,12 @@ impl AdminEndpoint for RedisEndpoint {
 
     fn facts(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Option<ServerFacts>, CallError>> {
         async move {
-            let info = self.call(&["INFO"], timeout_ms).await?.into_string().unwrap_or_default();
-            let save = self.setting("save", timeout_ms).await;
-            let full_coverage = self.setting("cluster-require-full-coverage", timeout_ms).await;
+            let (info, save, full_coverage) = tokio::join!(
+                self.call(&["INFO"], timeout_ms),
+                self.setting("save", timeout_ms),
+                self.setting("cluster-require-full-coverage", timeout_ms)
+            );
+            let info = info?.into_string().unwrap_or_default();
             let open = self.wait_for_connection(deadline(timeout_ms)).await?;
             Ok(Some(ServerFacts {
                 notifications: notifications::find_trouble(&open, &self.space).await,
@@ -87,11 +96,11 @@ impl AdminEndpoint for RedisEndpoint {
         }
     }
 
-    fn sets(&self) -> BoxFuture<'_, Spaces> {
+    fn sets<'a>(&'a self, scanned: Option<&'a Candidates>) -> BoxFuture<'a, Spaces> {
         let open = self.command_connection.borrow().clone();
         async move {
             let Some(open) = open else { return Search { found: Vec::new(), gap: Some(closed()) } };
-            spaces::find(&self.dialer.to(open.location().clone())).await
+            spaces::find(&self.dialer.to(open.location().clone()), scanned).await
         }
         .boxed()
     }

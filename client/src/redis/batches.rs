@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
 use fred::prelude::Value;
@@ -18,7 +19,7 @@ use super::connection::CommandConnection;
 use super::failure::Failure;
 use super::library::NO_KEYS;
 use super::pipeline::{Command, Pending};
-use super::reply::{closed, decode, no_reply, outage_in_batch};
+use super::reply::{closed, decode, is_denied_in_batch, no_reply, outage_in_batch};
 use super::{RedisEndpoint, deadline};
 use crate::endpoint::{Batch, Batches, CallError};
 
@@ -133,6 +134,7 @@ impl RedisEndpoint {
         timeout_ms: u32,
     ) -> Outcome {
         let error = self.handle_error(open, error, end).await;
+        open.is_denied.fetch_or(matches!(error, CallError::Forbidden(_)), Relaxed);
         if !matches!(error, CallError::OutOfMemory(_)) {
             return Err(error);
         }
@@ -168,6 +170,9 @@ fn read(open: &CommandConnection, reply: &Value, operations: &[Operation]) -> Ou
     if let Some(outage) = outage_in_batch(reply).filter(|_| !operations.is_empty()) {
         // The first reason stays.
         drop(open.outage.set(outage));
+    }
+    if is_denied_in_batch(reply) {
+        open.is_denied.store(true, Relaxed);
     }
     decode(reply, |fields| wire::decode_batch(fields, operations.len()))
 }

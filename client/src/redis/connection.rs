@@ -1,19 +1,23 @@
 //! The connection that carries an endpoint's commands.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
+use fred::prelude::Value;
+use leasehold_proto::Moment;
+use leasehold_proto::server::library::LIBRARY_VERSION;
 use leasehold_proto::trouble::Trouble;
-use tokio::net::TcpStream;
 use tokio::sync::SetOnce;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::activity::Activity;
-use super::dial::{Dialer, ServerAddress, keepalive};
-use super::failure::Failure;
-use super::pipeline::{Command, Pipeline, Reply, Socket};
+use super::dial::{Dialer, ServerAddress};
+use super::greeting::{Greeted, auth, greet};
+use super::library::NO_KEYS;
+use super::pipeline::{Command, Pipeline, Reply};
 use super::reply::trouble;
-use crate::config::{Credentials, Location};
+use crate::config::Location;
+use crate::system::sync::lock;
 
 /// An open connection, and the address that it leads to.
 pub(super) struct CommandConnection {
@@ -27,22 +31,39 @@ pub(super) struct CommandConnection {
     /// the server's successor.
     pub(super) outage: SetOnce<Trouble>,
     pub(super) activity: Activity,
+    /// Whether a batch was refused for a missing right, and no write has been allowed since.
+    pub(super) is_denied: AtomicBool,
     is_named: AtomicBool,
+    /// When the look in the greeting was sent, and its reply.
+    first_look: Mutex<Option<(Moment, Value)>>,
 }
 
 impl CommandConnection {
-    /// Connects to the first of the dialer's addresses that lets it log in.
-    pub(super) async fn open(dialer: Dialer) -> Result<Self, Trouble> {
-        let (address, pipeline) = dialer.race(|address| set_up(&dialer, address)).await?;
-        Ok(Self {
+    /// Connects to the first of the dialer's addresses that lets it log in. Also returns the replies to these questions, by which
+    /// a finder checks the server.
+    pub(super) async fn open(dialer: Dialer, questions: &[&[&str]]) -> Result<(Self, Vec<Reply>), Trouble> {
+        let (version, database) = (LIBRARY_VERSION.to_string(), Some(dialer.address.database));
+        let look = dialer.looks_at.as_deref().map(|space| ["FCALL", "lh_look", NO_KEYS, space, &version]);
+        let all = Vec::from_iter(questions.iter().copied().chain(look.as_ref().map(<[_; 5]>::as_slice)));
+        let (address, Greeted { pipeline, sent, mut replies }) =
+            dialer.race(|address| greet(&dialer, address, database, &all)).await?;
+        let first_look = replies.drain(questions.len()..).flatten().next().map(|reply| (sent, reply));
+        let connection = Self {
             dialer,
             address,
             pipeline,
             epoch: 0,
             outage: SetOnce::new(),
             activity: Activity::new(0),
+            is_denied: AtomicBool::new(false),
             is_named: AtomicBool::new(true),
-        })
+            first_look: Mutex::new(first_look),
+        };
+        Ok((connection, replies))
+    }
+
+    pub(super) fn take_first_look(&self) -> Option<(Moment, Value)> {
+        lock(&self.first_look).take()
     }
 
     /// Sends a command that no lease waits for. It may take as long as a step of connecting.
@@ -69,41 +90,4 @@ impl CommandConnection {
     pub(super) fn set_named(&self, is_named: bool) {
         self.is_named.store(is_named, Ordering::Relaxed);
     }
-}
-
-/// Connects to one address, logs in, and selects the database.
-async fn set_up(dialer: &Dialer, address: ServerAddress) -> Result<Pipeline, Trouble> {
-    dialer.refresh_tls().await;
-    let steps = async {
-        let socket = timeout(dialer.socket_timeout(), connect(dialer, &address)).await;
-        let pipeline = Pipeline::start(socket.map_err(|_| Failure::TimedOut)??);
-        let end = Instant::now() + dialer.timeout;
-        let credentials = match &dialer.login {
-            Some(login) => Some(login.fetch().await.map_err(Failure::Credentials)?),
-            None => dialer.address.login.clone(),
-        };
-        let greeting = credentials.as_ref().map_or_else(|| vec!["PING"], auth);
-        pipeline.call(&[Command::new(&greeting)], end).await?;
-        pipeline.call(&[Command::new(&["SELECT", &dialer.address.database.to_string()])], end).await?;
-        Ok(pipeline)
-    };
-    dialer.conclude(steps.await)
-}
-
-async fn connect(dialer: &Dialer, address: &ServerAddress) -> Result<Box<dyn Socket>, Failure> {
-    let stream = match address {
-        #[cfg(unix)]
-        ServerAddress::Unix(path) => return Ok(Box::new(tokio::net::UnixStream::connect(path).await?)),
-        ServerAddress::Tcp(peer) => TcpStream::connect(peer).await?,
-    };
-    stream.set_nodelay(true)?;
-    fred::socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive())?;
-    match (&dialer.encryption, &dialer.address.location) {
-        (Some(encryption), Location::Tcp { host, .. }) => encryption.connect(stream, host).await,
-        _ => Ok(Box::new(stream)),
-    }
-}
-
-fn auth(Credentials { username, password }: &Credentials) -> Vec<&str> {
-    ["AUTH"].into_iter().chain(username.as_deref()).chain([password.as_str()]).collect()
 }

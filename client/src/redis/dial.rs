@@ -58,6 +58,8 @@ pub(super) struct Dialer {
     pub(super) reader: Arc<Reader>,
     /// The timeout of each step.
     pub(super) timeout: Duration,
+    /// The space at which a connection for commands looks in its greeting, in the format of the functions' first argument.
+    pub(super) looks_at: Option<Arc<str>>,
 }
 
 impl Dialer {

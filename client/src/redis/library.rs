@@ -1,5 +1,6 @@
 //! Calls the endpoint's functions that carry no batch, and loads their library.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use fred::prelude::Value;
@@ -14,7 +15,8 @@ use tokio::time::Instant;
 use super::RedisEndpoint;
 use super::pipeline::Command;
 use super::reply::decode;
-use crate::endpoint::{CallError, Endpoint as _, redis_cli};
+use crate::endpoint::{CallError, redis_cli};
+use crate::system::clock::Clock;
 use crate::system::sync::lock;
 
 /// The number of keys in each `FCALL`: they are among the function's own arguments.
@@ -50,9 +52,41 @@ impl RedisEndpoint {
     ) -> Result<JoinReply, CallError> {
         let reply = self.join_with_library(request, timeout_ms).await?;
         let open = self.command_connection.borrow().clone();
+        if let Some(open) = open.filter(|open| open.is_denied.load(Relaxed)) {
+            self.check_right_to_write(timeout_ms).await?;
+            open.is_denied.store(false, Relaxed);
+        }
+        Ok(self.admitted(reply))
+    }
+
+    /// The reply to the look in the greeting, unless the server needs more than a look, or a newer library.
+    pub(super) fn look_of_greeting(&self) -> Option<JoinReply> {
+        let (sent, reply) = self.command_connection.borrow().as_ref()?.take_first_look()?;
+        let reply = decode(&reply, |fields| wire::decode_join(fields)).ok()?;
+        let early_ns = Clock::Machine.now().ns_since(sent);
+        (reply.library_version >= self.library.version)
+            .then(|| self.admitted(JoinReply { early_ns, ..reply }))
+    }
+
+    /// Adds what the connection knows to a reply.
+    fn admitted(&self, reply: JoinReply) -> JoinReply {
+        let open = self.command_connection.borrow().clone();
         open.iter().for_each(|open| open.activity.handle_admission());
-        let is_named = open.is_none_or(|open| open.is_named());
-        Ok(JoinReply { is_named, ..reply })
+        JoinReply { is_named: open.is_none_or(|open| open.is_named()), ..reply }
+    }
+
+    /// A look writes nothing, so it succeeds for a user who gets no vote. The server checks the right to run these writes, and then
+    /// skips them: one contradicts itself, and the other would only shorten a life.
+    async fn check_right_to_write(&self, timeout_ms: u32) -> Result<(), CallError> {
+        let key = self.space.member_key();
+        let (set, prolong) = (["SET", &key, "", "NX", "XX"], ["PEXPIRE", &key, "1", "GT"]);
+        let replies = tokio::join!(self.call(&set, timeout_ms), self.call(&prolong, timeout_ms));
+        match replies {
+            (Err(error @ CallError::Forbidden(_)), _) | (_, Err(error @ CallError::Forbidden(_))) => {
+                Err(error)
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn join_with_library(
@@ -194,7 +228,7 @@ impl RedisEndpoint {
             Err(CallError::Refused(trouble)) if trouble.kind == Kind::LibraryExists => Ok(()),
             Err(CallError::Forbidden(_)) => Err(CallError::Forbidden(Trouble::new(
                 "it has no function library, and this user may not load it",
-                Action::LoadLibrary(redis_cli("", &self.server().unwrap_or_else(|| self.label.clone()))),
+                Action::LoadLibrary(redis_cli("", &self.server_label())),
             ))),
             reply => reply.map(drop),
         }

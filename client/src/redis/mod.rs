@@ -3,6 +3,7 @@
 //! * `connection`: the client's own connection, for commands. `pipeline`: writes its calls, and reads their replies.
 //!   `reconnect`: replaces it. `redial`: repeats a dial that fails or is silent. `finder`: asks a cluster or Sentinels
 //!   where it must lead. `activity`: whether it still answers.
+//!   `greeting`: opens it, and the finder's connections.
 //! * `side_connection`: fred's connections, for all else. `notifications`: the one that wakes waiters.
 //! * `dial`: what both kinds share. `tls`, `credentials`: encrypt and authenticate them. `verifier`: which
 //!   certificates they accept.
@@ -39,6 +40,7 @@ mod finder;
 mod fred_errors;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+mod greeting;
 mod library;
 mod notifications;
 mod pipeline;
@@ -169,6 +171,7 @@ impl<'a> Connector<'a> {
             login,
             reader: Arc::clone(&self.config.reader),
             timeout,
+            looks_at: None,
         };
         RedisEndpoint::start(dialer, namespace, space, self.config.library, &mut self.cluster)
     }
@@ -211,7 +214,8 @@ impl RedisEndpoint {
         let (state_sender, state) = watch::channel(Connection::Connecting);
         let finder = Finder::new(&dialer, cluster);
         let (silence, silences) = watch::channel(Silence::Over);
-        let connect = keep_connected(dialer.clone(), finder, silences, command_sender, state_sender);
+        let first_dialer = Dialer { looks_at: Some(space.to_string().into()), ..dialer.clone() };
+        let connect = keep_connected(first_dialer, finder, silences, command_sender, state_sender);
         let refresh = dialer.login.as_ref().and_then(|login| login.source.refresh).map(|every| {
             AbortOnDropHandle::new(tokio::spawn(keep_authenticated(every, command_connection.clone())))
         });
@@ -274,6 +278,11 @@ impl RedisEndpoint {
         drop(timeout_at(end, current.wait_for(is_other)).await);
         // If the client itself has closed the connection, report its reason.
         open.outage.get().cloned().map_or(error, CallError::Unknown)
+    }
+
+    /// The server that is connected, or else the endpoint.
+    fn server_label(&self) -> String {
+        self.server().unwrap_or_else(|| self.label.clone())
     }
 
     /// A setting of the server. `None` if this user may not read it.
@@ -344,6 +353,10 @@ impl Endpoint for RedisEndpoint {
         timeout_ms: u32,
     ) -> BoxFuture<'a, Result<JoinReply, CallError>> {
         self.join_set(request, timeout_ms).boxed()
+    }
+
+    fn take_first_look(&self) -> Option<JoinReply> {
+        self.look_of_greeting()
     }
 
     fn handle_silence(&self, silence: Silence) {

@@ -38,14 +38,16 @@ impl Drop for GiveUp<'_> {
 /// Connects, and connects again whenever the connection ends, until this future is dropped. The first sender gets
 /// the open connection, the second one its state for the engine.
 pub(super) async fn keep_connected(
-    dialer: Dialer,
+    first_dialer: Dialer,
     finder: Finder,
     silence: watch::Receiver<Silence>,
     command_connection: watch::Sender<Option<Arc<CommandConnection>>>,
     state: watch::Sender<Connection>,
 ) {
     let pace = Pace::new();
-    let mut redial = Redial::new(&dialer, &pace, silence.clone(), finder);
+    // A later connection's look could be older than what its predecessor has told.
+    let dialer = Dialer { looks_at: None, ..first_dialer.clone() };
+    let mut redial = Redial::new(&first_dialer, &pace, silence.clone(), finder);
     // When a connection last ended that had lasted for longer than any stay.
     let mut served_at = Instant::now();
     let mut successor = None;
@@ -57,6 +59,7 @@ pub(super) async fn keep_connected(
             Some(dialled) => dialled,
             None => redial.until_open(|trouble| drop(state.send_replace(Connection::Down(trouble)))).await,
         };
+        redial.set_dialer(&dialer);
         connection.epoch = epoch;
         connection.activity = Activity::new(replaced);
         let (current, opened_at) = (Arc::new(connection), Instant::now());
@@ -139,7 +142,11 @@ async fn until_replaced(current: &CommandConnection, mut beside: Redial<'_>) -> 
         };
         let dial = async {
             sleep_until(current.activity.patience_ends()).await;
-            beside.until_open(|trouble| current.activity.set_failed_dial(Some(trouble))).await
+            let successor =
+                beside.until_open(|trouble| current.activity.set_failed_dial(Some(trouble))).await;
+            // When a stall ends, a greeting is answered as soon as a waiting call. This round trip lets the call win.
+            drop(successor.connection.call(&["PING"]).await);
+            successor
         };
         tokio::select! {
             biased;

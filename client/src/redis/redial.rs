@@ -84,6 +84,11 @@ impl<'a> Redial<'a> {
         }
     }
 
+    /// Uses these settings for later dials.
+    pub(super) const fn set_dialer(&mut self, dialer: &'a Dialer) {
+        self.dialer = dialer;
+    }
+
     pub(super) fn silence(&self) -> watch::Receiver<Silence> {
         self.silence.clone()
     }

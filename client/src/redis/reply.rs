@@ -85,6 +85,12 @@ pub(super) fn outage_in_batch(reply: &Value) -> Option<Trouble> {
     })
 }
 
+/// Whether an operation in a batch's reply was refused for a missing right.
+pub(super) fn is_denied_in_batch(reply: &Value) -> bool {
+    let is_denial = |field: &Value| matches!(field, Value::String(text) if matches!(CallError::of_server(text), Some(CallError::Forbidden(_))));
+    matches!(reply, Value::Array(fields) if fields.iter().any(is_denial))
+}
+
 /// Why a server serves no writes at all, if its error says that. Another one may have taken its place.
 fn out_of_service(text: &str) -> Option<Trouble> {
     if ["READONLY", "MASTERDOWN", "LOADING", "NOREPLICAS"].iter().any(|code| text.starts_with(code)) {

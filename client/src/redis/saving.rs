@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use leasehold_proto::advice::{Action, RedisCli};
+use leasehold_proto::advice::Action;
 use leasehold_proto::remedy;
-use leasehold_proto::trouble::Trouble;
+use leasehold_proto::trouble::{Kind, Trouble};
 use tokio::time::sleep;
 
 use super::RedisEndpoint;
-use crate::endpoint::{CallError, Saved, field};
+use crate::endpoint::{CallError, Saved, field, redis_cli};
 
 /// How often to check whether a server has written its data, and the number of checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -79,10 +79,18 @@ impl RedisEndpoint {
                 Ok(_) => {}
             }
             if !self.written(timeout_ms).await?.has(status) {
-                return Err(CallError::Refused(Trouble::new(
-                    format!("{command} failed"),
-                    Action::RewriteFile(RedisCli::default()),
-                )));
+                let failure =
+                    |problem| Trouble::new(problem, Action::RewriteFile(redis_cli("", &self.server_label())));
+                // A server that refuses writes for that reason refuses pings too.
+                return Err(CallError::Refused(match self.call(&["PING"], timeout_ms).await {
+                    Err(CallError::Refused(_)) => {
+                        let problem = format!(
+                            "{command} failed, so it now refuses every write, also those of other programs"
+                        );
+                        failure(problem).of_kind(Kind::RefusesWrites)
+                    }
+                    _ => failure(format!("{command} failed")),
+                }));
             }
             return Ok(if has_file || takes_snapshots { Saved::AsConfigured } else { Saved::InDoubt });
         }

@@ -10,6 +10,10 @@ use crate::endpoint::search::Page;
 /// The number of keys that a server checks in one step of a scan. A step takes less than a millisecond.
 pub(super) const SCAN_LEN: &str = "1000";
 
+/// Matches the keys with `:fence`, `:grace`, `:lock`, `:member`, `:run:` or `:started`, by their first four characters. A pattern has no
+/// alternatives, and a scan without one would transfer every key of the server.
+pub(super) const ANY_SPACE: &str = "*:[fglmrs][eortu][acmn][:bckr]*";
+
 /// Decodes a reply. It leaves out the keys that are not UTF-8, because leasehold writes no such key.
 pub(super) fn page(reply: &Value) -> Result<Page, CallError> {
     let decode = || {

@@ -1,4 +1,4 @@
-//! Connections that carry no request for a lock: to subscribe, and to ask Sentinels and the nodes of a cluster.
+//! Connections that carry no request for a lock: to subscribe, and to search servers for operators.
 //!
 //! fred would send a command again after a reconnect, and can stop reconnecting for good. So each connection is a new
 //! fred client, with every setting given explicitly.
@@ -79,7 +79,7 @@ fn server(dialer: &Dialer, address: &ServerAddress) -> Config {
             .login
             .clone()
             .map(|login| -> Arc<dyn CredentialProvider> { Arc::new(login) }),
-        // Channels belong to no database, and a Sentinel has none.
+        // Channels belong to no database.
         database: None,
         version: RespVersion::RESP2,
         fail_fast: true,

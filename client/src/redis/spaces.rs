@@ -10,23 +10,22 @@ use super::failure::Failure;
 use super::reply::trouble;
 use super::side_connection::SideConnection;
 use crate::endpoint::search::{go_on_if, scan};
-use crate::endpoint::{Spaces, eviction_policy};
+use crate::endpoint::{Candidates, Spaces, eviction_policy};
 
 /// The most calls to `SCAN` in one database, each for about a thousand keys.
 const SCANS_MAX: u32 = 2_000;
-/// The most keys in one database that are read because they look like a member's record. Each takes a round trip.
-const CANDIDATES_MAX: usize = 500;
 
 /// The function library knows each space that is in use, however many keys there are. After a restart, only the keys tell.
-pub(super) async fn find(dialer: &Dialer) -> Spaces {
+/// `scanned` has those in the database of the dialer, if they were read already.
+pub(super) async fn find(dialer: &Dialer, scanned: Option<&Candidates>) -> Spaces {
     let mut spaces = Spaces::default();
-    if let Err(trouble) = add_all(dialer, &mut spaces).await {
+    if let Err(trouble) = add_all(dialer, scanned, &mut spaces).await {
         spaces.miss(trouble);
     }
     spaces
 }
 
-async fn add_all(dialer: &Dialer, spaces: &mut Spaces) -> Result<(), Trouble> {
+async fn add_all(dialer: &Dialer, scanned: Option<&Candidates>, spaces: &mut Spaces) -> Result<(), Trouble> {
     // A connection of its own, because it selects other databases.
     let server = SideConnection::open(dialer).await?;
     let info = server.call("INFO", &["keyspace", "memory"]).await.map_err(|error| trouble(&error))?;
@@ -49,18 +48,22 @@ async fn add_all(dialer: &Dialer, spaces: &mut Spaces) -> Result<(), Trouble> {
 
     for database in databases {
         server.call("SELECT", &[&database.to_string()]).await.map_err(|error| trouble(&error))?;
-        let mut namespaces = BTreeSet::new();
+        let scanned = scanned.filter(|_| database == dialer.address.database);
+        let mut candidates = scanned.cloned().unwrap_or_default();
         let add = |key: &str| {
-            namespaces.extend(key.strip_suffix(":member").map(str::to_owned));
-            go_on_if(namespaces.len() <= CANDIDATES_MAX)
+            candidates.add(key);
+            go_on_if(!candidates.is_overfull())
         };
-        match scan(SCANS_MAX, |cursor| server.scan("*:member", cursor), add).await {
-            Ok(()) => {}
-            Err(_) if namespaces.len() > CANDIDATES_MAX => {
-                spaces.miss(format!("over {CANDIDATES_MAX} of its keys end in :member").as_str());
-            }
-            Err(incomplete) => spaces.miss(incomplete),
+        let outcome = match scanned {
+            Some(_) => Ok(()),
+            None => scan(SCANS_MAX, |cursor| server.scan("*:member", cursor), add).await,
+        };
+        if candidates.is_overfull() {
+            spaces.miss(format!("over {} of its keys end in :member", Candidates::LEN_MAX).as_str());
+        } else if let Err(incomplete) = outcome {
+            spaces.miss(incomplete);
         }
+        let mut namespaces = candidates.namespaces;
         namespaces
             .extend(in_use.iter().filter(|(its, _)| *its == database).map(|(_, name)| (*name).to_owned()));
         for namespace in namespaces {
@@ -75,6 +78,7 @@ async fn add_all(dialer: &Dialer, spaces: &mut Spaces) -> Result<(), Trouble> {
                 // Each further read would wait as long.
                 Err(error @ (Failure::TimedOut | Failure::Closed)) => return Err(trouble(&error)),
                 Err(_) if is_in_use => spaces.found.push((space, None)),
+                Err(Failure::Server(text)) if text.starts_with("WRONGTYPE") => {}
                 // The key may as well be an application's.
                 Err(error) => {
                     let (key, problem) = (space.member_key(), trouble(&error).problem);

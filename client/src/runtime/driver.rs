@@ -13,19 +13,18 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use leasehold_proto::advice::Action;
 use leasehold_proto::engine::{
-    Answer, Ask, Call, CallId, Command, DirectoryEvent, Engine, Event, LeaseId, NO_PERMIT, Refusal,
-    SessionState, ValidationId,
+    Answer, Ask, Call, CallId, Command, DirectoryEvent, Engine, Event, LeaseId, Refusal, SessionState,
+    ValidationId,
 };
 use leasehold_proto::membership::MembershipError;
 use leasehold_proto::trouble::Kind;
-use leasehold_proto::{AttemptFailure, EndpointId, LeaseEvent, LossReason, Moment};
+use leasehold_proto::{AttemptFailure, EndpointId, JoinRequest, LeaseEvent, LossReason, Moment};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 use crate::config::Config;
 use crate::endpoint::{Batch, Batches, CallError, Endpoint, READING_TIME};
 use crate::runtime::descriptions::{Description, Descriptions};
-use crate::runtime::forgetting;
 use crate::runtime::inbox::{Inbox, Input, Validated};
 use crate::runtime::metrics::Outcome;
 use crate::runtime::registry::Registry;
@@ -33,6 +32,7 @@ use crate::runtime::reports::Reports;
 use crate::runtime::shared_lease::SharedLease;
 use crate::runtime::shutdown::{self, Shutdown};
 use crate::runtime::watchdog::Watchdog;
+use crate::runtime::{forgetting, outage};
 use crate::status::EndpointState;
 use crate::system::clock::Clock;
 use crate::system::random::RandomSource;
@@ -281,7 +281,11 @@ impl Driver {
         let server = Arc::clone(&self.endpoints[endpoint.index()]);
         let call = async move {
             let answer = match ask {
-                Ask::Join(request) => Answer::Join(caught(server.join(&request, timeout_ms)).await),
+                // The engine's first request over a connection is a look.
+                Ask::Join(request) => Answer::Join(match server.take_first_look() {
+                    Some(reply) if matches!(request, JoinRequest::Look | JoinRequest::Recall) => Ok(reply),
+                    _ => caught(server.join(&request, timeout_ms)).await,
+                }),
                 Ask::Run { voter, operations } => {
                     Answer::Run(caught(server.run(&voter, &operations, timeout_ms)).await)
                 }
@@ -451,25 +455,11 @@ impl Driver {
         }
     }
 
-    /// Records why a lease is not renewed, if quarantines or a missing permit are the cause. That may be over when its holder asks.
+    /// Records why a lease is not renewed, if the client knows. That may be over when its holder asks.
     fn note_outage(&self, lease: &SharedLease) {
-        let now = self.clock.now();
-        if self.engine.lacks_permit(now) {
-            return lease.note_outage(NO_PERMIT.into());
-        }
-        let is_quarantined = |session: &watch::Sender<SessionState>| matches!(*session.borrow(), SessionState::Member { quarantined_until, .. } if quarantined_until > now);
-        if !self.sessions.iter().any(is_quarantined) {
-            return;
-        }
-        let states = self
-            .sessions
-            .iter()
-            .map(|session| EndpointState::new(&session.borrow(), now, self.engine.reader()));
-        let absent = states.zip(&self.endpoints).filter(|(state, _)| *state != EndpointState::Ready);
-        let absent: Vec<_> =
-            absent.map(|(state, endpoint)| format!("{}: {state}", endpoint.label())).collect();
-        if absent.len() > self.engine.quorum().spare() as usize {
-            lease.note_outage(absent.join("; ").into());
+        let endpoints = self.endpoints.iter().map(|endpoint| endpoint.label()).zip(&self.sessions);
+        if let Some(cause) = outage::cause(self.clock.now(), &self.engine, endpoints) {
+            lease.note_outage(cause);
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! * `router`: a client's sets, which is only one unless that is a directory. Each has an engine. `common`: what they share.
 //! * `driver`: the task that drives the engine. `inbox`: its queue of commands. `shutdown`: its part of a shutdown.
+//!   `outage`: why it cannot renew.
 //! * `set`, `shared_lease`: the state that all handles of a set, or of a lease, share. `registry`: all
 //!   leases of a set.
 //! * `watchdog`: notifies holders if a driver is blocked. `exit`: completes releases when the process exits.
@@ -22,6 +23,7 @@ mod forgetting;
 pub(crate) mod inbox;
 pub(crate) mod metrics;
 mod observer_queue;
+mod outage;
 mod registry;
 mod reports;
 pub(crate) mod router;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join_all, ready};
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt as _, Stream};
+use futures::{FutureExt as _, Stream, StreamExt as _};
 use leasehold_proto::engine::{
     Command, Engine, EngineParams, LeaseId, LeaseTerms, SessionState, ValidationId,
 };
@@ -202,7 +202,8 @@ impl Set {
         self.leases.blocking(name)
     }
 
-    /// Writes a text that expires to every endpoint, in the background. The handle resolves when all have replied.
+    /// Writes a text that expires to every endpoint, in the background. The handle resolves when a majority has it, or
+    /// all have replied.
     /// Failures do not matter, because readers ask a majority.
     pub(crate) fn write(&self, key: String, text: &str, ttl_ms: u64) -> JoinHandle<()> {
         self.write_to(None, key, text, ttl_ms)
@@ -220,12 +221,13 @@ impl Set {
         let timeout_ms = self.common.config.limits.request_timeout_ms;
         let chosen = only.map_or(&self.endpoints[..], |index| &self.endpoints[index..=index]);
         let endpoints: Vec<_> = chosen.iter().map(|endpoint| Arc::clone(&endpoint.server)).collect();
-        let writes = endpoints.into_iter().map(move |endpoint| {
-            let key = key.clone();
-            let text = text.clone();
-            async move { endpoint.write(key, text, ttl_ms, timeout_ms).await }
-        });
-        self.common.tasks.spawn(join_all(writes).map(drop))
+        let write = |endpoint: Arc<dyn Endpoint>| {
+            let (key, text) = (key.clone(), text.clone());
+            self.common.tasks.spawn(async move { endpoint.write(key, text, ttl_ms, timeout_ms).await })
+        };
+        let writes: FuturesUnordered<_> = endpoints.into_iter().map(write).collect();
+        let written = writes.filter(|outcome| ready(matches!(outcome, Ok(Ok(())))));
+        self.common.tasks.spawn(written.take(self.majority()).count().map(drop))
     }
 
     /// Reads a text from the endpoints with these indices. Returns an entry for every endpoint.

@@ -62,6 +62,7 @@ mod connections {
     mod faulty_admissions;
     mod faulty_declarations;
     mod first_calls;
+    mod greeting;
     mod idle_connections;
     #[cfg(target_os = "linux")]
     mod late_requests;

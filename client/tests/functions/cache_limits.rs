@@ -122,7 +122,7 @@ pub(crate) fn counting(options: ServerOptions, is_counted: Option<bool>) -> Voti
     voting_with(server, &text)
 }
 
-fn voting_with(server: Server, text: &str) -> VotingServer {
+pub(crate) fn voting_with(server: Server, text: &str) -> VotingServer {
     server.command(&["FUNCTION", "LOAD", text]).unwrap();
     library::call(&server, "lh_new", &[]).unwrap();
     VotingServer { voter: start_set(&server), server, begun: Instant::now() }

@@ -3,8 +3,9 @@
 use leasehold_proto::server::library::LIBRARY;
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{Action, FencingToken, JoinRequest, Operation, Reply, SetRecord};
-use leasehold_test_servers::{ServerOptions, isolated};
+use leasehold_test_servers::{Server, ServerOptions, isolated};
 
+use crate::cache_limits::voting_with;
 use crate::library;
 use crate::member::{
     QUARANTINE_MS, VotingServer, acquire, eventually, extend, operation, promote, release, restore, rival,
@@ -216,4 +217,20 @@ fn a_primary_that_fails_back_without_its_record_waits_only_for_its_sets_ttl() {
     let returned =
         subject.join(&JoinRequest::Return { now: blank.id, id: blank.id, record, wait_ms: Some(0) });
     assert_eq!(returned.quarantine.unwrap().left_ms, 11_100);
+}
+
+/// Only Redis 8.6 has such policies, so the library is told that LRU is one.
+#[test]
+fn where_only_writes_count_as_use_the_record_is_written_unchanged() {
+    assert!(LIBRARY.contains("'-lrm'"));
+    for (text, writes) in [(LIBRARY.to_owned(), false), (LIBRARY.replace("'-lrm'", "'-lru'"), true)] {
+        let options =
+            ServerOptions::default().setting("maxmemory", "1gb").setting("maxmemory-policy", "allkeys-lru");
+        let subject = voting_with(Server::start(options).unwrap(), &text);
+        let record = || ["GET", "PEXPIRETIME"].map(|command| subject.command(&[command, "lh:member"]));
+        let before = record();
+        subject.command(&["CONFIG", "RESETSTAT"]);
+        assert_eq!(subject.quarantine(), None);
+        assert_eq!((subject.server.says("INFO commandstats", "cmdstat_set:"), record()), (writes, before));
+    }
 }

@@ -93,7 +93,8 @@ pub enum Action {
     StopEvicting,
     /// Change a setting of a server, which is given as for `CONFIG SET`.
     Configure(RedisCli, Arc<str>),
-    /// Make room on a server's disk, and let the server replace its append-only file, which a failed write may have damaged.
+    /// Make room on a server's disk, repeat a snapshot that has failed, and let the server replace its append-only file,
+    /// which a failed write may have damaged.
     RewriteFile(RedisCli),
     /// Rename a key that is not a lock.
     MoveKeyAway {

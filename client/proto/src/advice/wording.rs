@@ -201,11 +201,15 @@ impl Text<'_> {
                  its settings instead"
             ),
             Action::RewriteFile(RedisCli(server)) => {
-                let rewrite =
-                    if server.is_empty() { "send it BGREWRITEAOF".to_owned() } else { format!("run `redis-cli{server} BGREWRITEAOF`") };
+                let send = |command| {
+                    if server.is_empty() { format!("send it {command}") } else { format!("run `redis-cli{server} {command}`") }
+                };
                 format!(
-                    "read its log, and free space on its disk. If it has an append-only file, then {rewrite}: a full disk can damage \
-                     that file, so that the server's next start fails"
+                    "read its log, and free space on its disk. If a snapshot has failed, then {}, because only a snapshot that \
+                     succeeds ends the refusal. If it has an append-only file, also {}: a full disk can damage that file, so that the \
+                     server's next start fails",
+                    send("BGSAVE"),
+                    send("BGREWRITEAOF")
                 )
             }
             Action::MoveKeyAway { server: RedisCli(server), key } => {

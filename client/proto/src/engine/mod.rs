@@ -220,7 +220,7 @@ impl Engine {
     }
 
     /// Whether there is no acquisition, no held lease, and no request that is queued or in flight. Releases kept for an
-    /// endpoint that is down do not count, and neither do requests for permits.
+    /// endpoint that is down do not count, and neither do requests for permits, or for an endpoint that was never connected.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         let asks_only_for_permits = || self.work.validations.directory.has_list() && !self.is_releasing();

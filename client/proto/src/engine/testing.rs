@@ -82,7 +82,7 @@ pub(super) fn answer_all(cx: &mut Context, reply: &Reply) -> Vec<Delivery> {
     std::iter::from_fn(|| cx.links.poll_delivery()).collect()
 }
 
-fn member(now: Moment, endpoint: EndpointId) -> JoinReply {
+pub(super) fn member(now: Moment, endpoint: EndpointId) -> JoinReply {
     let members = (0..3).map(|id| Member { id: MemberId::new(id + 1), address: format!("redis{id}").into() });
     let peer =
         |id| Peer { id: MemberId::new(id), process: ProcessId::new(0), next: None, addresses: Vec::new() };

@@ -93,6 +93,9 @@ impl Validations {
         // A majority may have decided it.
         let Some((machine, timer)) = self.pending.get_mut(&id) else { return };
         input(machine);
+        if machine.has_found_start() {
+            machine.shorten(cx.now.plus_ns(cx.timing.answer_time_ns(cx.links.distances().latency())));
+        }
         cx.timers.set(Timer::Validation(id), timer, machine.poll_timeout());
         let outcome = match machine.outcome() {
             None => return,

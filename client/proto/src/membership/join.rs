@@ -218,6 +218,8 @@ pub struct JoinReply {
     /// `false` if the client reached the server without the word of its Sentinels, which may have replaced it. The
     /// connection adds this to the reply. Such a server keeps a place that it has, and gets none.
     pub is_named: bool,
+    /// How long before it was asked for the request was sent, because it travelled with the login. The connection adds this too.
+    pub early_ns: u64,
 }
 
 impl JoinReply {
@@ -244,6 +246,7 @@ impl JoinReply {
             other_sets: Vec::new(),
             last_loss: None,
             is_named: true,
+            early_ns: 0,
         }
     }
 

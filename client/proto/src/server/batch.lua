@@ -57,8 +57,7 @@ function begin(name, voter)
     local reason = settle(name)
     if reason then return reason end
   elseif now_us >= space.touch_us then -- another space has had the inspection, and PTTL is no use of a key
-    pcall_redis('GET', space.member)
-    space.touch_us = now_us + INSPECTION_US
+    touch_record(pcall_redis('GET', space.member))
   end
   if voter ~= space.voter then return 'it does not vote as this member of this set' end
   quarantine_ms, space.voted_us = 0, now_us

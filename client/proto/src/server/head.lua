@@ -7,6 +7,7 @@
 --   lh_ready   reports whether this server may vote, for health checks and operators
 --   lh_new     declares that this server has never voted, so that it need not wait
 --   lh_join    joins this server to a set, and handles other membership requests (join.lua)
+--   lh_look    gives the same reply if that changes nothing, so that it can be sent before a login has succeeded (join.lua)
 --   lh_run     runs a batch of operations on locks (batch.lua)
 --   lh_run_oom the same while the server is out of memory
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)

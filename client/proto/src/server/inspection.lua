@@ -15,6 +15,7 @@ CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-
 local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
   .. 'or run `leasehold members failovers on`'
 counts_evictions = false
+counts_only_writes = false -- whether its eviction policy takes a key for unused unless it is written
 local evicted_keys = '0'
 INSPECTION_US = 100000
 
@@ -99,7 +100,9 @@ local function inspect_evictions(info, limit)
   -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
   local evicted = info_field(info, 'evicted_keys')
   local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or is_copying)
-  local may_evict = limit ~= '0' and info_field(info, 'maxmemory_policy') ~= 'noeviction'
+  local policy = info_field(info, 'maxmemory_policy')
+  local may_evict = limit ~= '0' and policy ~= 'noeviction'
+  counts_only_writes = may_evict and sub(policy, -4) == '-lrm'
   evicted_keys, counts_evictions = evicted, false
   if not (is_copying or has_lost or may_evict) then return end
   for _, of in pairs(spaces) do

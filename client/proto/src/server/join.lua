@@ -201,12 +201,7 @@ local requests = {
   end,
 }
 
-local function join(arguments)
-  local exact_us = read_clock()
-  settle(arguments[1])
-  check_some_keys()
-  local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
-  request(unpack(arguments, 3))
+local function describe(exact_us)
   local left_ms = quarantine_left_ms()
   -- Commands of 0.1.10 force a declaration unless the server says that it has voted.
   local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
@@ -215,6 +210,23 @@ local function join(arguments)
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
     other_sets(), space.lost_job_us > space.quarantine_until_us and EVICTED or space.quarantine_reason, max(now_us - space.noticed_us, 0) / 1000}
+end
+
+local function join(arguments)
+  local exact_us = read_clock()
+  settle(arguments[1])
+  check_some_keys()
+  local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
+  request(unpack(arguments, 3))
+  return describe(exact_us)
+end
+
+-- lh_look SPACE PROTOCOL: returns the same as `lh_join SPACE look`, or 0 if this server has no set, or would have to write its record.
+function functions.lh_look(arguments)
+  local exact_us = read_clock()
+  if not is_settled(arguments[1]) or space.set == '-' then return 0 end
+  check_some_keys()
+  return describe(exact_us)
 end
 
 -- lh_ready [SPACE]: returns the status `ready`, or an error that says why this server does not vote, and for how long.

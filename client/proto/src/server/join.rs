@@ -229,6 +229,7 @@ impl LibraryMemory {
                 noticed_ms: now_us.saturating_sub(admission.noticed_us) / 1_000,
             }),
             is_named: true,
+            early_ns: 0,
         }
     }
 }

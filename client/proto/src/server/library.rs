@@ -38,10 +38,10 @@ pub const LIBRARY: &str = concat!(
     block!("counters.lua": PROPOSAL_SLACK_US, counter_of, fold_counters),
     block!("inspection.lua":
         inspected_us, replication, trouble, is_promoted, has_replicated, history, is_cluster, CLUSTER, counts_evictions,
-        INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, is_forbidden,
+        counts_only_writes, INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, is_forbidden,
         reason_of, inspect),
     block!("migration.lua": check_key, check_some_keys, check_slot),
-    block!("settle.lua": settle),
+    block!("settle.lua": touch_record, is_settled, settle),
     block!("locks.lua":
         GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED,
         WAITING, judge, lock_of, token_of, grace_of, copy_lock, prolong, drop_notes, delete, take_as, take,

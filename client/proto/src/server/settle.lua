@@ -1,12 +1,11 @@
--- Compares the record in memory with the one in the data. If they differ, votes may be lost, or old ones may be back: the record
--- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
-function settle(name)
+-- Reads the record in the data. Returns false if there is none.
+local function read_member(name)
   inspect()
   space = spaces[name] or new_space(name)
   -- Without a hash tag, the keys would be in different slots.
   if is_cluster and not find(name, '{', 1, true) then error({err = 'NOTREADY ' .. CLUSTER}) end
   call('SELECT', space.database)
-  local found, reason = pcall_redis('GET', space.member), nil
+  local found = pcall_redis('GET', space.member)
   if type(found) == 'table' then
     -- A user who may not read the record must not start a quarantine for everyone else.
     if is_forbidden(found) then
@@ -17,6 +16,31 @@ function settle(name)
   end
   -- A primary that is cut off from its cluster may still allow reads. This write changes nothing, and fails there.
   if is_cluster then call('PEXPIRE', space.member, '1', 'GT') end
+  return found
+end
+
+local function has_expiry_of_record()
+  return math.abs(clock_by_record() - now_us) < INSPECTION_US
+end
+
+-- Keeps the server from evicting the record as unused. `found` is the reply to reading it, which is use enough under most policies.
+function touch_record(found)
+  if counts_only_writes and found == space.record then pcall_redis('SET', space.member, found, 'XX', 'KEEPTTL') end
+  space.touch_us = now_us + INSPECTION_US
+end
+
+-- Whether `settle` would find the data that the server voted with, and write no record.
+function is_settled(name)
+  local found = read_member(name)
+  if not found or found ~= space.record or not has_expiry_of_record() then return false end
+  if is_cluster then check_slot() end
+  return true
+end
+
+-- Compares the record in memory with the one in the data. If they differ, votes may be lost, or old ones may be back: the record
+-- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
+function settle(name)
+  local found, reason = read_member(name), nil
   -- Copies make up for missing keys, but not for another process's votes. The missing record may have been that process's, if this
   -- server was a replica meanwhile, or if its slot was elsewhere.
   if not found and space.record and history and history == space.history and not is_cluster then
@@ -62,11 +86,11 @@ function settle(name)
     space.witness = random_id()
     write_record()
     spaces[name] = space
-  elseif math.abs(clock_by_record() - now_us) >= INSPECTION_US then
+  elseif not has_expiry_of_record() then
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
   space.history = history
-  if is_copying then space.touch_us = now_us + INSPECTION_US end
+  if is_copying then touch_record(found) end
   if is_cluster then check_slot() end
   return reason
 end

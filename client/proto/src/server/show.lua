@@ -7,7 +7,7 @@ local NAMES_MAX = 256
 -- Returns a key's text and PTTL as they will be once it is put back.
 local function read_lock(key)
   local left_ms = call('PTTL', key) -- fails for a user who may not read the key
-  local text, copy, copy_ms = read_text(key), copy_of(key)
+  local text, copy, copy_ms = left_ms ~= -2 and read_text(key), copy_of(key)
   if copy and copy ~= text then return copy, copy_ms end
   return text or '', left_ms
 end
@@ -23,8 +23,9 @@ local function show(arguments)
     local lock, lock_ms = read_lock(space.lock .. name)
     local grace, grace_ms = read_lock(space.grace .. name)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
-    local parts = {lock, lock_ms, grace, grace_ms, count_waiters(name),
-      read_text(space.revoked .. owner) or copy_of(space.revoked .. owner) or '', read_text(space.client .. client_of(owner)) or ''}
+    local revocation = owner ~= '' and (read_text(space.revoked .. owner) or copy_of(space.revoked .. owner))
+    local client = owner ~= '' and read_text(space.client .. client_of(owner))
+    local parts = {lock, lock_ms, grace, grace_ms, count_waiters(name), revocation or '', client or ''}
     for _, part in ipairs(parts) do reply[#reply + 1] = part end
   end
   return reply

@@ -186,6 +186,7 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         other_sets,
         last_loss,
         is_named: true,
+        early_ns: 0,
     })
 }
 

@@ -20,12 +20,12 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
 use super::at;
+use super::node::{NodeConnection, only};
 use super::poll::{gather, majority, verdict};
 use super::slot_map::SlotMap;
 use crate::config::{Location, NODES_LEN_MAX};
 use crate::redis::connection::CommandConnection;
 use crate::redis::dial::{Dialer, first_success};
-use crate::redis::side_connection::SideConnection;
 
 /// How often to read the map of a member's primary. Nodes come and go while a connection lasts.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
@@ -87,7 +87,7 @@ impl Cluster {
             // A name often has the addresses of many nodes.
             let dialer = dialer.to(seed.clone());
             let ask = async |address| {
-                SlotMap::of_node(SideConnection::open_at(&dialer, &address).await?, seed).await
+                SlotMap::parse(NodeConnection::open_at(&dialer, address, SlotMap::QUESTION).await?.1, seed)
             };
             let asks = dialer.addresses().await?.into_iter().map(ask).collect();
             Ok(choose(asks, &dialer, known.as_deref()).await?.0)
@@ -180,9 +180,10 @@ impl SlotFinder {
         };
         let primary = map.primary_of(slot).ok_or_else(|| at("node", &map.source, unserved()))?;
         let checked = async {
-            let connection = CommandConnection::open(dialer.to(primary.clone())).await?;
+            let (connection, replies) =
+                CommandConnection::open(dialer.to(primary.clone()), &[SlotMap::QUESTION]).await?;
             // A cluster names the address of a dead primary until its failover.
-            let own = SlotMap::of_primary(&connection).await?;
+            let own = SlotMap::parse(only(replies), primary)?;
             self.moved.mark_unchanged();
             self.primary = self.cluster.learn(own)?.primary_of(slot).cloned();
             Ok(connection)
@@ -203,7 +204,8 @@ impl SlotFinder {
             loop {
                 sleep(REFRESH_INTERVAL).await;
                 // Calls and pings find out whether a server that does not answer is gone.
-                let Ok(map) = SlotMap::of_primary(connection).await else {
+                let Ok(map) = SlotMap::parse(connection.call(SlotMap::QUESTION).await, connection.location())
+                else {
                     continue;
                 };
                 if !cluster.learn(map).is_ok_and(|map| map.primary_of(*slot) == primary.as_ref()) {
@@ -235,8 +237,8 @@ impl SlotFinder {
         let first = turn % nodes.len();
         nodes.rotate_left(first);
         let ask = async |node: &Location| {
-            let connection = SideConnection::open(&self.dialer.to(node.clone())).await?;
-            self.cluster.learn(SlotMap::of_node(connection, node).await?)
+            let (_, reply) = NodeConnection::open(&self.dialer.to(node.clone()), SlotMap::QUESTION).await?;
+            self.cluster.learn(SlotMap::parse(reply, node)?)
         };
         let asks =
             nodes.into_iter().map(async |node| ask(node).await.map_err(|trouble| at("node", node, trouble)));

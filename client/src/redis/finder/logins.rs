@@ -11,9 +11,9 @@ use leasehold_proto::trouble::Trouble;
 use tokio::time::sleep;
 
 use super::at;
+use super::node::NodeConnection;
 use crate::config::Location;
 use crate::redis::connection::CommandConnection;
-use crate::redis::side_connection::SideConnection;
 
 /// How much later than its last `PONG` a Sentinel must have got another reply. It notes the two times separately, so
 /// they can differ a little for one reply.
@@ -24,7 +24,7 @@ const WATCH_TIME: Duration = Duration::from_millis(2_500);
 
 /// Checks these Sentinels, which all name `primary`.
 pub(super) async fn check(
-    sentinels: &[(&Location, &SideConnection)],
+    sentinels: &[(&Location, &NodeConnection)],
     service: &str,
     primary: &CommandConnection,
 ) -> Vec<Trouble> {
@@ -62,9 +62,9 @@ pub(super) async fn check(
 }
 
 /// Whether the primary answers this Sentinel's `PING` with errors. `None` if the Sentinel does not tell.
-async fn gets_errors(sentinel: &SideConnection, service: &str) -> Option<bool> {
+async fn gets_errors(sentinel: &NodeConnection, service: &str) -> Option<bool> {
     let state: HashMap<String, String> =
-        sentinel.call("SENTINEL", &["master", service]).await.ok()?.convert().ok()?;
+        sentinel.call(&["SENTINEL", "master", service]).await.ok()?.convert().ok()?;
     let age_ms = |name: &str| state.get(name)?.parse::<u64>().ok();
     Some(age_ms("last-ok-ping-reply")?.saturating_sub(age_ms("last-ping-reply")?) >= ERRORS_MS_MIN)
 }

@@ -1,5 +1,5 @@
 //! Connects to a member's primary, which the nodes of its `cluster` or its `sentinels` name. `poll` asks several of
-//! them. `slot_map`: the answer of a node. `logins`: whether Sentinels can log in to their primary. `survey` asks all
+//! them, each over a `node` connection. `slot_map`: the answer of a node. `logins`: whether Sentinels can log in to their primary. `survey` asks all
 //! nodes of a cluster.
 //!
 //! Rosters decide which process of a set votes, so an outdated answer costs a set of three only time. They cannot help
@@ -11,6 +11,7 @@
 
 mod cluster;
 mod logins;
+mod node;
 mod poll;
 mod sentinels;
 mod slot_map;
@@ -71,7 +72,7 @@ impl Finder {
     /// Opens a connection to the member's server. Nothing has been written there yet.
     pub(super) async fn connect(&mut self, dialer: &Dialer) -> Result<CommandConnection, Trouble> {
         match self {
-            Self::Fixed => CommandConnection::open(dialer.clone()).await,
+            Self::Fixed => Ok(CommandConnection::open(dialer.clone(), &[]).await?.0),
             Self::Slot(finder) => finder.connect(dialer).await,
             Self::Service(sentinels) => sentinels.connect(dialer).await,
         }

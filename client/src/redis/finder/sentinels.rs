@@ -21,14 +21,15 @@ use leasehold_proto::trouble::{Kind, Trouble};
 use tokio::time::sleep;
 
 use super::logins;
+use super::node::{NodeConnection, only};
 use super::poll::{gather, majority, verdict};
 use super::{PLAIN, at, location};
 use crate::config::Location;
 use crate::redis::connection::CommandConnection;
 use crate::redis::dial::Dialer;
 use crate::redis::failure::Failure;
+use crate::redis::pipeline::Reply;
 use crate::redis::reply::trouble;
-use crate::redis::side_connection::SideConnection;
 
 /// How often to ask the Sentinels whether they still name the same primary.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,7 +46,7 @@ pub(in crate::redis) struct Sentinels {
 
 struct Sentinel {
     location: Location,
-    connection: Option<SideConnection>,
+    connection: Option<NodeConnection>,
 }
 
 impl Sentinels {
@@ -171,20 +172,26 @@ type State = Option<Result<HashMap<String, String>, Trouble>>;
 
 impl Sentinel {
     async fn state(&self, service: &str) -> State {
-        let reply = self.connection.as_ref()?.call("SENTINEL", &["master", service]).await;
+        let reply = self.connection.as_ref()?.call(&["SENTINEL", "master", service]).await;
         let decode = |reply: Value| reply.convert().map_err(|_| "unexpected reply to SENTINEL MASTER".into());
         Some(reply.map_err(|error| trouble(&error)).and_then(decode))
     }
 
     /// The primary that this Sentinel names.
     async fn ask(&mut self, dialer: &Dialer, service: &str) -> Result<Location, Trouble> {
-        self.connection.take_if(|opened| opened.task.is_finished());
+        self.connection.take_if(|opened| opened.has_ended());
+        let question = ["SENTINEL", "get-master-addr-by-name", service];
         let named = async {
-            let opened = match &mut self.connection {
-                Some(opened) => opened,
-                none => none.insert(SideConnection::open(&dialer.to(self.location.clone())).await?),
+            let reply = match &self.connection {
+                Some(opened) => opened.call(&question).await,
+                None => {
+                    let (opened, reply) =
+                        NodeConnection::open(&dialer.to(self.location.clone()), &question).await?;
+                    self.connection = Some(opened);
+                    reply
+                }
             };
-            primary(opened, service, &self.location).await
+            primary(reply, service, &self.location)
         };
         named.await.map_err(|mut trouble| {
             self.connection = None;
@@ -244,12 +251,7 @@ fn find_failover(sentinels: &[Sentinel], states: &[State]) -> Option<Trouble> {
     })
 }
 
-async fn primary(
-    connection: &SideConnection,
-    service: &str,
-    sentinel: &Location,
-) -> Result<Location, Trouble> {
-    let reply = connection.call("SENTINEL", &["get-master-addr-by-name", service]).await;
+fn primary(reply: Reply, service: &str, sentinel: &Location) -> Result<Location, Trouble> {
     let reply = reply.map_err(|error| match &error {
         Failure::Server(text) if text.contains("unknown command") => {
             Trouble::new("it is no Sentinel", PLAIN).of_kind(Kind::Absent)
@@ -262,9 +264,9 @@ async fn primary(
 
 /// Connects to a primary, and reads its run id if it shows one.
 async fn open(dialer: &Dialer, primary: &Location) -> Result<(CommandConnection, Option<String>), Trouble> {
-    let opened = CommandConnection::open(dialer.to(primary.clone())).await;
-    let connection = opened.map_err(|trouble| at("primary", primary, trouble))?;
-    let info = connection.call(&["INFO", "server"]).await.ok().and_then(|info| info.into_string());
+    let opened = CommandConnection::open(dialer.to(primary.clone()), &[&["INFO", "server"]]).await;
+    let (connection, replies) = opened.map_err(|trouble| at("primary", primary, trouble))?;
+    let info = only(replies).ok().and_then(Value::into_string);
     let run_id =
         info.and_then(|info| Some(info.lines().find_map(|line| line.strip_prefix("run_id:"))?.to_owned()));
     Ok((connection, run_id))

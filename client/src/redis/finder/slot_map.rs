@@ -8,11 +8,9 @@ use leasehold_proto::trouble::Trouble;
 
 use super::{PLAIN, location};
 use crate::config::Location;
-use crate::redis::connection::CommandConnection;
 use crate::redis::failure::Failure;
 use crate::redis::pipeline::Reply;
 use crate::redis::reply::trouble;
-use crate::redis::side_connection::SideConnection;
 
 /// Which nodes serve which slots.
 #[derive(Clone)]
@@ -26,16 +24,10 @@ pub(super) struct SlotMap {
 }
 
 impl SlotMap {
-    /// Asks the server that votes, over the connection that carries the votes.
-    pub(super) async fn of_primary(connection: &CommandConnection) -> Result<Self, Trouble> {
-        Self::parse(connection.call(&["CLUSTER", "SLOTS"]).await, connection.location())
-    }
+    /// The command that asks for it.
+    pub(super) const QUESTION: &[&str] = &["CLUSTER", "SLOTS"];
 
-    pub(super) async fn of_node(connection: SideConnection, node: &Location) -> Result<Self, Trouble> {
-        Self::parse(connection.call("CLUSTER", &["SLOTS"]).await, node)
-    }
-
-    fn parse(reply: Reply, source: &Location) -> Result<Self, Trouble> {
+    pub(super) fn parse(reply: Reply, source: &Location) -> Result<Self, Trouble> {
         let reply = reply.map_err(|error| match &error {
             Failure::Server(text) if text.contains("cluster support disabled") => {
                 Trouble::new("it is not in a cluster", PLAIN)

@@ -150,3 +150,28 @@ async fn keys_channels_and_commands_of_others_are_denied() {
     }
     assert_eq!(server.command(&["GET", "orders:1"]).unwrap().text(), Some("theirs"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_is_not_ready_while_its_right_to_write_is_withdrawn() {
+    for (withdrawal, grant) in [("-@write", "+@write"), ("resetkeys %R~lh:*", "~lh:*")] {
+        let (servers, client) = common::connected().await;
+        let set_rights = |rights: &str| {
+            servers
+                .servers()
+                .iter()
+                .for_each(|server| drop(server.ask(&format!("ACL SETUSER default {rights}")).unwrap()));
+        };
+        let lease = client.lease("leader").ttl(Duration::from_secs(3)).acquire().await.unwrap();
+        set_rights(withdrawal);
+        common::soon("the lease is lost", lease.lost()).await;
+        let loss = lease.release().await.unwrap_err().to_string();
+        assert!(loss.contains("permission") && !loss.contains("paused"), "{withdrawal}: {loss}");
+        common::eventually("it is not ready", || !client.is_ready()).await;
+        assert!((0..3).filter(|&index| common::refused_for(&client, index, "leasehold.acl")).count() >= 2);
+
+        // Nobody sends requests to a service that is not ready, so it must recover by itself.
+        set_rights(grant);
+        common::ready(&client, 3).await;
+        drop(client.lease("next").acquire().await.unwrap());
+    }
+}

@@ -77,3 +77,14 @@ async fn without_a_majority_the_lease_is_not_called_free() {
         );
     }
 }
+
+#[tokio::test]
+async fn nobody_is_named_while_two_owners_may_have_a_majority() {
+    let (mut servers, client) = common::connected().await;
+    let _lease = client.lease("relay").acquire().await.unwrap();
+    common::eventually("all have the lock", || common::is_locked_everywhere(&servers, "relay")).await;
+    servers.server(2).kill().unwrap();
+    servers.servers()[1].ask(&format!("SET lh:lock:relay {:032x}:7 EX 30", 1)).unwrap();
+    let holder = client.holder("relay").await.unwrap().unwrap();
+    assert_eq!((holder.client, holder.fencing_token), (None, None));
+}

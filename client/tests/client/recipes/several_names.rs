@@ -195,9 +195,11 @@ async fn a_lease_has_up_to_a_thousand_names_and_then_only_one_holder() {
     let client = Client::builder().memory(&endpoints).connect().await.unwrap();
     let names =
         |count| (1..count).fold(client.lease("0"), |request, number: u32| request.and(number.to_string()));
-    for (request, words) in
-        [(names(1_001), "at most 1000 names"), (names(2).holders(3), "inside it a second lease")]
-    {
+    for (request, words) in [
+        (names(1_001), "at most 1000 names"),
+        (names(1).holders(1_001), "at most 1000 holders"),
+        (names(2).holders(3), "inside it a second lease"),
+    ] {
         let error = request.acquire().await.unwrap_err();
         assert!(error.is_invalid() && error.to_string().contains(words), "{error}");
     }

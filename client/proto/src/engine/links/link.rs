@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use super::calls::{Calls, Flight};
 use super::gate::Gate;
+use super::replies::{is_denial, quarantine_left_ms, reworded, uncounted};
 use super::request::{Delivery, QueuedRequest, ReplyTo, Requesters};
 use super::request_queue::{Displaced, RequestQueue};
 use super::session::{Readiness, Session, Verdict};
@@ -28,7 +29,7 @@ use crate::quorum::EndpointId;
 use crate::time::Moment;
 use crate::wire::call::{CallError, Connection};
 use crate::wire::operation::{Action, Reply};
-use crate::wire::{BATCH_LEN_MAX, BatchReply, library_texts};
+use crate::wire::{BATCH_LEN_MAX, BatchReply};
 
 /// How many times to send a request to an endpoint whose voter text keeps changing.
 const REFUSALS_MAX: u8 = 2;
@@ -130,6 +131,11 @@ impl Link {
     /// Whether the endpoint has lately answered a release by this owner.
     pub(super) fn has_released(&self, owner: OwnerId) -> bool {
         self.released.contains(&owner.attempt())
+    }
+
+    /// Whether the endpoint may have got any request. Otherwise it has no lock to release.
+    pub(super) const fn was_connected(&self) -> bool {
+        self.session.epoch().is_some()
     }
 
     /// Whether no request is queued or in flight. Ignores releases that are kept for later, and batches without
@@ -394,6 +400,7 @@ impl Link {
         answer: Result<JoinReply, CallError>,
     ) -> bool {
         let Some(sent) = self.calls.end_join(call) else { return false };
+        let sent = sent.minus_ns(answer.as_ref().map_or(0, |reply| reply.early_ns));
         match &answer {
             Err(error) if error.is_silence() => self.calls.handle_silence(sent),
             _ => self.calls.handle_reply(now, sent),
@@ -433,9 +440,12 @@ impl Link {
                     self.clock = server_time_us.map(|clock_us| (sent, clock_us)).or(self.clock);
                     self.session.handle_time(sent, now, server_time_us, *request_timeout_ms, clock_alarm)
                 };
+                if is_current && replies.iter().any(is_denial) {
+                    // The admission then checks the right to write, until that is back.
+                    self.session.handle_change(now, &mut common.membership);
+                }
                 for (request, reply) in requests.into_iter().zip(replies) {
-                    let is_denied = |text| CallError::refusal(text).trouble().kind.is_denial();
-                    let lacks_right = matches!(&reply, Reply::Refused(text) if is_denied(text));
+                    let lacks_right = is_denial(&reply);
                     let reply = reworded(if counts { reply } else { uncounted(reply) }, &common.membership);
                     self.deliver(now, common, requesters, request, (reply, lacks_right));
                 }
@@ -585,29 +595,5 @@ impl Link {
         if std::mem::replace(&mut self.silence, silence) != silence {
             events.push_back(Event::Silence(self.id, silence));
         }
-    }
-}
-
-/// How long an endpoint is in quarantine, if this reply says so. Zero says only that it may have forgotten the
-/// start of a scheduled job.
-const fn quarantine_left_ms(reply: &Reply) -> Option<u64> {
-    match reply {
-        Reply::Quarantined { left_ms } if *left_ms > 0 => Some(*left_ms),
-        _ => None,
-    }
-}
-
-/// Puts a library's advice into the words of this client's reader.
-fn reworded(reply: Reply, membership: &Membership) -> Reply {
-    let Reply::Refused(text) = &reply else { return reply };
-    let trouble = library_texts::advising_refusal(text).map(|trouble| membership.with_all_remedies(trouble));
-    trouble.map_or(reply, |trouble| Reply::Refused(trouble.worded(membership.reader()).into()))
-}
-
-/// Turns a yes that does not count into an unknown vote. The lock may still exist, so it must be released.
-fn uncounted(reply: Reply) -> Reply {
-    match reply {
-        Reply::Granted { .. } => Reply::Unknown("its clock, or this machine's, was found to be wrong".into()),
-        other => other,
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! * `request`: what goes in and comes out.
 //! * `link`: one endpoint, with its `session` (whether it may be asked), its `request_queue` (in which order), and its
-//!   `calls` (when), which measure its `round_trip`.
+//!   `calls` (when), which measure its `round_trip`. `replies`: what it makes of them.
 //! * `distances`: which endpoints to ask first. `dials`: which connections are worth waiting for. `roll_call`: whether a
 //!   small set may grant leases. `gate`: whether a listed set may be asked.
 
@@ -11,6 +11,7 @@ mod dials;
 mod distances;
 mod gate;
 mod link;
+mod replies;
 mod request;
 mod request_queue;
 mod roll_call;
@@ -304,11 +305,11 @@ impl Links {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.links.iter().all(Link::is_idle)
+        self.links.iter().all(|link| link.is_idle() || !link.was_connected())
     }
 
     pub(super) fn is_releasing(&self) -> bool {
-        self.links.iter().any(|link| !link.calls().is_silent() && link.has_release())
+        self.links.iter().any(|link| link.was_connected() && !link.calls().is_silent() && link.has_release())
     }
 
     /// Whether all endpoints keep answering.

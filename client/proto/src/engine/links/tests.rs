@@ -1,6 +1,8 @@
 use super::*;
 use crate::engine::context::Context;
-use crate::engine::testing::{GRANTED, T0, Wanting, answer_all, connect, connected, subject};
+use crate::engine::testing::{
+    GRANTED, T0, Wanting, answer_all, connect, connected, dialling, member, subject,
+};
 use crate::wire::operation::Round;
 
 const ACQUIRE: Action = Action::Acquire { ttl_ms: 10_000, proposal: 1 };
@@ -39,6 +41,27 @@ fn a_request_that_times_out_counts_as_unknown_and_may_still_be_answered() {
         cx.links.poll_delivery(),
         Some(Delivery { reply: Reply::Unknown(_), is_last: false, .. })
     ));
+}
+
+#[test]
+fn nobody_waits_for_a_release_to_an_endpoint_that_was_never_connected() {
+    for (mut cx, is_idle) in [(dialling(), true), (connected(), false)] {
+        send_to_all(&mut cx, 0, Action::Release);
+        assert_eq!((cx.links.is_idle(), cx.links.is_releasing()), (is_idle, !is_idle));
+    }
+}
+
+/// The clock in the reply was read before the engine asked. Counted from then, the next request would seem to arrive too early.
+#[test]
+fn a_look_that_travelled_with_the_login_counts_from_when_it_was_sent() {
+    let mut cx = dialling();
+    let endpoint = cx.links.quorum().ids().next().unwrap();
+    cx.links.handle_connection(T0, &cx.timing, endpoint, Connection::Up { epoch: 1 });
+    let call = cx.links.poll_call(T0, &Wanting(true)).unwrap();
+    let reply = JoinReply { early_ns: 200_000_000, ..member(T0, endpoint) };
+    let arrives_us = reply.server_time_us + 200_000;
+    cx.links.handle_join(T0, endpoint, call.id, Ok(reply));
+    assert_eq!(cx.links.links[0].clock_us(T0), Some(arrives_us));
 }
 
 #[test]
