@@ -56,11 +56,14 @@ async fn a_client_leaves_a_node_that_is_down_and_allows_reads() {
     command(node, "CLUSTER DELSLOTS 0");
     common::eventually("it is down", || command(node, "CLUSTER INFO").contains("state:fail")).await;
 
-    command(node, "CONFIG RESETSTAT");
+    let last_id: u64 = command(node, "CLIENT ID").parse().unwrap();
     let told = client.lease("job").try_acquire().await.unwrap_err().to_string();
     assert!(told.contains("cluster is down"), "{told}");
-    // Only a new connection asks for its id.
-    let has_reconnected = || command(node, "INFO commandstats").contains("cmdstat_client|id");
+    let is_new = |line: &str| {
+        let id = line.strip_prefix("id=").and_then(|rest| rest.split(' ').next()?.parse().ok());
+        id > Some(last_id) && line.contains("cmd=fcall")
+    };
+    let has_reconnected = || command(node, "CLIENT LIST").lines().any(is_new);
     common::eventually("it looks for the primary", has_reconnected).await;
 
     command(node, "CLUSTER ADDSLOTS 0");
