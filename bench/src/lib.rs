@@ -11,7 +11,7 @@
 //!
 //! The others take turns with `rslock`, or measure more than time. `cycles`: free locks. `links`: slow links. `renewals`: 100,000
 //! leases of one client. `memory`: leases and waiters. `instructions`: what one grant costs, also on a busy
-//! machine.
+//! machine. `trips`: the round trips and server commands of each operation, in each interface.
 
 pub mod contender;
 pub mod fixture;

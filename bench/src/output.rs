@@ -14,15 +14,16 @@ pub fn now() -> String {
     Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string()
 }
 
-/// The folder for results: the given one, or `results/<kind>-<utc>` in the workspace. Cargo starts a bench in
-/// the folder of its package, so a relative path is resolved from the workspace.
+/// Cargo starts a bench in the folder of its package, so this resolves a relative path from the workspace.
+#[must_use]
+pub fn in_workspace(path: &Path) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap_or_else(|| Path::new("")).join(path)
+}
+
+/// The folder for results: the given one, or `results/<kind>-<utc>` in the workspace.
 #[must_use]
 pub fn folder(named: Option<&Path>, kind: &str, started: &str) -> PathBuf {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap_or_else(|| Path::new(""));
-    match named {
-        Some(named) => workspace.join(named),
-        None => workspace.join("results").join(format!("{kind}-{started}")),
-    }
+    in_workspace(named.unwrap_or(&Path::new("results").join(format!("{kind}-{started}"))))
 }
 
 /// Prints a table, and writes it to a file. Writes the same figures as JSON.
