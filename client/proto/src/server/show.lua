@@ -5,8 +5,8 @@
 local NAMES_MAX = 256
 
 -- Returns a key's text and PTTL as they will be once it is put back.
-local function read_lock(key)
-  local left_ms = call('PTTL', key) -- fails for a user who may not read the key
+local function read_lock(key, may_exist)
+  local left_ms = may_exist and call('PTTL', key) or -2
   local text, copy, copy_ms = left_ms ~= -2 and read_text(key), copy_of(key)
   if copy and copy ~= text then return copy, copy_ms end
   return text or '', left_ms
@@ -17,11 +17,17 @@ local function show(arguments)
   space = spaces[arguments[1]] or new_space(arguments[1])
   call('SELECT', space.database)
   if #arguments > NAMES_MAX + 1 then error({err = 'ERR too many names'}) end
-  local reply = {now_us}
+  local reply, keys = {now_us}, {}
+  for at = 2, #arguments do
+    keys[#keys + 1] = space.lock .. arguments[at]
+    keys[#keys + 1] = space.grace .. arguments[at]
+  end
+  -- Most slots of a name have no key, and one command tells that of all. Like PTTL, it fails for a user who may not read one of them.
+  local may_exist = #keys <= 2 or call('EXISTS', unpack(keys)) > 0
   for at = 2, #arguments do
     local name = arguments[at]
-    local lock, lock_ms = read_lock(space.lock .. name)
-    local grace, grace_ms = read_lock(space.grace .. name)
+    local lock, lock_ms = read_lock(space.lock .. name, may_exist)
+    local grace, grace_ms = read_lock(space.grace .. name, may_exist)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
     local revocation = owner ~= '' and (read_text(space.revoked .. owner) or copy_of(space.revoked .. owner))
     local client = owner ~= '' and read_text(space.client .. client_of(owner))
