@@ -79,6 +79,31 @@ fn each_act_shows_its_reason_and_one_screen_has_gains_and_prices() {
     assert!(loadgen("compare", &folder.join("server-crash")).contains("plain Redis was NOT safe"));
 }
 
+#[test]
+#[ignore = "trial: make trials"]
+fn a_trace_is_played_in_three_acts_and_the_table_says_what_it_cannot_show() {
+    let here = tempfile::tempdir().unwrap();
+    let (log, results) = (here.path().join("log.csv"), here.path().join("results"));
+    let rows = (0..200).map(|row| format!("{},name-{},5\n", row * 20, row % 7));
+    fs::write(&log, "time_ms,name,hold_ms\n".to_owned() + &rows.collect::<String>()).unwrap();
+    let stdout =
+        loadgen(&format!("demo --quiet --nodes 4 --ttl 1s --trace {} --out", log.display()), &results);
+    let (said, page) = stdout.rsplit_once('\n').unwrap();
+    assert!(said.lines().all(|line| line.chars().count() <= 80), "{stdout}");
+    let (gains, unknown) =
+        said.split_once("\nload: ").unwrap().1.split_once("What this load cannot show").unwrap();
+    let [plain, ours] = row(gains, "server lost: requests granted")
+        .map(|cell| cell.trim_end_matches(" %").parse::<f64>().unwrap());
+    assert!(plain < 80.0 && ours > plain, "{stdout}");
+    assert_eq!(row(unknown, "double acquisitions"), ["not shown"; 2]);
+    assert_eq!(row(unknown, "p99"), ["too few"; 2]);
+    let (folder, page) = (Path::new(page).parent().unwrap(), fs::read_to_string(page).unwrap());
+    assert!(page.contains("cannot show a double acquisition") && !page.contains("name-3"));
+    for act in ["server-crash", ".", "calm"] {
+        assert!(loadgen("compare", &folder.join(act)).contains("| 1 run each"), "{act}");
+    }
+}
+
 /// The page begins with the last table, and each act has one chart in which the locks differ.
 fn check_page(page: &str) {
     assert!(

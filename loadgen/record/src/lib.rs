@@ -37,13 +37,13 @@ pub use schema::{
     Bounds, FailureCause, Failures, FaultParameters, LatencyTable, Machine, Merged, Outage, OutageKind,
     PERCENTILES, Parameters, Renewals, Run, SCHEMA, Server,
 };
-pub use search::{BUSY_NAME_ACT, DEMO_PAGE, LOST_SERVER_ACT, demo_folder, search, search_shards};
+pub use search::{BUSY_NAME_ACT, CALM_ACT, DEMO_PAGE, LOST_SERVER_ACT, demo_folder, search, search_shards};
 pub use verdict::not_shown::Doubt;
-pub use verdict::overload::overload;
+pub use verdict::overload::{beyond_any_lock, overload};
 pub use verdict::validity::{
     Conditions, OTHERS_SHARE_MAX, Objection, disturbances, disturbing_causes, main_disturbance,
 };
-pub use verdict::{Exit, SAMPLES_FOR_P99, advice_on_bound, conclusion, verdicts};
+pub use verdict::{Exit, SAMPLES_FOR_P99, conclusion, verdicts};
 
 /// An error that ends a command. Only its text matters, so it needs no type of its own.
 pub type Error = Box<dyn std::error::Error>;

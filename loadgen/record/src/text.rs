@@ -124,6 +124,13 @@ pub fn percent(share: Option<f64>) -> String {
     }
 }
 
+/// Reads a percentage from `0%` to `100%` as a share from 0 to 1. `None` for any other text.
+pub fn share_of(text: &str) -> Option<f64> {
+    // Unlike a division, this gives exactly 0.333 for `33.3%`.
+    let share = format!("{}e-2", text.strip_suffix('%')?.trim()).parse().ok()?;
+    (0.0..=1.0).contains(&share).then_some(share)
+}
+
 /// Formats a number with three decimals below 10, two below 100, and otherwise one.
 pub fn decimal(number: f64) -> String {
     match number.abs() {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use loadgen_record::text::{
-    DOUBT, NOTHING, REFUSED, counted, decimal, length, ms, per_second, percent, printable, seconds, whole,
+    DOUBT, NOTHING, REFUSED, counted, decimal, length, ms, per_second, percent, printable, seconds, time,
+    whole,
 };
 use loadgen_record::{
     Count, Environment, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, Stage,
@@ -214,6 +215,25 @@ pub fn workload(run: &Run) -> String {
     )
 }
 
+/// The load and the faults in a few words, without anything that depends on the lock.
+pub fn brief_load(run: &Run) -> String {
+    let Parameters { rate_per_s, keys, skew, hold_us, hold_law, trace, profile, duration_ms, kept, .. } =
+        &run.parameters;
+    let names = counted(u64::from(*keys), "name");
+    let noted = |note: &str, usual: &str| {
+        if note == usual { String::new() } else { format!(" ({})", printable(note)) }
+    };
+    let (rate, hold, duration) = (per_second(*rate_per_s), time(*hold_us as f64 * 1e3), length(*duration_ms));
+    let load = if trace.is_empty() {
+        let (profile, skew, law) = (noted(profile, "constant"), noted(skew, "uniform"), noted(hold_law, ""));
+        format!("{rate}{profile} for {duration} on {names}{skew}, held for {hold}{law}")
+    } else {
+        format!("{}: {rate} for {duration} on {names}, held for {hold} on average", printable(trace))
+    };
+    let kept = (*kept > 0).then(|| format!(", {} kept by each node", whole((*kept).into())));
+    load + &kept.unwrap_or_default()
+}
+
 /// How long the measured part lasted, and how long it should have if that differs.
 pub(crate) fn measured_length(run: &Run) -> String {
     let planned = length(run.parameters.duration_ms);
@@ -357,13 +377,9 @@ pub(crate) fn safety(run: &Run) -> Table {
     ];
     let mut table = Table::new(["safety, warm-up included", "count", "of", "rate", "95 % bound"]);
     for (name, count) in safety.must_be_zero().chain(others) {
-        let cells = match count {
-            Some(Count { count, of, rate, upper_95 }) => {
-                [whole(*count), whole(*of), percent(*rate), percent(*upper_95)]
-            }
-            None => ["no tokens", NOTHING, NOTHING, NOTHING].map(str::to_owned),
-        };
-        table.row([name.to_owned()].into_iter().chain(cells));
+        if let Some(Count { count, of: of @ 1.., rate, upper_95 }) = count {
+            table.row([name.to_owned(), whole(*count), whole(*of), percent(*rate), percent(*upper_95)]);
+        }
     }
     table
 }

@@ -1,7 +1,7 @@
 //! The summary of a run on a terminal. It ends with the verdicts, which stay in view.
 
 use loadgen_record::text::{percent, whole, wrapped};
-use loadgen_record::{Count, Exit, Run, advice_on_bound, conclusion, verdicts};
+use loadgen_record::{Count, Exit, Run, conclusion, verdicts};
 
 use crate::summary::{
     ACQUIRE, INTERRUPTED, doubt_about_times, facts, failures, latencies, names, remarks, safety, stages,
@@ -11,6 +11,7 @@ use crate::table::Table;
 
 /// The facts that every summary has, if the run has them.
 const BRIEF_FACTS: [&str; 6] = ["rate", "trace", "program", "round trip", "renewals", "releases"];
+const SPEED_ONLY: &str = " Change the load as the line `safe` says. To measure only speed, begin the scenario with `speed_only = true`.";
 const RED: u8 = 31;
 const GREEN: u8 = 32;
 const YELLOW: u8 = 33;
@@ -54,12 +55,11 @@ impl Style {
     fn verdicts(self, run: &Run) -> String {
         let verdicts = verdicts(run);
         let (colour, status) = match Exit::of(run) {
-            Exit::Undecided => {
-                (YELLOW, format!(" That is status 4. {}", advice_on_bound(run).unwrap_or_default()))
-            }
-            Exit::Fine if verdicts[2].passed.is_some() => (GREEN, String::new()),
-            Exit::Fine => (YELLOW, String::new()),
-            _ => (RED, String::new()),
+            Exit::Undecided => (YELLOW, " That is status 4."),
+            Exit::NotShown if run.bounds.must_show_safety => (RED, SPEED_ONLY),
+            Exit::Fine if verdicts[2].passed.is_some() => (GREEN, ""),
+            Exit::Fine => (YELLOW, ""),
+            _ => (RED, ""),
         };
         let gap = if self.verbose { "\n\n" } else { "\n" };
         let lines = verdicts.map(|verdict| {
@@ -68,9 +68,7 @@ impl Style {
             let colour = verdict.passed.map_or(YELLOW, |passed| if passed { GREEN } else { RED });
             line.replacen(answer, &self.painted(answer, colour), 1)
         });
-        self.painted(wrapped(&(conclusion(run) + status.trim_end()), 0).trim_end(), colour)
-            + gap
-            + &lines.concat()
+        self.painted(wrapped(&(conclusion(run) + status), 0).trim_end(), colour) + gap + &lines.concat()
     }
 
     fn painted(self, text: &str, colour: u8) -> String {
@@ -93,9 +91,11 @@ fn brief_facts(run: &Run) -> Vec<(&'static str, String)> {
     let mut facts = facts(run);
     facts.retain(|(name, _)| BRIEF_FACTS.contains(name));
     let Count { count, of, .. } = run.safety.exclusion_violations;
-    let met = percent(run.contention.met_a_holder.as_ref().and_then(|met| met.rate));
-    facts.insert(1, ("contention", format!("{met} of the acquisitions met a holder")));
-    facts.insert(2, ("double acquisitions", format!("{} of {}, warm-up included", whole(count), whole(of))));
-    facts.extend(run.renewed_count().is_none().then(|| ("renewals", "none".to_owned())));
+    let met = run.contention.met_a_holder.as_ref().and_then(|met| met.rate);
+    let met =
+        met.map(|share| ("contention", format!("{} of the acquisitions met a holder", percent(Some(share)))));
+    let doubles = (of > 0)
+        .then(|| ("double acquisitions", format!("{} of {}, warm-up included", whole(count), whole(of))));
+    facts.splice(1..1, met.into_iter().chain(doubles));
     facts
 }

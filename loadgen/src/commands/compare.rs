@@ -10,7 +10,7 @@ use loadgen_record::{Error, Exit, Run, is_peer, is_run, read_run, search};
 use loadgen_report::comparison::{
     FileGroup, Group, Metric, Missed, Passed, Side, Threshold, Varied, answers, baseline, brief,
     check_same_workload, compare, csv, disturbed_files, doubt, estimate_note, file_notes, json, notes,
-    percentile_table, sentences,
+    opening, percentile_table, sentences,
 };
 use loadgen_report::{write_comparison, write_percentiles};
 
@@ -28,7 +28,7 @@ Examples:
 
 Each rule prints a line with its outcome; with --json or --csv, to standard error. \
 A change that is smaller than the spread of the runs is noise, and fails nothing. Status 4 means that a rule is \
-undecided, because runs were disturbed, unserved, incomplete or unsafe. For violations and lost leases, a whole \
+undecided, because runs were disturbed, too short, unserved, incomplete or unsafe. For violations and lost leases, a whole \
 number is a count: 'lost > 0'.
 
 Figures: granted exclusion_violations stale_holder_overlaps stale_writes stale_writes_accepted done_twice lost kept_lost renewed \
@@ -61,10 +61,9 @@ pub(crate) struct CompareArgs {
     /// if the difference exceeds both the bound and the noise, and otherwise 4. If the baseline has a failed run, a difference
     /// within the noise is undecided, even if the figure did not rise at all.
     ///
-    /// On a busy machine, five runs in each group can decide a percentile even if all have a *. The groups must have
-    /// alternated, other programs must have been equally busy for both, and no run may have failed. The difference must still be
-    /// significant without the send lag. If the send lag could explain it, the rule is undecided: add five more runs to each
-    /// group. A slowdown that is smaller than the machine's variation can count as noise, and pass.
+    /// Five runs in each group decide on any machine, even if all have a *. The groups must have taken turns, and no run may
+    /// have failed. If the send lag could explain a difference, the rule is undecided: add five more runs to each group. A
+    /// slowdown that is smaller than the machine's variation can count as noise, and pass.
     #[arg(long, value_name = "RULE")]
     pub(super) fail_if: Vec<Threshold>,
     /// Compare runs that differ in these options of the load, such as nodes or rate
@@ -139,7 +138,7 @@ fn compare_runs(
     let metrics = [&Metric::ALL[..], &further].concat();
     let layout = Layout::of(&stdout());
     let text = if args.summary.verbose {
-        format!("{}\n{}", layout.lines(answers(&groups)), compare(&groups, layout))
+        format!("{}\n{}", layout.lines(opening(&groups)), compare(&groups, layout))
     } else {
         brief(&groups, &args.fail_if.iter().map(|rule| *rule.metric()).collect::<Vec<_>>(), layout)
     };

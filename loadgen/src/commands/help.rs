@@ -32,11 +32,16 @@ const RUN: [Brief; 5] = [
     ("max_p99", "Fail if p99 of the acquisitions is over this"),
     OUT,
 ];
-const SUITE: [Brief; 5] = [
-    ("locks", "The locks to compare"),
+const SUITE: [Brief; 4] = [
+    ("locks", "Only these locks, such as leasehold,rslock"),
     ("repeats", "Runs of each lock; speed needs 5"),
-    ("no_mutations", "Skip leasehold with broken rules"),
     ENDPOINTS,
+    OUT,
+];
+const DEMO: [Brief; 4] = [
+    ("skew", "Popularity of the names, such as hot:10%"),
+    ("trace", "Replay this log as the load"),
+    ("duration", "Length of each run's measured part [default: 12s]"),
     OUT,
 ];
 const COMPARE: [Brief; 8] = [
@@ -54,10 +59,12 @@ const COMPARE: [Brief; 8] = [
 pub(super) fn arranged(loadgen: Command) -> Command {
     let of_run = "Example: loadgen run --keys 4 --rate 60 --hold 20ms";
     let of_suite = "Example: loadgen suite --scenario server-crash --locks redis-plain,leasehold";
+    let of_demo = "Example: loadgen demo --rate 200 --keys 1000 --skew hot:10% --hold 30ms";
     let of_compare = "Example: loadgen compare before after --fail-if 'p99 > +10%'";
     let loadgen = [
         ("run", [&LOAD[..], &RUN].concat(), of_run),
         ("suite", [&LOAD[..], &SUITE].concat(), of_suite),
+        ("demo", [&LOAD[..4], &DEMO].concat(), of_demo),
         ("compare", COMPARE.to_vec(), of_compare),
     ]
     .into_iter()
@@ -98,7 +105,10 @@ fn briefly(option: Arg, text: &str) -> Arg {
     if !values.is_empty() {
         in_full = format!("{in_full}\n\nPossible values:\n{}", values.join("\n"));
     }
-    let default = default_of(&option).map(|value| format!(" [default: {value}]")).unwrap_or_default();
+    let default = default_of(&option)
+        .filter(|_| !text.contains("[default"))
+        .map(|value| format!(" [default: {value}]"))
+        .unwrap_or_default();
     option.long_help(in_full).help(format!("{text}{default}")).hide_possible_values(!values.is_empty())
 }
 

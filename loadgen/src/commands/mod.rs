@@ -37,8 +37,8 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show in 80 s what leasehold gains and costs, against plain Redis
-    Demo(demo::DemoArgs),
+    /// Show what you gain and pay against plain Redis, also for your load
+    Demo(Box<demo::DemoArgs>),
     /// Drive one lock, print a summary, and write a report
     Run(Box<run::RunArgs>),
     /// Compare runs, or HdrHistogram files

@@ -27,9 +27,9 @@ macro_rules! exit_status {
 Exit status:
   0  passed
   1  wrong usage, or nothing could run
-  2  too few granted, too slow, servers never used, or clocks too coarse
+  2  too few granted, too slow, or the faults could not show safety
   3  not safe: two holders at once, a stale write accepted, or work done twice
-  4  undecided: interrupted, or the machine was too busy to tell"
+  4  undecided: incomplete, too short, or the machine may explain a miss"
     };
 }
 pub(crate) use exit_status;
@@ -80,7 +80,7 @@ pub(crate) struct CommonArgs {
 }
 
 /// The scenario, and values that replace the scenario's.
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Load (replaces the scenario's values, which replace the defaults)")]
 pub(crate) struct LoadArgs {
     /// A scenario file, or a built-in name (see `loadgen scenarios`). The options of the load replace its values
@@ -109,7 +109,7 @@ pub(crate) struct LoadArgs {
     /// Number of names to lock
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) keys: Option<u32>,
-    /// Popularity of the names: uniform, zipf:S, or hot:SHARE for one popular name
+    /// Popularity of the names: uniform, zipf:S, or hot:10% for one name with that share
     #[arg(long, value_name = "LAW")]
     pub(crate) skew: Option<Skew>,
     /// How many leases each node takes when the run starts, and keeps until its end, beside its other acquisitions
@@ -133,11 +133,11 @@ pub(crate) struct LoadArgs {
     pub(crate) poll: Option<Duration>,
     /// Add this to every round trip between a node and a server, as between zones; at most 400ms. The report gives
     /// the measured round trip
-    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "memory", help_heading = CONDITIONS)]
+    #[arg(long, value_name = "TIME", value_parser = duration, help_heading = CONDITIONS)]
     pub(crate) latency: Option<Duration>,
     /// Processes that share the unpaused nodes, with up to two cores each; at most 128, and one for each node [default:
     /// by the rate and the cores]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=128), conflicts_with = "memory", help_heading = CONDITIONS)]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=128), help_heading = CONDITIONS)]
     pub(crate) processes: Option<u8>,
     /// Spacing of the arrivals
     #[arg(long, value_enum)]
@@ -149,7 +149,7 @@ pub(crate) struct LoadArgs {
     pub(crate) replay: ReplayArgs,
 }
 
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Replay of a log")]
 pub(crate) struct ReplayArgs {
     /// Replay a CSV file, JSON lines, a web server's access log or another log, perhaps in gzip. --hold replaces its holds
@@ -193,7 +193,7 @@ pub(crate) struct ServerArgs {
     #[arg(long, value_enum, value_name = "KIND")]
     pub(crate) servers: Option<Topology>,
     /// Keep the endpoints in memory, without any server
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["latency", "processes"])]
     pub(crate) memory: bool,
 }
 

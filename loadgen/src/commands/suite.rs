@@ -14,11 +14,13 @@ use loadgen_engine::system::process::Interrupts;
 use loadgen_engine::system::was_interrupted;
 use loadgen_record::text::Layout;
 use loadgen_record::{Error, Exit, Run, compact_utc, is_peer};
-use loadgen_report::comparison::{Group, answers, brief, compare};
+use loadgen_report::comparison::{Group, brief, compare, opening};
 use loadgen_report::{write_charts, write_comparison};
 
 use super::options::{CommonArgs, LockParser, ServerArgs, SummaryArgs, exit_status, with_default};
 use crate::commands::series::{in_turn, run_all};
+
+const DEFAULT_LOCKS: [&str; 6] = ["leasehold", "redis-plain", "setnx", "lease", "rslock", "none"];
 
 /// Pauses that are longer than the TTL, which reveal most mutations.
 const PAUSES: &str = r#"
@@ -68,7 +70,7 @@ length = "50ms"
 Examples:
   loadgen suite --scenario gc-pause                                    six locks, then leasehold with broken rules
   loadgen suite --scenario calm --locks leasehold,rslock --repeats 5   five runs of each of two locks
-  loadgen suite --scenario deployment --locks leasehold-no-smoothing,leasehold-no-bucket,leasehold --no-mutations
+  loadgen suite --scenario deployment --locks leasehold-no-smoothing,leasehold-no-bucket,leasehold
                                                                        what the limiter of renewals does for you
 
 With --endpoints the locks use those servers. leasehold with broken rules always runs on servers that loadgen starts.
@@ -79,19 +81,14 @@ find is status 4.
 
 ", exit_status!()))]
 pub(crate) struct SuiteArgs {
-    /// The locks to compare
-    #[arg(
-        long,
-        value_parser = LockParser,
-        value_name = "LOCK",
-        value_delimiter = ',',
-        default_values = ["leasehold", "redis-plain", "setnx", "lease", "rslock", "none"]
-    )]
+    /// Run only these locks [default: leasehold, redis-plain, setnx, lease, rslock, none, and then leasehold with
+    /// broken rules]
+    #[arg(long, value_parser = LockParser, value_name = "LOCK", value_delimiter = ',')]
     locks: Vec<Driver>,
     /// Runs of each lock. A claim about speed needs five
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     repeats: u32,
-    /// Skip leasehold with broken rules, which shows that the checker finds them
+    /// Without --locks: skip leasehold with broken rules, which shows that the checker finds them
     #[arg(long)]
     no_mutations: bool,
     #[command(flatten)]
@@ -103,7 +100,12 @@ pub(crate) struct SuiteArgs {
 pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
     let CommonArgs { load, seed, servers, out, watch } = &args.common;
     loadgen_record::check_writable(out)?;
-    let (locks, scenario) = (distinct(&args.locks)?, load.scenario(watch)?);
+    let locks = if args.locks.is_empty() {
+        DEFAULT_LOCKS.iter().map(|name| name.parse()).collect::<Result<_, _>>()?
+    } else {
+        distinct(&args.locks)?
+    };
+    let scenario = load.scenario(watch)?;
     let plans = locks.iter().map(|lock| load.plan_of(scenario.clone(), servers, *lock, *seed));
     let plans = plans.collect::<Result<Vec<Plan>, _>>()?;
     let watch = watch.start(servers)?;
@@ -122,14 +124,14 @@ pub(super) fn run(args: &SuiteArgs) -> Result<Exit, Error> {
     }
     let complete = outcome.is_ok() && runs.iter().all(|run| run.complete);
     let mut mutated = Vec::new();
-    if !args.no_mutations && !servers.memory && complete && can_start() {
+    if args.locks.is_empty() && !args.no_mutations && !servers.memory && complete && can_start() {
         outcome = runtime.block_on(run_mutations(*seed, &watch, &mut interrupts, &mut mutated));
     }
     let groups = Group::by_lock(&runs);
     let workload = runs.first().map_or_else(String::new, loadgen_report::workload);
     let in_full = |layout: Layout| {
         let (top, first) =
-            (layout.lines(answers(&groups)), layout.line(&format!("The first run: {workload}")));
+            (layout.lines(opening(&groups)), layout.line(&format!("The first run: {workload}")));
         format!(
             "{top}\n{}\n{first}\n\n{}",
             compare(&groups, layout),

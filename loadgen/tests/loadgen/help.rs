@@ -25,11 +25,11 @@ fn help_is_no_error() {
 fn the_short_help_fits_a_screen_and_the_long_one_keeps_the_rest() {
     for (command, first, count, rare) in [
         ("run", "--rate", 12, "--processes"),
-        ("suite", "--rate", 12, "--poll"),
+        ("suite", "--rate", 11, "--no-mutations"),
+        ("demo", "--rate", 8, "--columns"),
         ("compare", "--fail-if", 8, "--sum"),
     ] {
         let [short, long] = ["-h", "--help"].map(|flag| printed(&format!("{command} {flag}")));
-        // The list of a suite's default locks takes a second line in a terminal.
         let lines: usize = short.lines().map(|line| line.chars().count().div_ceil(80).max(1)).sum();
         assert!(lines < 24, "{short}");
         let (mut everyday, all) = (options(&short), options(&long));

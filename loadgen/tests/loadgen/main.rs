@@ -92,7 +92,7 @@ impl Run {
         only_folder(self.results.path())
     }
 
-    /// Checks that the run went as planned. A busy machine may make it invalid, but nothing else may.
+    /// Checks that the run went as planned. A busy machine may disturb it, but nothing else may.
     #[track_caller]
     fn assert_complete(&self) {
         assert!(matches!(self.code, 0 | 2 | 3 | 4), "exit {}: {}", self.code, self.stderr);

@@ -175,7 +175,7 @@ fn a_killed_run_leaves_no_program_even_if_it_is_paused() {
 fn a_suite_compares_a_program_under_its_label() {
     let _machine = crate::machine();
     let script = Script::new(r#""$loadgen" adapter setnx"#);
-    let mut suite = command(&format!("suite {SHORT} --no-mutations"));
+    let mut suite = command(&format!("suite {SHORT}"));
     suite.args(["--locks", &format!("rslock,{}", script.lock())]).arg("--out").arg(script.0.path());
     let output = suite.output().unwrap();
     let table = text(&output.stdout);
@@ -189,7 +189,7 @@ fn a_program_that_is_not_safe_fails_a_suite_beside_leasehold_and_a_peer_does_not
     let _machine = crate::machine();
     let script = Script::new(r#""$loadgen" adapter none"#);
     let suite = |other: &str| {
-        let mut suite = command(&format!("suite {SHORT} --no-mutations"));
+        let mut suite = command(&format!("suite {SHORT}"));
         suite
             .args(["--locks", &format!("leasehold,{other}"), "--out"])
             .arg(script.0.path().join(&other[..4]));

@@ -79,7 +79,8 @@ fn a_suite_drives_its_locks_on_named_servers() {
     let servers = RedisServers::start().unwrap();
     crate::declare_new(&servers);
     let results = tempfile::tempdir().unwrap();
-    let load = "--nodes 3 --rate 50 --keys 2 --hold 20ms --wait 10s --warm-up 0s --duration 1s --cool-down 0s --no-mutations";
+    let load =
+        "--nodes 3 --rate 50 --keys 2 --hold 20ms --wait 10s --warm-up 0s --duration 1s --cool-down 0s";
     let args = format!("suite --locks quorum,setnx {load} --endpoints {}", servers.urls().join(","));
     let suite = command(&args).arg("--out").arg(results.path()).output().unwrap();
     assert!(matches!(suite.status.code(), Some(0 | 4)), "{}", text(&suite.stderr));
@@ -115,7 +116,8 @@ fn all_locks_use_encrypted_servers() {
         .servers()
         .each_ref()
         .map(|server| format!("rediss://127.0.0.1:{}", server.tls_port().unwrap()));
-    let load = "--nodes 3 --rate 50 --keys 2 --hold 20ms --wait 10s --warm-up 0s --duration 1s --cool-down 0s --no-mutations";
+    let load =
+        "--nodes 3 --rate 50 --keys 2 --hold 20ms --wait 10s --warm-up 0s --duration 1s --cool-down 0s";
     let args = format!("suite --verbose --locks quorum,redlock,setnx {load} --endpoints {}", urls.join(","));
     let suite =
         command(&args).env("LEASEHOLD_TLS_CA", roots).arg("--out").arg(files.path()).output().unwrap();
@@ -143,7 +145,8 @@ fn a_self_signed_certificate_serves_each_lock_but_rslock_which_is_named() {
     let servers =
         RedisServers::start_with(ServerOptions { tls: Some(tls), ..ServerOptions::default() }).unwrap();
     crate::declare_new(&servers);
-    let load = "--nodes 3 --rate 50 --keys 2 --hold 20ms --wait 10s --warm-up 0s --duration 1s --cool-down 0s --no-mutations";
+    let load =
+        "--nodes 3 --rate 50 --keys 2 --hold 20ms --wait 10s --warm-up 0s --duration 1s --cool-down 0s";
     for (option, roots) in [("", own.as_os_str()), ("?ssl_cert_reqs=none", "".as_ref())] {
         let url = |server: &Server| format!("rediss://127.0.0.1:{}{option}", server.tls_port().unwrap());
         let urls = servers.servers().each_ref().map(url).join(",");
@@ -167,8 +170,7 @@ fn an_interrupted_suite_reports_the_runs_that_finished() {
     let servers = RedisServers::start().unwrap();
     crate::create_set(&servers);
     let results = tempfile::tempdir().unwrap();
-    let load =
-        "--nodes 3 --rate 50 --keys 2 --hold 20ms --warm-up 0s --duration 1s --cool-down 0s --no-mutations";
+    let load = "--nodes 3 --rate 50 --keys 2 --hold 20ms --warm-up 0s --duration 1s --cool-down 0s";
     let args = format!("suite --locks setnx,quorum {load} --endpoints {}", servers.urls().join(","));
     let mut suite = command(&args);
     suite.arg("--out").arg(results.path()).stderr(Stdio::piped()).stdout(Stdio::piped());

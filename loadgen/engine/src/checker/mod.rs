@@ -36,6 +36,8 @@ use tokens::{TokenFault, TokenOrder};
 
 /// How many names the results list.
 const NAMES_SHOWN: usize = 5;
+/// How many unchecked grants a preview looks at. More would take a core from the lock.
+const PREVIEWED_MAX: usize = 5_000;
 
 /// Checks events as they arrive. At each [`Event::Horizon`], it checks everything up to then in chronological
 /// order, and forgets what no longer matters.
@@ -332,6 +334,18 @@ impl Checker {
         if let Some(late_ns) = grant.acted_late_ns() {
             self.late_act_ns.saturating_record(late_ns);
         }
+    }
+
+    /// The double acquisitions among the grants that have ended, and wait to be checked. The check finds at least as many.
+    pub(crate) fn unchecked_doubles(&self) -> u64 {
+        let (mut names, mut doubles) = (HashMap::new(), 0);
+        for grant in self.pending.values().take(PREVIEWED_MAX) {
+            let checked = || self.names.get(&grant.key).map(|name| name.valid.clone()).unwrap_or_default();
+            let open: &mut OpenRanges = names.entry(grant.key).or_insert_with(checked);
+            doubles +=
+                u64::from(open.add(&Arc::new(*grant), grant.valid_range(), self.machines).longest.is_some());
+        }
+        doubles
     }
 
     /// The findings so far.

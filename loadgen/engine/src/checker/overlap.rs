@@ -9,7 +9,7 @@ use super::history::Machines;
 
 /// The current holders of a name. Ranges that ended before the latest start are dropped, so the memory
 /// depends only on the number of simultaneous holders.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct OpenRanges {
     /// Each with its end, ordered by that and by its id. There is seldom more than one.
     open: Vec<(u64, Arc<GrantRecord>)>,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressState, ProgressStyle};
 use loadgen_record::text::{Layout, ms, per_second, whole};
-use loadgen_record::{Error, Phase, Refusal};
+use loadgen_record::{Error, OutageKind, Phase, Refusal};
 use tokio::time::sleep;
 
 use crate::coordinator::metrics::{Metrics, page};
@@ -24,6 +24,8 @@ const PERIOD: Duration = Duration::from_millis(500);
 const PLAIN_EVERY_NS: u64 = 5_000_000_000;
 /// The period over which the rate of grants is averaged.
 const RATE_OVER_NS: u64 = 5_000_000_000;
+/// From this delay on, the progress says that the checker is behind. Workers report once a second.
+const BEHIND_TOLD_S: u64 = 2;
 
 /// The command line's options for progress and metrics.
 #[derive(Debug)]
@@ -123,6 +125,7 @@ impl<'p> ProgressDisplay<'p> {
         let offered = per_second(self.plan.offered_per_s(since_ns));
         let load = match granted_per_s {
             _ if since_ns < self.plan.load.measured_ns().0 => format!("{offered} offered, warming up"),
+            _ if since_ns > self.plan.load.length_ns() => format!("{offered} offered, the load has ended"),
             Some(granted_per_s) => format!("{offered} offered, {} granted", per_second(granted_per_s)),
             None => format!("{offered} offered"),
         };
@@ -133,18 +136,7 @@ impl<'p> ProgressDisplay<'p> {
             recorder.timeline.latency(Phase::Acquire).p99.map(|us| format!("p99{of} {} ms, ", ms(Some(us))));
         let latency =
             format!("{}{} waiting", p99.unwrap_or_default(), whole(recorder.sum(|worker| worker.waiting)));
-        let faults = recorder.faults_active().into_iter();
-        let faults = faults.map(|(name, targets)| format!("{name}: {}", targets.join(", ")));
-        let faults = faults.collect::<Vec<_>>().join("; ");
-        let found = recorder.safety();
-        let safety = format!(
-            "{} double acquisitions, {} stale-holder overlaps, {} stale writes",
-            whole(found.exclusion_violations.count),
-            whole(found.stale_holder_overlaps.count),
-            whole(found.stale_writes.count)
-        );
-        let faults = if faults.is_empty() { "no fault active".to_owned() } else { faults };
-        [vec![load, latency], refusals, vec![faults, safety]].concat()
+        [vec![load, latency], refusals, vec![faults(recorder), safety(recorder)]].concat()
     }
 
     fn refusals(&self, recorder: &RunRecorder) -> Vec<String> {
@@ -160,6 +152,40 @@ impl<'p> ProgressDisplay<'p> {
             )
         };
         recorder.failed().map(line).collect()
+    }
+}
+
+/// The active faults, and the servers that are out, planned or not.
+fn faults(recorder: &RunRecorder) -> String {
+    let planned =
+        recorder.faults_active().into_iter().map(|(name, targets)| format!("{name}: {}", targets.join(", ")));
+    let outages = recorder.outages_now().map(|(endpoint, kind)| match kind {
+        OutageKind::NoAnswer => format!("endpoint {endpoint} does not answer"),
+        OutageKind::NoVote => format!("endpoint {endpoint} does not vote"),
+    });
+    planned
+        .chain(outages)
+        .reduce(|all, next| format!("{all}; {next}"))
+        .unwrap_or_else(|| "no fault active".to_owned())
+}
+
+/// What the checker has found. While it is far behind, a zero would say more than it knows.
+fn safety(recorder: &RunRecorder) -> String {
+    let (found, behind_s) = (recorder.safety(), recorder.unchecked_ns() / 1_000_000_000);
+    let is_behind = behind_s >= BEHIND_TOLD_S;
+    let unchecked = if is_behind { recorder.checker.unchecked_doubles() } else { 0 };
+    let counts = [
+        (found.exclusion_violations.count + unchecked, "double acquisitions"),
+        (found.stale_holder_overlaps.count, "stale-holder overlaps"),
+        (found.stale_writes.count, "stale writes"),
+    ];
+    let counts = counts.into_iter().filter(|(count, _)| *count > 0 || !is_behind);
+    let counts =
+        counts.map(|(count, what)| format!("{} {what}", whole(count))).collect::<Vec<_>>().join(", ");
+    match (is_behind, counts.is_empty()) {
+        (false, _) => counts,
+        (true, true) => format!("the last {behind_s} s are not checked yet; no violation before"),
+        (true, false) => format!("at least {counts}; the last {behind_s} s are not checked yet"),
     }
 }
 

@@ -43,6 +43,8 @@ pub struct Plan {
     /// The faults. The coordinator injects them, and workers do not know them.
     #[serde(skip)]
     pub faults: Vec<Fault>,
+    /// Whether the run fails if it does not show that the lock is safe.
+    pub must_show_safety: bool,
     /// The length of the longest fault, once the endpoints are known.
     pub longest_fault: Duration,
     pub seed: u64,
@@ -62,7 +64,7 @@ pub struct Route {
 impl Plan {
     /// The plan for a scenario and a lock. The endpoints are not known yet.
     pub fn of(scenario: Scenario, lock: Driver, seed: u64) -> Self {
-        let Scenario { name, load, faults, trace, .. } = scenario;
+        let Scenario { name, speed_only, load, faults, trace, .. } = scenario;
         Self {
             scenario: name,
             lock,
@@ -75,6 +77,7 @@ impl Plan {
             latency: Duration::ZERO,
             namespace: None,
             prefix: String::new(),
+            must_show_safety: !faults.is_empty() && !speed_only,
             faults,
             longest_fault: Duration::ZERO,
             seed,
@@ -171,6 +174,9 @@ impl Plan {
 
     /// The acquisitions per second that are due on this machine's nodes, at a time since the start.
     pub fn offered_per_s(&self, since_ns: u64) -> f64 {
+        if since_ns > self.load.length_ns() {
+            return 0.0;
+        }
         let share = self.nodes().len() as f64 / f64::from(self.load.nodes);
         share * self.load.rate_at(since_ns as f64 / 1e9)
     }

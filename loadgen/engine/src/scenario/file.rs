@@ -29,6 +29,8 @@ struct File {
     #[serde(default)]
     about: String,
     #[serde(default)]
+    speed_only: bool,
+    #[serde(default)]
     load: Option<Spanned<Load>>,
     #[serde(default)]
     fault: Vec<Spanned<Entry>>,
@@ -72,6 +74,7 @@ struct Entry {
     jump: Option<String>,
     #[serde(default, deserialize_with = "delay")]
     delay: Option<Delay>,
+    #[serde(default, deserialize_with = "share")]
     share: Option<f64>,
     bytes_per_s: Option<u64>,
     #[serde(default, deserialize_with = "start")]
@@ -101,6 +104,20 @@ fn delay<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Delay>, D:
         Hold::Uniform(least, most) => Delay::Uniform(least, most),
         Hold::Exponential(mean) => Delay::Exponential(mean),
     }))
+}
+
+/// Parses a share, which is a percentage or a number.
+fn share<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Share {
+        Text(String),
+        Number(f64),
+    }
+    match Share::deserialize(deserializer)? {
+        Share::Text(text) => text::share(&text).map(Some).map_err(serde::de::Error::custom),
+        Share::Number(share) => Ok(Some(share)),
+    }
 }
 
 /// Parses a set, which is a string or a list of numbers.
@@ -156,6 +173,7 @@ impl Scenario {
         Ok(Self {
             name: name.to_owned(),
             about: parsed.about,
+            speed_only: parsed.speed_only,
             load,
             stated: stated.cloned().collect(),
             faults,
@@ -176,7 +194,7 @@ lag = "1s"
 rate = 1.05
 jump = "-5s"
 delay = "20ms"
-share = 0.1
+share = "10%"
 bytes_per_s = 10000
 start = "5s"
 length = "2s"
@@ -291,7 +309,7 @@ impl Entry {
             Kind::HalfOpen => LinkFault::HalfOpen,
             Kind::LoseReply => match needed("share", self.share.take())? {
                 share if share > 0.0 && share <= 1.0 => LinkFault::LoseReply { share },
-                _ => return Err("\"share\" must be over 0 and at most 1".to_owned()),
+                _ => return Err("\"share\" must be over 0 and at most 1, or \"100%\"".to_owned()),
             },
             Kind::Reset => LinkFault::Reset,
             Kind::Throttle => {

@@ -39,6 +39,8 @@ pub struct Scenario {
     pub name: String,
     /// Its purpose, in a sentence.
     pub about: String,
+    /// Whether its faults are there to measure speed, so that a run may pass without showing safety.
+    pub speed_only: bool,
     pub load: Load,
     /// The keys of `[load]` that the file sets.
     stated: BTreeSet<String>,

@@ -259,3 +259,13 @@ fn a_value_of_the_wrong_type_gets_an_example() {
         assert_eq!(Scenario::parse("t", "t", text).unwrap_err().to_string(), expected);
     }
 }
+
+#[test]
+fn a_percentage_is_the_same_share_as_its_number() {
+    let with = |skew: &str, share: &str| {
+        parsed(&format!(
+            "load.skew = \"hot:{skew}\"\nfault = [{{ kind = \"lose-reply\", length = \"1s\", share = {share} }}]"
+        ))
+    };
+    assert_eq!(with("33.3%", "\"10%\""), with("0.333", "0.1"));
+}

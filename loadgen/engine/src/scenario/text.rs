@@ -36,10 +36,7 @@ pub fn rate(text: &str) -> Result<f64, String> {
 
 /// Parses a share such as `99%`.
 pub fn share(text: &str) -> Result<f64, String> {
-    let percent = text.strip_suffix('%').and_then(|digits| digits.trim().parse::<f64>().ok());
-    let percent = percent.filter(|percent| (0.0..=100.0).contains(percent));
-    percent
-        .map(|percent| percent / 100.0)
+    loadgen_record::text::share_of(text)
         .ok_or_else(|| "expected a share from 0% to 100%, such as 99%".to_owned())
 }
 

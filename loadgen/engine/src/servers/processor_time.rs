@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::system::process::processes;
+use crate::system::process::{OtherProcess, processes};
 
 /// The programs that run containers and their health checks, by the start of their names.
 const DOCKER_DAEMONS: [&str; 5] = ["dockerd", "containerd", "fuse-overlayfs", "rootlesskit", "slirp4netns"];
@@ -60,7 +60,15 @@ impl ProcessorTimes {
 
 /// The time that each of Docker's processes has used so far, by process id.
 #[derive(Clone, Debug)]
-pub(crate) struct DockerTimes(BTreeMap<u32, f64>);
+pub(crate) struct DockerTimes(BTreeMap<u32, DockerTime>);
+
+/// In seconds. Both are zero for the proxy of another port.
+#[derive(Clone, Copy, Debug, Default)]
+struct DockerTime {
+    own_s: f64,
+    /// That of children that have ended, such as health checks.
+    children_s: f64,
+}
 
 impl DockerTimes {
     /// Those of the engine, and of the proxies for these ports. `None` if there is no such proxy, unless the servers are
@@ -70,22 +78,43 @@ impl DockerTimes {
             |arguments: &str| ports.iter().any(|port| arguments.contains(&format!("-host-port\0{port}\0")));
         let is_docker =
             |name: &str| name == "docker-proxy" || DOCKER_DAEMONS.iter().any(|start| name.starts_with(start));
-        let mut all = processes(is_docker);
-        all.retain(|process| process.name != "docker-proxy" || is_ours(&process.arguments));
+        let all = processes(is_docker);
+        let time = |process: &OtherProcess| {
+            let is_counted = process.name != "docker-proxy" || is_ours(&process.arguments);
+            let time = DockerTime { own_s: process.cpu_s, children_s: process.children_cpu_s };
+            (process.id, if is_counted { time } else { DockerTime::default() })
+        };
         let is_used = are_containers || all.iter().any(|process| is_ours(&process.arguments));
-        (is_used && !all.is_empty())
-            .then(|| Self(all.iter().map(|process| (process.id, process.cpu_s)).collect()))
+        (is_used && !all.is_empty()).then(|| Self(all.iter().map(time).collect()))
     }
 
     /// What they have used meanwhile, in seconds.
     pub(crate) fn since(&self, before: &Self) -> f64 {
-        self.0.iter().map(|(pid, used_s)| (used_s - before.0.get(pid).unwrap_or(&0.0)).max(0.0)).sum()
+        // A parent gets the time of a child's whole life. For a container or its proxy, most of that was before the run.
+        let counts_children = before.0.keys().all(|pid| self.0.contains_key(pid));
+        let total_s = |time: &DockerTime| time.own_s + if counts_children { time.children_s } else { 0.0 };
+        self.0
+            .iter()
+            .map(|(pid, time)| (total_s(time) - before.0.get(pid).map_or(0.0, total_s)).max(0.0))
+            .sum()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::ProcessorTimes;
+    use super::{DockerTime, DockerTimes, ProcessorTimes};
+
+    #[test]
+    fn the_earlier_time_of_a_proxy_that_has_ended_is_not_the_runs() {
+        let times = |all: &[(u32, f64, f64)]| {
+            DockerTimes(
+                all.iter().map(|&(pid, own_s, children_s)| (pid, DockerTime { own_s, children_s })).collect(),
+            )
+        };
+        let before = times(&[(1, 10.0, 5.0), (2, 600.0, 0.0)]);
+        assert_eq!(times(&[(1, 11.0, 5.5), (2, 602.0, 0.0)]).since(&before), 3.5);
+        assert_eq!(times(&[(1, 11.0, 606.0)]).since(&before), 1.0);
+    }
 
     fn own(times_s: [(u32, f64); 2]) -> ProcessorTimes {
         ProcessorTimes::of_own(times_s.into_iter()).unwrap()

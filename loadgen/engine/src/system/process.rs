@@ -46,8 +46,10 @@ pub(crate) struct OtherProcess {
     pub(crate) name: String,
     /// Each ends with a zero byte.
     pub(crate) arguments: String,
-    /// Its processor time, with that of its children that have ended.
+    /// Its own processor time.
     pub(crate) cpu_s: f64,
+    /// The whole processor time of its children that have ended.
+    pub(crate) children_cpu_s: f64,
 }
 
 /// The processes with one of these names, which the system cuts to 15 bytes.
@@ -56,8 +58,10 @@ pub(crate) fn processes(is_wanted: impl Fn(&str) -> bool) -> Vec<OtherProcess> {
         let file = |name| fs::read_to_string(process.join(name)).ok();
         let id = process.file_name()?.to_str()?.parse().ok()?;
         let name = Some(file("comm")?.trim_end().to_owned()).filter(|name| is_wanted(name))?;
-        let cpu_s = seconds(sum_of_fields(&file("stat")?, 14..=17)?);
-        Some(OtherProcess { id, name, arguments: file("cmdline")?, cpu_s })
+        let stat = file("stat")?;
+        let (cpu_s, children_cpu_s) =
+            (seconds(process_ticks(&stat)?), seconds(sum_of_fields(&stat, 16..=17)?));
+        Some(OtherProcess { id, name, arguments: file("cmdline")?, cpu_s, children_cpu_s })
     };
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| read(&entry.path())).collect()
 }

@@ -33,6 +33,7 @@
 //! | run folders up to 0.1.4 | They lack `leases_lost`, `kept`, `kept_lost` and `renewals.peak_per_100ms`. |
 //! | run folders up to 0.1.6 | They lack `parameters.replay`, `grantable` and `faults_off_plan`. |
 //! | run folders up to 0.1.7 | They lack `parameters.replay.skipped`. |
+//! | run folders up to 0.1.10 | They lack `cut_off` and `bounds.must_show_safety`. |
 
 pub(crate) mod contention;
 pub(crate) mod environment;
@@ -136,7 +137,11 @@ pub struct Run {
     /// The share that a perfect queue would have granted, if that is below `bounds.min_granted`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grantable: Option<f64>,
-    /// How the faults missed their plan, if they therefore could not have exposed a lock.
+    /// The share of acquisitions that planned faults kept from a majority of the lock's servers for their whole wait.
+    /// Missing if there were none, or if everything was granted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut_off: Option<f64>,
+    /// Why the faults could not have exposed a lock, although leases were held during them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub faults_off_plan: Option<String>,
     /// Acquisitions that were not granted, by reason.
@@ -202,6 +207,11 @@ pub struct Outage {
     pub cause: String,
 }
 
+impl Outage {
+    /// The cause if a server has closed its connections. Unlike a late answer, that is never a busy machine's doing.
+    pub const BROKEN: &str = "the connection broke";
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OutageKind {
@@ -254,6 +264,9 @@ pub struct Bounds {
     pub min_granted: f64,
     /// The highest allowed p99 of acquisitions, in microseconds.
     pub max_p99_us: Option<f64>,
+    /// Whether the run fails if its safety is not shown: it has faults, and does not measure only speed.
+    #[serde(default)]
+    pub must_show_safety: bool,
 }
 
 /// The parts from which a shared run was merged.

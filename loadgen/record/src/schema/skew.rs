@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::text::share_of;
+
 /// The popularity of the keys.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Skew {
@@ -16,7 +18,7 @@ pub enum Skew {
 
 /// The text is not a valid skew.
 #[derive(Debug, thiserror::Error)]
-#[error("expected uniform, zipf:S with S from 0 to 10, or hot:SHARE with SHARE from 0 to 1")]
+#[error("expected uniform, zipf:S with S from 0 to 10, or hot:SHARE with a share such as 10% or 0.1")]
 pub struct SkewError;
 
 impl FromStr for Skew {
@@ -30,7 +32,7 @@ impl FromStr for Skew {
         match text.split_once(':') {
             None if text == "uniform" => Ok(Self::Uniform),
             Some(("zipf", exponent)) => Ok(Self::Zipf(number(exponent, 10.0)?)),
-            Some(("hot", share)) => Ok(Self::Hot(number(share, 1.0)?)),
+            Some(("hot", share)) => share_of(share).map_or_else(|| number(share, 1.0), Ok).map(Self::Hot),
             _ => Err(SkewError),
         }
     }

@@ -1,26 +1,14 @@
 //! The verdicts on a run: served, fast, safe. They end every summary, begin every page, and determine the exit
 //! status.
 //!
-//! A run that could not have found a violation says `not shown`, and why:
+//! 1. Counts decide on any machine. A run that has sent its whole load, grants enough and is safe passes, unless it has
+//!    a bound on p99.
+//! 2. A time that the machine may have distorted has a mark: see `validity`. Latency includes every delay, so the machine
+//!    can put a miss in doubt, but not a bound that was met.
+//! 3. A run is undecided if it was incomplete or too short, or if the machine may explain a miss. The machine explains
+//!    nothing if the run itself shows why grants are missing: see `overload`.
 //!
-//! | why | exit status |
-//! |---|---|
-//! | Nothing was granted. | 2, for `served`; also for any lock of a suite |
-//! | The scenario breaks servers or links, and an adapter's lock never used them. | 2, on any machine |
-//! | On several machines, holds lasted at most as long as the error of the clocks. | 2, on any machine |
-//! | A restart took too long for any hold, or no pause outlasted the TTL as planned. | unchanged |
-//! | The run is one shard of several. | unchanged; `loadgen merge` judges the whole |
-//! | No acquisition met a holder, most leases had expired when they were granted, or no lease was held during any of the scenario's faults. | unchanged, because you may have chosen a light load to measure speed |
-//!
-//! Latency includes every delay, so a disturbance can put a miss in doubt, but not a bound that was met:
-//!
-//! | a complete run | with `--max-p99` | without it |
-//! |---|---|---|
-//! | passes | if it was served, and p99 is within the bound | if it was served, other programs used at most 25 % of the processor time, and the lag's p99 is at most 1 ms or a fifth of p99 |
-//! | misses | on a quiet machine, if it was not served, or p99 minus the lag's p99 is over the bound | on a quiet machine with such a lag, if it was not served |
-//!
-//! A run also misses, on any machine, if a perfect queue or the outages of its servers explain why it was not served.
-//! Any other run is undecided. So is one that was interrupted, or has the objection `not_sent` or `trouble`.
+//! `not_shown` tells whether a run could have found a violation.
 
 pub(crate) mod not_shown;
 pub(crate) mod overload;
@@ -30,10 +18,6 @@ use std::process::ExitCode;
 
 use crate::text::{DOUBT, UNDECIDED, counted, decimal, ms, percent, whole};
 use crate::{Doubt, LONGEST_US, Objection, PERCENTILES, Run, title};
-
-/// A run without a bound on latency stands unless its send lag is over this, and over this share of its p99.
-const LAG_HARMLESS_US: f64 = 1_000.0;
-const LAG_HARMLESS_SHARE: f64 = 0.2;
 
 /// How many acquisitions a run should have for a 99th percentile: 1,000, plus a margin for chance.
 pub const SAMPLES_FOR_P99: f64 = 1_200.0;
@@ -76,56 +60,34 @@ pub fn conclusion(run: &Run) -> String {
     match Exit::of(run) {
         Exit::Unsafe => format!("{lock} was not safe."),
         Exit::NotShown | Exit::Usage => format!("The run could not show whether {lock} is safe."),
-        Exit::Undecided if !run.has_whole_load() => undecided("it did not measure its whole load"),
-        Exit::Undecided if run.was_served() && run.bounds.max_p99_us.is_none() => {
-            undecided(&format!("{lock} served the load, but the machine was too busy to judge speed"))
-        }
-        Exit::Undecided | Exit::Missed if run.was_served() && run.acquire_us(0.99).is_none() => {
-            too_short(run)
-        }
+        Exit::Undecided if !run.has_whole_load() => undecided("it was incomplete"),
+        Exit::Undecided if run.is_too_short() => too_short(run),
         // A busy machine delays the servers' answers too, so an outage need not be a server that was down.
         Exit::Undecided if run.servers_with_outages().next().is_some() => undecided(&format!(
             "{lock} {missed} while a server did not answer or vote in time, but the machine may be the cause"
         )),
         Exit::Undecided => undecided(&format!("{lock} {missed}, but the machine may be the cause")),
-        Exit::Missed if run.was_served() => format!("{lock} missed the bound on p99."),
-        Exit::Missed if run.were_servers_down() => {
-            format!("{lock} granted too little, because its servers did not answer or vote.")
-        }
-        Exit::Missed => format!("{lock} granted too little of this load."),
+        Exit::Missed => match run.shortfall() {
+            Some(cause) => format!("{lock} {missed}, because {cause}."),
+            None if run.was_served() => format!("{lock} {missed}."),
+            None => format!("{lock} {missed} of this load."),
+        },
         Exit::Fine if safe(run).passed.is_some() => format!("{lock} passed, and was safe."),
         Exit::Fine => format!("{lock} passed, but this run does not show that it is safe."),
     }
 }
 
 fn too_short(run: &Run) -> String {
-    format!(
-        "The run is too short for its bound on p99, which needs 1,000 acquisitions: {}.",
-        lengthening(run)
-    )
-}
-
-fn lengthening(run: &Run) -> String {
-    if run.parameters.trace.is_empty() {
+    let remedy = if run.parameters.trace.is_empty() {
         format!("use --duration {}s", (SAMPLES_FOR_P99 / run.parameters.rate_per_s).ceil())
     } else {
         "replay more rows".to_owned()
-    }
-}
-
-/// How a run can pass that is undecided only because it has no bound on p99. `None` for any other run.
-pub fn advice_on_bound(run: &Run) -> Option<String> {
-    let lacks_bound = run.bounds.max_p99_us.is_none() && run.has_whole_load() && run.was_served();
-    match run.acquire_us(0.99) {
-        _ if Exit::of(run) != Exit::Undecided || !lacks_bound => None,
-        None => Some(format!(
-            "A bound on p99 would decide, but needs 1,000 acquisitions: {}, and set --max-p99.",
-            lengthening(run)
-        )),
-        // No bound passes a p99 that falls on refusals, or on the longest time that is recorded.
-        Some(us) => {
-            (us < LONGEST_US).then(|| "Set --max-p99: a run that meets it passes on any machine.".to_owned())
+    };
+    match run.bounds.max_p99_us {
+        Some(_) => {
+            format!("The run is too short for its bound on p99, which needs 1,000 acquisitions: {remedy}.")
         }
+        None => "The run is too short: no acquisition was due in it. Use a longer --duration.".to_owned(),
     }
 }
 
@@ -200,7 +162,7 @@ fn safe(run: &Run) -> Verdict {
 }
 
 impl Run {
-    /// The run, with its validity drawn from its objections, and its verdict on safety.
+    /// The run, with the fields that other programs read its verdicts from.
     pub fn judged(mut self) -> Self {
         self.valid = self.invalid_because.is_empty();
         self.safe = safe(&self).passed;
@@ -232,9 +194,16 @@ impl Run {
         self.invalid_codes.is_some() && self.bounds.max_p99_us.zip(times).is_some_and(is_between)
     }
 
-    fn is_spoilt_by_lag(&self) -> bool {
-        let tolerated_us = LAG_HARMLESS_US.max(self.acquire_us(0.99).unwrap_or(0.0) * LAG_HARMLESS_SHARE);
-        self.has(Objection::SentLate) && self.lag_us(0.99).is_none_or(|lag_us| lag_us > tolerated_us)
+    /// Whether it has no acquisition to count, or too few for its bound on p99.
+    fn is_too_short(&self) -> bool {
+        let lacks_p99 = self.bounds.max_p99_us.is_some() && self.acquire_us(0.99).is_none();
+        self.attempted == 0 || (self.was_served() && lacks_p99)
+    }
+
+    /// Whether a busy machine may be why the run granted too little, or too slowly.
+    pub fn may_blame_machine(&self) -> bool {
+        // No machine is so busy that it grants nothing.
+        self.was_busy() && self.granted > 0 && self.shortfall().is_none()
     }
 }
 
@@ -244,7 +213,7 @@ pub enum Exit {
     Fine,
     /// Too few acquisitions were granted, or too slowly.
     Missed,
-    /// The run was interrupted, or so disturbed that it cannot tell.
+    /// The run was incomplete or too short, or the machine may explain a miss.
     Undecided,
     /// The run could not have found the violations that it looks for.
     NotShown,
@@ -254,31 +223,31 @@ pub enum Exit {
 }
 
 impl Exit {
-    /// Safety comes first: a violation is a fact even if the load was not kept, and so is a test that tested nothing.
+    /// A violation is a fact even if the load was not kept, and so is a test that tested nothing.
     pub fn of(run: &Run) -> Self {
-        if safe(run).passed == Some(false) {
-            Self::Unsafe
-        } else if run.complete && Doubt::of(run).is_some_and(|doubt| doubt.fails) {
-            Self::NotShown
-        } else {
-            Self::about_speed(run)
+        match (Self::of_safety(run), Self::about_speed(run)) {
+            (Some(Self::NotShown), Self::Missed) => Self::Missed,
+            (of_safety, about_speed) => of_safety.unwrap_or(about_speed),
         }
     }
 
-    /// A disturbance makes a run slower, never faster. So it can put a miss in doubt, but not a bound that was met.
+    fn of_safety(run: &Run) -> Option<Self> {
+        if safe(run).passed == Some(false) {
+            return Some(Self::Unsafe);
+        }
+        (run.complete && Doubt::of(run)?.fails).then_some(Self::NotShown)
+    }
+
     fn about_speed(run: &Run) -> Self {
-        let (is_bounded, fast) = (run.bounds.max_p99_us.is_some(), fast(run).passed);
-        if run.complete && !run.has(Objection::Trouble) && run.could_not_be_served() {
+        let fast = fast(run).passed;
+        if !run.has(Objection::Trouble) && run.shortfall().is_some() {
+            // An overloaded lock keeps its nodes from sending the whole load.
             Self::Missed
-        } else if !run.has_whole_load() {
+        } else if !run.has_whole_load() || run.is_too_short() {
             Self::Undecided
         } else if !run.was_served() || fast == Some(false) {
-            // No machine is so busy that it grants nothing.
-            let is_excused = run.has(Objection::BusyMachine) || (run.was_busy() && run.granted > 0);
-            if is_excused || (!is_bounded && run.is_spoilt_by_lag()) { Self::Undecided } else { Self::Missed }
-        } else if is_bounded {
-            if fast == Some(true) { Self::Fine } else { Self::Undecided }
-        } else if run.has(Objection::BusyMachine) || run.is_spoilt_by_lag() {
+            if run.may_blame_machine() { Self::Undecided } else { Self::Missed }
+        } else if run.is_close_to_bound() {
             Self::Undecided
         } else {
             Self::Fine
@@ -287,7 +256,7 @@ impl Exit {
 
     /// The worst that these runs say about safety, if it is a failure.
     pub fn about_safety(runs: &[Run]) -> Option<Self> {
-        runs.iter().map(Self::of).filter(|exit| matches!(exit, Self::Unsafe | Self::NotShown)).max()
+        runs.iter().filter_map(Self::of_safety).max()
     }
 
     /// The value of `verdict` in `run.json`.

@@ -1,7 +1,15 @@
 //! Why a run that found no violation has not shown that its lock is safe.
+//!
+//! | why | exit status |
+//! |---|---|
+//! | Nothing was granted. | 2, for `served`; also for any lock of a suite |
+//! | An adapter's lock never used the servers, or holds lasted at most as long as the error of several machines' clocks. | 2 |
+//! | A worker or a fault failed. | 4, because the run is incomplete |
+//! | The run is one shard of several. | unchanged; `loadgen merge` judges the whole |
+//! | No acquisition met a holder, most leases had expired at their grant, or the faults missed the leases. | 2 if `bounds.must_show_safety` is set |
 
 use crate::text::{counted, decimal, whole};
-use crate::{Objection, Run};
+use crate::{Objection, Parameters, Run};
 
 /// Any request for a lock is longer, since it names the lock. A client's pings stay below that for each grant.
 const REQUEST_BYTES_MIN: u64 = 16;
@@ -10,8 +18,7 @@ const REQUEST_BYTES_MIN: u64 = 16;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
     pub reason: String,
-    /// Whether the run fails for it, because it pretends to be a test that it is not. A load that is too light for
-    /// two holders is no pretence: it may be there to measure speed.
+    /// Whether the run fails for it, because it pretends to be a test that it is not.
     pub fails: bool,
 }
 
@@ -19,7 +26,7 @@ impl Doubt {
     /// The gravest doubt about a run.
     pub fn of(run: &Run) -> Option<Self> {
         let passing = |reason| Self { reason, fails: false };
-        let blind = |why| passing(format!("this run could not have found two holders, because {why}"));
+        let blind = |why| format!("this run could not have found two holders, because {why}");
         // The verdict `served` fails such a run.
         let idle = match (run.granted, run.safety.exposure.of) {
             (0, _) if run.ended_in_warm_up() => Some("the run ended in its warm-up"),
@@ -30,15 +37,13 @@ impl Doubt {
         let idle = idle.map(|reason| passing(reason.to_owned()));
         let failing =
             || unused_servers(run).or_else(|| coarse_clocks(run)).map(|reason| Self { reason, fails: true });
-        idle.or_else(failing)
-            .or_else(|| {
-                run.shard
-                    .map(|_| passing("a shard sees only its own holders; use `loadgen merge`".to_owned()))
-            })
-            .or_else(|| expired_leases(run).or_else(|| no_meeting(run)).map(blind))
-            .or_else(|| {
-                idle_faults(run).or_else(|| trouble(run)).or_else(|| run.faults_off_plan.clone()).map(passing)
-            })
+        let shard = || run.shard.map(|_| "a shard sees only its own holders; use `loadgen merge`".to_owned());
+        let too_light = || {
+            let reason = expired_leases(run).or_else(|| no_meeting(run)).map(blind);
+            let reason = reason.or_else(|| idle_faults(run)).or_else(|| run.faults_off_plan.clone())?;
+            Some(Self { reason, fails: run.bounds.must_show_safety && run.has_whole_load() })
+        };
+        idle.or_else(failing).or_else(|| shard().or_else(|| trouble(run)).map(passing)).or_else(too_light)
     }
 }
 
@@ -90,7 +95,13 @@ fn no_meeting(run: &Run) -> Option<String> {
 }
 
 fn idle_faults(run: &Run) -> Option<String> {
-    let has_faults = !(run.parameters.faults.is_empty() && run.parameters.faults_cut_off.is_empty());
-    (has_faults && run.safety.exposure.count == 0)
-        .then(|| "no lease was held during a fault. Use a longer --duration or --hold".to_owned())
+    let Parameters { faults, faults_cut_off, targets_left_out, .. } = &run.parameters;
+    let reason = if !(faults.is_empty() && faults_cut_off.is_empty()) {
+        "no lease was held during a fault. Use a longer --duration or --hold"
+    } else if !targets_left_out.is_empty() {
+        "no fault had a target. Use more --nodes, or change the scenario's targets"
+    } else {
+        return None;
+    };
+    (run.safety.exposure.count == 0).then(|| reason.to_owned())
 }

@@ -1,65 +1,28 @@
 //! Why a run has granted too little.
 
 use crate::text::{counted, ms, per_second, percent};
-use crate::{Parameters, Run, Skew};
+use crate::{Outage, Parameters, Run, Skew};
 
 /// A busy machine does not silence servers for longer.
 const STALL_MS_MAX: u64 = 1_000;
+const MORE_NAMES: &str = "Shorten --hold, or use more --keys.";
 
 /// Explains why a run fell behind, unless its faults do: the leases were held for too much of the time, the servers did
 /// not answer, or the lock was too slow.
 pub fn overload(run: &Run) -> Option<String> {
-    let beyond_any = run.grantable.filter(|_| !run.was_served()).map(|share| {
-        format!(
-            "Even a perfect queue would grant only {}, because names are wanted for more time than there is. Use a \
-             lower {}, a shorter --hold or a longer --wait.",
-            percent(Some(share)),
-            run.parameters.rate_option()
-        )
-    });
-    if !run.parameters.faults.is_empty() || !run.complete {
+    let beyond_any = beyond_any_lock(run);
+    if beyond_any.is_some() || !run.parameters.faults.is_empty() || !run.complete {
         return beyond_any;
     }
     if !run.parameters.trace.is_empty() {
         let advice = "Acquisitions fail if they wait longer than --wait. A --speed above 1 multiplies the load on each name.";
-        return beyond_any
-            .or_else(|| (!run.was_served() && !run.were_servers_down()).then(|| advice.to_owned()));
+        return (!run.was_served() && run.shortfall().is_none()).then(|| advice.to_owned());
     }
-    let Parameters { keys, hold_us, wait_ms, skew, duration_ms, .. } = &run.parameters;
-    let (hold, wait) = (ms(Some(*hold_us as f64)), ms(Some(*wait_ms as f64 * 1e3)));
-    let remedy = "Shorten --hold, or use more --keys.";
-    let popular_per_s = run.offered_per_s * skew.parse::<Skew>().ok()?.largest_share(*keys);
-    let possible_per_s = 1e6 / (*hold_us).max(1) as f64;
-    // With a long wait, such a run grants everything in the end.
-    if popular_per_s >= possible_per_s && run.lock != "none" {
-        let (popular, possible) = (per_second(popular_per_s), per_second(possible_per_s));
-        let outcome = if run.was_served() {
-            "Waits grow for as long as this load lasts"
-        } else {
-            "No lock can serve this load"
-        };
-        return Some(format!(
-            "{outcome}: the most popular name is requested {popular}, and a hold time of {hold} ms allows at most \
-             {possible}. {remedy}"
-        ));
-    }
-    let due = run.offered_per_s * *duration_ms as f64 / 1e3;
-    if run.granted as f64 >= due * run.bounds.min_granted && run.was_served() {
+    let due = run.offered_per_s * run.parameters.duration_ms as f64 / 1e3;
+    if run.attempted == 0 || (run.granted as f64 >= due * run.bounds.min_granted && run.was_served()) {
         return None;
     }
-    let failed = |reason: &str| run.failed.get(reason).copied().unwrap_or(0);
-    let are_most = |count: u64| count > 0 && count >= run.attempted.saturating_sub(run.granted).div_ceil(2);
-    if are_most(failed("held")) && *hold_us >= wait_ms.saturating_mul(1_000) {
-        return Some(format!(
-            "{} gave up while somebody held the lease: leases are held for {hold} ms, and acquisitions wait for {wait} ms. \
-             Raise --wait. {remedy}",
-            counted(failed("held"), "acquisition"),
-        ));
-    }
-    if beyond_any.is_some() {
-        return beyond_any;
-    }
-    if are_most(failed("no_quorum") + failed("unknown")) || run.were_servers_down() {
+    if run.are_most_refusals(&["no_quorum", "unknown"]) || run.were_servers_down() {
         return Some(
             "Servers did not vote in time: they were down, hung or overloaded. The report shows when.".into(),
         );
@@ -72,36 +35,123 @@ pub fn overload(run: &Run) -> Option<String> {
         ""
     };
     // A run that a busy machine has spoilt says nothing about the lock.
-    (!run.is_undecided()).then(|| {
+    (!run.is_undecided() && run.shortfall().is_none()).then(|| {
         format!(
             "The run offered more than this lock sustains here: {granted} of {offered} were granted.{advice}"
         )
     })
 }
 
+/// Says if the load wants its names for more time than any lock could give them, and what to change.
+pub fn beyond_any_lock(run: &Run) -> Option<String> {
+    let is_plain = run.parameters.faults.is_empty() && run.parameters.trace.is_empty() && run.complete;
+    let by_options = is_plain.then(|| popular_name(run).or_else(|| short_wait(run))).flatten();
+    by_options.or_else(|| {
+        let share = run.grantable.filter(|_| !run.was_served())?;
+        Some(format!(
+            "No lock can serve this load: even a perfect queue would grant only {}, because names are wanted for more \
+             time than there is. Use a lower {}, a shorter --hold or a longer --wait.",
+            percent(Some(share)),
+            run.parameters.rate_option()
+        ))
+    })
+}
+
+fn popular_name(run: &Run) -> Option<String> {
+    let Parameters { keys, hold_us, skew, .. } = &run.parameters;
+    let popular_per_s = run.offered_per_s * skew.parse::<Skew>().ok()?.largest_share(*keys);
+    let possible_per_s = 1e6 / (*hold_us).max(1) as f64;
+    // With a long wait, such a run grants everything in the end.
+    let outcome = if run.was_served() {
+        "Waits grow for as long as this load lasts"
+    } else {
+        "No lock can serve this load"
+    };
+    (popular_per_s >= possible_per_s && run.lock != "none").then(|| {
+        format!(
+            "{outcome}: the most popular name is requested {}, and a hold time of {} ms allows at most {}. {MORE_NAMES}",
+            per_second(popular_per_s),
+            ms(Some(*hold_us as f64)),
+            per_second(possible_per_s)
+        )
+    })
+}
+
+fn short_wait(run: &Run) -> Option<String> {
+    let Parameters { hold_us, wait_ms, .. } = run.parameters;
+    (!run.was_served() && run.are_most_refusals(&["held"]) && hold_us >= wait_ms.saturating_mul(1_000)).then(|| {
+        format!(
+            "{} gave up while somebody held the lease: leases are held for {} ms, and acquisitions wait for {} ms. \
+             Raise --wait. {MORE_NAMES}",
+            counted(run.refusals(&["held"]), "acquisition"),
+            ms(Some(hold_us as f64)),
+            ms(Some(wait_ms as f64 * 1e3)),
+        )
+    })
+}
+
 impl Run {
-    /// Whether the load or the servers' outages would have kept any machine from granting enough.
-    pub(super) fn could_not_be_served(&self) -> bool {
-        !self.was_served() && (self.grantable.is_some() || self.were_servers_down())
+    /// What would have kept any machine from granting enough, as it follows the word "because". `None` if the run granted
+    /// enough, or shows no such cause.
+    pub(super) fn shortfall(&self) -> Option<&'static str> {
+        let allowed = self.attempted as f64 * self.refusable_share();
+        let are_too_many = |refusals: u64| refusals as f64 > allowed;
+        let lacks_p99 = self.bounds.max_p99_us.is_some() && self.acquire_us(0.99) == Some(f64::INFINITY);
+        if !self.complete || self.attempted == 0 || (self.was_served() && !lacks_p99) {
+            return None;
+        }
+        let errors = self.failures.causes.iter().filter(|cause| cause.reason == "refused");
+        // An adapter may give a timeout as its error.
+        let errors = errors.filter(|_| self.latency_us.pipe.is_none()).map(|cause| cause.count).max();
+        let forgotten = self.contention.names.iter().filter(|name| name.is_forgotten());
+        let forgotten = forgotten.map(|name| name.not_granted).sum::<u64>().min(self.refusals(&["held"]));
+        if self.were_servers_down() {
+            Some("its servers did not answer or vote")
+        } else if self.cut_off.is_some_and(|share| share > self.refusable_share()) {
+            Some("faults kept nodes from its servers")
+        } else if !self.was_served() && beyond_any_lock(self).is_some() {
+            Some("the names were held for too long")
+        } else if errors.is_some_and(are_too_many) {
+            Some("it failed with errors")
+        } else {
+            are_too_many(forgotten).then_some("another program holds its names")
+        }
+    }
+
+    /// The share of acquisitions that may fail within the run's bounds.
+    fn refusable_share(&self) -> f64 {
+        1.0 - self.bounds.min_granted.max(if self.bounds.max_p99_us.is_some() { 0.99 } else { 0.0 })
+    }
+
+    fn refusals(&self, codes: &[&str]) -> u64 {
+        codes.iter().filter_map(|code| self.failed.get(*code)).sum()
+    }
+
+    fn are_most_refusals(&self, codes: &[&str]) -> bool {
+        self.refusals(codes) >= self.attempted.saturating_sub(self.granted).div_ceil(2).max(1)
     }
 
     /// Whether there was no majority for so long that too many acquisitions gave up.
-    pub(super) fn were_servers_down(&self) -> bool {
+    pub fn were_servers_down(&self) -> bool {
+        let Parameters { wait_ms, duration_ms, .. } = self.parameters;
         let servers = self.servers.as_deref().unwrap_or_default();
         let outages = servers.iter().flat_map(|server| &server.outages);
         let mut changes_ms: Vec<u64> = outages.flat_map(|outage| [outage.start_ms, outage.end_ms]).collect();
         changes_ms.sort_unstable();
-        let (mut since_ms, mut refusing_ms) = (None, 0);
+        let (mut since, mut refusing_ms) = (None, 0);
         for at_ms in changes_ms {
-            let down = servers.iter().filter(|server| {
-                server.outages.iter().any(|outage| (outage.start_ms..outage.end_ms).contains(&at_ms))
+            let current = servers.iter().filter_map(|server| {
+                server.outages.iter().find(|outage| (outage.start_ms..outage.end_ms).contains(&at_ms))
             });
-            if down.count() * 2 > servers.len() {
-                since_ms.get_or_insert(at_ms);
-            } else if let Some(since_ms) = since_ms.take() {
-                refusing_ms += (at_ms - since_ms).saturating_sub(self.parameters.wait_ms.max(STALL_MS_MAX));
+            if current.clone().count() * 2 > servers.len() {
+                let may_be_stall = current.clone().any(|outage| outage.cause != Outage::BROKEN);
+                since.get_or_insert((at_ms, if may_be_stall { STALL_MS_MAX } else { 0 }));
+            } else if let Some((since_ms, stall_ms)) = since.take() {
+                // A wait helps only if the servers come back.
+                let bridged_ms = if at_ms < duration_ms { wait_ms } else { 0 };
+                refusing_ms += (at_ms - since_ms).saturating_sub(bridged_ms.max(stall_ms));
             }
         }
-        refusing_ms as f64 > self.parameters.duration_ms as f64 * (1.0 - self.bounds.min_granted)
+        refusing_ms as f64 > duration_ms as f64 * self.refusable_share()
     }
 }

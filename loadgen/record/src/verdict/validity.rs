@@ -12,10 +12,9 @@
 //!
 //! All percentiles of an interrupted run are marked too, because its slowest acquisitions may be missing.
 //!
-//! With `--endpoints`, other programs make no run invalid, and fail none without a bound. loadgen reads your Redis
-//! servers' processor time from `INFO cpu`, which includes the work for their other clients. It subtracts the time
-//! of local servers from the time of other programs. If the rest is over 25 %, the machine counts as busy: the
-//! percentiles are marked, and a miss is undecided.
+//! With `--endpoints`, `run.json` has no objection `busy_machine`, but marks and verdicts are the same. loadgen reads your
+//! Redis servers' processor time from `INFO cpu`, which includes the work for their other clients. It subtracts the time
+//! of local servers from the time of other programs.
 //!
 //! On a virtual machine, *steal time* counts as that of other programs: a core had work, and the host did not run
 //! it. If it is over 10 % (`usage.steal_share`), the machine counts as busy in the same way.
@@ -168,8 +167,7 @@ impl Run {
         Some(self.acquire_us(quantile)? - self.lag_us(quantile).unwrap_or(0.0))
     }
 
-    /// Whether this percentile of the acquisitions may be used. It may in a valid run. It also may if late sending
-    /// is the only objection, and the delay is at most a tenth of this percentile.
+    /// Whether `valid_percentiles` lists this percentile: there is no objection, or only a send lag of at most a tenth of it.
     pub fn is_valid_at(&self, quantile: f64) -> bool {
         let Some(acquire_us) = self.acquire_us(quantile) else { return false };
         let is_small = |lag_us: f64| lag_us * ACQUIRE_PER_LAG_MIN as f64 <= acquire_us;
@@ -177,10 +175,19 @@ impl Run {
             && (self.valid || self.lag_us(quantile.max(0.99)).is_some_and(is_small))
     }
 
-    /// Whether this percentile of the acquisitions may be the doing of the machine or of an interruption, and not the lock's.
+    /// Whether the machine or an interruption may have distorted this percentile, or would have if the run had it.
+    pub fn is_distorted_at(&self, quantile: f64) -> bool {
+        self.is_distorted() && (self.was_busy() || !self.is_valid_at(quantile))
+    }
+
+    /// The same for any other measured figure.
+    pub fn is_distorted(&self) -> bool {
+        self.unusable_because().is_some() || self.was_busy()
+    }
+
+    /// Whether this percentile is a time, and has a mark.
     pub fn may_be_off_at(&self, quantile: f64) -> bool {
-        let has_time = self.acquire_us(quantile).is_some_and(f64::is_finite);
-        has_time && (!self.is_valid_at(quantile) || self.crowding().is_some())
+        self.acquire_us(quantile).is_some_and(f64::is_finite) && self.is_distorted_at(quantile)
     }
 
     /// Says if the machine or its host was busy, beyond what the objections say.
@@ -216,7 +223,7 @@ pub fn disturbances<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Option<Strin
 
 /// The same without a remedy.
 pub fn disturbing_causes(runs: &[&Run]) -> Option<String> {
-    let disturbed = runs.iter().filter(|run| run.unusable_because().is_some() || run.was_busy()).count();
+    let disturbed = runs.iter().filter(|run| run.is_distorted()).count();
     let which =
         if runs.len() > 1 { format!("in {disturbed} of {} runs, ", runs.len()) } else { String::new() };
     let causes = causes(runs);

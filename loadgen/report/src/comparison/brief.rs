@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use loadgen_record::text::{DOUBT, Layout, NOTHING, REFUSED, counted, listed, percent, seconds, whole};
 
-use super::answer::failed_groups;
 use super::notes::{limitations, token_mark, token_note, without_rows};
 use super::text::{count_change, estimate_note};
 use super::workload::changes;
-use super::{Figure, Group, Metric, Reading, Side, answers, difference_cell, doubt, families, median, pairs};
+use super::{
+    Figure, Group, Metric, Reading, Side, answers, difference_cell, doubt, families, grant_lines, load_line,
+    median, pairs, safety_line,
+};
 use crate::table::{MARK, Table};
 
 /// A screen has 24 lines. The command, its page's path and the prompt need three.
@@ -30,24 +32,28 @@ pub fn brief(groups: &[Group<'_>], asked: &[Metric], layout: Layout) -> String {
 
 /// If the screen `is_crowded`, this leaves out what tells of no fault, and fills its lines.
 fn text(groups: &[Group<'_>], asked: &[Metric], layout: Layout, is_crowded: bool) -> String {
-    let (metrics, zeros) = choose(groups, asked, is_crowded);
+    let (mut metrics, zeros) = choose(groups, asked, is_crowded);
+    let is_filled = is_crowded && layout == Layout::Terminal;
+    // The first lines have that share too.
+    metrics.retain(|metric| !is_filled || metric.name != Metric::GRANTED.name);
     let tables: Vec<Table> = families(groups).iter().flat_map(|family| tables(family, &metrics)).collect();
-    let top = layout.lines(answers(groups).into_iter().chain(failed_groups(groups)));
+    let top = layout.lines(
+        [vec![load_line(groups), safety_line(groups, !is_filled)], grant_lines(groups), answers(groups)]
+            .concat(),
+    );
     let zeros = (!zeros.is_empty()).then(|| format!("No {}.", listed(&zeros).replace(" and ", " or ")));
-    let mut facts: Vec<String> = token_note(groups)
+    let mut remarks: Vec<String> = token_note(groups)
         .into_iter()
         .chain(zeros)
         .chain(estimate_note(groups, &metrics))
         .chain([without_rows(groups), outages(groups), limitations(groups)].concat())
         .chain(differences(groups))
-        .collect();
-    if is_crowded && layout == Layout::Terminal && !facts.is_empty() {
-        facts = vec![facts.join(" ")];
-    }
-    let remarks = facts
-        .into_iter()
         .chain(doubt(groups, tables.iter().any(Table::has_mark)))
-        .chain((!is_crowded).then(|| "--verbose shows all figures.".to_owned()));
+        .chain((!is_crowded).then(|| "--verbose shows all figures.".to_owned()))
+        .collect();
+    if is_filled && !remarks.is_empty() {
+        remarks = vec![remarks.join(" ")];
+    }
     let tables: Vec<String> = tables.iter().map(|table| table.laid_out(layout)).collect();
     format!("{top}{}{}{}", if is_crowded { "" } else { "\n" }, tables.join("\n"), layout.lines(remarks))
 }
@@ -87,7 +93,7 @@ fn choose(groups: &[Group<'_>], asked: &[Metric], is_crowded: bool) -> (Vec<Metr
     let zeros = Metric::ALL
         .iter()
         .filter(|metric| is_zero(metric) && !seen.contains(metric.name) && !is_implied(metric));
-    (rows, zeros.map(|metric| metric.label.to_owned() + mark(metric)).collect())
+    (Metric::in_rows(rows), zeros.map(|metric| metric.label.to_owned() + mark(metric)).collect())
 }
 
 /// As few tables as fit a terminal. Each begins with the baseline.
@@ -112,7 +118,8 @@ fn table(first: &Group<'_>, others: &[&Group<'_>], metrics: &[Metric]) -> Table 
     let mut table = Table::new([run_counts(&groups)].into_iter().chain(names).chain(last));
     for metric in metrics {
         let cells: Vec<String> = groups.iter().map(|group| cell(metric, group)).collect();
-        if cells.iter().all(|cell| cell == NOTHING) {
+        let is_empty = |cell: &String| cell == NOTHING || (cell == REFUSED && SPARE.contains(&metric.name));
+        if cells.iter().all(is_empty) {
             continue;
         }
         let row = [label(metric).to_owned()].into_iter().chain(cells);

@@ -1,7 +1,8 @@
 //! Comparisons for programs: JSON for CI, and CSV for spreadsheets. Both have the same figures.
 //!
-//! The sides of one lock are called A and B. `value` is that of the valid runs, and `invalid_value` that of the
-//! others. `certainty` calls likely and untested differences `undecided`.
+//! The sides of one lock are called A and B. `value` is that of the runs with `valid` in their `run.json`, and
+//! `invalid_value` that of the others. `unaffected` means that there are such others, and the figure has a mark in no run.
+//! `certainty` calls likely and untested differences `undecided`.
 
 use loadgen_record::{stable_title, title};
 use serde_json::{Value, json};
@@ -47,7 +48,9 @@ fn lines<S: Side>(sides: &[S], metrics: &[Metric]) -> Vec<Value> {
             Certainty::Likely | Certainty::Untested => Certainty::Undecided,
             certainty => certainty,
         });
-        let (count, value, sample) = (side.pooled(metric), side.value(metric), side.sample(metric));
+        let (count, sample) = (side.pooled(metric), side.exported(metric));
+        let value = count.as_ref().map_or_else(|| median(&sample.valid), |count| count.rate);
+        let unaffected = sample.invalid_runs > 0 && side.sample(metric).invalid_runs == 0;
         let ((least, most), (invalid_least, invalid_most)) = (ends(&sample.valid), ends(&sample.invalid));
         // JSON has no infinite numbers: they become null.
         json!({
@@ -69,7 +72,7 @@ fn lines<S: Side>(sides: &[S], metrics: &[Metric]) -> Vec<Value> {
             "invalid_value": median(&sample.invalid),
             "invalid_least": invalid_least,
             "invalid_most": invalid_most,
-            "unaffected": sample.unaffected,
+            "unaffected": unaffected,
         })
     };
     (0..sides.len()).flat_map(|at| metrics.iter().map(move |metric| line(at, metric))).collect()

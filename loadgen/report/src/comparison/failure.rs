@@ -16,9 +16,12 @@ pub(crate) enum Kind {
 
 impl Kind {
     pub(super) fn of(run: &Run) -> Option<Self> {
-        if !run.safety.unsafe_because().is_empty() {
-            Some(Self::Unsafe)
-        } else if run.complete && !run.was_served() {
+        if run.safety.unsafe_because().is_empty() { Self::about_grants(run) } else { Some(Self::Unsafe) }
+    }
+
+    /// The same, whether or not the run was safe.
+    pub(super) fn about_grants(run: &Run) -> Option<Self> {
+        if run.complete && !run.was_served() {
             Some(Self::Unserved)
         } else {
             (!run.has_whole_load()).then_some(Self::Incomplete)

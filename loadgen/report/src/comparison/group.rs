@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use loadgen_record::{Count, Doubt, Exit, OutageKind, Run, disturbances, is_peer, main_disturbance, title};
+use loadgen_record::{Count, Doubt, OutageKind, Run, disturbances, is_peer, main_disturbance, title};
 
 use super::failure::{Failure, Kind};
 use super::turns::{Turns, turns};
@@ -98,7 +98,7 @@ impl<'a> Group<'a> {
     }
 
     /// Why it has not shown its lock to be safe: a run fails for a doubt, or all have one.
-    pub(super) fn doubt_about_safety(&self) -> Option<Doubt> {
+    pub(crate) fn doubt_about_safety(&self) -> Option<Doubt> {
         let doubts: Vec<Doubt> = self.runs.iter().filter_map(|run| Doubt::of(run)).collect();
         let all_have_one = doubts.len() == self.runs.len();
         doubts.into_iter().max_by_key(|doubt| doubt.fails).filter(|doubt| doubt.fails || all_have_one)
@@ -119,10 +119,8 @@ impl<'a> Group<'a> {
     /// The runs that stand for a measured figure, and whether it may be off. Runs that were interrupted are left out
     /// if any other remains, and those with a mark if enough others do.
     pub(crate) fn shown_runs(&self, metric: &Metric) -> (Vec<&'a Run>, bool) {
-        let has_mark = |run: &&Run| match metric.figure {
-            Figure::Percentile(quantile) => run.may_be_off_at(quantile),
-            Figure::Measured(_) => run.unusable_because().is_some() || run.was_busy(),
-            Figure::Computed(_) | Figure::Counted(_) => false,
+        let has_mark = |run: &&Run| {
+            metric.quantile().map_or_else(|| is_distorted(run, metric), |at| run.may_be_off_at(at))
         };
         let mut runs = self.runs.clone();
         if runs.iter().any(|run| run.complete) {
@@ -133,6 +131,28 @@ impl<'a> Group<'a> {
         }
         let may_be_off = runs.iter().any(has_mark);
         (runs, may_be_off)
+    }
+
+    /// The values of a figure, with the runs apart that do not count as `is_valid`.
+    fn parted(&self, metric: &Metric, is_valid: impl Fn(&Run) -> bool) -> Sample {
+        let runs = self.runs.iter();
+        match metric.figure {
+            Figure::Counted(_) => Sample { valid_runs: self.runs.len(), ..Sample::default() },
+            Figure::Computed(figure) => {
+                Sample::of(runs.filter_map(|run| figure(run)).map(|value| (true, Some(value))))
+            }
+            Figure::Measured(_) | Figure::Percentile(_) => {
+                Sample::of(runs.map(|run| (is_valid(run), metric.measured_in(run))))
+            }
+        }
+    }
+}
+
+fn is_distorted(run: &Run, metric: &Metric) -> bool {
+    match metric.figure {
+        Figure::Percentile(quantile) => run.is_distorted_at(quantile),
+        Figure::Measured(_) => run.is_distorted(),
+        Figure::Computed(_) | Figure::Counted(_) => false,
     }
 }
 
@@ -154,43 +174,34 @@ impl Side for Group<'_> {
     }
 
     fn sample(&self, metric: &Metric) -> Sample {
-        let (runs, is_valid) = (self.runs.iter(), |run: &Run| run.unusable_because().is_none());
-        match metric.figure {
-            Figure::Counted(_) => Sample { valid_runs: self.runs.len(), ..Sample::default() },
-            Figure::Computed(figure) => {
-                Sample::of(runs.filter_map(|run| figure(run)).map(|value| (true, Some(value))))
-            }
-            Figure::Measured(figure) => Sample::of(runs.map(|run| (is_valid(run), figure(run)))),
-            Figure::Percentile(quantile) => {
-                let sample = Sample::of(runs.map(|run| (is_valid(run), run.acquire_us(quantile))));
-                let is_usable = |run: &&Run| is_valid(run) || run.is_valid_at(quantile);
-                let unaffected = sample.invalid_runs > 0 && self.runs.iter().all(is_usable);
-                Sample { unaffected, ..sample }
-            }
-        }
+        self.parted(metric, |run| !is_distorted(run, metric))
+    }
+
+    fn exported(&self, metric: &Metric) -> Sample {
+        self.parted(metric, |run| run.unusable_because().is_none())
     }
 
     fn reading(&self, metric: &Metric) -> Reading {
         let (runs, may_be_off) = self.shown_runs(metric);
-        let values = match metric.figure {
-            Figure::Percentile(quantile) => runs.iter().map(|run| run.acquire_us(quantile)).collect(),
-            Figure::Measured(figure) => runs.iter().map(|run| figure(run)).collect(),
-            Figure::Computed(_) | Figure::Counted(_) => Some(self.sample(metric).valid),
+        let values = if metric.is_measured() {
+            runs.iter().map(|run| metric.measured_in(run)).collect()
+        } else {
+            Some(self.sample(metric).valid)
         };
         Reading { values: values.unwrap_or_default(), may_be_off }
     }
 
     fn turns_with(&self, other: &Self, metric: &Metric) -> Option<[Turns; 2]> {
-        let is_short = |side: &&Self| side.sample(metric).valid_runs < RUNS_MIN || side.is_undecided();
-        turns([self, other], metric.quantile().filter(|_| [self, other].iter().any(is_short))?)
+        let is_short = [self, other].iter().any(|side| side.sample(metric).valid_runs < RUNS_MIN);
+        is_short.then(|| turns([self, other], metric))?
     }
 
     fn can_take_turns(&self) -> bool {
-        self.runs.iter().all(|run| run.usage.others_share.is_some())
+        true
     }
 
     fn has_faults(&self) -> bool {
-        self.runs.iter().any(|run| !run.parameters.faults.is_empty())
+        self.runs.iter().any(|run| !run.parameters.faults.is_empty() || run.were_servers_down())
     }
 
     fn rate_option(&self) -> &'static str {
@@ -200,9 +211,11 @@ impl Side for Group<'_> {
     fn limits(&self, metric: &Metric) -> [Option<f64>; 2] {
         let Some(quantile) = metric.quantile() else { return [self.value(metric); 2] };
         let whole = || self.runs.iter().filter(|run| run.has_whole_load());
-        let least = whole().filter(|run| !run.was_busy()).map(|run| run.without_lag_us(quantile));
+        let is_refused = |run: &Run| run.acquire_us(quantile) == Some(f64::INFINITY);
+        let is_its_own = |run: &Run| !run.was_busy() || (is_refused(run) && !run.may_blame_machine());
+        let least = whole().filter(|run| is_its_own(run)).map(|run| run.without_lag_us(quantile));
         // Disturbed runs of a lock that is not safe must not open a gate that was closed to them.
-        let most = whole().filter(|run| !self.is_unsafe() || run.is_valid_at(quantile));
+        let most = whole().filter(|run| !self.is_unsafe() || !run.is_distorted_at(quantile));
         let most = most.map(|run| run.acquire_us(quantile));
         let [least, most] =
             [least.collect::<Option<Vec<_>>>(), most.collect()].map(|values| median(&values?));
@@ -226,10 +239,6 @@ impl Side for Group<'_> {
 
     fn untested_because(&self) -> Option<String> {
         self.runs.iter().filter_map(|run| Doubt::of(run)).find(|doubt| doubt.fails).map(|doubt| doubt.reason)
-    }
-
-    fn is_undecided(&self) -> bool {
-        self.runs.iter().all(|run| Exit::of(run) == Exit::Undecided)
     }
 
     fn failures(&self, _: &Metric) -> Vec<Failure> {

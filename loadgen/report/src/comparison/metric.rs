@@ -49,7 +49,7 @@ pub enum Figure {
     Percentile(f64),
     /// Another measured value. `None` if a run has too few samples.
     Measured(fn(&Run) -> Option<f64>),
-    /// A value that needs no punctual arrivals, so that invalid runs count too.
+    /// A value that needs no punctual arrivals, so that it never has a mark.
     Computed(fn(&Run) -> Option<f64>),
     /// A count. `None` if it does not apply to the lock. For several runs, the sum counts.
     Counted(fn(&Run) -> Option<Count>),
@@ -191,6 +191,22 @@ impl Metric {
     /// Whether the machine can disturb it.
     pub(crate) const fn is_measured(&self) -> bool {
         matches!(self.figure, Figure::Percentile(_) | Figure::Measured(_))
+    }
+
+    /// The value of a measured figure in one run. `None` if it has too few samples, or the figure is not measured.
+    pub(super) fn measured_in(&self, run: &Run) -> Option<f64> {
+        match self.figure {
+            Figure::Percentile(quantile) => run.acquire_us(quantile),
+            Figure::Measured(figure) => figure(run),
+            Figure::Computed(_) | Figure::Counted(_) => None,
+        }
+    }
+
+    /// These figures in the order of a table's rows: safety, grants, and then the others as they are.
+    pub(super) fn in_rows(metrics: impl IntoIterator<Item = Self>) -> Vec<Self> {
+        let mut rows = Vec::from_iter(metrics);
+        rows.sort_by_key(|metric| (!metric.is_violation(), !matches!(metric.figure, Figure::Counted(_))));
+        rows
     }
 
     /// Whether a single one is a fault of the lock, and never noise.

@@ -1,7 +1,7 @@
 //! Compares groups of runs, or of HDR files, and finds the differences in speed that are more than noise.
 //!
 //! Counts are summed over all runs of a group, and measured values are medians. People get one [`Reading`] of each,
-//! which is marked if it may be off. Programs get a [`Sample`], which has the valid and the invalid runs apart.
+//! which is marked if it may be off. Rules get a [`Sample`], which has the runs with and without a mark apart.
 //!
 //! - `group`, `files`: the two kinds of sides. `workload`: whether runs can be compared.
 //! - `metric`: the figures. `statistics`: whether a difference is more than noise. `threshold`: `--fail-if`.
@@ -24,8 +24,8 @@ mod threshold;
 mod turns;
 mod workload;
 
-pub use answer::answers;
-pub(crate) use answer::failed_groups;
+pub use answer::{answers, opening};
+pub(crate) use answer::{grant_lines, load_line, safety_line};
 pub use brief::brief;
 pub use doubt::{Marks, doubt};
 pub use export::{csv, json};
@@ -62,20 +62,25 @@ pub trait Side: Sized {
     /// The values of a measured figure.
     fn sample(&self, metric: &Metric) -> Sample;
 
+    /// The same for JSON and CSV, which part the runs by the field `valid` of their files.
+    fn exported(&self, metric: &Metric) -> Sample {
+        self.sample(metric)
+    }
+
     /// The values that people are shown.
     fn reading(&self, metric: &Metric) -> Reading;
 
-    /// All runs of both sides, if too few are valid, but they took turns and were disturbed alike.
+    /// All runs of both sides, if too few have no mark, but they took turns.
     fn turns_with(&self, _other: &Self, _metric: &Metric) -> Option<[Turns; 2]> {
         None
     }
 
-    /// Whether its runs tell enough about the machine to decide by turns.
+    /// Whether it tells when its runs took place.
     fn can_take_turns(&self) -> bool {
         false
     }
 
-    /// Whether faults were planned, which may explain refusals.
+    /// Whether faults were planned, or servers were down. A lower rate does not help against those.
     fn has_faults(&self) -> bool {
         false
     }
@@ -106,11 +111,6 @@ pub trait Side: Sized {
         None
     }
 
-    /// Whether that is the verdict of every run.
-    fn is_undecided(&self) -> bool {
-        false
-    }
-
     /// How runs went wrong, as far as that matters to this figure.
     fn failures(&self, metric: &Metric) -> Vec<Failure>;
 
@@ -124,7 +124,7 @@ pub trait Side: Sized {
         false
     }
 
-    /// The rate of a count, or the median of a measured figure in the valid runs.
+    /// The rate of a count, or the median of a measured figure in the runs without a mark.
     fn value(&self, metric: &Metric) -> Option<f64> {
         match metric.figure {
             Figure::Counted(_) => self.pooled(metric)?.rate,
@@ -145,14 +145,12 @@ pub struct Reading {
 /// The values of one figure in several runs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sample {
-    /// Those of the valid runs. Empty if one has no value, because a median over the others would be misleading.
+    /// Those of the runs without a mark. Empty if one has no value, because a median over the others would be misleading.
     pub(crate) valid: Vec<f64>,
     pub(crate) valid_runs: usize,
-    /// Those of the invalid and interrupted runs that have one.
+    /// Those of the other runs that have one.
     pub(crate) invalid: Vec<f64>,
     pub(crate) invalid_runs: usize,
-    /// Whether there are invalid runs, and what made them so does not matter to this figure.
-    pub(crate) unaffected: bool,
 }
 
 impl Sample {
@@ -164,7 +162,6 @@ impl Sample {
             invalid_runs: invalid.len(),
             valid: valid.into_iter().map(|(_, value)| value).collect::<Option<_>>().unwrap_or_default(),
             invalid: invalid.into_iter().filter_map(|(_, value)| value).collect(),
-            unaffected: false,
         }
     }
 }
@@ -200,10 +197,10 @@ fn families<S: Side>(sides: &[S]) -> Vec<Vec<&S>> {
     heads.map(family).collect()
 }
 
-/// The values that decide about a difference: those of the valid runs, or of all that took turns.
+/// The values that decide about a difference: those of the runs without a mark, or of all that took turns.
 fn deciding<S: Side>(metric: &Metric, a: &S, b: &S) -> [Vec<f64>; 2] {
     let valid = || [a, b].map(|side| side.sample(metric).valid);
-    a.turns_with(b, metric).map_or_else(valid, |both| both.map(|turns| turns.times_us))
+    a.turns_with(b, metric).map_or_else(valid, |both| both.map(|turns| turns.values))
 }
 
 /// The relative change from `a` to `b` in those values. `None` if either has no value above zero, if both refused
@@ -223,7 +220,7 @@ fn estimate<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
         let (before, after) = a.value(metric).zip(b.value(metric))?;
         Some(if before == after { 0.0 } else { after / before - 1.0 })
     };
-    // Without a valid run, no rule decides, and people still want to see the difference.
+    // If all runs have a mark, no rule decides, and people still want to see the difference.
     let of_marked_runs = || {
         let [a, b] = [a, b].map(|side| logs(&side.reading(metric).values, 1.0, true));
         shift(&a, &b).map(f64::exp_m1)
@@ -251,8 +248,8 @@ fn test_runs<S: Side>(metric: &Metric, a: &S, b: &S, factor: f64, above: bool) -
     let test = |a: &[f64], b: &[f64]| rise(&logs(a, factor, above), &logs(b, 1.0, above));
     if let Some([a, b]) = a.turns_with(b, metric) {
         let beyond_lag =
-            if above { test(&a.times_us, &b.without_lag_us) } else { test(&a.without_lag_us, &b.times_us) };
-        return match (test(&a.times_us, &b.times_us), beyond_lag) {
+            if above { test(&a.values, &b.without_lag) } else { test(&a.without_lag, &b.values) };
+        return match (test(&a.values, &b.values), beyond_lag) {
             (Certainty::Noise, _) => Certainty::Noise,
             (_, Certainty::Noise) => Certainty::Undecided,
             _ => Certainty::Likely,
@@ -260,7 +257,7 @@ fn test_runs<S: Side>(metric: &Metric, a: &S, b: &S, factor: f64, above: bool) -
     }
     let [of_a, of_b] = deciding(metric, a, b);
     match test(&of_a, &of_b) {
-        _ if of_a.is_empty() || of_b.is_empty() || are_undecided(metric, a, b) => Certainty::Undecided,
+        _ if of_a.is_empty() || of_b.is_empty() => Certainty::Undecided,
         Certainty::Shown if a.reading(metric).may_be_off || b.reading(metric).may_be_off => Certainty::Likely,
         certainty => certainty,
     }
@@ -269,11 +266,6 @@ fn test_runs<S: Side>(metric: &Metric, a: &S, b: &S, factor: f64, above: bool) -
 /// That decision, in the direction of the change.
 pub(crate) fn certainty<S: Side>(metric: &Metric, a: &S, b: &S) -> Certainty {
     decide(metric, a, b, 1.0, estimate(metric, a, b).is_none_or(|change| change >= 0.0))
-}
-
-/// Counts hold on any machine.
-fn are_undecided<S: Side>(metric: &Metric, a: &S, b: &S) -> bool {
-    metric.is_measured() && a.is_undecided() && b.is_undecided()
 }
 
 /// Logarithms, because the ratio of values matters. An acquisition that was not granted is slower than any other.

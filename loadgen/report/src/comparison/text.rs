@@ -13,7 +13,7 @@ use crate::table::{MARK, Table};
 /// Explains the words in the column of differences.
 const LEGEND: &str = "A difference is \"noise\" if the runs of one side vary as much, and otherwise \"likely\". It is \
     \"shown\" if five undisturbed runs a side leave no doubt.";
-const ESTIMATE: &str = "A difference is the median over pairs of usable runs, not a ratio of two cells.";
+const ESTIMATE: &str = "A difference is the median over pairs of runs, not a ratio of two cells.";
 /// Rounding to three digits moves the ratio of two cells as much.
 const UNNOTICED_GAP: f64 = 0.01;
 
@@ -100,8 +100,8 @@ pub(crate) fn figures(groups: &[Group<'_>], verbose: bool) -> Table {
     };
     let head = row("sum, or median (least to most)".to_owned(), &heading, &|_, _| "difference".to_owned());
     let mut table = Table::new(head);
-    for metric in &Metric::ALL {
-        if groups.iter().any(|group| group.pooled(metric).is_some()) {
+    for metric in &Metric::in_rows(Metric::ALL) {
+        if groups.iter().any(|group| group.pooled(metric).is_some_and(|count| count.of > 0)) {
             let cell =
                 |group: &Group<'_>| count_cell(metric, group.pooled(metric)) + token_mark(metric, group);
             table.row(row(metric.label.to_owned(), &cell, &|a, b| count_change(metric, a, b)));

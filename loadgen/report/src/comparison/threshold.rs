@@ -1,20 +1,21 @@
 //! The rules of `--fail-if`.
 //!
-//! Rules about a measured figure use only valid runs. Percentiles have two exceptions: an upper bound, and a change
-//! between runs that took turns.
+//! Rules about a measured figure use only the runs in which it has no mark. There are two exceptions: an upper bound on a
+//! percentile, and a change between runs that took turns.
 //!
 //! A change beyond its rule's bound fails, unless the comparison calls it noise or undecided. A side with a failed run
 //! passes no rule about the change of a measured figure. Against such a baseline, it takes more than noise to pass.
 //!
-//! | valid runs on each side | equal setups fail the rule |
+//! | such runs on each side | equal setups fail the rule |
 //! |---|---|
 //! | four or more | in about 1 of 25 comparisons at most |
 //! | three | in about 1 of 20 at most |
 //! | two | in about 1 of 6 at most |
 //! | one | whenever they differ by more than the rule allows |
 //!
-//! Each check gives one line with its outcome, whose figure is that of the table. A rule also fails if its figure has too
-//! few samples, or is unbounded on both sides. A rule about violations fails for a run that is "not shown" with status 2.
+//! Each check gives one line with its outcome, whose figure is that of the table. A rule about a percentile with too few
+//! samples is undecided. A rule fails if its figure is unknown, or unbounded on both sides. A rule about violations fails
+//! for a run that is "not shown" with status 2.
 
 use std::fmt;
 use std::str::FromStr;
@@ -26,8 +27,8 @@ use super::metric::{Unit, UnknownMetric};
 use super::statistics::share_rose;
 use super::text::count_change;
 use super::{
-    Certainty, Metric, Side, apparent_change, are_undecided, certainty, changed, decide, estimate, failure,
-    median, shown_value,
+    Certainty, Metric, Side, apparent_change, certainty, changed, decide, estimate, failure, median,
+    shown_value,
 };
 
 /// A `--fail-if` condition.
@@ -70,7 +71,7 @@ impl fmt::Display for Passed {
 pub enum Missed {
     #[error("MISSED: {0}")]
     Failed(String),
-    /// The runs were too disturbed to tell.
+    /// The runs were too short or too disturbed to tell.
     #[error("{UNDECIDED}: {0}")]
     Unknown(String),
 }
@@ -155,7 +156,7 @@ impl Threshold {
         matches!(self.bound, Bound::Change(_))
     }
 
-    /// Checks the rule. A change within the noise never misses it. A value without enough samples always does.
+    /// Checks the rule. A change within the noise never misses it. A value without enough samples never meets it.
     pub fn check<S: Side>(&self, first: &S, side: &S) -> Result<Passed, Missed> {
         let passed = match self.bound {
             Bound::Count(bound) => {
@@ -216,7 +217,7 @@ impl Threshold {
             return String::new();
         };
         if from != to && apparent_change(metric, first, side).map(changed) != Some(changed(change)) {
-            return " in the median over pairs of usable runs".to_owned();
+            return " in the median over pairs of runs".to_owned();
         }
         // The table has the difference of two shares in points.
         let points = side.pooled(metric).map(|_| count_change(metric, first, side));
@@ -254,7 +255,6 @@ impl Threshold {
                 self.metric.show(deciding)
             ),
         };
-        let sample = side.sample(&self.metric);
         if let (true, [least, Some(most)]) =
             (self.above && self.metric.quantile().is_some(), side.limits(&self.metric))
         {
@@ -265,16 +265,14 @@ impl Threshold {
             let because = because.unwrap_or_else(|| "the send lag may be the cause".to_owned());
             return Err(Missed::Unknown(format!("{}, but {because}", has(most))));
         }
-        // A delay that is small against a percentile does not change which side of a value it is on.
-        let unaffected = median(&sample.invalid).filter(|_| sample.unaffected && sample.valid_runs == 0);
-        let value = unaffected.map_or_else(|| self.value(side), Ok)?;
+        let value = self.value(side)?;
         outcome(is_beyond(value), has(value))
     }
 
-    /// The side's value in its valid runs.
+    /// The side's value in its runs without a mark.
     fn value(&self, side: &impl Side) -> Result<f64, Missed> {
         let sample = side.sample(&self.metric);
-        if sample.valid_runs == 0 && sample.invalid_runs > 0 {
+        if sample.valid_runs == 0 && !sample.invalid.is_empty() {
             let (name, because) = (side.name(), side.disturbances());
             return Err(Missed::Unknown(format!("{self}: all runs of {name} were disturbed: {because}")));
         }
@@ -283,6 +281,11 @@ impl Threshold {
 
     fn no_value(&self, side: &impl Side) -> Missed {
         let name = side.name();
+        if self.metric.quantile().is_some() {
+            return Missed::Unknown(format!(
+                "{self}: {name} has too few samples for this figure; record longer runs"
+            ));
+        }
         Missed::Failed(format!(
             "{self}: {name} has no value for this figure: too few acquisitions, or an older version"
         ))
@@ -291,17 +294,12 @@ impl Threshold {
     /// The values of both sides in the runs that decide.
     fn values<S: Side>(&self, first: &S, side: &S) -> Result<[f64; 2], Missed> {
         let by_turns =
-            first.turns_with(side, &self.metric).map(|both| both.map(|turns| median(&turns.times_us)));
+            first.turns_with(side, &self.metric).map(|both| both.map(|turns| median(&turns.values)));
         match (by_turns, self.value(first), self.value(side)) {
             (Some([Some(before), Some(after)]), ..) => Ok([before, after]),
             (_, _, Err(unknown @ Missed::Unknown(_))) | (_, Err(unknown), _) | (_, _, Err(unknown)) => {
                 Err(unknown)
             }
-            _ if are_undecided(&self.metric, first, side) => Err(Missed::Unknown(format!(
-                "{self}: so are all runs of {} and its baseline; a quiet machine or a lower {} would tell more",
-                side.name(),
-                side.rate_option()
-            ))),
             (_, Ok(before), Ok(after)) => Ok([before, after]),
         }
     }
@@ -310,9 +308,14 @@ impl Threshold {
     fn change<S: Side>(&self, first: &S, side: &S) -> Result<f64, Missed> {
         let [before, after] = self.values(first, side)?;
         if before.is_infinite() && after.is_infinite() {
-            let (name, rate) = (side.name(), side.rate_option());
+            let remedy = if side.has_faults() {
+                "compare the counts".to_owned()
+            } else {
+                format!("lower {}", side.rate_option())
+            };
             return Err(Missed::Failed(format!(
-                "{self}: {name} and its baseline both refused too much to have this figure; lower {rate}"
+                "{self}: {} and its baseline both refused too much to have this figure; {remedy}",
+                side.name()
             )));
         }
         estimate(&self.metric, first, side).ok_or_else(|| self.no_value(side))

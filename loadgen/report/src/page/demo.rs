@@ -18,10 +18,12 @@ const STALE_WRITES: &str = "A late write comes from a former holder, after the n
 
 /// All that the demo has shown.
 pub struct Demo<'a> {
+    /// The load, if all acts have the same.
+    pub load: Option<String>,
     /// What a user gains and pays.
     pub balance: Table,
-    /// Why figures of that table have a mark.
-    pub doubt: Option<String>,
+    /// What that table cannot tell, and why its figures have a mark.
+    pub notes: Vec<String>,
     /// An introduction, and what other locks can do.
     pub other_ways: &'a [&'a str],
     pub acts: Vec<Act<'a>>,
@@ -61,7 +63,7 @@ pub fn write_demo(demo: &Demo<'_>, file: &Path) -> Result<(), Error> {
             p.answer { (act.conclusion) }
             @for paragraph in &act.story { p { (paragraph) } }
             (act.table.html())
-            (figure)
+            @if has_chart(act) { (figure) }
             (reports(act, &saved, file))
         });
     }
@@ -72,9 +74,10 @@ pub fn write_demo(demo: &Demo<'_>, file: &Path) -> Result<(), Error> {
         header {
             p.over { "loadgen demo" }
             h1 { (title) }
+            @if let Some(load) = &demo.load { p.load { (load) } }
             @for act in &demo.acts { (banners(&act.groups)) }
             (demo.balance.html())
-            (remark(demo.doubt.clone()))
+            @for note in &demo.notes { (remark(Some(note.clone()))) }
             @if let Some((introduction, ways)) = demo.other_ways.split_first() {
                 p { (introduction) }
                 ul { @for way in ways { li { (way) } } }
@@ -84,6 +87,14 @@ pub fn write_demo(demo: &Demo<'_>, file: &Path) -> Result<(), Error> {
         @for section in sections { (section) }
     };
     write(file, &page(title, &body, &Value::Object(charts)))
+}
+
+/// Whether the act's chart has anything to show.
+fn has_chart(act: &Act<'_>) -> bool {
+    act.groups.iter().flat_map(|group| &group.runs).any(|run| match act.chart {
+        ActChart::StaleWrites => run.safety.stale_writes_accepted.count > 0,
+        ActChart::Grants | ActChart::Percentiles => run.granted > 0,
+    })
 }
 
 /// The data of an act's chart, and its place on the page under this key.

@@ -21,7 +21,8 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value;
 
 use crate::comparison::{
-    FileGroup, Group, Side, answers, doubt, failed_groups, figures, notes, sentences, verdict_lines,
+    FileGroup, Group, Side, answers, doubt, figures, grant_lines, load_line, notes, safety_line, sentences,
+    verdict_lines,
 };
 use crate::summary::{
     INTERRUPTED, doubt_about_times, facts, failures, latencies, names, remarks, safety, stages,
@@ -76,7 +77,7 @@ pub fn save_run(record: &mut Record, results: &Path) -> Result<PathBuf, Error> {
 /// The page of one run.
 pub(super) fn run_page(record: &Record) -> String {
     let run = &record.run;
-    let (failures, names) = (failures(run), names(run));
+    let (failures, names, safety) = (failures(run), names(run), safety(run));
     let title = format!("{}, {}", title(&run.lock), load_name(run));
     let exit = Exit::of(run);
     let body = html! {
@@ -95,7 +96,7 @@ pub(super) fn run_page(record: &Record) -> String {
         @if !run.stages.is_empty() { h2 { "Stages" } (stages(run).html()) }
         @if has_course(run) {
             h2 { "Over time" }
-            div.chart data-chart="time" {}
+            @if run.granted > 0 { div.chart data-chart="time" {} }
             div.chart data-chart="rate" {}
             p.note { (gap(&[record])) }
             @if run.renewals.attempted > 0 { div.chart data-chart="renewals" {} }
@@ -103,13 +104,11 @@ pub(super) fn run_page(record: &Record) -> String {
         @if !failures.rows.is_empty() { h2 { "Not granted" } (failures.html()) }
         @if !names.rows.is_empty() { h2 { "Names in demand" } (names.html()) }
         h2 { "Latency" }
-        div.chart data-chart="percentiles" {}
+        @if run.granted > 0 { div.chart data-chart="percentiles" {} }
         (latencies(run).html())
         p.note { "Latency counts from the time an acquisition was due, and one that was not granted is slower than all others. The part before its node sent it is \"sent late\": a paused node sends late. A percentile needs ten samples beyond it." }
         @if run.latency_us.perfect_queue.is_some() { p.note { (PERFECT_QUEUE) } }
-        h2 { "Safety" }
-        (safety(run).html())
-        p.note { (UPPER_BOUND) }
+        @if !safety.rows.is_empty() { h2 { "Safety" } (safety.html()) p.note { (UPPER_BOUND) } }
         (lifelines(record))
         @if !record.faults.is_empty() { h2 { "Faults" } (fault_list(record)) }
         h2 { "More" }
@@ -155,17 +154,13 @@ fn remark(doubt: Option<String>) -> Markup {
     html! { @if let Some(doubt) = doubt { p.doubt { (doubt) } } }
 }
 
-/// The first lines of a comparison of runs. Speed comes second if a lock was not safe.
+/// The first lines of a comparison of runs: the load, safety, grants and times.
 pub(crate) fn lead(groups: &[Group<'_>]) -> Markup {
-    let failed = failed_groups(groups).unwrap_or_default();
     html! {
-        @if groups.iter().any(Group::is_unsafe) {
-            h1.answer.failed { (failed) }
-            (headline(groups, false))
-        } @else {
-            (headline(groups, true))
-            @if !failed.is_empty() { p.failed { (failed) } }
-        }
+        p.load { (load_line(groups)) }
+        h1.answer.failed[groups.iter().any(Group::is_unsafe)] { (safety_line(groups, true)) }
+        @for (at, line) in grant_lines(groups).iter().enumerate() { p.answer[at == 0] { (line) } }
+        (headline(groups, false))
     }
 }
 
@@ -261,8 +256,8 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
     let body = html! {
         header {
             p.over { "loadgen compare: " (title) }
-            (banners(groups))
             (lead(groups))
+            (banners(groups))
             (remark(doubt(groups, figures.has_mark())))
             @for group in groups {
                 h3 { (group.name) @if group.runs.len() > 1 { small { ", " (group.runs.len()) " runs" } } }
@@ -274,14 +269,16 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
             } }
             @if let Some(record) = records.first() { p.workload { "The first run: " (workload(&record.run)) } }
         }
-        h2 { "Latency of acquisitions" }
-        div.chart data-chart="percentiles" {}
-        div.chart data-chart="time" {}
-        p.note { "Lines are medians of the runs, and dashed if their name has a " (DOUBT) ". " (gap(&records)) @if has_queue { " " (PERFECT_QUEUE) } }
         @if records.iter().any(|record| has_course(&record.run)) {
             h2 { "Granted and refused" }
             (rate_charts(groups))
             @if records.iter().all(|record| record.run.intervals_by_due_time) { p.note { (BY_DUE_TIME) } }
+        }
+        @if records.iter().any(|record| record.run.granted > 0) {
+            h2 { "Latency of acquisitions" }
+            div.chart data-chart="percentiles" {}
+            div.chart data-chart="time" {}
+            p.note { "Lines are medians of the runs, and dashed if their name has a " (DOUBT) ". " (gap(&records)) @if has_queue { " " (PERFECT_QUEUE) } }
         }
         @if records.iter().any(|record| record.run.renewals.attempted > 0) {
             h2 { "Renewals" }

@@ -8,7 +8,7 @@ use crate::comparison::{Group, Metric, Reading, Side, median};
 
 const STALE_WRITES: &str = "stale writes accepted";
 
-/// Rate, p50, p99, contention and violations of one or more runs. `all` are the groups on its page.
+/// Violations, rate, p50, p99 and contention of one or more runs. `all` are the groups on its page.
 pub(crate) fn key_figures(group: &Group<'_>, all: &[Group<'_>]) -> Markup {
     let granted = group.value(&Metric::GRANTED);
     let rate = median(&group.reading(&Metric::RATE).values).unwrap_or_default();
@@ -29,11 +29,11 @@ pub(crate) fn key_figures(group: &Group<'_>, all: &[Group<'_>]) -> Markup {
     };
     html! {
         div.figures {
+            (violations(group, all))
             (figure("rate", &format!("{rate}/s"), &format!("{} granted", percent(granted)), false))
             (latency(Metric::P50))
             (latency(Metric::P99))
             (figure("contention", &percent(group.value(&Metric::CONTENTION)), "met a holder", false))
-            (violations(group, all))
         }
     }
 }
@@ -53,8 +53,9 @@ fn violations(group: &Group<'_>, all: &[Group<'_>]) -> Markup {
         let others = group.runs.iter().flat_map(|run| run.safety.must_be_zero());
         names.extend(others.map(|(name, _)| name).find(|name| sum(group, name) > 0));
     }
+    let is_in_doubt = !group.is_unsafe() && group.doubt_about_safety().is_some();
     html! { @for name in names {
-        @let note = if is_owed(group, name) { "because the resource checks tokens" } else { "in the whole run" };
+        @let note = if is_owed(group, name) { "because the resource checks tokens" } else if is_in_doubt { "safety is not shown" } else { "in the whole run" };
         (figure(name, &whole(sum(group, name)), note, sum(group, name) > 0))
     } }
 }

@@ -5,8 +5,8 @@
 //! An option wins over `--scenario`, and a scenario wins over these defaults. A run measures 8 s, and up to two
 //! minutes if a p99 needs that for its 1,000 samples. A length that the scenario sets stays as it is.
 //!
-//! An undecided run is repeated twice (`--attempts`), so a busy machine triples the time. If all are undecided, the
-//! status is 4. A hollow point may be off. A cross marks a load at which more than 1 % of the acquisitions were not
+//! A run that granted too little on a busy machine is undecided, and repeated twice (`--attempts`). If all are
+//! undecided, the status is 4. A hollow point may be off. A cross marks a load at which more than 1 % of the acquisitions were not
 //! granted.
 
 mod chart;
@@ -70,11 +70,11 @@ struct Point {
 }
 
 impl Point {
-    /// From the runs that are not undecided, or else from all. With a bound, that would leave out only misses.
+    /// From the runs that the machine has disturbed least. With a bound, that would leave out only misses.
     fn of(mut runs: Vec<&Run>, metric: &Metric) -> Option<Self> {
-        if runs.iter().any(|run| !run.is_undecided() && run.bounds.max_p99_us.is_none()) {
-            runs.retain(|run| !run.is_undecided());
-        }
+        let disturbance = |run: &&Run| (run.is_undecided(), run.was_busy());
+        let least = runs.iter().map(disturbance).min()?;
+        runs.retain(|run| run.bounds.max_p99_us.is_some() || disturbance(run) == least);
         let Reading { values, may_be_off } = Group { name: String::new(), runs }.reading(metric);
         let (least, most) = ends(&values);
         Some(Self { median: median(&values)?, least, most, may_be_off })

@@ -1,9 +1,10 @@
 //! The first line of a comparison, and its one sentence of doubt.
 
-use loadgen_record::{Run, Usage};
+use loadgen_record::{Count, Objection, Run, Usage};
 
-use super::{runs, safety, sent_late};
-use crate::comparison::{Group, Threshold, answers, doubt, figures};
+use super::busy_machine::disturbed;
+use super::{runs, safety};
+use crate::comparison::{Group, Threshold, answers, doubt, figures, opening};
 
 pub(super) const BEFORE_US: [f64; 5] = [900.0, 950.0, 1_000.0, 1_100.0, 1_200.0];
 
@@ -25,7 +26,24 @@ fn busy(run: Run) -> Run {
 }
 
 #[test]
-fn the_first_line_has_each_p99_and_the_lowest_first() {
+fn a_comparison_opens_with_the_load_and_then_has_safety_grants_and_times() {
+    let (mut before, after) = (runs(&[1e3]), runs(&[2e3]));
+    (before[0].granted, before[0].safety.exclusion_violations) = (42_000, Count::new(25, 42_000));
+    assert_eq!(
+        opening(&sides(&before, &after)),
+        [
+            "load: 2000.0/s for 30 s on 200 names (zipf:1.0), held for 2 ms; gc-pause",
+            "safety: before was NOT safe (25 double acquisitions); after was safe",
+            "granted: 99.94 % with after, 70.00 % with before; before was not served",
+            "p99: 2 ms with after, none with before (70.00 % granted)"
+        ]
+    );
+    before[0].grantable = Some(0.75);
+    assert!(opening(&sides(&before, &after))[3].starts_with("No lock can serve this load"));
+}
+
+#[test]
+fn the_line_of_times_has_each_p99_and_the_lowest_first() {
     let (fast, mut slow) = (runs(&[100e3]), runs(&[1_570e3]));
     assert_eq!(answer(&fast, &slow), "p99: 100 ms with before, 1.57 s with after");
     assert_eq!(answer(&slow, &[busy(fast[0].clone())]), "p99: 100 ms* with after, 1.57 s with before");
@@ -40,15 +58,15 @@ fn the_sentence_the_table_and_the_rule_make_one_decision() {
         (from(1_300.0), "shown", "MISSED", ""),
         (
             from(1_300.0).into_iter().map(busy).collect(),
-            "likely",
-            "MISSED",
-            "a quiet machine would tell more.",
+            "undecided",
+            "undecided",
+            "repeat the runs by turns, or on a quiet machine.",
         ),
         (from(1_050.0), "likely", "MISSED", ""),
         (from(800.0), "noise", "passed", ""),
         (runs(&[2_000.0]), "untested", "MISSED", "may be noise; make five runs a side, by turns."),
         (
-            vec![sent_late(); 5],
+            vec![disturbed(8.0, 3.0, &[Objection::SentLate]); 5],
             "undecided",
             "undecided",
             "cannot tell whether p99 differs; repeat the runs by turns, or on a quiet machine.",
@@ -98,7 +116,7 @@ fn marks_and_an_open_difference_share_one_sentence() {
     assert_eq!(
         open(&runs(&[1_000.0]), &[busy(runs(&[2_000.0]).remove(0))]),
         "Figures with * may be off, because other processes used up to 60.00 % of the processor time, and the \
-         difference in p99 may be noise; make five runs a side, by turns."
+         runs cannot tell whether p99 differs; make five runs a side, by turns."
     );
 }
 

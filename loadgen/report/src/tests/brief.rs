@@ -41,10 +41,10 @@ fn row_names(text: &str) -> Vec<&str> {
 fn the_figures_come_first_zeros_share_a_line_and_doubt_is_said_once() {
     let all = [calm("redlock"), calm("quorum")];
     let text = on_screen(&Group::by_lock(&all));
-    assert!(text.starts_with("p99: 8 ms* with rslock, 8 ms* with leasehold\n"), "{text}");
+    assert!(text.contains("\np99: 8 ms* with rslock, 8 ms* with leasehold\n\n|"), "{text}");
     assert_eq!(
         row_names(&text),
-        ["granted", "p50", "p90", "p99", "p99.9", "contention", "double acquisitions"]
+        ["double acquisitions", "granted", "contention", "p50", "p90", "p99", "p99.9"]
     );
     assert!(
         text.contains("\nNo stale-holder overlaps, stale writes, work done twice or leases lost.\n"),
@@ -61,7 +61,7 @@ fn all_that_went_wrong_is_shown_and_still_fits() {
     other.safety.foreign_releases = Count::new(82, 400);
     let text = on_screen(&Group::by_lock([&other, &ours])).split_whitespace().collect::<Vec<_>>().join(" ");
     for told in [
-        "SET NX + bare DEL was NOT safe.",
+        "SET NX + bare DEL was NOT safe; leasehold was safe",
         "| stale writes accepted | \u{2717} 1 | 0\u{2020} |",
         "\u{2020} Only because the resource checks the fencing tokens of leasehold.",
         "| leases lost | - | 3 |",
@@ -118,5 +118,5 @@ fn a_difference_has_its_word_and_other_settings_are_named() {
 fn the_figure_of_a_rule_gets_a_row() {
     let all = [calm("redlock"), calm("quorum")];
     let text = brief(&Group::by_lock(&all), &[Metric::RETRIES, Metric::P99], Layout::File);
-    assert_eq!(row_names(&text)[6..], ["double acquisitions", "retries per grant"]);
+    assert_eq!(row_names(&text)[6..], ["p99.9", "retries per grant"]);
 }

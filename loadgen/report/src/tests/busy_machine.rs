@@ -1,12 +1,12 @@
 //! What a late or disturbed run still decides.
 
 use loadgen_record::{
-    Exit, Latency, Objection, Outage, OutageKind, Run, advice_on_bound, conclusion, verdicts,
+    Exit, FailureCause, Latency, NameCounts, Objection, Outage, OutageKind, Run, Server, conclusion, verdicts,
 };
 
 use super::summary;
 use super::{run, safety};
-use crate::comparison::{Group, Missed, Threshold};
+use crate::comparison::{Group, Missed, Threshold, doubt};
 
 /// A run with this p99, this send lag, and these objections, whose sentences tell nothing.
 pub(super) fn disturbed(p99_ms: f64, lag_ms: f64, objections: &[Objection]) -> Run {
@@ -65,8 +65,8 @@ fn a_run_and_a_rule_judge_a_bound_alike() {
 }
 
 #[test]
-fn a_busy_machine_is_not_blamed_for_too_few_samples() {
-    for mut run in [busy(1.0), crowded(1.0)] {
+fn too_few_samples_for_a_bound_are_undecided_on_any_machine() {
+    for mut run in [busy(1.0), crowded(1.0), run()] {
         (run.latency_us.acquire.p99, run.latency_us.acquire_of_sent) = (None, None);
         run.parameters.rate_per_s = 100.0;
         let run = within_12_ms(run);
@@ -117,14 +117,48 @@ fn a_late_answer_on_a_busy_machine_is_no_server_that_was_down() {
 }
 
 #[test]
-fn a_bound_is_advised_only_as_it_can_pass() {
-    let mut run = busy(1.0);
-    assert_eq!(advice_on_bound(&run).unwrap(), "Set --max-p99: a run that meets it passes on any machine.");
-    assert_eq!(Exit::of(&within_12_ms(run.clone())), Exit::Fine);
-    (run.latency_us.acquire.p99, run.parameters.rate_per_s) = (None, 50.0);
-    assert!(advice_on_bound(&run).unwrap().ends_with("use --duration 24s, and set --max-p99."));
-    (run.granted, run.bounds.min_granted) = (30_000, 0.1);
-    assert_eq!((Exit::of(&run), advice_on_bound(&run)), (Exit::Undecided, None), "its p99 is a refusal");
+fn a_server_that_stays_down_is_the_cause_however_long_acquisitions_wait() {
+    for (cause, exit) in [(Outage::BROKEN, Exit::Missed), ("no reply within 500 ms", Exit::Undecided)] {
+        let mut run = Run { granted: 58_000, ..busy(1.0) };
+        let outage =
+            Outage { kind: OutageKind::NoAnswer, start_ms: 29_100, end_ms: 30_000, cause: cause.to_owned() };
+        run.servers = Some(vec![Server { no_answer_ms: 900, outages: vec![outage], ..Server::default() }]);
+        run.parameters.faults.clear();
+        run.parameters.skew = "uniform".to_owned();
+        let groups = Group::sides([&run], [&run], None).unwrap();
+        let advises_rate = doubt(&groups, false).unwrap().contains("lower --rate");
+        assert_eq!((Exit::of(&run), advises_rate), (exit, exit == Exit::Undecided), "{cause}");
+    }
+}
+
+#[test]
+fn whatever_the_run_shows_about_missing_grants_is_the_cause() {
+    let causes: [(fn(&mut Run), &str); 3] = [
+        (|run| run.cut_off = Some(0.1), "faults kept nodes from its servers"),
+        (
+            |run| {
+                let (reason, cause) = ("refused".to_owned(), "OOM".to_owned());
+                run.failures.causes.push(FailureCause { reason, endpoint: 0, cause, count: 9_000 });
+            },
+            "it failed with errors",
+        ),
+        (
+            |run| {
+                let name = NameCounts { acquisitions: 9_000, not_granted: 9_000, ..NameCounts::default() };
+                (run.contention.names, run.failed) = (vec![name], [("held".to_owned(), 9_000)].into());
+            },
+            "another program holds its names",
+        ),
+    ];
+    for (show, cause) in causes {
+        let mut run = Run { granted: 50_000, ..busy(1.0) };
+        assert_eq!(Exit::of(&run), Exit::Undecided);
+        show(&mut run);
+        assert_eq!(conclusion(&run), format!("leasehold granted too little, because {cause}."));
+        let group = &Group::by_lock([&run])[0];
+        let of_rule = "p99 > 12ms".parse::<Threshold>().unwrap().check(group, group);
+        assert!(Exit::of(&run) == Exit::Missed && matches!(of_rule, Err(Missed::Failed(_))), "{of_rule:?}");
+    }
 }
 
 #[test]
@@ -147,10 +181,11 @@ fn an_undecided_run_is_undecided_everywhere() {
 }
 
 #[test]
-fn without_a_bound_lag_must_be_over_a_millisecond_and_a_fifth_of_p99() {
-    let runs = [late(2.4, 1.0), late(10.0, 2.0), late(10.0, 2.1), busy(1.0), crowded(1.0)];
-    assert_eq!(runs.each_ref().map(|run| Exit::of(run).code()), [0, 0, 4, 4, 0]);
-    assert!(!runs[0].valid && runs[0].may_be_off_at(0.99), "it keeps its validity and its marks");
+fn without_a_bound_counts_decide_on_any_machine_and_times_keep_their_marks() {
+    for run in [late(2.4, 1.0), late(10.0, 9.0), busy(1.0), crowded(1.0)] {
+        assert!(Exit::of(&run) == Exit::Fine && run.may_be_off_at(0.99), "{}", summary(&run));
+        assert!(!summary(&run).contains("valid"), "{}", summary(&run));
+    }
 }
 
 #[test]
@@ -182,9 +217,7 @@ fn a_run_that_ended_in_its_warm_up_does_not_say_that_nothing_was_granted() {
 
 #[test]
 fn only_a_run_with_a_bound_on_p99_speaks_of_missing_one() {
-    for run in [busy(1.0), Run { granted: 30_000, ..busy(1.0) }] {
-        let said = conclusion(&run) + &advice_on_bound(&run).unwrap_or_default();
-        assert!(Exit::of(&run) == Exit::Undecided && !said.contains("bound"), "{said}");
-    }
+    let said = conclusion(&Run { granted: 30_000, ..busy(1.0) });
+    assert!(said.contains("undecided") && !said.contains("bound"), "{said}");
     assert!(conclusion(&within_12_ms(busy(500.0))).contains("missed the bound on p99, but the machine"));
 }

@@ -79,7 +79,7 @@ fn the_slowest_grant_covers_no_line() {
 #[test]
 fn pages_without_refusals_chart_their_throughput_and_say_their_doubt_once() {
     let both = comparison(vec![record("redlock", 0), record("quorum", 0)]);
-    assert!(both.contains("<span>p99: 8 ms* with rslock,</span> <span>8 ms* with leasehold</span> </h1>"));
+    assert!(both.contains("<span>p99: 8 ms* with rslock,</span> <span>8 ms* with leasehold</span> </p>"));
     for (page, chart) in
         [(run_page(&record("quorum", 0)), r#"data-chart="rate""#), (both, r#"data-chart="rate 1""#)]
     {

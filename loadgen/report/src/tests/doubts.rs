@@ -113,3 +113,15 @@ fn faults_that_met_no_lease_or_never_came_show_nothing() {
     run.parameters.faults_cut_off = vec!["flush from 10s never happened".to_owned()];
     assert_not_shown(&run, "no lease was held during a fault", Exit::Fine);
 }
+
+#[test]
+fn a_run_that_must_show_safety_fails_without_it_unless_it_is_a_shard_or_incomplete() {
+    let mut run = run();
+    (run.bounds.must_show_safety, run.contention.met_a_holder) = (true, Some(Count::new(0, 60)));
+    assert_not_shown(&run, "Use fewer --keys", Exit::NotShown);
+    assert!(super::summary(&run).contains("speed_only"));
+    assert_eq!(Exit::of(&Run { shard: Some("1/2".parse().unwrap()), ..run.clone() }), Exit::Fine);
+    (run.valid, run.invalid_codes) = (false, Some(vec![Objection::Trouble]));
+    run.invalid_because = vec!["flush of endpoint 0 failed".to_owned()];
+    assert_not_shown(&run, "flush of endpoint 0 failed", Exit::Undecided);
+}

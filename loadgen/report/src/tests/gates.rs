@@ -152,13 +152,13 @@ fn a_change_that_passes_as_noise_is_told() {
 }
 
 #[test]
-fn an_invalid_run_decides_only_what_its_delay_cannot_change() {
+fn a_late_run_decides_only_what_its_delay_cannot_change() {
     let (valid, late) = ([run()], [sent_late()]);
     assert!(fails("p99 > 12ms", &valid, &late));
     assert_eq!(missed("p99 > 2s", &valid, &late), None);
     assert_eq!(missed("p50 > 12ms", &valid, &late), None, "the lag is included");
     for (rule, a, b) in
-        [("p90 > 27ms", &valid, &late), ("p99 > +1%", &valid, &late), ("p99 > +1%", &late, &valid)]
+        [("p90 > 27ms", &valid, &late), ("p50 > +1%", &valid, &late), ("p50 > +1%", &late, &valid)]
     {
         let found = missed(rule, a, b);
         assert!(
@@ -166,6 +166,7 @@ fn an_invalid_run_decides_only_what_its_delay_cannot_change() {
             "{rule}: {found:?}"
         );
     }
+    assert!(fails("p99 > +1%", &valid, &late), "that p99 has no mark");
     assert!(fails("granted < 100%", &valid, &late), "counts hold");
 }
 

@@ -167,10 +167,11 @@ fn run() -> Run {
         attempted: 60_000,
         granted: 59_961,
         grantable: None,
+        cut_off: None,
         faults_off_plan: None,
         failed: BTreeMap::from([("held".to_owned(), 30), ("no_quorum".to_owned(), 9)]),
         failures: Failures::default(),
-        bounds: Bounds { min_granted: 0.99, max_p99_us: None },
+        bounds: Bounds { min_granted: 0.99, max_p99_us: None, must_show_safety: false },
         latency_us: LatencyTable {
             acquire: timeline.latency(Phase::Acquire),
             hold: timeline.latency(Phase::Hold),

@@ -35,11 +35,8 @@ fn the_table_has_the_estimate_of_the_rule_and_says_what_it_is() {
     let (before, after) = (runs(&[1e3, 2e3, 3e3]), runs(&[1.1e3, 1.3e3, 4e3]));
     let groups = sides(&before, &after);
     let text = brief(&groups, &[], Layout::File);
-    assert!(
-        text.contains(" +10.0 %, noise |") && text.contains("median over pairs of usable runs"),
-        "{text}"
-    );
-    let line = "passed: p99 > +20%: after changed by +10.0 % in the median over pairs of usable runs";
+    assert!(text.contains(" +10.0 %, noise |") && text.contains("median over pairs of runs"), "{text}");
+    let line = "passed: p99 > +20%: after changed by +10.0 % in the median over pairs of runs";
     assert_eq!(ruling("p99 > +20%", &groups), (0, line.to_owned()));
     assert!(!brief(&sides(&before, &before), &[], Layout::File).contains("pairs of"));
 }

@@ -7,12 +7,14 @@ use crate::comparison::Group;
 use crate::page::{key_figures, lead};
 
 #[test]
-fn the_headline_is_about_p99_only_if_all_locks_were_safe() {
+fn the_headline_is_about_safety_between_the_load_and_the_grants() {
     let mut all = [run(), Run { lock: "redlock".to_owned(), ..run() }];
-    assert!(lead(&Group::by_lock(&all)).into_string().starts_with(r#"<h1 class="answer"><span>p99: "#));
+    let top = lead(&Group::by_lock(&all)).into_string();
+    let parts = ["load: ", r#"<h1 class="answer">safety: both were safe"#, "granted: ", "p99: "];
+    assert!(parts.map(|part| top.find(part).unwrap()).is_sorted(), "{top}");
     all[1].safety = safety(None);
     let top = lead(&Group::by_lock(&all)).into_string();
-    assert!(top.contains(r#">rslock was NOT safe.</h1><p class="answer"><span>p99: "#), "{top}");
+    assert!(top.contains(r#"<h1 class="answer failed">safety: rslock was NOT safe"#), "{top}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The summary that fits one screen.
 
 use loadgen_engine::checker::{Checker, Machines};
-use loadgen_record::{Objection, Run};
+use loadgen_record::{Count, Objection, Run};
 
 use super::busy_machine::disturbed;
 use super::{run, safety};
@@ -12,13 +12,16 @@ fn a_calm_run_fits_a_screen_with_its_paths_even_on_a_busy_machine() {
     let mut run = disturbed(8.0, 3.0, &[Objection::BusyMachine, Objection::SentLate]);
     (run.granted, run.usage.others_share, run.renewals.attempted) = (run.attempted, Some(0.6), 0);
     run.safety = Checker::new(Machines::ONE).finish().safety;
+    (run.safety.exclusion_violations, run.contention.met_a_holder) =
+        (Count::new(0, 900), Some(Count::new(9, 900)));
     run.parameters.faults.clear();
     run.failed.clear();
     let text = Style::default().summary(&run);
     assert!(text.lines().count() <= 20 && text.lines().all(|line| line.chars().count() <= 80), "{text}");
-    for figure in ["rate: ", "p99.9", "contention: ", "double acquisitions: 0", "renewals: ", "60.00 %"] {
+    for figure in ["rate: ", "p99.9", "contention: ", "double acquisitions: 0", "60.00 %"] {
         assert!(text.contains(figure), "{figure}: {text}");
     }
+    assert!(!text.contains("renewals"), "there were none: {text}");
 }
 
 #[test]

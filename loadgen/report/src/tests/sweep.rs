@@ -12,7 +12,7 @@ fn at(lock: &str, rate_per_s: f64, p99_us: f64) -> Run {
 }
 
 #[test]
-fn each_lock_has_its_spread_and_invalid_figures_are_marked() {
+fn each_lock_has_its_spread_and_disturbed_figures_are_marked() {
     let mut runs = [1_000.0, 900.0, 1_200.0, 50_000.0].map(|p99_us| at("quorum", 100.0, p99_us)).to_vec();
     runs.extend([at("quorum", 200.0, 1_000.0), at("setnx", 100.0, 500.0), at("setnx", 200.0, 700.0)]);
     // One lock refuses a tenth, and a busy machine has spoilt a run of each.
@@ -24,7 +24,15 @@ fn each_lock_has_its_spread_and_invalid_figures_are_marked() {
     let table = &sweep.tables()[0];
     assert_eq!(table.rows[0], ["100/s", "1.000 (0.900 to 1.200)", "0.500 (0.500 to 0.500)"]);
     assert_eq!(table.rows[1], ["200/s", "not served", "0.700 (0.700 to 0.700)*"]);
-    assert!(sweep.gap().unwrap().starts_with("SET NX + bare DEL at 200/s is undecided"));
+    assert_eq!(sweep.gap(), None, "a busy machine only marks the times of a run that was served");
+    let mut refusing = runs.clone();
+    refusing[6].granted /= 2;
+    assert!(
+        Sweep::new(Axis::Rate, &refusing)
+            .gap()
+            .unwrap()
+            .starts_with("SET NX + bare DEL at 200/s is undecided")
+    );
     let chart = sweep.svg();
     assert!(chart.contains("✕ more than 1 % not granted") && !chart.contains("NaN"), "{chart}");
     assert_eq!(

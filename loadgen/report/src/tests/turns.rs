@@ -41,9 +41,23 @@ fn a_slower_side_fails_and_an_equal_or_faster_one_passes() {
 }
 
 #[test]
+fn a_side_that_leaves_other_programs_less_time_is_compared_all_the_same() {
+    assert_eq!(status(&side(SLOW_MS, 5.0, 1, 0.3), "likely"), 2);
+    assert_eq!(status(&side(FAST_MS, 5.0, 1, 0.8), "noise"), 0);
+}
+
+#[test]
+fn turns_decide_other_measured_figures_too() {
+    let (before, mut after) = (side(FAST_MS, 5.0, 0, 0.5), side(FAST_MS, 5.0, 1, 0.5));
+    after.iter_mut().for_each(|run| run.usage.client_cpu_s *= 2.0);
+    let groups = Group::sides(&before, &after, None).unwrap();
+    let found = "client_cpu > +10%".parse::<Threshold>().unwrap().check(&groups[0], &groups[1]);
+    assert!(matches!(found, Err(Missed::Failed(_))), "{found:?}");
+}
+
+#[test]
 fn nothing_is_decided_if_anything_else_may_be_the_cause() {
     assert_eq!(status(&side(SLOW_MS, 5.0, 10, 0.5), "undecided"), 4, "one side after the other");
-    assert_eq!(status(&side(SLOW_MS, 5.0, 1, 0.8), "undecided"), 4, "a busier machine");
     assert_eq!(status(&side(SLOW_MS, 50.0, 1, 0.5), "undecided"), 4, "the send lag");
     assert_eq!(status(&side(SLOW_MS, 5.0, 1, 0.5)[..4], "undecided"), 4, "too few runs");
 }

@@ -135,7 +135,7 @@ fn each_verdict_sets_the_exit_status() {
 #[test]
 fn acquisitions_that_are_not_granted_are_too_slow() {
     let mut run = run();
-    run.bounds = Bounds { min_granted: 0.5, max_p99_us: Some(1e9) };
+    run.bounds = Bounds { min_granted: 0.5, max_p99_us: Some(1e9), ..run.bounds };
     assert_eq!(Exit::of(&run), Exit::Fine);
     run.granted = 40_000;
     let [served, fast, safe] = verdicts(&run);
@@ -164,7 +164,7 @@ fn what_makes_a_run_unusable_comes_before_the_verdicts() {
     run.valid = false;
     run.invalid_because = vec!["the machine was busy".to_owned()];
     let legend = "Figures with * may be off, because the machine was busy; repeat that run.";
-    let status = "The run is undecided: it did not measure its whole load. That is status 4.";
+    let status = "The run is undecided: it was incomplete. That is status 4.";
     assert!(
         summary(&run).contains(&format!("\nWarning: the machine was busy\n{legend}\n{status}\n\nserved yes"))
     );

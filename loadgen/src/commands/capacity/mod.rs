@@ -82,6 +82,8 @@ pub(crate) fn run(args: &CapacityArgs) -> Result<Exit, Error> {
     if matches!(scenario.load.profile, Profile::Stages(_)) {
         return Err(OWN_RATES.into());
     }
+    // The search begins with loads that are too light to show safety.
+    scenario.speed_only = true;
     if !is_stated(load, &scenario, "rate") {
         scenario.load.rate_per_s = RATE_FIRST;
     }

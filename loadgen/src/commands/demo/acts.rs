@@ -25,57 +25,80 @@ const BUSY_NAME_LENGTH: Duration = Duration::from_secs(10);
 /// The share of the requests that want the busy name.
 const HOT_SHARE: f64 = 0.4;
 /// Stands for a count of zero in a run that could not have found anything.
-const NOT_SHOWN: &str = "not shown";
+pub(super) const NOT_SHOWN: &str = "not shown";
 
-/// What an act runs, and what it says.
+pub(super) const THE_LOCKS: &str = "Plain Redis is the lock of Redis's documentation: SET NX PX on one server, and a \
+    release that compares the owner. leasehold asks three servers, and two decide.";
+
+/// What an act says.
 pub(super) struct Script {
     pub(super) title: &'static str,
     /// The folder of its runs within that of the demo. `compare` reads only the act that has none.
     pub(super) folder: Option<&'static str>,
-    /// Its load, for the demo's `--duration`.
-    pub(super) load: fn(Duration) -> LoadArgs,
     pub(super) story: fn(&Plan) -> Vec<String>,
     pub(super) chart: ActChart,
     /// The head of the table's first column.
-    corner: &'static str,
-    rows: &'static [Row],
-    finding: fn(&Runs) -> String,
+    pub(super) corner: &'static str,
+    pub(super) rows: &'static [Row],
+    pub(super) conclusion: fn(&Runs) -> String,
 }
 
 /// A row's name, and its cell for a run.
-type Row = (&'static str, fn(&Run) -> String);
+pub(super) type Row = (&'static str, fn(&Run) -> String);
 
 impl Script {
     pub(super) fn table(&self, runs: &Runs) -> Table {
         let mut table = Table::new([self.corner].into_iter().chain(LOCKS.map(|lock| lock.title)));
         for (name, cell) in self.rows {
-            table.row([(*name).to_owned()].into_iter().chain(runs.iter().map(cell)));
+            let cells = runs.each_ref().map(cell);
+            if cells.iter().any(|cell| cell != NOTHING) {
+                table.row([(*name).to_owned()].into_iter().chain(cells));
+            }
         }
         table
     }
-
-    /// What the runs have shown, and why one of them could not show whether its lock is safe.
-    pub(super) fn conclusion(&self, runs: &Runs) -> String {
-        let doubts = runs.iter().zip(LOCKS).filter(|(run, _)| run.safety.unsafe_because().is_empty());
-        let mut doubts = doubts.filter_map(|(run, lock)| Some((Doubt::of(run)?.reason, lock.title)));
-        let Some((reason, lock)) = doubts.next() else { return (self.finding)(runs) };
-        // The rest advises options that the demo does not have.
-        let reason = reason.split(". ").next().unwrap_or_default();
-        format!(
-            "This act does not show whether {lock} is safe: {reason}. Repeat it with a longer --duration, or on a \
-             quieter machine."
-        )
-    }
 }
 
-const GRANTED: Row =
-    ("acquisitions granted", |run| format!("{} of {}", whole(run.granted), whole(run.attempted)));
-const DOUBLE: Row = ("double acquisitions", double_cell);
+/// The first lock whose run could not show whether it is safe, and why.
+pub(super) fn doubt(runs: &Runs) -> Option<(&'static str, String)> {
+    let mut safe = runs.iter().zip(LOCKS).filter(|(run, _)| run.safety.unsafe_because().is_empty());
+    let (lock, Doubt { reason, .. }) = safe.find_map(|(run, lock)| Some((lock.title, Doubt::of(run)?)))?;
+    // The rest advises another load.
+    Some((lock, reason.split(". ").next().unwrap_or_default().to_owned()))
+}
 
-const LOST_SERVER: Script = Script {
+/// What the runs have shown, unless one of them could not show whether its lock is safe.
+fn unless_in_doubt(runs: &Runs, finding: fn(&Runs) -> String) -> String {
+    let Some((lock, reason)) = doubt(runs) else { return finding(runs) };
+    format!(
+        "This act does not show whether {lock} is safe: {reason}. Repeat it with a longer --duration, or on a quieter \
+         machine."
+    )
+}
+
+/// The load of each act, for the demo's `--duration`.
+pub(super) fn loads(duration: Duration) -> [LoadArgs; 3] {
+    let pauses =
+        LoadArgs { scenario: Some("gc-pause".to_owned()), duration: Some(duration), ..LoadArgs::default() };
+    // With the scenario's own holds of 2 ms, a busy laptop needs as long for a hand-over, and no lock keeps up.
+    let busy_name = LoadArgs {
+        scenario: Some("hot-key".to_owned()),
+        rate: Some(150.0),
+        skew: Some(Skew::Hot(HOT_SHARE)),
+        hold: Some(Hold::Constant(Duration::from_millis(8))),
+        duration: Some(duration.min(BUSY_NAME_LENGTH)),
+        ..LoadArgs::default()
+    };
+    [crashes(duration, Servers::are_plain_ones_containers()), pauses, busy_name]
+}
+
+pub(super) const GRANTED: Row =
+    ("acquisitions granted", |run| format!("{} of {}", whole(run.granted), whole(run.attempted)));
+pub(super) const DOUBLE: Row = ("double acquisitions", double_cell);
+
+pub(super) const LOST_SERVER: Script = Script {
     title: "1. A server is lost",
     folder: Some(LOST_SERVER_ACT),
-    load: |duration| crashes(duration, Servers::are_plain_ones_containers()),
     story: story_of_crashes,
     chart: ActChart::Grants,
     corner: "same load and crashes",
@@ -84,24 +107,13 @@ const LOST_SERVER: Script = Script {
         DOUBLE,
         ("their share of all grants", |run| percent(doubles(run).and_then(|count| count.rate))),
     ],
-    finding: |runs| {
-        let [plain, ours] = runs.each_ref().map(|run| {
-            let doubles = counted(run.safety.exclusion_violations.count, "double acquisition");
-            format!("had {doubles}, and granted {} of the requests", percent(run.granted_count().rate))
-        });
-        format!("Plain Redis {plain}. leasehold {ours}.")
-    },
+    conclusion: |runs| unless_in_doubt(runs, found_in_crashes),
 };
 
 /// It shows no times: its p99 is that of the pauses.
-const PAUSES: Script = Script {
+pub(super) const PAUSES: Script = Script {
     title: "2. A holder pauses",
     folder: None,
-    load: |duration| LoadArgs {
-        scenario: Some("gc-pause".to_owned()),
-        duration: Some(duration),
-        ..LoadArgs::default()
-    },
     story: story_of_pauses,
     chart: ActChart::StaleWrites,
     corner: "same load and pauses",
@@ -112,35 +124,12 @@ const PAUSES: Script = Script {
         ("payments booked twice", booked_twice_cell),
         ("what that cost", |run| booked_twice(run).map_or_else(|| NOTHING.to_owned(), cost)),
     ],
-    finding: |[plain, ours]| {
-        let because = match ours.safety.refused_writes() {
-            0 => ". It had no late write that the ledger's check of tokens refused".to_owned(),
-            late => {
-                format!(", because the ledger checked tokens and refused {}", counted(late, "late write"))
-            }
-        };
-        let [plain, ours] = [plain, ours].map(|run| booked_twice(run).unwrap_or(0));
-        format!(
-            "With plain Redis, customers paid {} twice, which cost {}. With leasehold: {}{because}.",
-            counted(plain, "payment"),
-            cost(plain),
-            whole(ours),
-        )
-    },
+    conclusion: |runs| unless_in_doubt(runs, found_in_pauses),
 };
 
-const BUSY_NAME: Script = Script {
+pub(super) const BUSY_NAME: Script = Script {
     title: "3. A name is busy",
     folder: Some(BUSY_NAME_ACT),
-    // With the scenario's own holds of 2 ms, a busy laptop needs as long for a hand-over, and no lock keeps up.
-    load: |duration| LoadArgs {
-        scenario: Some("hot-key".to_owned()),
-        rate: Some(150.0),
-        skew: Some(Skew::Hot(HOT_SHARE)),
-        hold: Some(Hold::Constant(Duration::from_millis(8))),
-        duration: Some(duration.min(BUSY_NAME_LENGTH)),
-        ..LoadArgs::default()
-    },
     story: story_of_busy_name,
     chart: ActChart::Percentiles,
     corner: "same requests, no faults",
@@ -157,16 +146,42 @@ const BUSY_NAME: Script = Script {
         }),
         DOUBLE,
     ],
-    finding: |runs| {
-        let [plain, ours] = runs.each_ref().map(|run| {
-            let doubt = if run.may_be_off_at(0.99) { DOUBT.to_string() } else { String::new() };
-            let p99 = run.acquire_us(0.99).filter(|us| us.is_finite());
-            let p99 = p99.map(|us| format!(", and a p99 of {} ms{doubt}", ms(Some(us))));
-            format!("{} retries per grant{}", retries(run), p99.unwrap_or_default())
-        });
-        format!("Plain Redis had {plain}. leasehold had {ours}.")
-    },
+    conclusion: |runs| unless_in_doubt(runs, found_in_waits),
 };
+
+pub(super) fn found_in_crashes(runs: &Runs) -> String {
+    let [plain, ours] = runs.each_ref().map(|run| {
+        let doubles = counted(run.safety.exclusion_violations.count, "double acquisition");
+        format!("had {doubles}, and granted {} of the requests", percent(run.granted_count().rate))
+    });
+    format!("Plain Redis {plain}. leasehold {ours}.")
+}
+
+fn found_in_pauses([plain, ours]: &Runs) -> String {
+    let because = match ours.safety.refused_writes() {
+        0 => ". It had no late write that the ledger's check of tokens refused".to_owned(),
+        late => {
+            format!(", because the ledger checked tokens and refused {}", counted(late, "late write"))
+        }
+    };
+    let [plain, ours] = [plain, ours].map(|run| booked_twice(run).unwrap_or(0));
+    format!(
+        "With plain Redis, customers paid {} twice, which cost {}. With leasehold: {}{because}.",
+        counted(plain, "payment"),
+        cost(plain),
+        whole(ours),
+    )
+}
+
+pub(super) fn found_in_waits(runs: &Runs) -> String {
+    let [plain, ours] = runs.each_ref().map(|run| {
+        let doubt = if run.may_be_off_at(0.99) { DOUBT.to_string() } else { String::new() };
+        let p99 = run.acquire_us(0.99).filter(|us| us.is_finite());
+        let p99 = p99.map(|us| format!(", and a p99 of {} ms{doubt}", ms(Some(us))));
+        format!("{} retries per grant{}", retries(run), p99.unwrap_or_default())
+    });
+    format!("Plain Redis had {plain}. leasehold had {ours}.")
+}
 
 /// The load of the first act. The scenario's holds outlast the restart of a container. A process restarts so much
 /// sooner that short holds do, and the act then need not wait for the last long one.
@@ -194,8 +209,6 @@ fn story_of_crashes(plan: &Plan) -> Vec<String> {
     let [first, last] = [faults.first(), faults.last()].map(|fault| {
         shown(Duration::from_nanos(fault.map_or(0, |fault| fault.start_ns)).saturating_sub(plan.load.warm_up))
     });
-    let locks = "Plain Redis is the lock of Redis's documentation: SET NX PX on one server, and a release that compares \
-        the owner. leasehold asks three servers, and two decide.";
     let load = format!(
         "{} nodes want leases on {} accounts, {} times a second, and hold each for {}. After {first}, one server \
         crashes, and restarts without its data. After {last} of {}, it crashes again, and stays down. A double \
@@ -206,7 +219,7 @@ fn story_of_crashes(plan: &Plan) -> Vec<String> {
         shown(plan.load.hold.mean()),
         shown(plan.load.duration),
     );
-    vec![locks.to_owned(), load]
+    vec![THE_LOCKS.to_owned(), load]
 }
 
 fn story_of_pauses(plan: &Plan) -> Vec<String> {
@@ -274,7 +287,7 @@ fn cost(payments: u64) -> String {
     format!("{}.{:02}", whole(cents / 100), cents % 100)
 }
 
-fn shown(time: Duration) -> String {
+pub(super) fn shown(time: Duration) -> String {
     match u64::try_from(time.as_millis()).unwrap_or(u64::MAX) {
         ms @ 1_000.. => format!("{} s", ms as f64 / 1e3),
         ms => length(ms),

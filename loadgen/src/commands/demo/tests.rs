@@ -6,9 +6,9 @@ use std::time::Duration;
 use loadgen_engine::checker::{Checker, Machines};
 use loadgen_record::{Count, Latency, Run, Server, read_run};
 
-use super::Runs;
 use super::acts::{ACTS, crashes};
 use super::balance::balance;
+use super::{Runs, own};
 
 /// Runs in which plain Redis has these violations, and both locks have these median and slowest waits.
 fn runs(violations: u64, waits_ms: [[f64; 2]; 2]) -> Runs {
@@ -36,7 +36,11 @@ fn runs(violations: u64, waits_ms: [[f64; 2]; 2]) -> Runs {
 
 /// The heading above the row whose name has these words, and its cells.
 fn found(runs: &Runs, words: &str) -> String {
-    let rows = balance(runs, runs, runs).rows;
+    found_for(false, runs, words)
+}
+
+fn found_for(is_own: bool, runs: &Runs, words: &str) -> String {
+    let rows = balance(runs, runs, runs, is_own).rows;
     let at = rows.iter().position(|row| row[0].contains(words)).unwrap();
     let heading = rows[..at].iter().rfind(|row| row[1].is_empty()).unwrap();
     format!("{}: {}, {}", heading[0], rows[at][1], rows[at][2])
@@ -71,12 +75,12 @@ fn the_figures_decide_what_is_a_gain_and_what_is_a_price() {
 #[test]
 fn a_run_that_could_not_have_found_a_violation_has_no_zero() {
     let mut runs = runs(9, [[1.0, 1.0]; 2]);
-    assert!(ACTS[0].conclusion(&runs).starts_with("Plain Redis had 9 double acquisitions"));
+    assert!((ACTS[0].conclusion)(&runs).starts_with("Plain Redis had 9 double acquisitions"));
     runs[1].faults_off_plan = Some("a restart took 2.1 s. Use --hold 5s".to_owned());
     for row in ["double acquisitions", "booked twice"] {
         assert_eq!(found(&runs, row), "No difference shown: 9, not shown");
     }
-    let said = ACTS[0].conclusion(&runs);
+    let said = (ACTS[0].conclusion)(&runs);
     assert!(
         said.contains("whether leasehold is safe: a restart took 2.1 s. Repeat") && !said.contains("--hold"),
         "{said}"
@@ -89,4 +93,30 @@ fn containers_keep_the_long_holds_and_get_time_for_their_restart() {
         [false, true].map(|are_slow| crashes(Duration::from_secs(3), are_slow));
     assert_eq!(of_processes.duration, Some(Duration::from_secs(2)));
     assert_eq!((of_containers.hold, of_containers.duration), (None, Some(Duration::from_secs(20))));
+}
+
+#[test]
+fn an_own_load_that_exposes_neither_lock_says_so_in_place_of_two_zeros() {
+    let (exposed, mut spared) = (runs(9, [[1.0, 1.0]; 2]), runs(0, [[1.0, 1.0]; 2]));
+    for row in ["double acquisitions", "done twice"] {
+        assert_eq!(found_for(true, &exposed, row), "What you gain: 9, 0");
+        assert_eq!(found_for(true, &spared, row), "What this load cannot show: not shown, not shown");
+    }
+    assert_eq!([&exposed, &spared].map(|runs| own::notes(runs, runs, runs).len()), [0, 2]);
+    spared[0].faults_off_plan = Some("no lease was held across a restart. Use --hold 1s".to_owned());
+    assert_eq!(
+        own::notes(&spared, &exposed, &exposed),
+        ["This load cannot show a double acquisition after a crash: no lease was held across a restart."]
+    );
+}
+
+#[test]
+fn refusals_that_a_busy_machine_may_explain_are_no_price() {
+    let mut runs = runs(9, [[1.0, 1.0]; 2]);
+    (runs[1].granted, runs[1].bounds.min_granted, runs[1].parameters.hold_us) = (950, 0.99, 1);
+    assert_eq!(found_for(true, &runs, "calm: requests"), "What you pay: 100 %, 95.00 %");
+    runs[1].usage.others_share = Some(0.9);
+    for row in ["calm: requests", "p99"] {
+        assert!(found_for(true, &runs, row).starts_with("The busy machine may explain"), "{row}");
+    }
 }

@@ -29,7 +29,7 @@ fn runs_are_compared_and_other_workloads_only_on_request() {
     let compare = |rest: &str| loadgen_in(here.path(), &format!("compare {rest}"));
     let (status, text) = compare("a -- b --fail-if exclusion_violations>0");
     assert!(
-        status == 0 && text.starts_with("p90: ") && text.contains(" with a (SET NX + bare DEL)"),
+        status == 0 && text.contains("\np90: ") && text.contains(" with a (SET NX + bare DEL)"),
         "{text}"
     );
     let verbose = compare("a b --verbose").1;
@@ -70,7 +70,7 @@ fn folders_of_suites_are_searched_and_a_regression_in_them_fails() {
     let (status, text) = loadgen("compare before after --fail-if p99>+10%");
     assert!(
         status == 2
-            && text.starts_with("p99: 1.05 ms with before, 7.2 ms with after\n")
+            && text.contains("\np99: 1.05 ms with before, 7.2 ms with after\n")
             && text.contains(" %, likely |"),
         "{text}"
     );

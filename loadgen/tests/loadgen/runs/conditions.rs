@@ -118,8 +118,8 @@ fn a_suite_with_a_lock_that_granted_nothing_does_not_pass() {
     servers.servers()[0].command(&["CONFIG", "SET", "maxmemory", "1"]).unwrap();
     let here = tempfile::tempdir().unwrap();
     let load = format!("{SHORT} --duration 1s --wait 50ms --endpoints {}", servers.urls()[0]);
-    let (status, text) = loadgen_in(here.path(), &format!("suite -q --locks setnx --no-mutations {load}"));
-    assert!(status == 2 && text.starts_with("p99: none with SET NX + bare DEL (0 % granted)"), "{text}");
+    let (status, text) = loadgen_in(here.path(), &format!("suite -q --locks setnx {load}"));
+    assert!(status == 2 && text.contains("\np99: none with SET NX + bare DEL (0 % granted)"), "{text}");
     assert!(
         text.contains("Not shown to be safe (SET NX + bare DEL)") && text.contains("failed with \"OOM"),
         "{text}"

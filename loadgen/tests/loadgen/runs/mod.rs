@@ -10,6 +10,7 @@ mod pages;
 mod pipeline;
 mod renewals;
 mod sweeps;
+mod verdicts;
 mod workers;
 
 use std::fs;
@@ -100,7 +101,7 @@ fn a_bound_on_p99_needs_samples_and_granted_acquisitions() {
     let load = "--lock setnx --memory --nodes 5 --warm-up 0s --duration 2s --cool-down 0s";
     let refused = "--keys 1 --rate 600 --hold 50ms --wait 0s --min-granted 0%";
     for (rest, verdict, status) in [
-        ("--keys 200 --rate 20 --max-p99 10s", "NO   too few acquisitions for a p99", 2),
+        ("--keys 200 --rate 20 --max-p99 10s", "-    undecided: too few acquisitions for a p99", 4),
         ("--keys 200 --rate 600 --max-p99 1us", "NO   p99 ", 2),
         ("--keys 200 --rate 600 --wait 10s --max-p99 10s", "yes  p99 ", 0),
         (&format!("{refused} --max-p99 10s"), "NO   9", 2),

@@ -9,6 +9,7 @@ use fred::clients::Client;
 use fred::error::ErrorKind;
 use fred::interfaces::ClientLike;
 use futures::future::join_all;
+use loadgen_record::Outage;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -79,7 +80,7 @@ async fn ping(url: &str, kept: &mut Option<Connection>) -> Result<(), String> {
     match error.kind() {
         ErrorKind::Timeout if client.is_connected() => Err(no_reply()),
         ErrorKind::Timeout | ErrorKind::IO | ErrorKind::Canceled | ErrorKind::Routing => {
-            Err("the connection broke".to_owned())
+            Err(Outage::BROKEN.to_owned())
         }
         _ if error.details().starts_with("LOADING") => Err("it was loading its data".to_owned()),
         // A refusal is an answer: this user may lack the right to ping.

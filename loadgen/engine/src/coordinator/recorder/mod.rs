@@ -12,7 +12,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use loadgen_record::{
-    CodecError, FailureCause, Failures, FaultLine, OutageKind, RenewalTimes, Safety, Server, Timeline,
+    CodecError, FailureCause, Failures, FaultLine, GrantRecord, OutageKind, RenewalTimes, Safety, Server,
+    Timeline,
 };
 use tempfile::TempPath;
 
@@ -21,7 +22,7 @@ use crate::locks::{Cause, Failure, Needs, NotGranted};
 use crate::messages::{Report, WorkerProgress, WorkerUsage};
 use crate::plan::Plan;
 use crate::probe::Counts;
-use crate::scenario::PlannedFault;
+use crate::scenario::{FaultKind, PlannedFault};
 use crate::servers::{ENDPOINTS, without_password};
 use crate::system::clock::now_ns;
 pub(crate) use heartbeat::watch_servers;
@@ -48,6 +49,10 @@ pub(crate) struct RunRecorder {
     /// Only kept if several machines share the run.
     history: Option<HistoryWriter>,
     faults: Vec<ActualFault>,
+    /// The numbers of those that restart one of the lock's servers.
+    restarts: Vec<usize>,
+    /// Whether a lease on a name of the load was held from before one of those until after it.
+    pub(super) held_across_restart: bool,
     /// One for each server that the lock uses.
     outages: Vec<OutageLog>,
     pub(crate) timeline: Timeline,
@@ -64,7 +69,7 @@ pub(crate) struct RunRecorder {
     pub(super) usage: Vec<WorkerUsage>,
     /// The processor time of servers that faults have ended. The system forgets it with the process.
     pub(super) ended_servers_cpu_s: f64,
-    /// The reasons why the run is invalid.
+    /// The reasons why the run is incomplete.
     pub(super) troubles: Vec<String>,
 }
 
@@ -108,6 +113,8 @@ impl RunRecorder {
             horizon_ns: start_ns,
             history,
             faults: Vec::new(),
+            restarts: Vec::new(),
+            held_across_restart: false,
             timeline: Timeline::default(),
             renewals: RenewalTimes::default(),
             workers: BTreeMap::new(),
@@ -134,6 +141,7 @@ impl RunRecorder {
                 }
                 if let Event::Grant { record, .. } = &event {
                     self.granted_in_time += u64::from(self.measured_ns.contains(&record.granted_ns));
+                    self.held_across_restart = self.held_across_restart || self.spans_restart(record);
                 }
                 self.note(event);
             }
@@ -161,6 +169,15 @@ impl RunRecorder {
             }
         }
         Ok(())
+    }
+
+    fn spans_restart(&self, grant: &GrantRecord) -> bool {
+        let [from_ns, to_ns] =
+            [grant.granted_ns, *grant.hold().end()].map(|ns| ns.saturating_sub(self.start_ns));
+        let restarts = self.restarts.iter().rev().map(|number| &self.faults[*number]);
+        let mut since = restarts.take_while(|restart| restart.began_ns >= from_ns);
+        // Nobody else asks for the name of a kept lease.
+        grant.key < self.plan.load.keys && since.any(|restart| restart.ended_ns.is_some_and(|ns| ns <= to_ns))
     }
 
     /// Records whether a server answered, or why not.
@@ -199,7 +216,7 @@ impl RunRecorder {
         self.advance();
     }
 
-    /// Records a reason why the run is invalid.
+    /// Records a reason why the run is incomplete.
     pub(crate) fn trouble(&mut self, trouble: String) {
         self.troubles.push(trouble);
     }
@@ -213,6 +230,10 @@ impl RunRecorder {
             nodes => Some(nodes.to_vec()),
         };
         let began_ns = at_ns.saturating_sub(self.start_ns);
+        let is_used = planned.endpoints.iter().any(|endpoint| (*endpoint as usize) < self.outages.len());
+        if is_used && matches!(planned.kind, FaultKind::KillEndpoint(Some(_))) {
+            self.restarts.push(number);
+        }
         self.faults.push(ActualFault { planned: planned.clone(), began_ns, ended_ns: None, remark: None });
         self.note(Event::FaultBegan { fault: number as u64, nodes, at_ns });
         number
@@ -253,6 +274,16 @@ impl RunRecorder {
             active.entry(fault.planned.kind.name()).or_default().push(fault.planned.target());
         }
         active
+    }
+
+    /// The endpoints that do not answer or vote at present.
+    pub(crate) fn outages_now(&self) -> impl Iterator<Item = (usize, OutageKind)> {
+        self.outages.iter().enumerate().filter_map(|(endpoint, log)| Some((endpoint, log.current()?)))
+    }
+
+    /// How far the checker is behind. It waits for each acquisition until that has failed or been released.
+    pub(crate) fn unchecked_ns(&self) -> u64 {
+        now_ns().saturating_sub(self.horizon_ns)
     }
 
     /// The findings so far.

@@ -52,6 +52,11 @@ impl OutageLog {
         }
     }
 
+    /// The gravest outage that the server has at present.
+    pub(super) fn current(&self) -> Option<OutageKind> {
+        self.current.keys().next().copied()
+    }
+
     /// The server, with its current outages ended at the end of the measured part.
     pub(super) fn finish(mut self, measured_ns: &Range<u64>) -> Server {
         for kind in [OutageKind::NoAnswer, OutageKind::NoVote] {

@@ -1,5 +1,6 @@
 //! Turns the records of a run into its results.
 
+mod cut_off;
 mod off_plan;
 mod perfect_queue;
 
@@ -105,12 +106,15 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
         attempted: counts.sent,
         granted: recorder.granted,
         grantable: if all_served || recorder.interrupted { None } else { grantable(plan, usize::MAX) },
-        faults_off_plan: off_plan(plan, &faults).filter(|_| !recorder.interrupted),
+        cut_off: if all_served || recorder.interrupted { None } else { cut_off::share(plan) },
+        faults_off_plan: off_plan(plan, &faults, recorder.held_across_restart)
+            .filter(|_| !recorder.interrupted),
         failed,
         failures,
         bounds: Bounds {
             min_granted: plan.load.min_granted,
             max_p99_us: max_p99.map(|max| max.as_secs_f64() * 1e6),
+            must_show_safety: plan.must_show_safety,
         },
         latency_us: LatencyTable::of(timeline, counts.sent, &perfect_queue),
         stages: stages(&plan.load, length, timeline),

@@ -1,49 +1,68 @@
-//! Finds faults that missed their plan by so much that they could not have exposed a lock.
+//! Finds faults that could not have exposed a lock, although leases were held during them.
 
+use leasehold_test_servers::LinkFault;
 use loadgen_record::FaultLine;
+use loadgen_record::text::time;
 
 use crate::locks::Needs;
 use crate::plan::Plan;
-use crate::scenario::STAYS_DOWN;
+use crate::scenario::{FaultKind, STAYS_DOWN};
 
 /// How much of the planned time between a restart and the end of a hold must be left. A rival needs some to reconnect.
 const SHARE_LEFT_MIN: f64 = 0.25;
 /// That of a hold and of a TTL.
 const LONGEST_S: f64 = 30.0;
 
-/// The reason, and the options that would test the lock.
-pub(super) fn off_plan(plan: &Plan, faults: &[FaultLine]) -> Option<String> {
-    slow_restarts(plan, faults).or_else(|| short_pauses(plan, faults))
+/// The reason, and the options that would test the lock. `is_spanned` tells whether a lease was held across a restart.
+pub(super) fn off_plan(plan: &Plan, faults: &[FaultLine], is_spanned: bool) -> Option<String> {
+    slow_restarts(plan, faults, is_spanned).or_else(|| short_pauses(plan, faults))
 }
 
 /// A restart exposes a lock only if a lease outlasts it, and somebody asks for that name afterwards. The shortest ones
 /// are planned for that.
-fn slow_restarts(plan: &Plan, faults: &[FaultLine]) -> Option<String> {
+fn slow_restarts(plan: &Plan, faults: &[FaultLine], is_spanned: bool) -> Option<String> {
     let hold_ms = plan.longest_hold().as_secs_f64() * 1e3;
     let end_ms = (plan.load.duration + plan.load.cool_down).as_secs_f64() * 1e3;
     let is_used = |fault: &&FaultLine| plan.lock.needs != Needs::First || fault.target == "endpoint 0";
     let restarts = of_kind(faults, "kill-endpoint")
         .filter(is_used)
         .filter(|fault| fault.planned_end_ms < end_ms && fault.detail != STAYS_DOWN);
-    let shortest_ms = restarts.clone().map(planned_ms).reduce(f64::min).filter(|ms| *ms < hold_ms)?;
+    let shortest_ms = restarts.clone().map(planned_ms).reduce(f64::min)?;
+    let is_planned_for_holds = shortest_ms < hold_ms;
+    if !is_planned_for_holds && has_other_tests(plan) {
+        return None;
+    }
     let in_time = restarts.filter(|fault| {
         planned_ms(fault) == shortest_ms && fault.actual_end_ms.is_some_and(|ms| ms < end_ms)
     });
     let Some(took_ms) = in_time.map(actual_ms).reduce(f64::min) else {
         return Some("the load ended before a killed server was back. Use a longer --duration".to_owned());
     };
-    (hold_ms - took_ms < (hold_ms - shortest_ms) * SHARE_LEFT_MIN).then(|| {
-        let hold_s = (took_ms * 2.0 / 1e3).ceil().min(LONGEST_S);
+    let is_late = is_planned_for_holds && hold_ms - took_ms < (hold_ms - shortest_ms) * SHARE_LEFT_MIN;
+    (is_late || !(is_spanned || has_other_tests(plan))).then(|| {
+        let mean_ms = plan.load.hold.mean().as_secs_f64() * 1e3;
+        let hold_s = (took_ms.max(mean_ms) * 2.0 / 1e3).ceil().min(LONGEST_S);
         let ttl_s = (hold_s * 2.5).ceil().min(LONGEST_S);
         // The names stay as busy as they were.
         let rate = (plan.load.profile.end().is_none())
-            .then(|| format!(" --rate {}", (plan.load.rate_per_s * hold_ms / 1e3 / hold_s).ceil()));
-        format!(
-            "a restart took {:.1} s instead of {} s, too long for holds of {:.1} s to outlast it. Use --hold {hold_s}s --ttl {ttl_s}s{}",
-            took_ms / 1e3,
-            shortest_ms / 1e3,
-            hold_ms / 1e3,
-            rate.unwrap_or_default()
+            .then(|| format!(" --rate {}", (plan.load.rate_per_s * mean_ms / 1e3 / hold_s).ceil()));
+        let [took, planned, hold] = [took_ms, shortest_ms, hold_ms].map(|ms| time(ms * 1e6));
+        let why = if is_late {
+            format!("a restart took {took} instead of {planned}, too long for holds of {hold} to outlast it")
+        } else {
+            format!("no lease was held across a restart, which took {took}")
+        };
+        format!("{why}. Use --hold {hold_s}s --ttl {ttl_s}s{}", rate.unwrap_or_default())
+    })
+}
+
+/// Whether other faults may expose a lock, so that its restarts may be there only as outages.
+fn has_other_tests(plan: &Plan) -> bool {
+    plan.faults.iter().any(|fault| {
+        !matches!(
+            fault.kind,
+            FaultKind::KillEndpoint(_)
+                | FaultKind::Link(_, LinkFault::Latency(_) | LinkFault::Throttle { .. })
         )
     })
 }
@@ -81,6 +100,10 @@ mod tests {
 
     /// What is said if each fault lasts so much longer than planned.
     fn longer_by(plan: &Plan, delay_ms: f64) -> Option<String> {
+        off_plan(plan, &lines(plan, delay_ms), true)
+    }
+
+    fn lines(plan: &Plan, delay_ms: f64) -> Vec<FaultLine> {
         let ms = |at_ns: u64| (at_ns - plan.load.measured_ns().0) as f64 / 1e6;
         let lines = plan.planned_for_all().into_iter().map(|fault| FaultLine {
             fault: fault.kind.name().to_owned(),
@@ -92,7 +115,18 @@ mod tests {
             actual_start_ms: ms(fault.start_ns),
             actual_end_ms: Some(ms(fault.end_ns) + delay_ms),
         });
-        off_plan(plan, &lines.collect::<Vec<_>>())
+        lines.collect()
+    }
+
+    #[test]
+    fn restarts_that_no_lease_spans_show_nothing_unless_other_faults_test_the_lock() {
+        let unspanned = |plan: &Plan| off_plan(plan, &lines(plan, 0.0), false);
+        let mut plan = Plan::of(find("server-crash").unwrap(), LEASEHOLD, 1);
+        for hold in ["5ms", "exp:20ms"] {
+            plan.load.hold = hold.parse().unwrap();
+            assert!(unspanned(&plan).unwrap().starts_with("no lease was held across a restart"), "{hold}");
+        }
+        assert_eq!(unspanned(&Plan::of(find("az-failure").unwrap(), LEASEHOLD, 1)), None);
     }
 
     #[test]
