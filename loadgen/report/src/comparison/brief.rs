@@ -118,8 +118,7 @@ fn table(first: &Group<'_>, others: &[&Group<'_>], metrics: &[Metric]) -> Table 
     let mut table = Table::new([run_counts(&groups)].into_iter().chain(names).chain(last));
     for metric in metrics {
         let cells: Vec<String> = groups.iter().map(|group| cell(metric, group)).collect();
-        let is_empty = |cell: &String| cell == NOTHING || (cell == REFUSED && SPARE.contains(&metric.name));
-        if cells.iter().all(is_empty) {
+        if cells.iter().all(|cell| cell == NOTHING || cell == REFUSED) {
             continue;
         }
         let row = [label(metric).to_owned()].into_iter().chain(cells);

@@ -45,11 +45,14 @@ impl Open {
         let metric = &Metric::P99;
         let p99s_us = [a, b].map(|side| median(&side.reading(metric).values));
         let is_refused = p99s_us.contains(&Some(f64::INFINITY)) || a.has_failed() || b.has_failed();
+        let is_empty =
+            [a, b].iter().any(|side| side.pooled(&Metric::GRANTED).is_some_and(|sent| sent.of == 0));
         let gravest = [a, b].into_iter().filter_map(|side| Some(failure(metric, side)?.kind)).min();
         // A lower rate does not help against a fault.
         let refusals = if a.has_faults() || b.has_faults() { Self::Failed } else { Self::Refusals };
         let is_few = [a, b].iter().any(|side| side.reading(metric).values.len() < RUNS_MIN);
         match (certainty(metric, a, b), gravest) {
+            _ if is_empty => Some(Self::TooShort),
             _ if is_refused => Some(refusals),
             (Certainty::Undecided, Some(Kind::Incomplete)) => Some(Self::Incomplete),
             _ if p99s_us.contains(&None) => Some(Self::TooShort),

@@ -141,3 +141,11 @@ fn without_a_p99_the_line_has_the_highest_percentile_and_the_sentence_a_remedy()
     assert_eq!(answer(&before, &after), "p90: 900 us with before, 900 us with after");
     assert_eq!(open(&before, &after), "The runs are too short for a p99; give a longer --duration.");
 }
+
+#[test]
+fn a_run_without_any_acquisition_is_too_short_and_needs_no_lower_rate() {
+    let mut empty = runs(&[1_000.0]);
+    (empty[0].attempted, empty[0].granted) = (0, 0);
+    empty[0].parameters.faults.clear();
+    assert_eq!(open(&empty, &empty), "The runs are too short for a p99; give a longer --duration.");
+}

@@ -133,7 +133,8 @@ fn a_server_that_stays_down_is_the_cause_however_long_acquisitions_wait() {
 
 #[test]
 fn whatever_the_run_shows_about_missing_grants_is_the_cause() {
-    let causes: [(fn(&mut Run), &str); 3] = [
+    type Change = fn(&mut Run);
+    let causes: [(Change, &str); 3] = [
         (|run| run.cut_off = Some(0.1), "faults kept nodes from its servers"),
         (
             |run| {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use loadgen_engine::locks::LEASEHOLD;
 use loadgen_engine::plan::Plan;
 use loadgen_engine::scenario::{Profile, Scenario, find};
+use loadgen_engine::servers::Servers;
 use loadgen_record::text::{counted, percent, whole};
 use loadgen_record::{CALM_ACT, Error, Run, beyond_any_lock};
 
@@ -19,6 +20,8 @@ use crate::commands::sweep::is_stated;
 
 /// Each paused node is a process.
 const PAUSED_NODES_MAX: u32 = 16;
+/// In a run of this length, further restarts are a second apart.
+const MORE_RESTARTS_FROM: Duration = Duration::from_secs(10);
 
 /// In the order in which they are played.
 pub(super) static ACTS: [Script; 3] = [
@@ -79,8 +82,9 @@ pub(super) fn plans(args: &DemoArgs) -> Result<Vec<Plan>, Error> {
         paused - 1,
         pause_ms * 3 / 2
     );
+    let length = args.load.duration.unwrap_or(if has_length { scenario.load.duration } else { DURATION });
     let acts = [
-        (find("server-crash")?, DURATION),
+        (crashes(length)?, DURATION),
         // In that time, each of those nodes pauses at least once.
         (Scenario::parse("gc-pause", "the demo's pauses", &pauses)?, DURATION.max(ttl * 3)),
         (find("calm")?, long_enough(DURATION, args.load.rate.unwrap_or(scenario.load.rate_per_s))),
@@ -96,6 +100,21 @@ pub(super) fn plans(args: &DemoArgs) -> Result<Vec<Plan>, Error> {
     acts.into_iter().map(plan).collect()
 }
 
+/// A single restart often misses short holds, so the server restarts several times if it can be back in between.
+fn crashes(length: Duration) -> Result<Scenario, Error> {
+    let mut crashes = find("server-crash")?;
+    if length >= MORE_RESTARTS_FROM && !Servers::are_plain_ones_containers() {
+        let restart = |percent| {
+            format!(
+                r#"{{ kind = "kill-endpoint", endpoints = [0], data = "discard", start = "{percent}%", length = "50ms" }}"#
+            )
+        };
+        let more = format!("fault = [{}]", [30, 40, 50].map(restart).join(", "));
+        crashes.faults.extend(Scenario::parse("more", "the demo's restarts", &more)?.faults);
+    }
+    Ok(crashes)
+}
+
 /// What the last table cannot tell, and why.
 pub(super) fn notes(crash: &Runs, pauses: &Runs, calm: &Runs) -> Vec<String> {
     let beyond_any = calm.iter().find_map(beyond_any_lock);
@@ -108,17 +127,14 @@ pub(super) fn notes(crash: &Runs, pauses: &Runs, calm: &Runs) -> Vec<String> {
 }
 
 fn untested_by_crashes(runs: &Runs) -> Option<String> {
-    let why = untested(
-        runs,
-        |run| Some(doubles(run)?.count),
-        "nobody took a name that was held across the restart",
-    )?;
-    Some(format!("This load cannot show a double acquisition after a crash: {why}."))
+    let why =
+        untested(runs, |run| Some(doubles(run)?.count), "nobody took a name that was held across a restart")?;
+    Some(format!("These runs cannot show a double acquisition after a crash: {why}."))
 }
 
 fn untested_by_pauses(runs: &Runs) -> Option<String> {
     let why = untested(runs, booked_twice, "no paused holder's work met that of another")?;
-    Some(format!("This load cannot show work that is done twice after a pause: {why}."))
+    Some(format!("These runs cannot show work that is done twice after a pause: {why}."))
 }
 
 /// Why an act tells nothing about these violations. Plain Redis is known to have them, so two zeros show no safety.
@@ -132,9 +148,10 @@ fn untested(runs: &Runs, found: fn(&Run) -> Option<u64>, by_chance: &str) -> Opt
 
 fn story_of_crashes(plan: &Plan) -> Vec<String> {
     let crashes = format!(
-        "Your load runs for {}. One server crashes, and restarts without its data. Later it crashes again, and stays down. A \
+        "Your load runs for {}. One server crashes {} times. It restarts without its data, but the last time it stays down. A \
          double acquisition gives a name to a second holder.",
-        shown(plan.load.duration)
+        shown(plan.load.duration),
+        plan.faults.len(),
     );
     vec![THE_LOCKS.to_owned(), crashes]
 }

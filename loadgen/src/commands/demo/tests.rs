@@ -106,7 +106,7 @@ fn an_own_load_that_exposes_neither_lock_says_so_in_place_of_two_zeros() {
     spared[0].faults_off_plan = Some("no lease was held across a restart. Use --hold 1s".to_owned());
     assert_eq!(
         own::notes(&spared, &exposed, &exposed),
-        ["This load cannot show a double acquisition after a crash: no lease was held across a restart."]
+        ["These runs cannot show a double acquisition after a crash: no lease was held across a restart."]
     );
 }
 

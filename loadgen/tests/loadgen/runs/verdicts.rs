@@ -31,7 +31,7 @@ fn a_restart_shows_safety_only_if_a_lease_is_held_across_it() {
     // The longest of these holds could outlast the restart, but next to none does.
     let (status, text) = run(restart, "--rate 40 --keys 20 --hold exp:110ms --wait 20s --duration 8s");
     assert!(status == 2 && text.contains("not shown: ") && text.contains("Use --hold"), "{text}");
-    let (status, text) = run(restart, "--rate 6 --keys 100 --hold 6s --ttl 15s --wait 40s --duration 8s");
+    let (status, text) = run(restart, "--rate 6 --keys 100 --hold 6s --ttl 15s --wait 30s --duration 8s");
     assert!(status == 0 && text.contains("safe yes"), "{text}");
 }
 
