@@ -37,7 +37,7 @@ fn stable_name<S: Side>(side: &S) -> String {
     side.name().replace(title(side.subject()), stable_title(side.subject()))
 }
 
-/// Each figure of each side. `value` is the share of a count, or the median of the valid runs. It is null if it is
+/// Each figure of each side. `value` is the share of a count, or the median of the runs with `valid`. It is null if it is
 /// unknown, or if it falls on acquisitions that were not granted: then `unbounded` is true.
 fn lines<S: Side>(sides: &[S], metrics: &[Metric]) -> Vec<Value> {
     let line = |at: usize, metric: &Metric| {

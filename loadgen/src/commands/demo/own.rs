@@ -127,23 +127,30 @@ pub(super) fn notes(crash: &Runs, pauses: &Runs, calm: &Runs) -> Vec<String> {
 }
 
 fn untested_by_crashes(runs: &Runs) -> Option<String> {
-    let why =
-        untested(runs, |run| Some(doubles(run)?.count), "nobody took a name that was held across a restart")?;
-    Some(format!("These runs cannot show a double acquisition after a crash: {why}."))
+    let by_chance = "nobody took a name that was held across a restart";
+    untested(runs, |run| Some(doubles(run)?.count), "a double acquisition after a crash", by_chance)
 }
 
 fn untested_by_pauses(runs: &Runs) -> Option<String> {
-    let why = untested(runs, booked_twice, "no paused holder's work met that of another")?;
-    Some(format!("These runs cannot show work that is done twice after a pause: {why}."))
+    untested(
+        runs,
+        booked_twice,
+        "work that is done twice after a pause",
+        "no paused holder's work met that of another",
+    )
 }
 
-/// Why an act tells nothing about these violations. Plain Redis is known to have them, so two zeros show no safety.
-fn untested(runs: &Runs, found: fn(&Run) -> Option<u64>, by_chance: &str) -> Option<String> {
-    let by_chance = || runs.iter().all(|run| found(run) == Some(0)).then(|| by_chance.to_owned());
-    let is_known = runs.iter().all(|run| found(run).is_some());
-    let reason = doubt(runs).filter(|_| !is_known).map(|(_, reason)| reason);
-    // That opening would repeat the sentence's own.
-    reason.map(|reason| reason.rsplit("because ").next().unwrap_or_default().to_owned()).or_else(by_chance)
+/// Says if an act tells nothing about these violations. Plain Redis is known to have them, so two zeros show no safety.
+fn untested(runs: &Runs, found: fn(&Run) -> Option<u64>, what: &str, by_chance: &str) -> Option<String> {
+    let counts = runs.each_ref().map(found);
+    let is_exposed = counts.iter().any(|count| *count > Some(0));
+    let Some((lock, reason)) = doubt(runs).filter(|_| counts.contains(&None)) else {
+        return (!is_exposed).then(|| format!("These runs cannot show {what}: {by_chance}."));
+    };
+    // What comes before would repeat this sentence's opening.
+    let reason = reason.rsplit("because ").next().unwrap_or_default();
+    let whether = if is_exposed { format!("whether {lock} prevents ") } else { String::new() };
+    Some(format!("These runs cannot show {whether}{what}: {reason}."))
 }
 
 fn story_of_crashes(plan: &Plan) -> Vec<String> {

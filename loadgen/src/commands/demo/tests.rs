@@ -103,6 +103,9 @@ fn an_own_load_that_exposes_neither_lock_says_so_in_place_of_two_zeros() {
         assert_eq!(found_for(true, &spared, row), "What this load cannot show: not shown, not shown");
     }
     assert_eq!([&exposed, &spared].map(|runs| own::notes(runs, runs, runs).len()), [0, 2]);
+    let mut one_sided = exposed.clone();
+    one_sided[1].faults_off_plan = Some("a restart took 2 s".to_owned());
+    assert!(own::notes(&one_sided, &exposed, &exposed)[0].contains("whether leasehold prevents a double"));
     spared[0].faults_off_plan = Some("no lease was held across a restart. Use --hold 1s".to_owned());
     assert_eq!(
         own::notes(&spared, &exposed, &exposed),
