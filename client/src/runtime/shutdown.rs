@@ -46,13 +46,15 @@ pub(super) fn cut_off(now: Moment, engine: &mut Engine, leases: &Registry) -> Ve
         if engine.lease(lease.id).is_none_or(|held| held.loss().is_some()) {
             continue;
         }
+        // Before the end, because work that sees it is dropped at once.
+        if lease.tenure() == Tenure::Owned {
+            names.push(lease.name.to_string());
+        }
         // In this order, an owner that lets go meanwhile either sees the end, or is seen here.
         lease.end(now, LossReason::Released);
-        match lease.tenure() {
-            Tenure::Owned => names.push(lease.name.to_string()),
+        if lease.tenure() == Tenure::LetGo {
             // Only its minimum hold time has kept it.
-            Tenure::LetGo => engine.handle_command(now, Command::Cancel(lease.id)),
-            Tenure::Abandoned => {}
+            engine.handle_command(now, Command::Cancel(lease.id));
         }
     }
     names
