@@ -27,7 +27,7 @@ static GATE: PerProcess<Gate> = PerProcess::new();
 
 /// Distinguishes this process from those it was forked from. Reading it costs no system call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Process(u32);
+pub struct Process(u32);
 
 /// A static value of which each process has its own, beginning with the default. Finding it takes no lock.
 ///
@@ -53,7 +53,8 @@ struct Call;
 
 impl Process {
     /// The current process.
-    pub(crate) fn current() -> Self {
+    #[must_use]
+    pub fn current() -> Self {
         if !IS_WATCHED.load(Ordering::Acquire) {
             #[expect(
                 unsafe_code,
@@ -68,7 +69,8 @@ impl Process {
     }
 
     /// Whether the caller runs in a different process.
-    pub(crate) fn is_left(self) -> bool {
+    #[must_use]
+    pub fn is_left(self) -> bool {
         self.0 != FORKS.load(Ordering::Relaxed)
     }
 }
@@ -143,14 +145,19 @@ extern "C" fn in_child() {
 }
 
 /// Starts a thread, and waits until it runs. A starting thread holds a lock of `std`, which a fork must not inherit.
+///
+/// The thread takes no signals, and neither do the threads that it starts. Otherwise a signal that the user's threads have
+/// blocked would be delivered here, and end the process.
 pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let (sender, started) = mpsc::channel();
     let thread = std::thread::Builder::new().name(name.to_owned());
     between_forks(|| {
-        thread.spawn(move || {
-            // The starter waits for this.
-            let _ = sender.send(());
-            run();
+        os::without_signals(|| {
+            thread.spawn(move || {
+                // The starter waits for this.
+                let _ = sender.send(());
+                run();
+            })
         })?;
         started.recv().map_err(io::Error::other)
     })

@@ -6,6 +6,8 @@
 //!   credential callbacks, if there are any.
 //! * One passes log lines to the user's subscriber ([`log_thread`]).
 //! * One notifies holders if the first is blocked ([`watchdog`](crate::runtime::watchdog)).
+//!
+//! All of them [start](spawn) with signals blocked.
 
 use std::io;
 use std::sync::{Mutex, mpsc};

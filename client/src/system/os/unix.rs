@@ -1,8 +1,9 @@
 //! The system calls of Linux, macOS and the BSDs.
 
 use std::mem::MaybeUninit;
+use std::ptr;
 
-use libc::{clock_gettime, clockid_t, timespec};
+use libc::{c_int, clock_gettime, clockid_t, sigset_t, timespec};
 
 /// A monotonic clock that also advances while the machine is suspended, like the endpoints' clocks.
 #[cfg(target_os = "linux")]
@@ -10,6 +11,33 @@ const HOLDER_CLOCK: clockid_t = libc::CLOCK_BOOTTIME;
 /// On macOS and the BSDs, the monotonic clock includes suspended time.
 #[cfg(not(target_os = "linux"))]
 const HOLDER_CLOCK: clockid_t = libc::CLOCK_MONOTONIC;
+
+/// The signals that concern the thread which gets them: its own faults, and a profiler's samples.
+const OWN_SIGNALS: [c_int; 7] =
+    [libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGPROF, libc::SIGSEGV, libc::SIGSYS, libc::SIGTRAP];
+
+/// Runs `start` while this thread blocks all signals but [`OWN_SIGNALS`]. A thread that it starts inherits that.
+pub(crate) fn without_signals<T>(start: impl FnOnce() -> T) -> T {
+    let [mut blocked, mut earlier] = [MaybeUninit::<sigset_t>::zeroed(); 2];
+    #[expect(unsafe_code, reason = "zeros are a valid set, and the calls use only these two sets")]
+    // They fail only for an unknown signal or operation.
+    unsafe {
+        libc::sigfillset(blocked.as_mut_ptr());
+        for signal in OWN_SIGNALS {
+            libc::sigdelset(blocked.as_mut_ptr(), signal);
+        }
+        libc::pthread_sigmask(libc::SIG_BLOCK, blocked.as_ptr(), earlier.as_mut_ptr());
+    }
+    let started = start();
+    #[expect(
+        unsafe_code,
+        reason = "the call only reads the set from above, and accepts null for the old one"
+    )]
+    unsafe {
+        libc::pthread_sigmask(libc::SIG_SETMASK, earlier.as_ptr(), ptr::null_mut());
+    }
+    started
+}
 
 /// Reads the clock through libc. A program that reads the vDSO itself, as rustix does, cannot run under valgrind.
 pub(crate) fn holder_clock_ns() -> u64 {

@@ -22,6 +22,11 @@ pub(crate) fn host_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_default()
 }
 
+/// Windows delivers no signal to a running thread.
+pub(crate) fn without_signals<T>(start: impl FnOnce() -> T) -> T {
+    start()
+}
+
 /// Windows has no forks.
 #[expect(unsafe_code, reason = "it does nothing, and has the signature that Unix needs")]
 pub(crate) const unsafe fn watch_forks(_: extern "C" fn(), _: extern "C" fn(), _: extern "C" fn()) {}
