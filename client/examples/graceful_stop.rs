@@ -11,25 +11,21 @@ use tokio::time::{Instant, sleep};
 
 const STEP: Duration = Duration::from_secs(3);
 
-async fn relay(term: LeaseHandle) {
-    while !term.is_shutting_down() {
-        println!("a step with token {}", term.fencing_token());
-        sleep(STEP).await;
-    }
+async fn relay(locks: Client, term: LeaseHandle) -> Result<(), AcquireError> {
+    sleep(STEP).await;
+    let _account = locks.lease("account:7").acquire().await?; // this works during the stop, too
+    println!("a step with token {}", term.fencing_token());
+    Ok(())
 }
 
 /// In production, `stop` waits for SIGTERM, as in the example `web_service`.
 async fn serve(locks: Client, stop: impl Future<Output = ()>) -> Result<(), AcquireError> {
-    let stopping = async {
-        stop.await;
-        locks.shutdown(Duration::from_secs(5)).await; // a step must fit into this time
-    };
-    // Not `select!`, which would drop the leader halfway through its step.
-    match tokio::join!(locks.elect("relay").run(relay), stopping) {
-        // An instance that does not lead gets this error.
-        (Ok(()) | Err(AcquireError::Shutdown), ()) => Ok(()),
-        (Err(error), ()) => Err(error),
-    }
+    let shared = locks.clone();
+    let leader = locks.elect("relay").lead(move |term| relay(shared.clone(), term), Duration::ZERO, None)?;
+    stop.await;
+    leader.stop().await;
+    locks.shutdown(Duration::from_secs(5)).await;
+    Ok(())
 }
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]

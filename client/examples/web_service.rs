@@ -8,8 +8,6 @@
 
 use std::error::Error;
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -17,15 +15,11 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use leasehold::{
-    AcquireError, Client, ClientBuilder, EndpointState, EndpointStatus, LeaseHandle, RunOutcome,
+    AcquireError, Client, ClientBuilder, EndpointState, EndpointStatus, Leader, LeaseHandle, RunOutcome,
 };
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
-
-/// The longest step of the leader. It fits into the drain, and into a quarter of the TTL.
-const STEP_MAX: Duration = Duration::from_secs(2);
+use tokio::time::sleep;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
@@ -48,64 +42,27 @@ async fn serve(
         .route("/accounts/{id}/close", post(close))
         .route("/ready", get(ready))
         .route("/metrics", get(async |State(locks): State<Client>| locks.metrics().to_string()));
-    let relay = Arc::new(Relay::default());
-    let of_relay = Router::new().route("/leader", get(leader)).with_state(Arc::clone(&relay));
-    let routes = routes.with_state(locks.clone()).merge(of_relay);
+    let routes = routes.with_state(locks.clone());
 
-    let leading = tokio::spawn(lead(locks.clone(), relay)); // in a task, so that it runs during the shutdown
+    let (pause, step_timeout) = (Duration::from_secs(1), Duration::from_secs(20));
+    let leader = locks.elect("relay").lead(relay, pause, Some(step_timeout))?;
+    let routes = routes.route("/leader", get(leads).with_state(leader.clone()));
     let served = axum::serve(listener, routes).with_graceful_shutdown(stop).await; // requests still get leases
-    locks.shutdown(Duration::from_secs(5)).await; // the leader ends its step, and the next one begins
-    leading.await?;
-    Ok(served?)
+    leader.stop().await; // so does the last step; then the next leader begins
+    locks.shutdown(Duration::from_secs(5)).await;
+    Ok(served?) // only now, because an earlier return would skip the two calls
 }
 
-/// What the leader keeps from one term to the next, and shares with the health check.
-#[derive(Default)]
-struct Relay {
-    term: watch::Sender<Option<LeaseHandle>>,
-    steps: AtomicU64,
+/// One step of the leader.
+async fn relay(lease: LeaseHandle) -> io::Result<()> {
+    sleep(Duration::from_millis(100)).await; // your work; show the token to your database
+    tracing::debug!(token = lease.fencing_token().get(), "relayed");
+    Ok(())
 }
 
 /// GET /leader
-async fn leader(State(relay): State<Arc<Relay>>) -> (StatusCode, String) {
-    let is_leading = relay.term.borrow().as_ref().is_some_and(LeaseHandle::is_valid);
-    let status = if is_leading { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (status, format!("{} steps", relay.steps.load(Ordering::Relaxed)))
-}
-
-/// Leads whenever this instance is elected, until the client shuts down.
-async fn lead(locks: Client, relay: Arc<Relay>) {
-    loop {
-        let shared = Arc::clone(&relay);
-        // In a task, so that a panic ends only this term.
-        let end = tokio::spawn(locks.elect("relay").run(move |term| work(Arc::clone(&shared), term))).await;
-        relay.term.send_replace(None);
-        match end {
-            Ok(Ok(Ok(())) | Err(AcquireError::Shutdown)) => return,
-            failure => tracing::error!(?failure, "the relay has failed"),
-        }
-        sleep(Duration::from_secs(1)).await;
-    }
-}
-
-async fn work(relay: Arc<Relay>, term: LeaseHandle) -> io::Result<()> {
-    relay.term.send_replace(Some(term.clone()));
-    while !term.is_shutting_down() {
-        // While renewals fail, begin no step that could outlast the lease.
-        if term.remaining() > STEP_MAX {
-            timeout(STEP_MAX, step(&term)).await??;
-            relay.steps.fetch_add(1, Ordering::Relaxed);
-        }
-        let _ = timeout(Duration::from_secs(1), term.shutting_down()).await; // a pause that a shutdown ends
-    }
-    Ok(())
-}
-
-async fn step(term: &LeaseHandle) -> io::Result<()> {
-    // Your work.
-    sleep(Duration::from_millis(100)).await;
-    tracing::debug!(token = term.fencing_token().get(), "relayed");
-    Ok(())
+async fn leads(State(leader): State<Leader>) -> StatusCode {
+    if leader.is_leading() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
 }
 
 async fn close(State(locks): State<Client>, Path(id): Path<u64>) -> (StatusCode, String) {
@@ -156,30 +113,27 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
     use tokio::sync::oneshot;
+    use tokio::time::timeout;
 
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_health_check_follows_the_terms_and_the_state_outlasts_them() {
+    async fn the_health_check_follows_the_terms() {
         let memory = MemoryEndpoints::with_seed(3, 1).unwrap();
         let locks = Client::builder().memory(&memory).connect().await.unwrap();
-        let relay = Arc::new(Relay::default());
-        let leading = tokio::spawn(lead(locks.clone(), Arc::clone(&relay)));
+        let leader = locks.elect("relay").lead(relay, Duration::from_secs(1), None).unwrap();
         let after = async |seconds| {
             sleep(Duration::from_secs(seconds)).await;
-            (leader(State(Arc::clone(&relay))).await.0, relay.steps.load(Ordering::Relaxed))
+            leads(State(leader.clone())).await
         };
 
-        assert_eq!(after(60).await.0, StatusCode::OK);
+        assert_eq!(after(60).await, StatusCode::OK);
         memory.servers().iter().for_each(|server| server.hang());
-        let (status, steps) = after(60).await;
-        assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(after(60).await, StatusCode::SERVICE_UNAVAILABLE);
         memory.servers().iter().for_each(|server| server.resume());
-        let (status, more_steps) = after(45).await;
-        assert!(status == StatusCode::OK && more_steps > steps, "{status}: {steps}, then {more_steps}");
-        locks.shutdown(Duration::from_secs(5)).await;
-        leading.await.unwrap();
-        assert_eq!(after(0).await.0, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(after(45).await, StatusCode::OK);
+        leader.stop().await;
+        assert_eq!(after(0).await, StatusCode::SERVICE_UNAVAILABLE);
     }
 
     #[tokio::test(flavor = "multi_thread")]

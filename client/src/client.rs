@@ -210,8 +210,9 @@ impl Client {
         LeaseRequest::new(&self.router, &self.slot_queues, name.as_ref())
     }
 
-    /// Elects one instance at a time to do the work `name`. Names follow the rules of
-    /// [`lease`](Client::lease).
+    /// Elects one instance at a time to do the work `name`. Names follow the rules of [`lease`](Client::lease).
+    ///
+    /// [`Election::lead`] keeps a leader running, step after step. [`Election::run`] leads until its work returns:
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -46,7 +46,7 @@
 //! | you want | see |
 //! |---|---|
 //! | one holder | [`Client::lease`], [`LeaseRequest`] |
-//! | one leader | [`Client::elect`] |
+//! | one leader | [`Client::elect`], [`Election::lead`] |
 //! | up to N holders, several names | [`LeaseRequest::holders`], [`LeaseRequest::and`] |
 //! | a scheduled job that only one machine starts | [`LeaseRequest::min_interval`] |
 //! | to know when a lease ends, and why | [`LeaseHandle::lost`], [`LossReason`] |
@@ -109,6 +109,7 @@ pub use observer::{
     AcquisitionOutcome, AcquisitionReport, AttemptOutcome, AttemptReport, LossReport, Observer, RenewalReport,
 };
 pub use recipes::election::Election;
+pub use recipes::leader::Leader;
 pub use recipes::schedule::OnUnknown;
 pub use request::LeaseRequest;
 pub use runtime::metrics::Metrics;

@@ -52,8 +52,19 @@ impl<T> RunOutcome<T> {
 
 /// A lease while work runs under it. If this is dropped before the work has ended, nobody knows how far the
 /// work got: the lease is not renewed any more, and expires.
-struct AtWork {
+pub(crate) struct AtWork {
     lease: Option<Lease>,
+}
+
+impl AtWork {
+    pub(crate) const fn new(lease: Lease) -> Self {
+        Self { lease: Some(lease) }
+    }
+
+    /// Gives the lease back, because the work has ended.
+    pub(crate) fn finish(mut self) -> Option<Lease> {
+        self.lease.take()
+    }
 }
 
 /// Runs work under a lease, then releases the lease.
@@ -65,14 +76,14 @@ pub(crate) async fn run_under<T, F: Future<Output = T>>(
     let lost = lease.lost();
     // Run the closure itself inside the span, too.
     let work = lease.instrument(async move { work(handle).await });
-    let mut at_work = AtWork { lease: Some(lease) };
+    let at_work = AtWork::new(lease);
     tokio::select! {
         // Check the lease first: a process that resumes after its deadline must not run another step of the
         // work.
         biased;
         reason = lost => RunOutcome::Lost(reason),
         value = work => {
-            let release = match at_work.lease.take() {
+            let release = match at_work.finish() {
                 Some(lease) => lease.release().await,
                 None => Ok(()),
             };

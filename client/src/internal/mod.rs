@@ -7,6 +7,7 @@
 pub mod terminal;
 
 use std::error::Error;
+use std::io;
 
 use leasehold_proto::LeaseName;
 use leasehold_proto::advice::Reader;
@@ -18,8 +19,10 @@ pub use leasehold_proto::{advice, remedy};
 use self::admin::{AdminError, Failure};
 pub use crate::config::settings;
 pub use crate::error::hours_and_minutes;
+pub use crate::recipes::candidate::{Candidacy, Candidate, Step, StepEnd};
 use crate::runtime::set::RunState;
-pub use crate::system::fork::PerProcess;
+pub use crate::system::fork::{PerProcess, Process};
+use crate::system::threads;
 use crate::{AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, LeaseHandle, LeaseRequest};
 
 /// The work of the command `leasehold`, and the public part of [`crate::admin`].
@@ -57,6 +60,17 @@ pub fn builder_from_env(
 pub const fn for_python(mut builder: ClientBuilder) -> ClientBuilder {
     builder.is_python = true;
     builder
+}
+
+/// The client's metrics with the label `process`, for workers that take turns at answering one address.
+#[must_use]
+pub fn metrics_of_this_process(client: &Client) -> String {
+    client.metrics().of_this_process()
+}
+
+/// A runtime on a thread of this process, for a caller that has none. It is the observers' runtime, so it renews no lease.
+pub fn spare_runtime() -> io::Result<tokio::runtime::Handle> {
+    threads::callbacks()
 }
 
 /// An error's message in this reader's words. `Display` cannot know who reads it.

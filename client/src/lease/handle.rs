@@ -367,6 +367,14 @@ impl LeaseHandle {
         }
     }
 
+    /// Resolves as soon as the renewals of the lease's own name succeed, the client shuts down, or the lease is over.
+    pub(crate) async fn renewals_succeed(&self) {
+        let is_settled = |lease: &SharedLease| {
+            self.is_shutting_down() || !self.is_valid() || lease.is_renewed(self.set().common.now())
+        };
+        self.shared.until(|lease| is_settled(lease).then_some(())).await;
+    }
+
     /// The reason that an operator gave for revoking the lease. `None` if it was not revoked.
     #[must_use]
     pub fn revocation(&self) -> Option<String> {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::acquirer::Acquirer;
 use crate::error::AcquireError;
-use crate::lease::LeaseHandle;
+use crate::lease::{Lease, LeaseHandle};
 use crate::runtime::router::Router;
 use crate::work::{RunOutcome, run_under};
 
@@ -19,7 +19,7 @@ const WAIT: Duration = Duration::from_secs(30);
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
 /// Runs for leader under one name, again and again. Returned by [`Client::elect`](crate::Client::elect).
-#[must_use = "an election does nothing until run is awaited"]
+#[must_use = "an election does nothing until `lead` is called, or `run` is awaited"]
 pub struct Election {
     acquirer: Acquirer,
     name: String,
@@ -38,7 +38,7 @@ impl Election {
 
     /// Waits until this instance is elected, then runs `work` for one term. If the lease is lost, the work is
     /// dropped, and the instance waits for its next term. When the work finishes, the lease is released
-    /// and the result returned.
+    /// and the result returned. The instance has then left the election, so use [`lead`](Self::lead) for work that must go on.
     ///
     /// The work can watch its term through the handle. [`expiring_soon`](LeaseHandle::expiring_soon) leaves
     /// it time to finish. Code after [`lost`](LeaseHandle::lost) never runs, because the work is dropped first. So
@@ -57,40 +57,64 @@ impl Election {
     where
         F: Future<Output = T>,
     {
-        let mut standing_since = Instant::now();
         loop {
-            let acquire = || async {
-                self.acquirer
-                    .take_name(&LeaseName::from_text(&self.name)?, WAIT, standing_since.elapsed())
-                    .await
-            };
-            let term = async {
-                let lease = self.acquirer.observed(&self.name, acquire).await?;
-                tracing::info!(name = self.name, token = lease.fencing_token().get(), "elected leader");
-                Ok::<_, AcquireError>(run_under(lease, &mut work).await)
-            };
-            match term.await {
-                Ok(RunOutcome::Done { value, .. }) => {
+            match run_under(self.win().await?, &mut work).await {
+                RunOutcome::Done { value, .. } => {
                     tracing::info!(
                         name = self.name,
                         "the leader's work has ended; another instance may lead"
                     );
                     return Ok(value);
                 }
-                Ok(RunOutcome::Lost(LossReason::Released)) => tracing::warn!(
-                    name = self.name,
-                    "the leader was cut off, because it did not return while the client drained; let it watch \
-                     `is_shutting_down`, or give `shutdown` more time"
-                ),
-                Ok(RunOutcome::Lost(_)) => {
-                    // The line "lease lost" has the reason.
-                    tracing::info!(name = self.name, "lost leadership; waiting to be elected again");
-                    standing_since = Instant::now();
+                RunOutcome::Lost(reason) => self.log_loss(Some(reason)),
+            }
+        }
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Checks everything that needs no endpoint.
+    pub(super) fn check(&self) -> Result<(), AcquireError> {
+        if self.acquirer.router.common.is_forked() {
+            return Err(AcquireError::Forked);
+        }
+        self.acquirer.check(&LeaseName::from_text(&self.name)?)
+    }
+
+    /// Waits until this instance is elected. Fails only if waiting cannot help.
+    pub(super) async fn win(&self) -> Result<Lease, AcquireError> {
+        let standing_since = Instant::now();
+        loop {
+            let acquire = || async {
+                self.acquirer
+                    .take_name(&LeaseName::from_text(&self.name)?, WAIT, standing_since.elapsed())
+                    .await
+            };
+            match self.acquirer.observed(&self.name, acquire).await {
+                Ok(lease) => {
+                    tracing::info!(name = self.name, token = lease.fencing_token().get(), "elected leader");
+                    return Ok(lease);
                 }
                 Err(error) if error.is_held() => {}
                 Err(error) if error.is_retryable() => sleep(RETRY_EVERY).await,
                 Err(error) => return Err(error),
             }
+        }
+    }
+
+    /// Logs that a term has ended with its lease, if it has.
+    pub(super) fn log_loss(&self, loss: Option<LossReason>) {
+        match loss {
+            None => {}
+            Some(LossReason::Released) => tracing::warn!(
+                name = self.name,
+                "the leader was cut off, because it did not return while the client drained; let it watch \
+                 `is_shutting_down`, or give `shutdown` more time"
+            ),
+            // The line "lease lost" has the reason.
+            Some(_) => tracing::info!(name = self.name, "lost leadership; waiting to be elected again"),
         }
     }
 }

@@ -381,6 +381,16 @@ impl SharedLease {
         self.read(|view| view.is_warned)
     }
 
+    /// Whether the latest renewal has succeeded without grace locks, and none is overdue. A renewal begins while at least
+    /// 30 % of the TTL is left.
+    pub(crate) fn is_renewed(&self, now: Moment) -> bool {
+        self.read(|View { status, failed, renewed, .. }| {
+            failed <= renewed
+                && !status.degraded
+                && now.plus_ms(u64::from(status.ttl_ms) / 4) < status.deadline
+        })
+    }
+
     /// The outcome of the release. `None` while it is pending.
     pub(crate) fn release_outcome(&self) -> Option<Result<bool, LossReason>> {
         self.read(|view| view.released)

@@ -37,6 +37,7 @@ mod recipes {
     mod election;
     mod holders;
     mod intervals;
+    mod leader;
     mod schedule;
     mod several_names;
     mod slot_queues;
@@ -51,6 +52,9 @@ mod endings {
     mod leaders;
     mod runtimes;
     mod shutdown;
+    #[cfg(target_os = "linux")]
+    mod signals;
+    mod takeovers;
 }
 
 /// Addresses, TLS and passwords.

@@ -3,14 +3,14 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::text::{self, Kind, Samples};
+use super::text::{self, Kind, Label, Samples};
 use super::{Counters, Loss, Outcome, RenewalOutcome, SetCounters, read};
 use crate::status::{EndpointState, EndpointStatus};
 
 /// The metrics of one client.
 pub(super) struct Source<'a> {
-    /// The value of the label `client`, if there are several.
-    pub(super) client: Option<&'a str>,
+    /// The label `client` or `process`, if one target of Prometheus serves several.
+    pub(super) origin: Option<Label<'a>>,
     pub(super) counters: &'a Counters,
     /// The URL's set, followed by any that it lists.
     pub(super) sets: &'a [SetView],
@@ -219,7 +219,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, sources: &[Source<'_>]) -> fmt::
     for family in FAMILIES {
         text::head(f, family.kind, family.name, family.help)?;
         for source in sources {
-            (family.write)(&mut Samples { f, family: family.name, client: source.client }, source)?;
+            (family.write)(&mut Samples { f, family: family.name, origin: source.origin }, source)?;
         }
     }
     Ok(())

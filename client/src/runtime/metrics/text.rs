@@ -20,8 +20,8 @@ pub(super) type Label<'a> = (&'a str, &'a str);
 pub(super) struct Samples<'a, 'b> {
     pub(super) f: &'a mut fmt::Formatter<'b>,
     pub(super) family: &'a str,
-    /// Distinguishes the clients, if there are several.
-    pub(super) client: Option<&'a str>,
+    /// Tells this client's series from those of others.
+    pub(super) origin: Option<Label<'a>>,
 }
 
 /// Writes the header of a metric family.
@@ -68,11 +68,10 @@ impl Samples<'_, '_> {
         value: impl fmt::Display,
     ) -> fmt::Result {
         write!(self.f, "leasehold_{}{suffix}", self.family)?;
-        let client = self.client.map(|client| ("client", client));
-        for (index, (label, value)) in client.iter().chain(labels).enumerate() {
+        for (index, (label, value)) in self.origin.iter().chain(labels).enumerate() {
             write!(self.f, "{}{label}=\"{}\"", if index == 0 { '{' } else { ',' }, Escaped(value))?;
         }
-        writeln!(self.f, "{} {value}", if client.is_none() && labels.is_empty() { "" } else { "}" })
+        writeln!(self.f, "{} {value}", if self.origin.is_none() && labels.is_empty() { "" } else { "}" })
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::families::{self, SetView, Source};
+use super::text::Label;
 use super::{Counters, Outcome, RenewalOutcome, read};
 
 /// The metrics of one client since it was created. `Display` writes them in the text format of Prometheus,
@@ -35,8 +36,8 @@ pub struct Metrics {
     pub(crate) sharing: u64,
 }
 
-/// The metrics of several clients, by their labels.
-struct Together(BTreeMap<String, Metrics>);
+/// The metrics of clients, by their values of the label with this name.
+struct Labelled(&'static str, BTreeMap<String, Metrics>);
 
 impl Metrics {
     /// The metrics of several clients as one text for Prometheus. Each sample gets the label `client`, with the
@@ -63,7 +64,12 @@ impl Metrics {
             }
             labelled.insert(label, metrics);
         }
-        Together(labelled).to_string()
+        Labelled("client", labelled).to_string()
+    }
+
+    /// The text for Prometheus, with this process's id as the label `process`.
+    pub(crate) fn of_this_process(self) -> String {
+        Labelled("process", [(std::process::id().to_string(), self)].into()).to_string()
     }
 
     /// Leases that this client holds, or is releasing. A lease on several names counts once for each.
@@ -175,8 +181,8 @@ impl Metrics {
         self.sharing
     }
 
-    fn source<'a>(&'a self, client: Option<&'a str>) -> Source<'a> {
-        Source { client, counters: &self.counters, sets: &self.sets, sharing: self.sharing }
+    fn source<'a>(&'a self, origin: Option<Label<'a>>) -> Source<'a> {
+        Source { origin, counters: &self.counters, sets: &self.sets, sharing: self.sharing }
     }
 }
 
@@ -186,9 +192,10 @@ impl fmt::Display for Metrics {
     }
 }
 
-impl fmt::Display for Together {
+impl fmt::Display for Labelled {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let sources: Vec<_> = self.0.iter().map(|(client, metrics)| metrics.source(Some(client))).collect();
+        let sources: Vec<_> =
+            self.1.iter().map(|(value, metrics)| metrics.source(Some((self.0, value)))).collect();
         families::write(f, &sources)
     }
 }

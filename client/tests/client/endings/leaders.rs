@@ -1,4 +1,4 @@
-//! Tests the guide's "Stop gracefully": a leader that is told to stop finishes its step, and hands over at once.
+//! Tests that a leader under `Election::run` learns of a shutdown, finishes its step, and hands over at once.
 
 use std::env;
 use std::io::{self, BufRead as _, BufReader, Lines};
