@@ -17,6 +17,17 @@ import leasehold
 # A busy machine is not a failed server.
 PATIENCE_S = 30
 
+# The first lines of a program whose threads are real, or greenlets.
+PATCHES = {
+    "threads": "",
+    "gevent": "import gevent.monkey; gevent.monkey.patch_all(ssl=False)\n",
+    # It complains of locks that were made before its patch.
+    "eventlet": (
+        "import logging, warnings; warnings.simplefilter('ignore'); logging.disable()\n"
+        "import eventlet; eventlet.monkey_patch()\n"
+    ),
+}
+
 
 def eventually(holds: Callable[[], object]) -> None:
     end = time.monotonic() + PATIENCE_S

@@ -67,7 +67,7 @@ def test_a_waiter_gets_the_lost_lease() -> None:
     locks = Client(ttl=30)
     with in_memory() as servers, ThreadPoolExecutor(1) as pool, pytest.raises(Lost), locks.lease("job"):
         waiter = pool.submit(assert_free, locks, "job")
-        eventually(lambda: "leasehold_waiters 1" in locks.metrics())
+        eventually(lambda: f'leasehold_waiters{{process="{os.getpid()}"}} 1' in locks.metrics())
         servers.lose("job")
         waiter.result()
 

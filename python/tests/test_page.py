@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 import redis
-from conftest import PATIENCE_S, Launch, Server, Start, assert_free, assert_held, finish
+from conftest import PATIENCE_S, Launch, Server, Start, assert_free, assert_held, finish, said
 from fastapi import Depends, FastAPI
 
 from leasehold import Client, Held, Lost, in_memory
@@ -114,6 +114,15 @@ def test_a_hung_run_does_not_cancel_the_next_in_silence(page: dict[str, Any]) ->
     exec(code.replace("wait=60", "wait=1"), page)
     with page["locks"].lease("report", wait=PATIENCE_S), pytest.raises(Held):
         page["nightly_report"]()
+
+
+def test_the_leader_stops_at_sigterm_and_frees_its_name(locks: Client, launch: Launch) -> None:
+    (code,) = (block for block in BLOCKS if "locks.lead" in block)
+    program = launch(code + "main()")
+    assert said(program).startswith("relaying with token")
+    program.terminate()
+    finish(program)
+    assert_free(locks, "relay")
 
 
 def test_the_lock_of_redis_py_is_another_lock(locks: Client, servers: list[Server]) -> None:

@@ -1,6 +1,7 @@
 """Settings, new sets, the log and metrics."""
 
 import logging
+import os
 import pickle
 import re
 import time
@@ -130,7 +131,7 @@ def test_a_shutdown_disconnects_although_leases_are_kept(locks: Client, servers:
     eventually(lambda: all("connected_clients:1\r" in server.ask("INFO clients") for server in servers))
     with pytest.raises(Error, match="shut down"), locks.lease("job"):
         pass
-    assert 'leasehold_acquisitions_total{outcome="granted"} 1' in locks.metrics()
+    assert f'leasehold_acquisitions_total{{process="{os.getpid()}",outcome="granted"}} 1' in locks.metrics()
     assert not locks.is_ready() and not lease.is_valid() and locks.holder("job") is None and locks.shutdown() == []
 
 
@@ -148,7 +149,7 @@ def test_the_log_and_the_metrics_tell_of_an_outage(
     path = servers[0].url.removeprefix("unix://")
     eventually(lambda: not locks.is_ready() and path in caplog.text)
     assert "WARNING" in caplog.text and "DEBUG" not in caplog.text
-    assert 'leasehold_acquisitions_total{outcome="granted"} 1' in locks.metrics()
+    assert f'leasehold_acquisitions_total{{process="{os.getpid()}",outcome="granted"}} 1' in locks.metrics()
 
 
 def test_an_exception_survives_a_task_queue() -> None:

@@ -47,6 +47,10 @@ impl Blocks {
         Arc::clone(&self.stop)
     }
 
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.stop.initialized()
+    }
+
     fn held(&self) -> Vec<(Thread, LeaseHandle)> {
         lock(&self.leases).iter().filter(|(_, lease)| lease.is_valid()).cloned().collect()
     }

@@ -5,18 +5,19 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use leasehold::internal::admin::{self, AdminError};
-use leasehold::internal::{for_python, settings};
-use leasehold::{ClientBuilder, OnUnknown, Renewal, Settings};
+use leasehold::internal::{Candidate, for_python, metrics_of_this_process, settings, spare_runtime};
+use leasehold::{ClientBuilder, LeaseHandle, OnUnknown, Renewal, Settings};
 use pyo3::prelude::*;
 
 use crate::access::Access;
-use crate::blocks::{Blocks, Thread};
+use crate::blocks::{Blocks, Stop, Thread};
 use crate::errors::{self, wrong_setting};
+use crate::leader::Leader;
 use crate::lease::Lease;
 use crate::log;
 use crate::memory::Memory;
 use crate::pending::Pending;
-use crate::process::{Local, lock, timers};
+use crate::process::{Local, lock};
 
 /// How long the first `is_ready` waits for connections. With a late timer, the call still takes at most 0.25 s.
 const FIRST_PROBE_MAX: Duration = Duration::from_millis(240);
@@ -33,15 +34,32 @@ pub(crate) struct Client {
 }
 
 /// The client of one process.
-struct Connected {
+pub(crate) struct Connected {
     client: leasehold::Client,
+    memory: Option<Memory>,
     blocks: Blocks,
     is_probed: AtomicBool,
     is_shut_down: AtomicBool,
 }
 
+impl Connected {
+    /// Whether a shutdown has told the blocks to stop.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.blocks.is_stopped()
+    }
+
+    /// Makes a new lease known to a shutdown, and to the servers in memory.
+    pub(crate) fn add_lease(&self, thread: Thread, lease: LeaseHandle) -> PyResult<Stop> {
+        if let Some(memory) = &self.memory {
+            memory.add_lease(lease.clone())?;
+        }
+        Ok(self.blocks.add(thread, lease))
+    }
+}
+
 /// What a block asks for. Times are in milliseconds.
 #[derive(FromPyObject)]
+#[pyo3(from_item_all)]
 pub(crate) struct Terms {
     name: String,
     more_names: Vec<String>,
@@ -74,7 +92,7 @@ impl Client {
     }
 
     fn connect(&self) -> PyResult<leasehold::Client> {
-        let timers = timers()?;
+        let timers = spare_runtime()?;
         let _runtime = timers.enter();
         self.builder()?.connect_lazy().map_err(errors::of_connecting)
     }
@@ -103,6 +121,7 @@ impl Client {
             }
             Ok(Arc::new(Connected {
                 client,
+                memory: self.memory.clone(),
                 blocks: Blocks::default(),
                 is_probed: false.into(),
                 is_shut_down: false.into(),
@@ -151,15 +170,30 @@ impl Client {
         if terms.heartbeat {
             request = request.renewal(Renewal::OnHeartbeat);
         }
-        let memory = self.memory.clone();
         Ok(Pending::new(async move {
             let lease = access.acquire(&connected.client, request).await?;
-            if let Some(memory) = memory {
-                memory.add_lease(lease.handle())?;
-            }
-            let stop = connected.blocks.add(thread, lease.handle());
+            let stop = connected.add_lease(thread, lease.handle())?;
             Ok(Lease::new(lease, stop))
         }))
+    }
+
+    fn lead(
+        &self,
+        name: &str,
+        ttl_ms: Option<u64>,
+        pause_ms: u64,
+        step_timeout_ms: Option<u64>,
+    ) -> PyResult<Leader> {
+        let connected = self.get()?;
+        let mut election = connected.client.elect(name);
+        if let Some(ttl_ms) = ttl_ms {
+            election = election.ttl(Duration::from_millis(ttl_ms));
+        }
+        let (pause, step_timeout) =
+            (Duration::from_millis(pause_ms), step_timeout_ms.map(Duration::from_millis));
+        let (candidate, candidacy) =
+            Candidate::new(election, pause, step_timeout).map_err(errors::of_acquiring)?;
+        Ok(Leader::new(connected, candidate, candidacy))
     }
 
     /// Gives `None`, or the holder's application, host, process id and token.
@@ -185,7 +219,7 @@ impl Client {
     }
 
     fn metrics(&self) -> PyResult<String> {
-        Ok(self.get()?.client.metrics().to_string())
+        Ok(metrics_of_this_process(&self.get()?.client))
     }
 
     fn is_ready(&self) -> PyResult<Pending> {

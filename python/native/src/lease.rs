@@ -2,11 +2,12 @@
 
 use std::mem::{self, ManuallyDrop};
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use leasehold::internal::Process;
 use leasehold::{LeaseHandle, ReleaseError};
 use pyo3::prelude::*;
-use tokio::time::{sleep_until, timeout};
+use tokio::time::sleep_until;
 
 use crate::blocks::{Stop, Stopped};
 use crate::errors::Lost;
@@ -19,6 +20,7 @@ pub(crate) struct Lease {
     /// Once this is set, the block sees its lease as over, although the lock is still renewed.
     stop: Stop,
     state: Mutex<State>,
+    process: Process,
 }
 
 #[derive(Default)]
@@ -27,13 +29,25 @@ enum State {
     Granted(leasehold::Lease),
     /// The garbage collector cannot know whether the work goes on, so dropping this keeps the lease.
     InUse(ManuallyDrop<leasehold::Lease>),
+    /// It is released, or its leader does that.
     #[default]
-    Released,
+    NotOwned,
 }
 
 impl Lease {
     pub(crate) fn new(lease: leasehold::Lease, stop: Stop) -> Self {
-        Self { handle: lease.handle(), stop, state: Mutex::new(State::Granted(lease)) }
+        let handle = lease.handle();
+        Self { state: Mutex::new(State::Granted(lease)), ..Self::of_term(handle, stop) }
+    }
+
+    /// The lease that a leader's step gets.
+    pub(crate) fn of_term(handle: LeaseHandle, stop: Stop) -> Self {
+        Self { handle, stop, state: Mutex::default(), process: Process::current() }
+    }
+
+    /// Ends with the reason when a task of asyncio must stop its work under the lease.
+    pub(crate) fn until_cancelled(&self) -> impl Future<Output = String> + use<> {
+        self.until_over(|stopped| stopped.drain_ends)
     }
 
     /// Ends with the reason when the lease is over, or at this `moment` of a shutdown.
@@ -58,7 +72,7 @@ impl Lease {
         match mem::take(&mut *lock(&self.state)) {
             State::Granted(lease) => Some(lease),
             State::InUse(lease) => Some(ManuallyDrop::into_inner(lease)),
-            State::Released => None,
+            State::NotOwned => None,
         }
     }
 }
@@ -72,28 +86,26 @@ impl Lease {
         }
     }
 
-    /// Cancelling the call does not stop the release. In a fork, it does nothing.
-    fn release(&self) -> Pending {
-        let lease = self.take();
-        Pending::new(async {
-            let Some(lease) = lease else { return Ok(()) };
+    /// Cancelling the call does not stop the release. `None` in a fork, which leaves its parent's lease alone.
+    fn release(&self) -> Option<Pending> {
+        let lease = if self.process.is_left() { None } else { self.take() }?;
+        Some(Pending::new(async {
             match lease.release().await {
                 Ok(()) | Err(ReleaseError::Forked { .. }) => Ok(()),
                 Err(error) => Err(Lost::new_err(error.to_string())),
             }
-        })
+        }))
     }
 
     /// Ends with the reason when an `async with` must be cancelled.
     fn lost(&self) -> Pending {
-        let lost = self.until_over(|stopped| stopped.drain_ends);
-        Pending::new(async { Ok(lost.await.to_string()) })
+        let lost = self.until_cancelled();
+        Pending::new(async { Ok(lost.await) })
     }
 
-    /// Ends with `true` when the lease is over, or with `false` after this time. A test may have frozen Python's clock.
+    /// Ends with `true` when the lease is over, or with `false` after this time.
     fn is_lost_within(&self, limit_ms: u64) -> Pending {
-        let lost = self.until_over(|stopped| stopped.at);
-        Pending::new(async move { Ok(timeout(Duration::from_millis(limit_ms), lost).await.is_ok()) })
+        Pending::within(limit_ms, self.until_over(|stopped| stopped.at))
     }
 
     fn name(&self) -> &str {

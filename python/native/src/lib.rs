@@ -1,17 +1,20 @@
 //! The module `leasehold._native`. It has no rule about leases, and uses only the crate's public items.
 //!
-//! **No thread of Rust enters Python, and no call releases the GIL.** So nothing crashes at the interpreter's exit, and a
-//! fork, whose caller has the GIL, finds no call half done.
+//! **No thread of Rust enters Python, and only a thread that sleeps in `Pending::wait` releases the GIL.** So nothing crashes
+//! at the interpreter's exit, and a fork, whose caller has the GIL, finds no call half done.
 //!
-//! * `client`, `lease`, `creation`: what Python calls. `errors`: its exceptions. `memory`: servers for tests.
+//! * `client`, `lease`, `leader`, `creation`: what Python calls. `errors`: its exceptions. `memory`: servers for tests.
 //! * `access`: settings that the servers deny. `blocks`: a shutdown under running blocks.
-//! * `pending`: a future that Python polls. `log`: the lines that it fetches. `process`: what a fork must leave alone.
+//! * `pending`: a future that Python polls. `bell`: tells it when. `log`: the lines that it fetches.
+//! * `process`: what a fork must leave alone.
 
 mod access;
+mod bell;
 mod blocks;
 mod client;
 mod creation;
 mod errors;
+mod leader;
 mod lease;
 mod log;
 mod memory;
@@ -22,11 +25,13 @@ mod process;
 mod _native {
     #[pymodule_export]
     use crate::{
+        bell::Bell,
         client::Client,
         creation::create_set,
+        leader::{Leader, Step},
         lease::Lease,
         log::take_log,
         memory::Memory,
-        pending::{Bell, Pending},
+        pending::Pending,
     };
 }

@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Mutex, Once};
 use std::time::SystemTime;
 
+use leasehold::internal::PerProcess;
 use pyo3::prelude::*;
 use tracing::field::Field;
 use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
-use crate::process::{Local, lock};
+use crate::process::lock;
 
 /// The most lines that wait. The oldest give way.
 const LINES_MAX: usize = 1_000;
@@ -19,8 +20,7 @@ const LINES_MAX: usize = 1_000;
 /// Its level in `logging`, its time in seconds since 1970, and its text.
 type Line = (u8, f64, String);
 
-/// The crate lets a fork wait for a line that is being written, so no fork finds this locked.
-static LINES: Mutex<Local<VecDeque<Line>>> = Mutex::new(Local::EMPTY);
+static LINES: PerProcess<Mutex<VecDeque<Line>>> = PerProcess::new();
 static LEVEL_MIN: AtomicU8 = AtomicU8::new(0);
 
 /// Makes this the subscriber of this module's copy of `tracing`.
@@ -33,7 +33,7 @@ pub(crate) fn install() {
 #[pyfunction]
 pub(crate) fn take_log(level_min: i64) -> Vec<Line> {
     LEVEL_MIN.store(u8::try_from(level_min.max(0)).unwrap_or(u8::MAX), Ordering::Relaxed);
-    lock(&LINES).take().unwrap_or_default().into()
+    lock(LINES.get()).drain(..).collect()
 }
 
 fn level(metadata: &Metadata<'_>) -> u8 {
@@ -66,13 +66,11 @@ impl Subscriber for Queue {
             };
         });
         let at_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
-        let mut queue = lock(&LINES);
-        let mut lines = queue.take().unwrap_or_default();
+        let mut lines = lock(LINES.get());
         if lines.len() == LINES_MAX {
             lines.pop_front();
         }
         lines.push_back((level(event.metadata()), at_s, text));
-        *queue = Local::new(lines);
     }
 
     // No span is enabled.

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold::internal::spare_runtime;
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
 use leasehold::{Client, ClientBuilder, EndpointState, LeaseHandle, LeaseName};
 use pyo3::prelude::*;
@@ -10,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::errors::{self, Error, wrong_setting};
 use crate::pending::Pending;
-use crate::process::{Local, lock, timers};
+use crate::process::{Local, lock};
 
 /// How long clients may take to notice a fault. Only a stopped process needs more than a moment.
 const NOTICE_MAX: Duration = Duration::from_secs(10);
@@ -58,7 +59,7 @@ impl Memory {
 impl Memory {
     #[new]
     fn new() -> PyResult<Self> {
-        let timers = timers()?;
+        let timers = spare_runtime()?;
         let _runtime = timers.enter();
         let endpoints = MemoryEndpoints::new(1).map_err(wrong_setting)?;
         let state = State { endpoints, clients: Vec::new(), leases: Vec::new() };

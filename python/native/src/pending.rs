@@ -1,26 +1,38 @@
-//! Futures that Python polls on its own thread. Their wakers write to a socket, which any event loop can wait for.
+//! Futures that Python polls on its own thread. A thread sleeps until the future wakes it, and an event loop waits for its [`Bell`].
 
-use std::io::{Read as _, Write as _};
-use std::mem;
-use std::os::fd::{AsRawFd as _, RawFd};
-use std::os::unix::net::UnixStream;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Condvar, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 
+use leasehold::internal::spare_runtime;
 use pyo3::IntoPyObjectExt as _;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
+use tokio::time::timeout;
 
-use crate::process::{Local, lock, timers};
+use crate::bell::Bell;
+use crate::process::{Local, lock};
 
 /// Makes a future's result a Python object.
 type Outcome = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 type Work = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// A call that has not ended.
+/// A call whose result nobody has taken.
 #[pyclass(frozen, module = "leasehold._native")]
-pub(crate) struct Pending(Mutex<Local<Work>>);
+pub(crate) struct Pending(Mutex<Local<State>>);
+
+enum State {
+    Running(Work),
+    Ended(Outcome),
+}
+
+/// Wakes a thread that sleeps in [`Pending::wait`]. A fork cannot use `thread::park` on macOS.
+#[derive(Default)]
+struct Alarm {
+    is_due: Mutex<bool>,
+    changed: Condvar,
+}
 
 impl Pending {
     pub(crate) fn new<T>(work: impl Future<Output = PyResult<T>> + Send + 'static) -> Self
@@ -31,28 +43,57 @@ impl Pending {
             let result = work.await;
             Box::new(|py: Python<'_>| result?.into_py_any(py)) as Outcome
         };
-        Self(Mutex::new(Local::new(Box::pin(work))))
+        Self(Mutex::new(Local::new(State::Running(Box::pin(work)))))
+    }
+
+    /// Ends with `true` at the event, or with `false` after this time. A test may have frozen Python's clock.
+    pub(crate) fn within(limit_ms: u64, event: impl Future + Send + 'static) -> Self {
+        Self::new(async move { Ok(timeout(Duration::from_millis(limit_ms), event).await.is_ok()) })
+    }
+
+    /// Returns whether the call is over. If not, the waker tells when another poll is worthwhile.
+    fn advance(&self, waker: &Waker) -> PyResult<bool> {
+        let mut local = lock(&self.0);
+        let Some(state) = local.get() else { return Ok(true) };
+        let State::Running(work) = state else { return Ok(true) };
+        let timers = spare_runtime()?;
+        let _runtime = timers.enter();
+        let Poll::Ready(outcome) = work.as_mut().poll(&mut Context::from_waker(waker)) else {
+            return Ok(false);
+        };
+        *state = State::Ended(outcome);
+        Ok(true)
     }
 }
 
 #[pymethods]
 impl Pending {
-    /// The result in a tuple. Until there is one, `bell` rings with `ticket` when another poll is worthwhile.
-    fn poll(&self, py: Python<'_>, bell: &Bell, ticket: usize) -> PyResult<Option<(Py<PyAny>,)>> {
-        let waker = Waker::from(Arc::new(Rope { bell: Arc::downgrade(&bell.0), ticket }));
-        let outcome = {
-            let (mut local, timers) = (lock(&self.0), timers()?);
-            let _runtime = timers.enter();
-            let ended = || PyRuntimeError::new_err("this call has ended, or belongs to the parent process");
-            let Poll::Ready(outcome) =
-                local.get().ok_or_else(ended)?.as_mut().poll(&mut Context::from_waker(&waker))
-            else {
-                return Ok(None);
-            };
-            local.take();
-            outcome
+    /// Whether the call is over. Until then, `bell` rings with `ticket` when another poll is worthwhile.
+    fn poll(&self, bell: &Bell, ticket: usize) -> PyResult<bool> {
+        self.advance(&bell.waker(ticket))
+    }
+
+    /// Sleeps without the GIL until the call may go on, or for `limit_ms`. Returns whether the call is over.
+    fn wait(&self, py: Python<'_>, limit_ms: u64) -> PyResult<bool> {
+        let alarm = Arc::new(Alarm::default());
+        let waker = Waker::from(Arc::clone(&alarm));
+        if self.advance(&waker)? {
+            return Ok(true);
+        }
+        // If the interpreter exits meanwhile, pyo3 keeps a daemon thread here.
+        py.detach(|| {
+            let limit = Duration::from_millis(limit_ms);
+            drop(alarm.changed.wait_timeout_while(lock(&alarm.is_due), limit, |is_due| !*is_due));
+        });
+        self.advance(&waker)
+    }
+
+    /// Takes the result of a call that is over.
+    fn result(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        let Some(State::Ended(outcome)) = lock(&self.0).take() else {
+            return Err(PyRuntimeError::new_err("this call has ended, or belongs to the parent process"));
         };
-        Ok(Some((outcome(py)?,)))
+        outcome(py)
     }
 
     /// Gives the call up. A traceback may keep this object for long.
@@ -61,56 +102,9 @@ impl Pending {
     }
 }
 
-/// Becomes readable when one of its calls should be polled. A fork must make its own.
-#[pyclass(frozen, module = "leasehold._native")]
-pub(crate) struct Bell(Arc<Sockets>);
-
-struct Sockets {
-    reader: UnixStream,
-    writer: UnixStream,
-    /// Those that have rung. The socket has a byte if there are any.
-    tickets: Mutex<Vec<usize>>,
-}
-
-#[pymethods]
-impl Bell {
-    #[new]
-    fn new() -> PyResult<Self> {
-        let (reader, writer) = UnixStream::pair()?;
-        reader.set_nonblocking(true)?;
-        writer.set_nonblocking(true)?;
-        Ok(Self(Arc::new(Sockets { reader, writer, tickets: Mutex::default() })))
-    }
-
-    fn fileno(&self) -> RawFd {
-        self.0.reader.as_raw_fd()
-    }
-
-    /// The tickets that have rung since the last call.
-    fn answer(&self) -> Vec<usize> {
-        // Read first, or a ring between the two steps would be lost. There may be nothing to read.
-        let _ = (&self.0.reader).read(&mut [0; 16]);
-        mem::take(&mut lock(&self.0.tickets))
-    }
-}
-
-/// It does not keep the sockets open, because a lease may keep a waker for long.
-struct Rope {
-    bell: Weak<Sockets>,
-    ticket: usize,
-}
-
-impl Wake for Rope {
+impl Wake for Alarm {
     fn wake(self: Arc<Self>) {
-        let Some(bell) = self.bell.upgrade() else { return };
-        let is_first = {
-            let mut tickets = lock(&bell.tickets);
-            tickets.push(self.ticket);
-            tickets.len() == 1
-        };
-        if is_first {
-            // A full socket is readable already.
-            let _ = (&bell.writer).write(&[0]);
-        }
+        *lock(&self.is_due) = true;
+        self.changed.notify_one();
     }
 }

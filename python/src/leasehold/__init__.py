@@ -7,6 +7,7 @@ with locks.lease("account:7") as lease:
 
 from ._client import Client, Holder
 from ._errors import AccessDenied, AlreadyStarted, ConfigError, Error, Held, Lost, NoQuorum, StartUnknown
+from ._leader import Leader
 from ._lease import Lease, LeaseRequest
 from ._testing import MemoryServers, fresh_namespace, in_memory
 
@@ -18,6 +19,7 @@ __all__ = [
     "Error",
     "Held",
     "Holder",
+    "Leader",
     "Lease",
     "LeaseRequest",
     "Lost",

@@ -4,18 +4,19 @@ import json
 import os
 import sys
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal
 from weakref import WeakSet
 
 from ._errors import ConfigError, NoQuorum
-from ._lease import LeaseRequest, Terms
-from ._log import flush_log
+from ._leader import Leader
+from ._lease import Lease, LeaseRequest, Terms
+from ._loops import wait_async
 from ._native import Client as _NativeClient
 from ._testing import stand_in
-from ._time import Seconds, to_optional_ms
-from ._waiting import wait, wait_async
+from ._time import Seconds, to_ms, to_optional_ms
+from ._waiting import wait
 
 _HOLDERS_MAX = 65_535
 
@@ -134,8 +135,7 @@ class Client:
 
         Entering raises `Held`, `NoQuorum`, `AlreadyStarted` or `ConfigError`. The block has not run then.
         """
-        if not all(isinstance(each, str) for each in (name, *more_names)):
-            raise ConfigError(f'a name is a text, such as "account:7", and not {(name, *more_names)!r}')
+        _check_names(name, *more_names)
         if not 1 <= holders <= _HOLDERS_MAX:
             raise ConfigError(f"holders is {holders}; it must be 1 to {_HOLDERS_MAX}")
         if on_unknown not in ("run", "skip"):
@@ -152,6 +152,35 @@ class Client:
             heartbeat=heartbeat,
         )
         return LeaseRequest(self._native, terms)
+
+    def lead(
+        self,
+        name: str,
+        step: Callable[[Lease], object],
+        *,
+        pause: Seconds,
+        step_timeout: Seconds | None = None,
+        ttl: Seconds | None = None,
+    ) -> Leader:
+        """Keeps a leader running, and returns at once. While this process is elected, it calls `step` again and again.
+
+        step: gets the lease, for its token, and may take longer than the TTL. A function runs on a thread of its own.
+            An `async def` runs in a task of the running event loop.
+        pause: the time between two steps. The first step of a term begins at once.
+        step_timeout: the longest step. An `async def` is cancelled then, and the name stays blocked for the rest of the
+            TTL. A thread cannot be cut off, so it keeps the lease until the step returns. Default: no limit.
+        ttl: how long the others wait after the leader crashes. Default: the client's, or 10 s.
+
+        A step begins only while renewals succeed. An exception or an overrun is logged, and ends the term, so that
+        another process can lead. This one joins the election again 1 s later. A lost lease cancels an `async def`.
+
+        Raises `ConfigError`. An error that only the servers can reveal, such as too long a TTL, is logged.
+        """
+        _check_names(name)
+        if not callable(step):
+            raise ConfigError(f"step is {step!r}; it must be a function that takes the lease")
+        ttl_ms, step_timeout_ms = to_optional_ms("ttl", ttl), to_optional_ms("step_timeout", step_timeout)
+        return Leader(self._native.lead(name, ttl_ms, to_ms("pause", pause), step_timeout_ms), name, step)
 
     def holder(self, name: str) -> Holder | None:
         """Who holds this lease, or `None`. It is a hint: never decide by it that you may write. Raises `NoQuorum`."""
@@ -186,8 +215,12 @@ class Client:
         await wait_async(self._native.wait_until_ready(to_optional_ms("timeout", timeout) or 0))
 
     def metrics(self) -> str:
-        """This process's metrics, as text for Prometheus."""
-        flush_log()
+        """This process's metrics, as text for Prometheus. Serve it as `text/plain; version=0.0.4`.
+
+        Each series has the process id as its label `process`. The first call may block as that of `is_ready` does.
+        """
+        # A worker that has not connected yet would report an outage.
+        self.is_ready()
         return self._native.metrics()
 
     def shutdown(self, drain: Seconds = 5) -> list[str]:
@@ -220,6 +253,12 @@ class Client:
         With a single primary, a failover can give one lease to two holders, so check the token.
         """
         wait(self._native.allow_failovers())
+
+
+def _check_names(*names: object) -> None:
+    for name in names:
+        if not isinstance(name, str):
+            raise ConfigError(f'a name is a text, such as "account:7", and not {name!r}')
 
 
 def _urls(endpoints: object) -> str | list[object]:

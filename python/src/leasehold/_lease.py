@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import sys
 import threading
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
-from dataclasses import dataclass
+from collections.abc import Mapping
+from typing import TypedDict
 
 from . import _native
 from ._errors import Lost
 from ._log import flush_log
+from ._loops import Watch, wait_async
 from ._time import Seconds, to_ms
-from ._waiting import wait, wait_async
+from ._waiting import wait
 
 
-@dataclass(frozen=True)
-class Terms:
+class Terms(TypedDict):
     """What a block asks for."""
 
     name: str
@@ -87,18 +84,25 @@ class LeaseRequest:
         self._terms = terms
         self._in_use = threading.Lock()
         self._held: _native.Lease | None = None
-        self._process = 0
-        self._watch: _Watch | None = None
+        self._watch: Watch | None = None
 
     def __enter__(self) -> Lease:
-        with self._entering():
-            return self._begin(wait(self._client.acquire(self._terms, threading.get_ident())))
+        self._claim()
+        try:
+            return self._begin(wait(self._acquire()))
+        except BaseException:
+            self._give_up()
+            raise
 
     async def __aenter__(self) -> Lease:
-        with self._entering():
-            granted = await wait_async(self._client.acquire(self._terms, threading.get_ident()))
-            self._watch = _Watch(granted)
-            return self._begin(granted)
+        self._claim()
+        try:
+            lease = self._begin(granted := await wait_async(self._acquire()))
+            self._watch = Watch(granted.lost(), asyncio.current_task())
+            return lease
+        except BaseException:
+            self._give_up()
+            raise
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if (release := self._end()) is None:
@@ -110,12 +114,12 @@ class LeaseRequest:
                 raise
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        watch = self._watch
-        if (release := self._end()) is None or watch is None:
+        reason = self._watch.stop() if self._watch else None
+        if (release := self._end()) is None:
             return
-        if (reason := watch.stop()) and kind is asyncio.CancelledError:
+        if reason and kind is asyncio.CancelledError:
             release.cancel()
-            raise Lost(f"lease {self._terms.name!r} was lost, so its block was cancelled: {reason}")
+            raise Lost(f"lease {self._terms['name']!r} was lost, so its block was cancelled: {reason}")
         if kind is GeneratorExit:
             # A coroutine that is being closed may not wait.
             release.cancel()
@@ -126,51 +130,29 @@ class LeaseRequest:
             if kind is None:
                 raise
 
-    @contextmanager
-    def _entering(self) -> Iterator[None]:
+    def _claim(self) -> None:
         # After a loss, the end of one block would release the lease of the other.
         if not self._in_use.acquire(blocking=False):
             raise RuntimeError("this request serves another block; call `lease(...)` anew for each block")
-        try:
-            flush_log()
-            yield
-        except BaseException:
-            if release := self._end():
-                release.cancel()
-            raise
+
+    def _acquire(self) -> _native.Pending[_native.Lease]:
+        flush_log()
+        return self._client.acquire(self._terms, threading.get_ident())
+
+    def _give_up(self) -> None:
+        if self._watch:
+            self._watch.stop()
+        if release := self._end():
+            release.cancel()
 
     def _begin(self, granted: _native.Lease) -> Lease:
-        self._held, self._process = granted, os.getpid()
+        self._held = granted
         granted.begin()
         return Lease(granted)
 
     def _end(self) -> _native.Pending[object] | None:
         """Begins the release. `None` if there is nothing to release, as in a fork that leaves its parent's block."""
         held, self._held, self._watch = self._held, None, None
-        release = held.release() if held and self._process == os.getpid() else None
+        release = held.release() if held else None
         self._in_use.release()
         return release
-
-
-class _Watch:
-    """Cancels the current task when its lease is lost, in the way of `asyncio.timeout`."""
-
-    def __init__(self, lease: _native.Lease) -> None:
-        task = asyncio.current_task()
-        if task is None:
-            raise RuntimeError("`async with` needs a task of asyncio")
-        self._task = task
-        self._cancelling = task.cancelling() if sys.version_info >= (3, 11) else 0
-        self._reason: str | None = None
-        self._watcher = asyncio.create_task(self._cancel_when_lost(lease))
-
-    async def _cancel_when_lost(self, lease: _native.Lease) -> None:
-        self._reason = await wait_async(lease.lost())
-        self._task.cancel()
-
-    def stop(self) -> str | None:
-        """Returns why the lease was lost, if that alone has cancelled the task."""
-        self._watcher.cancel()
-        if sys.version_info >= (3, 11) and self._reason and self._task.uncancel() > self._cancelling:
-            return None
-        return self._reason

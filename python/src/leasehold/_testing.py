@@ -65,6 +65,9 @@ def fresh_namespace() -> Iterator[None]:
 
     The first use declares it new, so an earlier restart or `FLUSHALL` costs no quarantine. **It is for tests only:**
     its leases exclude no other process, and it leaves a few keys behind.
+
+    It does not reach a spawned process, or the children of a fork server, which `multiprocessing` uses by default from
+    Python 3.14 on. They use the client's own namespace, so ask for `multiprocessing.get_context("fork")`.
     """
     # Test suites seed `random`.
     suffix = f":test:{os.urandom(8).hex()}"
