@@ -57,6 +57,9 @@ def test_exits_beside_a_thread_that_keeps_acquiring_are_clean(launch: Launch) ->
 @pytest.mark.parametrize("kind", ENTER)
 def test_a_child_that_leaves_its_parents_block_releases_nothing(locks: Client, launch: Launch, kind: str) -> None:
     body = "\n        if os.fork() == 0: sys.exit(0)\n        print(os.wait()[1]); input()"
+    if kind == "asyncio" and sys.version_info >= (3, 12):
+        # A fork has no running loop there, and may hang if it returns to its parent's, also without a lease.
+        body = "\n        if os.fork(): return print(os.wait()[1]), input()\n    os._exit(0)"
     parent = launch(ENTER[kind].format(body))
     assert said(parent) == "0"
     assert_held(locks, "job")
