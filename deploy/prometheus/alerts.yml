@@ -42,12 +42,23 @@ groups:
           summary: "{{ $labels.job }}: no instance serves metrics, so it is unknown whether the service gets leases"
           runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdservicedown
 
-      - alert: LeaseholdLeasesLost
-        # This does not count leases that an operator ended.
+      - record: instance_reason:leasehold_lost:recent
+        # Above zero for the instances that have lost leases within 5 minutes, unless an operator ended them. A scrape
+        # reaches only one of an instance's Python workers. `increase` would miss a loss before a worker's first
+        # sample in the window, so after `or` its count is compared with the last one before the window.
         expr: |
-          count by (job, reason) (
-            sum by (job, instance, reason) (increase(leasehold_lost_total{reason!~"revoked|set_replaced"}[5m])) > 0
-          ) / on (job) group_left count by (job) (leasehold_endpoints_needed) > 0.25
+          sum by (job, instance, reason) (
+              increase(leasehold_lost_total{reason!~"revoked|set_replaced"}[5m]) > 0
+            or
+              last_over_time(leasehold_lost_total{reason!~"revoked|set_replaced", process!=""}[5m]) > 0
+              unless last_over_time(leasehold_lost_total{process!=""}[5m])
+                == last_over_time(leasehold_lost_total{process!=""}[1d] offset 5m)
+          )
+
+      - alert: LeaseholdLeasesLost
+        expr: |
+          count by (job, reason) (instance_reason:leasehold_lost:recent)
+            / on (job) group_left count by (job) (leasehold_endpoints_needed) > 0.25
           unless on (job) ALERTS{alertname="LeaseholdNoQuorum"}
         labels: { severity: page }
         annotations:
@@ -61,7 +72,7 @@ groups:
             count by (job) (
               max by (job, instance) (max_over_time(leasehold_endpoints_voting[2m]))
                 < max by (job, instance) (leasehold_endpoints_needed)
-              or sum by (job, instance) (increase(leasehold_lost_total{reason!~"revoked|set_replaced"}[5m])) > 0
+              or sum by (job, instance) (instance_reason:leasehold_lost:recent)
             )
           ) unless on (job) ALERTS{alertname=~"LeaseholdNoQuorum|LeaseholdLeasesLost"}
         for: 15s

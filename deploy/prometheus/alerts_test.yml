@@ -230,6 +230,20 @@ tests:
       - { expr: 'ALERTS{severity="page"}', eval_time: 8m, exp_samples: [] }
       - { expr: 'ALERTS{severity="page"}', eval_time: 14m, exp_samples: [] }
 
+  - name: scrapes reach one worker after the other, and two workers lose a lease while no scrape reaches them
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", process="7"}', values: "2x2 stale 2x7 stale 2x7 stale 2x9" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", process="8"}', values: "_x3 2 stale _x16 2 stale" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", process="9"}', values: "_x12 2 stale" }
+      - { series: 'leasehold_lost_total{job="shop", instance="a", process="8", reason="expired"}', values: "_x3 1 stale _x16 1 stale" }
+      - { series: 'leasehold_lost_total{job="shop", instance="a", process="9", reason="taken"}', values: "0 stale _x10 1 stale" }
+    promql_expr_test:
+      - { expr: 'count by (reason) (ALERTS{severity="page"})', eval_time: 4m, exp_samples: [{ labels: '{reason="expired"}', value: 1 }] }
+      - { expr: 'ALERTS', eval_time: 10m, exp_samples: [] }
+      - { expr: 'count by (reason) (ALERTS{severity="page"})', eval_time: 13m, exp_samples: [{ labels: '{reason="taken"}', value: 1 }] }
+      - { expr: 'ALERTS', eval_time: 22m, exp_samples: [] }
+
   - name: one acquisition fails in a quiet service
     interval: 1m
     input_series:
