@@ -16,6 +16,11 @@ if [ "${1:-}" = --no-save ]; then
     shift
 fi
 
+if [ "${1:-}" = --help ]; then
+    sed -n '2,/^set /s/^# \{0,1\}//p' "$0"
+    exit
+fi
+
 fail() {
     echo "users.sh: $1" >&2
     exit 1
@@ -104,6 +109,11 @@ list_users() {
 }
 is_present() { printf '%s\n' "$present" | grep -qxF "$1"; }
 
+save() {
+    ! "$must_save" || [ "$(echo ACL SAVE | administer "$@")" = OK ] ||
+        fail "$server cannot save users, so a restart would undo this script. Start it with an aclfile that it can write, and that contains the output of users.sh --print: an empty one opens the server"
+}
+
 # Writes the file of passwords, unless it exists.
 draw_passwords() {
     ! has_passwords || return 0
@@ -148,11 +158,11 @@ for url in $urls; do
     elif is_present admin || is_present leasehold; then
         fail "$server has its users already, and $file lacks their passwords. Copy that file from the machine that created the users"
     fi
+    save "$@"
 done
 
 draw_passwords
 
-unsaved=
 for url in $urls; do
     read_url
     list_users "$@"
@@ -166,10 +176,9 @@ for url in $urls; do
         NOAUTH*) ;;
         *) fail "$server is still open, or does not answer. Check that $file switches the user default off" ;;
     esac
-    if "$must_save" && [ "$(echo ACL SAVE | administer "$@")" != OK ]; then unsaved="$unsaved $server"; fi
+    save "$@"
     echo "$server: every user can log in, and nobody can without a password"
     # Redis does not close those connections, so their clients seem to work until the server restarts.
     addresses="$(echo CLIENT LIST | administer "$@" | sed -n '/ user=default /s/.* addr=\([^ ]*\) .*/\1/p' | tr '\n' ' ')"
     [ -z "$addresses" ] || echo "warning: these clients of $server have no password, and fail when they reconnect: $addresses" >&2
 done
-[ -z "$unsaved" ] || fail "ACL SAVE failed, so a restart opens these servers again:$unsaved. Give each an aclfile that it can write"

@@ -136,7 +136,8 @@ fn it_fails_for_a_server_that_is_down_or_would_forget_its_users() {
     assert!(site.create_users(&site.urls(""), false).contains("does not answer") && !site.file().exists());
     site.servers[2] = Server::start(ServerOptions::default()).unwrap();
     let told = site.create_users(&site.urls(""), false);
-    assert!(told.contains(&format!("opens these servers again: {}.", site.servers[2].url())), "{told}");
+    assert!(told.contains(&format!("{} cannot save users", site.servers[2].url())), "{told}");
+    assert!(site.closed() == 0 && !site.file().exists(), "nothing has changed");
 }
 
 #[test]
