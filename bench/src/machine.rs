@@ -1,9 +1,9 @@
 //! Describes the machine of a measurement, without which its figures mean nothing.
 
 use std::fmt;
-use std::fs;
 
 use leasehold_test_servers::ServerProgram;
+use procfs_core::{CpuInfo, FromRead as _, LoadAverage};
 use serde::Serialize;
 
 /// A machine and its software.
@@ -46,12 +46,10 @@ impl fmt::Display for Machine {
 }
 
 fn cpu() -> Option<String> {
-    let text = fs::read_to_string("/proc/cpuinfo").ok()?;
-    let line = text.lines().find(|line| line.starts_with("model name"))?;
-    Some(line.split_once(':')?.1.trim().to_owned())
+    CpuInfo::from_file("/proc/cpuinfo").ok()?.model_name(0).map(str::to_owned)
 }
 
 fn load() -> Option<String> {
-    let text = fs::read_to_string("/proc/loadavg").ok()?;
-    Some(text.split_whitespace().take(3).collect::<Vec<_>>().join(" "))
+    let LoadAverage { one, five, fifteen, .. } = LoadAverage::from_file("/proc/loadavg").ok()?;
+    Some(format!("{one:.2} {five:.2} {fifteen:.2}"))
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use leasehold::internal::admin::{AdminError, Diagnosis, Finding};
 use leasehold::internal::terminal::{log, print_json, say};
+use leasehold::internal::time_argument;
 use serde_json::json;
 
 use crate::endpoints::Endpoints;
@@ -18,11 +19,11 @@ const LOOK: Duration = Duration::from_secs(1);
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     endpoints: Endpoints,
-    /// Return when every endpoint votes and no failover is in progress, or after SECONDS (60 if omitted)
+    /// Return when every endpoint votes and no failover is in progress, or after TIME (60s if omitted)
     ///
     /// The status is 1 if any problem remains, also one that keeps no endpoint from voting.
-    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "60")]
-    wait: Option<u64>,
+    #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "60s", value_parser = time_argument::or_seconds)]
+    wait: Option<Duration>,
     /// Print JSON, for scripts
     #[arg(long)]
     json: bool,
@@ -31,11 +32,11 @@ pub(crate) struct DoctorArgs {
 /// Prints each finding with its remedy. Fails if something must be fixed.
 pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, AdminError> {
     let builder = args.endpoints.builder()?;
-    let until = args.wait.map(|seconds| Instant::now() + Duration::from_secs(seconds));
+    let begun = Instant::now();
     let mut told = Vec::new();
     let findings = loop {
         let diagnosis = Diagnosis::begin(&builder).await?;
-        if diagnosis.is_voting() || until.is_none_or(|until| Instant::now() >= until) {
+        if diagnosis.is_voting() || args.wait.is_none_or(|wait| begun.elapsed() >= wait) {
             break diagnosis.complete().await;
         }
         tell(diagnosis.findings(), &mut told);

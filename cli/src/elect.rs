@@ -7,11 +7,12 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::ConnectError;
 use leasehold::internal::terminal::log;
+use leasehold::internal::time_argument;
 use tokio::time;
 
 use crate::endpoints::Endpoints;
+use crate::exit;
 use crate::job::{Daemons, OUTAGE_MAX, Output, Plan, Signals, Task, connect, status_of, work};
-use crate::{duration, exit};
 
 /// How long this machine waits before it competes again. The pause doubles each time, and is reset when the
 /// command has run for at least the maximum.
@@ -28,7 +29,7 @@ pub(crate) struct ElectArgs {
     #[command(flatten)]
     task: Task,
     /// How long other machines wait after the leader's machine crashes [default: 10s]
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    #[arg(long, value_name = "TIME", value_parser = time_argument::or_seconds)]
     ttl: Option<Duration>,
     #[command(flatten)]
     endpoints: Endpoints,

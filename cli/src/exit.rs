@@ -39,7 +39,7 @@ Environment of COMMAND:
   LEASEHOLD_REMAINING_MS  how long the lease was valid at the start; it is renewed
   LEASEHOLD_RUN           marks the processes of COMMAND; do not change it
 
-TIME is in seconds, or has a unit: 500ms, 30s, 5m, 2h, 1d.
+TIME is in seconds, or has units: 500ms, 30s, 1m30s, 2h, 1d.
 
 On Linux, all processes that COMMAND starts end with the lease. Only `run` spares daemons, which have left its session and lost their parent. \
 Work that COMMAND hands to Docker, systemd or another machine goes on.

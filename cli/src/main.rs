@@ -1,7 +1,6 @@
 //! The command `leasehold`, for operators and scripts. Each subcommand has its own file.
 
 mod doctor;
-mod duration;
 mod elect;
 mod endpoints;
 mod exit;

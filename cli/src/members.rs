@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use leasehold::internal::admin::{self, AdminError, EndpointReport, Failure, Operator};
 use leasehold::internal::advice::{Action, Check};
 use leasehold::internal::terminal::{log, say};
+use leasehold::internal::time_argument;
 use leasehold::internal::{LISTED_TTL_MS_MAX, remedy, settings};
 use leasehold::{ClientBuilder, ConfigError};
 
@@ -116,10 +117,18 @@ impl FirstSet {
 /// The longest TTL of a set.
 #[derive(Debug, Args)]
 pub(crate) struct MaxTtl {
-    /// The longest TTL that the set grants, in seconds. After a restart, an endpoint does not vote for
+    /// The longest TTL that the set grants: 1 to 30 whole seconds. After a restart, an endpoint does not vote for
     /// slightly longer. With several sets, more than 20 counts as 20
-    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=30))]
+    #[arg(long, value_name = "TIME", default_value_t = 30, value_parser = ttl_seconds)]
     max_ttl: u32,
+}
+
+fn ttl_seconds(text: &str) -> Result<u32, String> {
+    let time = time_argument::or_seconds(text)?;
+    let seconds = u32::try_from(time.as_secs())
+        .ok()
+        .filter(|seconds| (1..=30).contains(seconds) && time.subsec_nanos() == 0);
+    seconds.ok_or_else(|| "expected 1 to 30 whole seconds".to_owned())
 }
 
 impl MaxTtl {

@@ -4,7 +4,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use leasehold::internal::admin::{AdminError, Lookout};
-use leasehold::internal::terminal::{log, say, span};
+use leasehold::internal::durations::about;
+use leasehold::internal::terminal::{log, say};
 
 use crate::endpoints::Endpoints;
 use crate::holder::holder;
@@ -33,7 +34,11 @@ pub(crate) async fn run(args: RevokeArgs) -> Result<ExitCode, AdminError> {
     if let Ok(_) | Err(AdminError::NotHeld { .. }) = revoked {
         let status = lookout.status(Some(&args.name), 1).await?;
         for slot in status.leases.iter().skip(1) {
-            log!("{} has a name of its own, and is not revoked", slot.name);
+            log!(
+                "{} has a name of its own, and is not revoked; for that, run this command with {}",
+                slot.name,
+                argument(&slot.name)
+            );
         }
         if status.is_cut && revoked.is_err() {
             status::tell_missed_slots();
@@ -43,7 +48,7 @@ pub(crate) async fn run(args: RevokeArgs) -> Result<ExitCode, AdminError> {
     let lease = &revoked.lease;
     say!("revoked: {} can no longer be renewed by its holder, {}", lease.name, holder(lease));
     if !args.wait {
-        say!("it ends within {}; the next holder gets it then", span(lease.left.unwrap_or_default()));
+        say!("it ends within {}; the next holder gets it then", about(lease.left.unwrap_or_default()));
     } else if lookout.await_end(&revoked).await {
         say!("the lease has ended");
     } else {

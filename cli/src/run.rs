@@ -10,13 +10,14 @@ use clap::{Args, ValueEnum};
 use futures::future::OptionFuture;
 use leasehold::internal::admin;
 use leasehold::internal::terminal::{log, print_error};
+use leasehold::internal::time_argument;
 use leasehold::internal::{check_start, request_now};
 use leasehold::{AcquireError, Client, LeaseRequest, OnUnknown};
 use tokio::time::{sleep, timeout};
 
 use crate::endpoints::Endpoints;
 use crate::job::{Daemons, OUTAGE_MAX, Output, Plan, Signals, Task, connect, own_lease, status_of, work};
-use crate::{duration, exit, other_lease, status, textfile};
+use crate::{exit, other_lease, status, textfile};
 
 /// The longest default wait of a job with a minimum interval.
 const INTERVAL_WAIT_MAX: Duration = Duration::from_secs(600);
@@ -39,7 +40,7 @@ pub(crate) struct RunArgs {
     ///
     /// If endpoints do not answer when this command starts, it waits for them for the same time. Without this
     /// option, it waits for a minute; a scheduled job waits as long as for the lease.
-    #[arg(short, long, value_name = "TIME", value_parser = duration::parse)]
+    #[arg(short, long, value_name = "TIME", value_parser = time_argument::or_seconds)]
     wait: Option<Duration>,
     /// Give up at once if another process holds the lease
     #[arg(short, long, conflicts_with = "wait")]
@@ -48,20 +49,20 @@ pub(crate) struct RunArgs {
     #[arg(short = 'E', long, value_name = "STATUS", default_value_t = exit::HELD)]
     conflict_exit_code: u8,
     /// How long others wait after this machine crashes [default: 10s]
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    #[arg(long, value_name = "TIME", value_parser = time_argument::or_seconds)]
     ttl: Option<Duration>,
     /// For cron jobs: start COMMAND unless it has started within this time, on any machine. Keep it well below the
     /// schedule's period
     ///
     /// AN INTERVAL AS LONG AS THE SCHEDULE'S PERIOD WOULD SKIP EVERY OTHER RUN. For a nightly job, use 1h. A refused call
     /// runs nothing. It exits with 122 if the run that has started has failed, and otherwise with 0.
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    #[arg(long, value_name = "TIME", value_parser = time_argument::or_seconds)]
     min_interval: Option<Duration>,
     /// With --min-interval: what to do if the job's last start is unknown, as on a new set, or after a restart of most servers
     #[arg(long, value_name = "WHAT", default_value = "skip", requires = "min_interval")]
     on_unknown: Unknown,
     /// Hold the lease for at least this time: if COMMAND ends earlier, `leasehold` waits
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    #[arg(long, value_name = "TIME", value_parser = time_argument::or_seconds)]
     hold_at_least: Option<Duration>,
     /// Let this many processes run COMMAND at a time. Every caller must use the same number for this name
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]

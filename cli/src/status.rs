@@ -8,8 +8,8 @@ use clap::Args;
 use leasehold::internal::admin::{
     self, AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Status,
 };
-use leasehold::internal::hours_and_minutes;
-use leasehold::internal::terminal::{log, print_json, print_line, print_table, say, span};
+use leasehold::internal::durations::about;
+use leasehold::internal::terminal::{log, print_json, print_line, print_table, say};
 use serde_json::{Value, json};
 
 use crate::endpoints::Endpoints;
@@ -53,7 +53,11 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
     } else {
         match (name, &*status.leases) {
             (Some(_), [lease, slots @ ..]) => {
-                print_lease(lease);
+                if lease.standing == LeaseStanding::Free && !slots.is_empty() {
+                    say!("{}: its holders have these slots", lease.name);
+                } else {
+                    print_lease(lease);
+                }
                 if !slots.is_empty() {
                     print_held(slots);
                 }
@@ -101,7 +105,7 @@ fn print_held(leases: &[LeaseReport]) {
         [
             lease.name.clone(),
             holder(lease),
-            lease.since.map_or_else(|| "-".to_owned(), |since| span(age(since))),
+            lease.since.map_or_else(|| "-".to_owned(), |since| about(age(since))),
             lease.fencing_token.map_or_else(|| "-".to_owned(), |token| token.to_string()),
             format!("{} of {}", lease.votes, lease.members),
             free_within(lease),
@@ -121,7 +125,7 @@ fn print_lease(lease: &LeaseReport) {
     }
     say!("  holder       {}", holder(lease));
     if let Some(since) = lease.since {
-        say!("  since        {} ({} ago)", timestamp(since), span(age(since)));
+        say!("  since        {} ({} ago)", timestamp(since), about(age(since)));
     }
     if let Some(token) = lease.fencing_token {
         say!("  token        {token}");
@@ -135,14 +139,14 @@ fn print_lease(lease: &LeaseReport) {
 /// Prints who ran a scheduled job last, if that is known, and how to run it once more.
 pub(crate) fn print_run(lease: &LeaseReport, print: fn(Arguments<'_>)) {
     let Some(run) = &lease.last_run else { return };
-    print(format_args!("  last run     {} ({} ago)", timestamp(run.started), span(age(run.started))));
+    print(format_args!("  last run     {} ({} ago)", timestamp(run.started), about(age(run.started))));
     print(format_args!("  by           {}", run.runner));
     // The library's jobs record no end, so a missing one does not mean that the job was interrupted.
     let end = match run.end {
         Some((ended, status)) => {
             format!(
                 "with status {status} after {}",
-                span(ended.duration_since(run.started).unwrap_or_default())
+                about(ended.duration_since(run.started).unwrap_or_default())
             )
         }
         None if is_running(run, lease) => "not yet: it is running".to_owned(),
@@ -157,7 +161,7 @@ pub(crate) fn print_run(lease: &LeaseReport, print: fn(Arguments<'_>)) {
     print(format_args!("  ended        {end}"));
     match lease.next_start {
         Some(Duration::ZERO) => print(format_args!("  next start   that run no longer blocks one")),
-        Some(left) => print(format_args!("  next start   in {} at the earliest", hours_and_minutes(left))),
+        Some(left) => print(format_args!("  next start   in {} at the earliest", about(left))),
         None => {}
     }
     print(format_args!("  not shown    runs without --min-interval, such as a rerun by hand"));
@@ -218,7 +222,7 @@ fn standing(lease: &LeaseReport) -> String {
 }
 
 fn free_within(lease: &LeaseReport) -> String {
-    lease.left.map_or_else(|| "never".to_owned(), span)
+    lease.left.map_or_else(|| "never".to_owned(), about)
 }
 
 fn age(since: SystemTime) -> Duration {

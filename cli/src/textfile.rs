@@ -7,6 +7,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use leasehold::internal::prometheus::{self, Kind, Labels};
+
 const SUCCESS: &str = "leasehold_job_last_success_timestamp_seconds";
 const PERIOD: &str = "leasehold_job_period_seconds";
 /// How often a job should succeed if nobody says so.
@@ -16,11 +18,12 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// keeps the period. A minimum interval is no period: it is much shorter.
 pub(crate) fn write(path: &Path, name: &str, time: Duration, status: u8) -> io::Result<()> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-    let name = name.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-    let labels = format!("{{name=\"{name}\"}}");
+    let labels = [("name", name)];
     let old = fs::read_to_string(path).unwrap_or_default();
     let kept = |metric| {
-        let value = old.lines().find_map(|line| line.strip_prefix(metric)?.strip_prefix(&labels));
+        let value = old
+            .lines()
+            .find_map(|line| line.strip_prefix(metric)?.strip_prefix(&Labels(&labels).to_string()));
         value.map(|value| value.trim().to_owned())
     };
     let success = if status == 0 { Some(now.to_string()) } else { kept(SUCCESS) };
@@ -48,11 +51,15 @@ pub(crate) fn write(path: &Path, name: &str, time: Duration, status: u8) -> io::
         path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
     // Use a different extension at first, because the exporter reads every `*.prom` file in this folder.
     let mut file = tempfile::Builder::new().prefix(".leasehold-").tempfile_in(folder)?;
+    let mut text = String::new();
     for (metric, help, value) in metrics {
         if let Some(value) = value {
-            writeln!(file, "# HELP {metric} {help}\n# TYPE {metric} gauge\n{metric}{labels} {value}")?;
+            let head = prometheus::head(&mut text, Kind::Gauge, metric, help);
+            head.and_then(|()| prometheus::sample(&mut text, metric, &labels, value))
+                .map_err(io::Error::other)?;
         }
     }
+    file.write_all(text.as_bytes())?;
     // The exporter runs as a different user.
     file.as_file().set_permissions(Permissions::from_mode(0o644))?;
     file.persist(path)?;

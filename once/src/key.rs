@@ -155,19 +155,10 @@ impl Hash for StepId {
 #[error(
     "the request is older than the {} for which the outside party knows ids; \
      find out there what became of it, and settle or refuse it",
-    hours(*memory)
+    leasehold::internal::durations::exactly(*memory)
 )]
 pub struct Forgotten {
     memory: Duration,
-}
-
-/// A duration for people, who do not recognize 23 hours in `82800s`.
-fn hours(time: Duration) -> String {
-    const HOUR_S: u64 = 3_600;
-    match (time.as_secs() / HOUR_S, time.as_secs() % HOUR_S) {
-        (hours @ 1.., 0) => format!("{hours} h"),
-        _ => format!("{time:?}"),
-    }
 }
 
 impl fmt::Display for StepId {

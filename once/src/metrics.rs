@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use leasehold::internal::prometheus::{Kind, head, sample};
+
 use crate::counters::Status;
 
 /// The figures of several types of work for one `/metrics` page. Prometheus requires all samples of a metric
@@ -45,35 +47,35 @@ impl fmt::Display for Status {
 type Gauge = (&'static str, &'static str, fn(&Status) -> f64);
 
 const GAUGES: [Gauge; 6] = [
-    ("once_unfinished", "Requests that are not finished.", |status| status.unfinished as f64),
-    ("once_unresolved", "Requests whose outcome is unknown.", |status| status.unresolved as f64),
-    ("once_unresolved_age_seconds", "Age of the oldest unresolved request.", |status| {
+    ("leasehold_once_unfinished", "Requests that are not finished.", |status| status.unfinished as f64),
+    ("leasehold_once_unresolved", "Requests whose outcome is unknown.", |status| status.unresolved as f64),
+    ("leasehold_once_unresolved_age_seconds", "Age of the oldest unresolved request.", |status| {
         status.unresolved_age.as_secs_f64()
     }),
-    ("outbox_pending", "Events that are not delivered yet.", |status| status.outbox_pending as f64),
-    ("outbox_lag_seconds", "Age of the oldest undelivered event.", |status| status.outbox_lag.as_secs_f64()),
-    ("outbox_dead", "Events that were given up.", |status| status.outbox_dead as f64),
+    ("leasehold_outbox_pending", "Events that are not delivered yet.", |status| status.outbox_pending as f64),
+    ("leasehold_outbox_lag_seconds", "Age of the oldest undelivered event.", |status| {
+        status.outbox_lag.as_secs_f64()
+    }),
+    ("leasehold_outbox_dead", "Events that were given up.", |status| status.outbox_dead as f64),
 ];
 
 fn write(f: &mut fmt::Formatter<'_>, statuses: &[Status]) -> fmt::Result {
-    let head = |f: &mut fmt::Formatter<'_>, name: &str, kind: &str, help: &str| {
-        writeln!(f, "# HELP leasehold_{name} {help}\n# TYPE leasehold_{name} {kind}")
-    };
-    head(f, "once_requests_total", "counter", "Requests by how they ended.")?;
+    let requests = "leasehold_once_requests_total";
+    head(f, Kind::Counter, requests, "Requests by how they ended.")?;
     for Status { work, counts, .. } in statuses {
         for (outcome, count) in counts.outcomes() {
-            writeln!(f, "leasehold_once_requests_total{{work=\"{work}\",outcome=\"{outcome}\"}} {count}")?;
+            sample(f, requests, &[("work", work), ("outcome", outcome)], count)?;
         }
     }
     for (name, help, value) in GAUGES {
-        head(f, name, "gauge", help)?;
-        if name.starts_with("outbox") {
+        head(f, Kind::Gauge, name, help)?;
+        if name.starts_with("leasehold_outbox") {
             // All types of work in a database share one outbox.
-            writeln!(f, "leasehold_{name} {}", statuses.iter().map(value).fold(0.0, f64::max))?;
+            sample(f, name, &[], statuses.iter().map(value).fold(0.0, f64::max))?;
             continue;
         }
         for status in statuses {
-            writeln!(f, "leasehold_{name}{{work=\"{}\"}} {}", status.work, value(status))?;
+            sample(f, name, &[("work", &status.work)], value(status))?;
         }
     }
     Ok(())

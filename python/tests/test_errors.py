@@ -198,7 +198,7 @@ def test_a_job_is_skipped_if_its_last_start_is_forgotten(start: Start, caplog: p
     with pytest.raises(StartUnknown, match="may have started") as skipped, skipping:
         pass
     assert not isinstance(skipped.value, AlreadyStarted)
-    eventually(lambda: "lasts for up to 1 h 0 min" in caplog.text)
+    eventually(lambda: "lasts for up to 1 h more" in caplog.text)
     with locks.lease("job", min_interval=3600, on_unknown="run") as lease:
         assert lease.is_valid()
     with pytest.raises(ConfigError, match='"run" or "skip"'):

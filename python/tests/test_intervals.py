@@ -36,7 +36,7 @@ def test_doubt_lasts_one_interval(start: Start, caplog: pytest.LogCaptureFixture
     server.restart()
     with pytest.raises(StartUnknown), locks.lease("job", min_interval=3600, wait=32 + PATIENCE_S):
         pass
-    eventually(lambda: "lasts for up to 1 h 0 min" in caplog.text)
+    eventually(lambda: "lasts for up to 1 h more" in caplog.text)
 
 
 def test_wrong_settings_are_refused(locks: Client) -> None:

@@ -24,6 +24,8 @@ use leasehold::LeaseHandle;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getsid};
+use procfs_core::process::Stat;
+use procfs_core::{FromRead as _, ProcError, ProcResult};
 
 /// The variable that a command's processes inherit. It lists the runs that the process is part of, the
 /// innermost last.
@@ -309,7 +311,7 @@ pub(super) fn has_ended(id: Pid) -> bool {
     match read(id.as_raw()) {
         Ok(process) => process.has_ended,
         Err(error) => {
-            error.kind() == io::ErrorKind::NotFound && fs::exists("/proc/self/stat").unwrap_or_default()
+            matches!(error, ProcError::NotFound(_)) && fs::exists("/proc/self/stat").unwrap_or_default()
         }
     }
 }
@@ -322,24 +324,11 @@ fn ids() -> Option<Vec<(i32, i32)>> {
     Some(ids.filter_map(|id| Some((id, getsid(Some(Pid::from_raw(id))).ok()?.as_raw()))).collect())
 }
 
-fn read(id: i32) -> io::Result<Process> {
-    let text = fs::read(format!("/proc/{id}/stat"))?;
-    // A process name may contain any characters, even parentheses.
-    parse(&String::from_utf8_lossy(&text)).ok_or_else(|| io::ErrorKind::InvalidData.into())
-}
-
-/// Parses `ID (NAME) STATE PARENT GROUP SESSION TERMINAL FOREGROUND FLAGS ...`, whose 22nd field is the start.
-fn parse(stat: &str) -> Option<Process> {
-    let (head, rest) = stat.rsplit_once(')')?;
-    let (id, name) = head.split_once(" (")?;
-    let mut fields = rest.split_whitespace();
-    let state = fields.next()?;
-    let mut number = || fields.next()?.parse().ok();
-    let (parent, group, session) = (number()?, number()?, number()?);
-    let flags: u32 = fields.nth(2)?.parse().ok()?;
-    let started = fields.nth(12)?.parse().ok()?;
-    let has_ended = matches!(state, "Z" | "X") || flags & EXITING != 0;
-    Some(Process { id: id.parse().ok()?, name: name.to_owned(), has_ended, parent, group, session, started })
+fn read(id: i32) -> ProcResult<Process> {
+    let Stat { comm: name, state, ppid: parent, pgrp: group, session, flags, starttime: started, .. } =
+        Stat::from_file(format!("/proc/{id}/stat"))?;
+    let has_ended = matches!(state, 'Z' | 'X') || flags & EXITING != 0;
+    Ok(Process { id, name, has_ended, parent, group, session, started })
 }
 
 #[cfg(test)]
@@ -363,9 +352,15 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn a_name_may_hold_anything() {
-        let process = parse("7 (a) b (c) Z 1 5 4 0 -1 0 9 0 0 0 0 0 0 0 20 0 1 0 77 0").unwrap();
-        assert_eq!((process.id, &*process.name, process.has_ended), (7, "a) b (c", true));
-        assert_eq!((process.parent, process.group, process.session, process.started), (1, 5, 4, 77));
+        let mut shell = std::process::Command::new("sh");
+        let mut child = shell.args(["-c", r"printf 'a) b (\377' >/proc/$$/comm"]).spawn().unwrap();
+        let id = child.id().cast_signed();
+        leasehold_test_servers::wait_until("it has ended", || has_ended(Pid::from_raw(id))).unwrap();
+        let process = read(id).unwrap();
+        assert_eq!((&*process.name, process.parent), ("a) b (\u{fffd}", std::process::id().cast_signed()));
+        child.wait().unwrap();
+        assert!(has_ended(Pid::from_raw(id)));
     }
 }

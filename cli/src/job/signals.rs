@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io;
 
 use nix::sys::signal::Signal;
+use procfs_core::FromRead as _;
+use procfs_core::process::Stat;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
@@ -77,7 +79,5 @@ impl Signals {
 
 /// The signals that were ignored when this process started, one bit each. Only Linux reports them.
 fn ignored() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default()
+    Stat::from_file("/proc/self/stat").map_or(0, |stat| stat.sigignore)
 }

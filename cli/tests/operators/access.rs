@@ -158,3 +158,21 @@ fn a_self_signed_certificate_is_trusted_or_not_verified_on_request() {
     let both = leasehold(&["doctor"], &[endpoints, trusting, insecure]);
     assert!(!both.status.success() && text(&both).contains("remove one of them"), "{}", text(&both));
 }
+
+#[test]
+fn a_wrong_file_of_settings_or_certificates_gets_a_short_answer() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&log, "a line of some log\n".repeat(1_000)).unwrap();
+    for (variable, path, cause) in [
+        ("LEASEHOLD_CONFIG", "/dev/zero".as_ref(), "over 128 KiB"),
+        ("LEASEHOLD_CONFIG", log.path(), "line 1 is not NAME=value"),
+        ("LEASEHOLD_TLS_CA", "/dev/zero".as_ref(), "over 4096 KiB"),
+    ] {
+        let mut status = leasehold_test_servers::isolated(env!("CARGO_BIN_EXE_leasehold"));
+        if variable == "LEASEHOLD_TLS_CA" {
+            status.env("LEASEHOLD_ENDPOINTS", "rediss://127.0.0.1:1");
+        }
+        let told = text(&status.arg("status").env(variable, path).output().unwrap());
+        assert!(told.contains(cause) && told.lines().count() <= 12, "{told}");
+    }
+}

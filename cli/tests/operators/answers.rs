@@ -88,6 +88,7 @@ fn any_slot_is_found_without_a_scan_and_over_one_connection() {
     // The third is that of this question.
     let info = servers.servers()[0].ask("INFO stats commandstats").unwrap();
     assert!(info.contains("total_connections_received:3\r") && !info.contains("cmdstat_scan"), "{info}");
+    assert!(succeed("status zip", &urls).starts_with("zip: its holders have these slots"));
 }
 
 #[test]

@@ -37,7 +37,11 @@ fn a_start_reaches_every_server_and_outlasts_restarts_without_persistence() {
     }
     assert_eq!([JOB, WITH_INTERVAL].map(|job| run(job, &urls)), [""; 2]);
     let status = run("status payout", &urls);
-    assert!(status.contains("with status 0") && status.contains("next start   in 2"), "{status}");
+    assert!(
+        status.contains("with status 0")
+            && ["in 1 day at", "in 23 h"].iter().any(|time| status.contains(time)),
+        "{status}"
+    );
     assert!(left_ms(&servers.servers()[0], "started:payout") < 86_400_000 - 15_000);
 }
 

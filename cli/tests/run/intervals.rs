@@ -32,7 +32,7 @@ fn one_machine_runs_the_job_and_the_others_say_nothing() {
         assert_eq!(scene.run(&script), (0, "ran\n".to_owned()), "{options}");
     }
     let shown = scene.run("leasehold status waiting").1;
-    assert!(shown.contains("with status 0") && shown.contains("next start   in 1 h 0 min"), "{shown}");
+    assert!(shown.contains("with status 0") && shown.contains("next start   in 1 h at"), "{shown}");
 }
 
 #[test]

@@ -32,6 +32,7 @@
 pub mod advice;
 pub mod attempt;
 pub mod clocks;
+pub mod durations;
 pub mod engine;
 mod error_text;
 pub mod fence;

@@ -1,7 +1,10 @@
 //! The name of a lease, and its form in keys. It is checked once, when a request is made.
 
-use std::fmt::{self, Write as _};
+use std::borrow::Cow;
+use std::fmt;
 use std::sync::Arc;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// The number of token counters on an endpoint. Names share them by hash. Part of the protocol: a change
 /// would break the order of tokens.
@@ -88,22 +91,20 @@ impl LeaseName {
         if text.len() > TEXT_LEN_MAX && without_slot(text).len() > TEXT_LEN_MAX {
             return Err(NameError::TooLong { len: text.len() });
         }
-        let escaped = (!text.bytes().all(is_kept)).then(|| escape(text).into());
+        let escaped = match utf8_percent_encode(text, ESCAPED).into() {
+            Cow::Owned(key) => Some(key.into()),
+            // A text of one byte borrows its escape.
+            Cow::Borrowed(key) => (key != text).then(|| key.into()),
+        };
         Ok(Self { text: text.into(), escaped })
     }
 
     /// The name that has this [`key`](Self::key), if there is one.
     #[must_use]
     pub fn from_key(key: &str) -> Option<Self> {
-        let mut parts = key.split('%');
-        let mut bytes = parts.next()?.as_bytes().to_vec();
-        for part in parts {
-            let (digits, rest) = part.split_at_checked(2)?;
-            bytes.push(u8::from_str_radix(digits, 16).ok()?);
-            bytes.extend_from_slice(rest.as_bytes());
-        }
+        let text = percent_decode_str(key).decode_utf8().ok()?;
         // Other spellings of the same text are other keys, which no client writes.
-        Self::from_text(str::from_utf8(&bytes).ok()?).ok().filter(|name| name.key() == key)
+        Self::from_text(&text).ok().filter(|name| name.key() == key)
     }
 
     /// Accepts only a plain name. [`from_text`](Self::from_text) accepts all names.
@@ -181,24 +182,9 @@ impl fmt::Debug for LeaseName {
     }
 }
 
-/// Whether a byte stands for itself in a key. None of these has a meaning in a key pattern, an ACL rule, a hash
+/// The bytes that do not stand for themselves in a key. None of the others has a meaning in a key pattern, an ACL rule, a hash
 /// tag, a notification, a shell or a header.
-const fn is_kept(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b':' | b'-')
-}
-
-fn escape(text: &str) -> String {
-    let mut key = String::with_capacity(text.len() * 2);
-    for byte in text.bytes() {
-        if is_kept(byte) {
-            key.push(byte.into());
-        } else {
-            // Writing to a string cannot fail.
-            write!(key, "%{byte:02X}").unwrap_or_default();
-        }
-    }
-    key
-}
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'.').remove(b':').remove(b'-');
 
 /// A name without the number of its slot, so that the longest name can have several holders too.
 fn without_slot(text: &str) -> &str {
@@ -208,7 +194,7 @@ fn without_slot(text: &str) -> &str {
     text.rsplit_once('.').filter(|(_, digits)| is_number(digits)).map_or(text, |(name, _)| name)
 }
 
-/// CRC-32C (Castagnoli) with a table made at compile time, because the protocol has no dependencies.
+/// CRC-32C (Castagnoli) with a table made at compile time, because a crate for it would lengthen every user's build.
 fn crc32c(bytes: &[u8]) -> u32 {
     const TABLE: [u32; 256] = {
         let mut table = [0u32; 256];

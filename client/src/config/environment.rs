@@ -1,8 +1,9 @@
 //! Settings from environment variables or from a file.
 
+use std::env;
 use std::io::ErrorKind;
-use std::{env, fs};
 
+use super::file::{self, SETTINGS_KIB_MAX};
 use super::tls::TlsParts;
 use leasehold_proto::advice::Origin;
 use leasehold_proto::membership::address::is_same;
@@ -83,7 +84,7 @@ impl ClientBuilder {
         let wrong = |reason| ConfigError::File { path: path.into(), reason };
         let file = match variable(ENDPOINTS) {
             Some(_) => String::new(),
-            None => match fs::read(path) {
+            None => match file::read(path.as_ref(), SETTINGS_KIB_MAX) {
                 Ok(bytes) => text::decode(&bytes),
                 Err(error) if error.kind() == ErrorKind::NotFound && named.is_none() => String::new(),
                 Err(error) => return Err(wrong(error.to_string())),
@@ -170,7 +171,7 @@ fn auto_create(value: Option<String>) -> Result<Option<bool>, ConfigError> {
 
 /// The namespace in a settings file that has any of these servers. A file that this user cannot read is not meant for it.
 fn namespace_for(urls: &[String], path: &str) -> Option<String> {
-    let file = text::decode(&fs::read(path).ok()?);
+    let file = text::decode(&file::read(path.as_ref(), SETTINGS_KIB_MAX).ok()?);
     let in_file = |name| Some(text::value_of(name, &file).ok()??.value);
     let (own, its) =
         (Address::parse_all(urls).ok()?, Address::parse_all(&text::urls(&in_file(ENDPOINTS)?)).ok()?);

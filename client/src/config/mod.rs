@@ -6,6 +6,7 @@ mod credentials;
 #[cfg(feature = "serde")]
 mod deserialized;
 mod environment;
+mod file;
 mod lookup;
 mod redaction;
 pub mod settings;

@@ -1,17 +1,11 @@
-//! Parses settings from text: the lines of a file, and lists of URLs.
+//! Parses settings from text: the lines of a file, and lists of URLs. The crate `dotenvy` would expand a `$` in a password.
+
+/// The most lines of a file that are named as ignored.
+const IGNORED_MAX: usize = 10;
 
 /// Decodes a file by its byte-order mark, or else as UTF-8. Invalid text becomes U+FFFD.
 pub fn decode(bytes: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
-        char::decode_utf16(units).map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-    };
-    match bytes {
-        [0xEF, 0xBB, 0xBF, text @ ..] => String::from_utf8_lossy(text).into_owned(),
-        [0xFF, 0xFE, text @ ..] => utf16(text, u16::from_le_bytes),
-        [0xFE, 0xFF, text @ ..] => utf16(text, u16::from_be_bytes),
-        text => String::from_utf8_lossy(text).into_owned(),
-    }
+    encoding_rs::UTF_8.decode(bytes).0.into_owned()
 }
 
 /// A value from a file, and its line number.
@@ -63,6 +57,12 @@ pub(super) fn ignored_lines(text: &str, known: &[&str]) -> Vec<String> {
     let mut ignored = Vec::new();
     let mut lines = text.lines().map(str::trim).zip(1..);
     while let Some((line, number)) = lines.next() {
+        if ignored.len() == IGNORED_MAX {
+            ignored.push(format!(
+                "from line {number} on, ignored lines are not named; check that this is a file of settings"
+            ));
+            break;
+        }
         if line.is_empty() || line.starts_with(['#', ';']) {
             continue;
         }
@@ -93,7 +93,7 @@ pub(super) fn ignored_lines(text: &str, known: &[&str]) -> Vec<String> {
     ignored
 }
 
-/// How many bytes must be added, removed or replaced to turn one text into the other.
+/// How many bytes must be added, removed or replaced to turn one text into the other. A crate for this would lengthen every user's build.
 fn edit_distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for from in a.bytes() {

@@ -1,7 +1,7 @@
 //! TLS settings.
 
+use std::fmt;
 use std::path::PathBuf;
-use std::{fmt, fs};
 
 use leasehold_proto::advice::quoted;
 
@@ -52,7 +52,7 @@ pub(crate) struct ClientCertificate {
 
 impl Pem {
     fn read(path: PathBuf) -> Result<Self, ConfigError> {
-        match fs::read(&path) {
+        match super::file::read(&path, super::file::PEM_KIB_MAX) {
             Ok(text) => Ok(Self { text, path: Some(path) }),
             Err(error) => Err(ConfigError::Tls { reason: format!("{}: {error}", path.display()) }),
         }

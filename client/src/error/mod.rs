@@ -1,8 +1,8 @@
 //! Errors: one small enum per operation. Each variant says what the caller may assume, and what to do.
 
+pub mod durations;
 mod expiry;
 mod reasons;
-mod time;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,13 +11,12 @@ use leasehold_proto::advice::Remedy;
 use leasehold_proto::membership::address::{SERVICE, SLOT};
 use leasehold_proto::{FencingToken, LeaseName, LossReason, NameError, QuorumError, debug_as_display};
 
+use self::durations::{about, exactly};
 pub use self::expiry::ExpiryCause;
 pub(crate) use self::expiry::explain_loss;
 pub(crate) use self::reasons::describe;
 use self::reasons::{Causes, held, no_quorum, too_late, ttl_too_long};
 pub use self::reasons::{EndpointReason, EndpointReasons, HeldBy, ReasonKind};
-use self::time::{exactly, exactly_ms};
-pub use time::hours_and_minutes;
 
 const FIRST_REQUEST: &str = ". This call was the first request since, so the wait has only begun: next time, a dummy lease every ten minutes begins it earlier";
 
@@ -143,7 +142,7 @@ pub enum ConfigError {
         setting: &'static str,
     },
     /// A duration is out of range.
-    #[error("{setting} is {}; it must be {} to {}{}", exactly(*value), exactly_ms(*min_ms), exactly_ms(*max_ms), if_long_ttl(setting, *value, *max_ms))]
+    #[error("{setting} is {}; it must be {} to {}{}", exactly(*value), exactly(Duration::from_millis((*min_ms).into())), exactly(Duration::from_millis((*max_ms).into())), if_long_ttl(setting, *value, *max_ms))]
     Range {
         /// The name of the setting.
         setting: &'static str,
@@ -316,7 +315,7 @@ pub enum AcquireError {
         endpoints: EndpointReasons,
     },
     /// The job has already started within its [interval](crate::LeaseRequest::min_interval). There is nothing to do.
-    #[error("job {name:?} has started already, and may start again in {}", hours_and_minutes(*left))]
+    #[error("job {name:?} has started already, and may start again in {}", about(*left))]
     #[non_exhaustive]
     AlreadyStarted {
         /// The name.
@@ -331,7 +330,7 @@ pub enum AcquireError {
     #[error(
         "job {name:?} is skipped, because it may have started already: {cause}. {}. To run it by hand, wait until every \
          machine's call has ended, check that it has not run, and request it without its interval{}",
-        if left.is_zero() { "The next call can tell again".to_owned() } else { format!("That lasts for up to {} more", hours_and_minutes(*left)) },
+        if left.is_zero() { "The next call can tell again".to_owned() } else { format!("That lasts for up to {} more", about(*left)) },
         if *was_first_request { FIRST_REQUEST } else { "" }
     )]
     #[non_exhaustive]

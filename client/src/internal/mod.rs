@@ -5,6 +5,8 @@
 
 #[cfg(feature = "terminal")]
 pub mod terminal;
+#[cfg(feature = "terminal")]
+pub mod time_argument;
 
 use std::error::Error;
 use std::io;
@@ -18,8 +20,9 @@ pub use leasehold_proto::{advice, remedy};
 
 use self::admin::{AdminError, Failure};
 pub use crate::config::settings;
-pub use crate::error::hours_and_minutes;
+pub use crate::error::durations;
 pub use crate::recipes::candidate::{Candidacy, Candidate, Step, StepEnd};
+pub use crate::runtime::metrics::exposition as prometheus;
 use crate::runtime::set::RunState;
 pub use crate::system::fork::{PerProcess, Process};
 use crate::system::threads;

@@ -1,4 +1,4 @@
-//! Text for people: lines, tables and durations. What others wrote, such as the names of applications and the
+//! Text for people: lines and tables. What others wrote, such as the names of applications and the
 //! reasons of operators, cannot control the terminal.
 //!
 //! For the commands `leasehold` and `leasehold-once`. No promise of stability.
@@ -6,7 +6,8 @@
 use std::fmt::{Arguments, Write as _};
 use std::io::{self, ErrorKind, Write as _};
 use std::sync::OnceLock;
-use std::time::Duration;
+
+use comfy_table::{Table, presets};
 
 /// Prints a line. `println!` would panic if a pager has closed the pipe.
 #[doc(hidden)]
@@ -68,32 +69,18 @@ pub fn print_json(json: &str) {
     print(&text);
 }
 
-/// Prints a table with a heading. The last column is not padded.
+/// Prints a table with a heading.
 pub fn print_table<const COLUMNS: usize>(
     head: [&str; COLUMNS],
     rows: impl IntoIterator<Item = [String; COLUMNS]>,
 ) {
-    let rows = rows.into_iter().map(|row| row.map(|cell| escaped(&cell)));
-    let lines: Vec<[String; COLUMNS]> = std::iter::once(head.map(str::to_owned)).chain(rows).collect();
-    let width =
-        |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or_default();
-    let widths: Vec<usize> = (0..COLUMNS).map(width).collect();
-    for line in &lines {
-        let cells = line.iter().zip(&widths).map(|(cell, &width)| format!("{cell:<width$}"));
-        print(cells.collect::<Vec<_>>().join("  ").trim_end());
-    }
-}
-
-/// Formats a duration in the largest unit of which it has at least two.
-pub fn span(time: Duration) -> String {
-    let seconds = time.as_secs();
-    match seconds {
-        0..10 => format!("{:.1} s", time.as_secs_f64()),
-        10..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} min", seconds / 60),
-        7_200..172_800 => format!("{} h", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
-    }
+    let mut table = Table::new();
+    table
+        .load_style(presets::NOTHING)
+        .set_header(head)
+        .add_rows(rows.into_iter().map(|row| row.map(|cell| escaped(&cell))));
+    table.column_iter_mut().for_each(|column| _ = column.set_padding((0, 2)));
+    print(&table.trim_fmt());
 }
 
 /// Escapes characters that a terminal would obey or hide.

@@ -15,7 +15,8 @@ use super::doubt::Doubt;
 use super::several_names::{self, Names};
 use crate::acquirer::Acquirer;
 use crate::config;
-use crate::error::{AcquireError, ConfigError, hours_and_minutes};
+use crate::error::durations::about;
+use crate::error::{AcquireError, ConfigError};
 use crate::lease::{Lease, Untaken};
 use crate::runtime::router::Router;
 use crate::runtime::set::{RunState, Set};
@@ -203,7 +204,7 @@ impl StartRequest {
                     self.warn(&format!(
                         "is skipped {} before the end of its minimum interval. An interval as long as the schedule's period \
                          skips every other run: choose a shorter one",
-                        hours_and_minutes(Duration::from_millis(left_ms))
+                        about(Duration::from_millis(left_ms))
                     ));
                 }
                 Err(AcquireError::AlreadyStarted {

@@ -95,9 +95,12 @@ fn one_module_knows_fred_and_none_of_its_items_is_public() {
 }
 
 #[test]
-fn the_rules_depend_on_no_crate_but_serde() {
+fn the_rules_depend_on_no_crate_that_does_more_than_encode() {
     let manifest = include_str!("../../proto/Cargo.toml");
     let (_, rest) = manifest.split_once("\n[dependencies]\n").unwrap();
     let dependencies = rest.lines().take_while(|line| !line.starts_with('['));
-    assert_eq!(dependencies.flat_map(|line| line.split_whitespace().next()).collect::<Vec<_>>(), ["serde"]);
+    assert_eq!(
+        dependencies.flat_map(|line| line.split_whitespace().next()).collect::<Vec<_>>(),
+        ["percent-encoding.workspace", "serde"]
+    );
 }

@@ -1,7 +1,7 @@
 //! The results folder of a run. It is written completely or not at all.
 
 use std::fmt::Display;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, Permissions};
 use std::io::{self, BufRead as _, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,7 @@ use tempfile::TempPath;
 
 use crate::hdr::read::intervals;
 use crate::hdr::{write_facts, write_hgrm, write_hlog};
+use crate::text_file::{RUN_FILE_MIB_MAX, open, text_of};
 use crate::{Error, Interval, Phase, Run, SCHEMA, Shard, Timeline, Violations, new_histogram};
 
 const RUN_FILE: &str = "run.json";
@@ -25,8 +26,6 @@ const VIOLATIONS_FILE: &str = "violations.json";
 pub const REPORT_FILE: &str = "report.html";
 /// How many runs with the same scenario, lock and seed may begin in one second.
 const NAMESAKES_MAX: u32 = 1_000;
-/// The largest file that is read. The interval log of the longest run, a day, is smaller.
-const FILE_BYTES_MAX: u64 = 512 << 20;
 /// The first bytes of a file that gzip has packed.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
@@ -208,34 +207,17 @@ fn read_hlog(file: &Path) -> Result<Timeline, Error> {
     Ok(timeline)
 }
 
-/// Reads a text file of a limited size, without the byte-order mark that editors on Windows may add. It may be packed
-/// with gzip.
+/// Reads a text file of a run. It may be packed with gzip.
 pub(crate) fn read(file: &Path) -> Result<String, Error> {
     let unreadable = |reason: &dyn Display| -> Error {
         let remedy = if file.exists() { "" } else { "; name the folder of a run" };
         format!("cannot read {}: {reason}{remedy}", file.display()).into()
     };
-    let too_large = || unreadable(&format_args!("it is larger than {} MiB", FILE_BYTES_MAX >> 20));
-    let opened = File::open(file).map_err(|error| unreadable(&error))?;
-    if opened.metadata().is_ok_and(|metadata| metadata.len() > FILE_BYTES_MAX) {
-        return Err(too_large());
-    }
-    let mut opened = BufReader::new(opened);
+    let mut opened = BufReader::new(open(file, RUN_FILE_MIB_MAX).map_err(|why| unreadable(&why))?);
     let is_packed = opened.fill_buf().map_err(|error| unreadable(&error))?.starts_with(&GZIP);
     let unpacked: Box<dyn Read> =
         if is_packed { Box::new(MultiGzDecoder::new(opened)) } else { Box::new(opened) };
-    // A pipe has no size, and a packed file may have any.
-    let mut bytes = Vec::new();
-    unpacked.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| unreadable(&error))?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(too_large());
-    }
-    let mut text =
-        String::from_utf8(bytes).map_err(|_| unreadable(&"it is not UTF-8: save it in that encoding"))?;
-    if text.starts_with('\u{feff}') {
-        text.remove(0);
-    }
-    Ok(text)
+    text_of(unpacked, RUN_FILE_MIB_MAX).map_err(|why| unreadable(&why))
 }
 
 fn json(value: &impl Serialize) -> Result<Vec<u8>, serde_json::Error> {

@@ -14,6 +14,7 @@ mod refusal;
 mod schema;
 mod search;
 pub mod text;
+pub mod text_file;
 mod verdict;
 
 pub use folder::{

@@ -1,7 +1,9 @@
 //! Numbers and sentences, as verdicts, progress lines and reports write them.
 
 use std::io::IsTerminal;
+use std::time::Duration;
 
+use leasehold_proto::durations::{about, exactly};
 use textwrap::WordSplitter;
 
 use crate::LONGEST_US;
@@ -87,25 +89,17 @@ pub fn ms(us: Option<f64>) -> String {
 
 /// Formats a number of milliseconds for a sentence.
 pub fn length(ms: u64) -> String {
-    if ms.is_multiple_of(1_000) { format!("{} s", ms / 1_000) } else { format!("{ms} ms") }
+    exactly(u128::from(ms) * 1_000_000)
 }
 
-/// Formats a measured number of milliseconds as seconds, to a tenth.
+/// Formats a number of milliseconds that was measured to a tenth of a second.
 pub fn seconds(ms: u64) -> String {
-    format!("{:.1} s", ms.max(100) as f64 / 1e3)
+    length(ms.saturating_add(50).max(100) / 100 * 100)
 }
 
-/// Formats a number of nanoseconds with a suitable unit.
+/// Formats a measured number of nanoseconds.
 pub fn time(ns: f64) -> String {
-    let (number, unit) = match ns {
-        ns if ns < 1e6 => (ns / 1e3, "us"),
-        ns if ns < 1e9 => (ns / 1e6, "ms"),
-        ns => (ns / 1e9, "s"),
-    };
-    let digits = if number < 9.995 { 2 } else { usize::from(number < 99.95) };
-    let text = format!("{number:.digits$}");
-    let text = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { &text };
-    format!("{text} {unit}")
+    about(Duration::try_from_secs_f64(ns.max(0.0) / 1e9).unwrap_or(Duration::MAX).as_nanos())
 }
 
 /// Formats a share as a percentage, with more decimals for smaller values. Only 1 is displayed as 100 %.
@@ -166,13 +160,22 @@ pub fn whole(number: u64) -> String {
 
 /// A user's text, with escapes for the characters that a terminal would obey.
 pub fn printable(text: &str) -> String {
-    let is_obeyed =
-        |c: char| c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     text.chars().map(|c| if is_obeyed(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
+}
+
+/// Whether a terminal would obey this character, and not show it.
+pub fn is_obeyed(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// The value of an option, in quotes if a shell needs them.
 pub fn argument(text: &str) -> String {
+    // The crate would also quote `=`, `,` and other alphabets, which most of these values have.
     let is_plain = text.chars().all(|c| c.is_alphanumeric() || "=,+:._-@/".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", printable(text).replace('\'', r"'\''")) }
+    // It refuses only a zero byte, which is not printable.
+    if is_plain {
+        text.to_owned()
+    } else {
+        shlex::try_quote(&printable(text)).unwrap_or_default().into_owned()
+    }
 }

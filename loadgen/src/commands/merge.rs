@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use loadgen_engine::checker::{Checker, Event, Findings, HistoryReader, Machines};
 use loadgen_engine::shards::{Clock, HISTORY_FILE, SHARD_FILE, ShardFile};
-use loadgen_engine::system::text_file::read_text;
+use loadgen_record::text_file::{RUN_FILE_MIB_MAX, read_text};
 use loadgen_record::{
     Count, Delays, Error, Exit, ExtraFiles, FailureCause, FaultLine, LatencyTable, Machine, Merged,
     Objection, Phase, Record, RenewalRate, Renewals, Run, Server, Stage, Timeline, Usage, Violations,
@@ -55,7 +55,7 @@ impl Part {
     fn read(folder: &Path) -> Result<Self, Error> {
         let folder = folder.parent().filter(|_| folder.is_file()).unwrap_or(folder);
         let path = folder.join(SHARD_FILE);
-        let text = read_text(&path).map_err(|reason| {
+        let text = read_text(&path, RUN_FILE_MIB_MAX).map_err(|reason| {
             format!(
                 "{} is not a shard of a run: {reason}; `loadgen run --shard` writes {SHARD_FILE}",
                 folder.display()

@@ -10,6 +10,7 @@ mod endpoints;
 mod failovers;
 mod faults;
 mod help;
+mod limits;
 mod locks;
 mod metrics;
 mod modules;

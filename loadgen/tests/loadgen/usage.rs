@@ -6,7 +6,7 @@ use leasehold_test_servers::{ReservedPort, Server, ServerOptions, isolated};
 
 /// Checks that the command fails with this reason, before it writes anything.
 #[track_caller]
-fn refused(args: &str, because: &str) {
+pub(crate) fn refused(args: &str, because: &str) {
     let results = tempfile::tempdir().unwrap();
     let output = command(args).arg("--out").arg(results.path()).output().unwrap();
     let stderr = text(&output.stderr);
@@ -20,9 +20,9 @@ fn refused(args: &str, because: &str) {
 
 #[test]
 fn options_that_make_no_run_are_refused() {
-    refused("run --ttl 0s", "ttl is 0ns; it must be 50ms to 30s");
-    refused("run --ttl 31s", "it must be 50ms to 30s");
-    refused("run --latency 2s", "latency is 2s; it must be 0ns to 400ms");
+    refused("run --ttl 0s", "ttl is 0 s; it must be 50 ms to 30 s");
+    refused("run --ttl 31s", "it must be 50 ms to 30 s");
+    refused("run --latency 2s", "latency is 2 s; it must be 0 s to 400 ms");
     refused("run --latency 2ms --memory", "cannot be used with");
     refused("run --rate 0", "0.1 to 1000000");
     refused("run --hold soon", "expected a time such as 30s");

@@ -3,7 +3,8 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use leasehold::internal::terminal::{log, print_json, print_table, say, span};
+use leasehold::internal::durations::about;
+use leasehold::internal::terminal::{log, print_json, print_table, say};
 use leasehold_once::OnceDb;
 use leasehold_once::admin::{Admin, EventReport, EventSearch};
 use serde::ser::SerializeMap as _;
@@ -53,7 +54,7 @@ impl Subcommand for ListEvents {
                     event.id.to_string(),
                     event.topic.clone(),
                     event.key.clone(),
-                    span(event.age),
+                    about(event.age),
                     event.failures.to_string(),
                     shortened(event.problem.as_deref()),
                 ]

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::Timestamp;
-use leasehold::internal::terminal::{log, print_json, print_table, say, span};
+use leasehold::internal::durations::about;
+use leasehold::internal::terminal::{log, print_json, print_table, say};
 use leasehold_once::admin::{Admin, RequestDetails, RequestReport, RequestSearch};
 use leasehold_once::{Key, OnceDb};
 use serde::ser::SerializeMap;
@@ -78,7 +79,7 @@ fn row(request: &RequestReport) -> [String; 7] {
         key.scope().to_owned(),
         key.id().to_owned(),
         state.to_string(),
-        span(*age),
+        about(*age),
         unknown_count.to_string(),
         shortened(problem.as_deref()),
     ]
@@ -155,7 +156,7 @@ fn print_details(request: &RequestDetails) {
     let step = step.as_ref().filter(|_| !state.is_finished());
     let step = step.map(|step| format!(", {step}")).unwrap_or_default();
     say!("{work} {key}: {state}{step}");
-    say!("  arrived   {} ({} ago)", timestamp(request.report.created_at_ms), span(request.report.age));
+    say!("  arrived   {} ({} ago)", timestamp(request.report.created_at_ms), about(request.report.age));
     if request.is_remembered {
         say!(
             "  expired   it took effect, so its key is remembered; its content, effect and answer were removed"
@@ -174,10 +175,10 @@ fn print_details(request: &RequestDetails) {
     }
     say!("  step id   {}", request.step_id);
     if state.is_finished() {
-        say!("  expires   in {}", span(request.expires_in.unwrap_or_default()));
+        say!("  expires   in {}", about(request.expires_in.unwrap_or_default()));
     } else {
         say!("  attempts  {unknown_count} without a known outcome");
-        say!("  next      {}", next(request, &span(*due_in)));
+        say!("  next      {}", next(request, &about(*due_in)));
     }
 }
 

@@ -275,7 +275,7 @@ pub fn join_urls(urls: &[String]) -> String {
     }
 }
 
-/// One word for a shell.
+/// One word for a shell. The crate `shlex` would lengthen every user's build.
 #[must_use]
 pub fn quoted(word: &str) -> String {
     let is_plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.,:/".contains(&byte));

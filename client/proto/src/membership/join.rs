@@ -3,8 +3,10 @@
 //! A set never changes. Its record lists every member, and each member stores it. Members are identified by
 //! ids stored on the endpoints, never by address.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::sync::Arc;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::address::{SLOT, is_same};
 use super::directory::SetList;
@@ -298,28 +300,21 @@ pub(crate) struct Encoded<'a>(pub(crate) &'a str);
 
 impl fmt::Display for Encoded<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for byte in self.0.bytes() {
-            match byte {
-                b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b':' | b'-' | b'_' | b'/' | b'[' | b']' => {
-                    f.write_char(byte.into())?;
-                }
-                _ => write!(f, "%{byte:02X}")?,
-            }
-        }
-        Ok(())
+        const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+            .remove(b'.')
+            .remove(b':')
+            .remove(b'-')
+            .remove(b'_')
+            .remove(b'/')
+            .remove(b'[')
+            .remove(b']');
+        utf8_percent_encode(self.0, ESCAPED).fmt(f)
     }
 }
 
 /// Parses an address in the format of a record.
 pub(crate) fn decode_address(text: &str) -> Option<Arc<str>> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    Some(String::from_utf8(bytes).ok()?.into())
+    percent_decode_str(text).decode_utf8().ok().map(Into::into)
 }
 
 impl Peer {

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::text::{self, Kind, Label, Samples};
+use super::exposition::{self, Kind, Label};
+use super::text::Samples;
 use super::{Counters, Loss, Outcome, RenewalOutcome, SetCounters, read};
 use crate::status::{EndpointState, EndpointStatus};
 
@@ -217,7 +218,7 @@ const FAMILIES: &[Family] = &[
 /// Writes every family once, with the samples of all clients: the format allows no second header.
 pub(super) fn write(f: &mut fmt::Formatter<'_>, sources: &[Source<'_>]) -> fmt::Result {
     for family in FAMILIES {
-        text::head(f, family.kind, family.name, family.help)?;
+        exposition::head(f, family.kind, format_args!("leasehold_{}", family.name), family.help)?;
         for source in sources {
             (family.write)(&mut Samples { f, family: family.name, origin: source.origin }, source)?;
         }

@@ -3,6 +3,7 @@
 //! Only its drivers write them, with relaxed atomics. Any thread may read them. `histogram`: fixed buckets.
 //! `view`: what users read. `families`: names and help texts. `text`: the output format.
 
+pub mod exposition;
 mod families;
 mod histogram;
 mod text;

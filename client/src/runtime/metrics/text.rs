@@ -1,20 +1,11 @@
-//! The Prometheus text format. Every metric name begins with `leasehold_`.
+//! The samples of a client's metrics. Every metric name begins with `leasehold_`.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::sync::atomic::AtomicU64;
 
+use super::exposition::{self, Label};
 use super::histogram::Histogram;
 use super::read;
-
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
-    Counter,
-    Gauge,
-    Histogram,
-}
-
-/// A label's name and value.
-pub(super) type Label<'a> = (&'a str, &'a str);
 
 /// Writes the samples of one family, for one client.
 pub(super) struct Samples<'a, 'b> {
@@ -22,16 +13,6 @@ pub(super) struct Samples<'a, 'b> {
     pub(super) family: &'a str,
     /// Tells this client's series from those of others.
     pub(super) origin: Option<Label<'a>>,
-}
-
-/// Writes the header of a metric family.
-pub(super) fn head(f: &mut fmt::Formatter<'_>, kind: Kind, name: &str, help: &str) -> fmt::Result {
-    let kind = match kind {
-        Kind::Counter => "counter",
-        Kind::Gauge => "gauge",
-        Kind::Histogram => "histogram",
-    };
-    writeln!(f, "# HELP leasehold_{name} {help}\n# TYPE leasehold_{name} {kind}")
 }
 
 impl Samples<'_, '_> {
@@ -67,26 +48,7 @@ impl Samples<'_, '_> {
         labels: &[Label<'_>],
         value: impl fmt::Display,
     ) -> fmt::Result {
-        write!(self.f, "leasehold_{}{suffix}", self.family)?;
-        for (index, (label, value)) in self.origin.iter().chain(labels).enumerate() {
-            write!(self.f, "{}{label}=\"{}\"", if index == 0 { '{' } else { ',' }, Escaped(value))?;
-        }
-        writeln!(self.f, "{} {value}", if self.origin.is_none() && labels.is_empty() { "" } else { "}" })
-    }
-}
-
-/// A label value with its special characters escaped.
-struct Escaped<'a>(&'a str);
-
-impl fmt::Display for Escaped<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for character in self.0.chars() {
-            match character {
-                '\\' | '"' => write!(f, "\\{character}")?,
-                '\n' => f.write_str("\\n")?,
-                _ => f.write_char(character)?,
-            }
-        }
-        Ok(())
+        let labels = [self.origin.as_slice(), labels].concat();
+        exposition::sample(self.f, format_args!("leasehold_{}{suffix}", self.family), &labels, value)
     }
 }

@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::exposition::Label;
 use super::families::{self, SetView, Source};
-use super::text::Label;
 use super::{Counters, Outcome, RenewalOutcome, read};
 
 /// The metrics of one client since it was created. `Display` writes them in the text format of Prometheus,

@@ -162,7 +162,7 @@ async fn durations_out_of_range_name_the_setting_and_its_bounds() {
         assert_eq!(*found, setting);
         assert!(min_ms < max_ms);
         let text = error.to_string();
-        let max = if *max_ms == 60_000 { "1 min".to_owned() } else { format!("{} s", max_ms / 1_000) };
+        let max = format!("{} s", max_ms / 1_000);
         assert!(text.contains(setting) && text.contains(&format!(" to {max}")), "{text}");
     }
 }

@@ -23,9 +23,8 @@ pub(crate) fn this_machine(server: Option<ServerInfo>) -> Environment {
 
 #[cfg(target_os = "linux")]
 fn cpu_model() -> Option<String> {
-    let cpuinfo = std::fs::read_to_string("/proc/cpuinfo").ok()?;
-    let (_, model) = cpuinfo.lines().find(|line| line.starts_with("model name"))?.split_once(':')?;
-    Some(model.trim().to_owned())
+    use procfs_core::{CpuInfo, FromRead as _};
+    CpuInfo::from_file("/proc/cpuinfo").ok()?.model_name(0).map(str::to_owned)
 }
 
 #[cfg(not(target_os = "linux"))]

@@ -1,6 +1,6 @@
 //! Serves the metrics of a run in progress to Prometheus.
 
-use std::fmt::Write as _;
+use std::fmt::Display;
 use std::future::ready;
 use std::io;
 use std::net::TcpListener;
@@ -14,6 +14,7 @@ use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 #[cfg(feature = "metrics")]
 use hyper::{Request, Response, StatusCode};
+use leasehold::internal::prometheus::{self, Kind, Label};
 use loadgen_record::Phase;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -141,19 +142,26 @@ impl Page {
         help: &str,
         samples: impl IntoIterator<Item = (&'l str, &'l str, f64)>,
     ) {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        let mut text = format!("# HELP loadgen_{name} {help}\n# TYPE loadgen_{name} {kind}\n");
+        self.head(if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge }, name, help);
         for (label, value, number) in samples {
-            let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-            let label = if label.is_empty() { String::new() } else { format!(",{label}=\"{value}\"") };
-            writeln!(text, "loadgen_{name}{{lock=\"{}\"{label}}} {number}", self.lock).unwrap_or_default();
+            self.sample(name, (!label.is_empty()).then_some((label, value)), number);
         }
-        self.text.push_str(&text);
+    }
+
+    // Writing to a string cannot fail.
+    fn head(&mut self, kind: Kind, name: &str, help: &str) {
+        prometheus::head(&mut self.text, kind, format_args!("loadgen_{name}"), help).unwrap_or_default();
+    }
+
+    fn sample(&mut self, name: &str, label: Option<Label<'_>>, value: impl Display) {
+        let labels = [&[("lock", &*self.lock)], label.as_slice()].concat();
+        prometheus::sample(&mut self.text, format_args!("loadgen_{name}"), &labels, value)
+            .unwrap_or_default();
     }
 
     fn histogram(&mut self, phase: Phase, lengths: Option<&Histogram<u64>>) {
-        let (name, lock) = (format!("loadgen_{}_seconds", phase.name()), &self.lock);
-        let mut text = format!("# HELP {name} {}\n# TYPE {name} histogram\n", phase.help());
+        let name = format!("{}_seconds", phase.name());
+        self.head(Kind::Histogram, &name, phase.help());
         let (mut count, mut sum_s) = (0, 0.0);
         let mut values = lengths.into_iter().flat_map(Histogram::iter_recorded).peekable();
         for bound_us in BOUNDS_US.into_iter().chain([u64::MAX / 1_000]) {
@@ -163,11 +171,10 @@ impl Page {
             }
             let last = bound_us > BOUNDS_US[BOUNDS_US.len() - 1];
             let bound = if last { "+Inf".to_owned() } else { (bound_us as f64 / 1e6).to_string() };
-            writeln!(text, "{name}_bucket{{lock=\"{lock}\",le=\"{bound}\"}} {count}").unwrap_or_default();
+            self.sample(&format!("{name}_bucket"), Some(("le", &bound)), count);
         }
-        writeln!(text, "{name}_sum{{lock=\"{lock}\"}} {sum_s}\n{name}_count{{lock=\"{lock}\"}} {count}")
-            .unwrap_or_default();
-        self.text.push_str(&text);
+        self.sample(&format!("{name}_sum"), None, sum_s);
+        self.sample(&format!("{name}_count"), None, count);
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use leasehold::internal::durations::exactly;
 use loadgen_record::text::rate;
 use loadgen_record::{Error, Shard};
 
 use crate::locks::Needs;
 use crate::plan::Plan;
-use crate::scenario::{Fault, FaultKind, Load, Stretch, dropped};
+use crate::scenario::{Fault, FaultKind, Load, Scenario, Stretch, dropped};
 use crate::servers::{Backend, ENDPOINTS, Source, Topology, is_looked_up};
 use crate::system::process::allow_open_files;
 
@@ -23,6 +24,9 @@ const DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// The most leases that all nodes keep together, and for how long. The checker stores all other grants until they end.
 const KEPT_MAX: u64 = 1_000_000;
 const KEPT_FOR_MAX: Duration = Duration::from_secs(15 * 60);
+/// How often all faults together may happen, on servers and in the simulator, which keeps more for each.
+const REPEATS_MAX: u64 = 1_000_000;
+const SIMULATED_REPEATS_MAX: u64 = 100_000;
 /// Each paused node needs its own process.
 const PAUSED_NODES_MAX: usize = 64;
 /// Files that a process opens apart from its connections to endpoints.
@@ -49,6 +53,7 @@ pub fn share(plan: &mut Plan, shard: Shard, endpoints: &[String]) -> Result<(), 
 /// Checks that the plan can run on these servers.
 pub fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
     check_load(&plan.load)?;
+    check_repeats(&plan.load, &plan.faults, REPEATS_MAX)?;
     if let Some(hold) = plan.drawn_hold() {
         within("hold", hold.mean(), Duration::ZERO, HOLD_MAX)?;
     }
@@ -91,6 +96,25 @@ pub fn check(plan: &Plan, servers: &Source) -> Result<(), Error> {
         );
     }
     Ok(())
+}
+
+/// Checks the limits of a scenario that need no servers, for `loadgen simulate`.
+pub fn check_simulated(scenario: &Scenario) -> Result<(), Error> {
+    check_load(&scenario.load)?;
+    within("hold", scenario.load.hold.mean(), Duration::ZERO, HOLD_MAX)?;
+    check_repeats(&scenario.load, &scenario.faults, SIMULATED_REPEATS_MAX)
+}
+
+/// Each occurrence of a fault is planned before the run.
+fn check_repeats(load: &Load, faults: &[Fault], repeats_max: u64) -> Result<(), Error> {
+    let repeats = faults.iter().map(|fault| fault.repeats(load)).fold(0, u64::saturating_add);
+    if repeats <= repeats_max {
+        return Ok(());
+    }
+    Err(format!(
+        "the faults would happen {repeats} times, and the limit is {repeats_max}; lengthen \"every\", set \"count\", or shorten the run"
+    )
+    .into())
 }
 
 fn check_load(load: &Load) -> Result<(), Error> {
@@ -198,5 +222,6 @@ fn within(option: &'static str, value: Duration, min: Duration, max: Duration) -
     if (min..=max).contains(&value) {
         return Ok(());
     }
-    Err(format!("{option} is {value:?}; it must be {min:?} to {max:?}").into())
+    let [value, min, max] = [value, min, max].map(exactly);
+    Err(format!("{option} is {value}; it must be {min} to {max}").into())
 }

@@ -282,6 +282,13 @@ pub(crate) fn targets_left_out(nodes: u32, endpoints: u32, faults: &[Fault]) -> 
 }
 
 impl Fault {
+    /// How often it happens at most, for each of its targets.
+    pub(crate) fn repeats(&self, load: &Load) -> u64 {
+        let fitting =
+            self.when.every.map_or(1, |every| duration_ns(load.duration).div_ceil(duration_ns(every).max(1)));
+        self.when.count.map_or(fitting, |count| fitting.min(count.into()))
+    }
+
     fn planned(&self, load: &Load, endpoints: u32, seed: u64, stream: u64) -> Vec<PlannedFault> {
         let Self { kind, when, .. } = self;
         let mut random = generator(seed, stream);

@@ -3,14 +3,18 @@
 use std::path::Path;
 use std::time::Duration;
 
+use leasehold::internal::time_argument;
 use leasehold_test_servers::{Data, Delay, LinkDirection, LinkFault};
+use loadgen_record::text_file::read_text;
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
 use super::fault::{ClockChange, Fault, FaultKind, Pick, Set, Start, When};
 use super::load::Load;
 use super::{Hold, Scenario, text};
-use crate::system::text_file::read_text;
+
+/// The largest scenario. Parsing takes many times as much memory.
+const FILE_MIB_MAX: u64 = 1;
 
 /// An error in a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -139,8 +143,8 @@ impl Scenario {
     /// Reads a scenario file.
     pub fn read(path: &Path) -> Result<Self, ScenarioError> {
         let file = path.display().to_string();
-        let text =
-            read_text(path).map_err(|reason| ScenarioError::Unreadable { file: file.clone(), reason })?;
+        let text = read_text(path, FILE_MIB_MAX)
+            .map_err(|reason| ScenarioError::Unreadable { file: file.clone(), reason })?;
         let name = path.file_stem().map_or_else(|| file.clone(), |stem| stem.to_string_lossy().into_owned());
         let mut scenario = Self::parse(&name, &file, &text)?;
         scenario.load.trace = scenario.load.trace.map(|trace| path.parent().unwrap_or(path).join(trace));
@@ -325,9 +329,8 @@ impl Entry {
             (Some(rate), None) if (0.1..=10.0).contains(&rate) => Ok(ClockChange::Rate(rate)),
             (Some(_), None) => Err("\"rate\" of a clock must be 0.1 to 10".to_owned()),
             (None, Some(jump)) => {
-                let expected = || "\"jump\" must be a time such as \"5s\" or \"-5s\"".to_owned();
-                let jump = text::signed_duration(jump.trim_start_matches('+'));
-                let jump = jump.map_err(|unclear| unclear.unwrap_or_else(expected))?;
+                let jump = time_argument::signed(jump.trim_start_matches('+'));
+                let jump = jump.map_err(|why| format!("\"jump\" may be negative; {why}"))?;
                 Ok(ClockChange::JumpMs(i64::try_from(jump.as_millis()).unwrap_or(i64::MAX)))
             }
             _ => Err("a fault of kind clock needs either \"rate\" or \"jump\"".to_owned()),

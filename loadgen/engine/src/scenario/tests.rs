@@ -232,12 +232,16 @@ fn a_file_may_begin_with_a_byte_order_mark() {
 }
 
 #[test]
-fn a_file_in_another_encoding_is_refused_with_the_remedy() {
+fn a_file_in_utf_16_is_read_and_one_in_a_code_page_or_without_an_end_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("mine.toml");
     // As PowerShell writes what a program prints.
     let utf16: Vec<u8> = "\u{feff}[load]\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     std::fs::write(&file, utf16).unwrap();
+    Scenario::read(&file).unwrap();
+    let endless = Scenario::read("/dev/zero".as_ref()).unwrap_err().to_string();
+    assert!(endless.contains("larger than 1 MiB"), "{endless}");
+    std::fs::write(&file, b"about = 'K\xf6ln'\n").unwrap();
     let error = Scenario::read(&file).unwrap_err().to_string();
     assert!(error.ends_with("mine.toml: it is not UTF-8: save it in that encoding"), "{error}");
 }

@@ -2,29 +2,15 @@
 
 use std::time::Duration;
 
+use leasehold::internal::time_argument;
+
 /// Longer times must be typing errors.
 const DURATION_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 /// Parses a time such as `30s`, `2ms`, `1m30s` or `500us`.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let expected = "expected a time such as 30s, 2ms or 1m30s";
-    let signed = signed_duration(text).map_err(|unclear| unclear.unwrap_or_else(|| expected.to_owned()))?;
-    let duration = Duration::try_from(signed).map_err(|_| format!("{expected}, not a negative one"))?;
-    if duration > DURATION_MAX { Err(format!("{expected}, of a year at most")) } else { Ok(duration) }
-}
-
-/// Parses a time that may be negative. The error has a text if the time could mean two things.
-pub(super) fn signed_duration(text: &str) -> Result<jiff::SignedDuration, Option<String>> {
-    // ISO 8601 has a decimal comma, so `1,000ms` would be one millisecond.
-    let digits = |rest: &str| rest.bytes().take_while(u8::is_ascii_digit).count();
-    let is_unclear = |(at, _): (usize, &str)| {
-        text[..at].ends_with(|c: char| c.is_ascii_digit()) && digits(&text[at + 1..]) == 3
-    };
-    if text.match_indices(',').any(is_unclear) {
-        let (whole, decimal) = (text.replace(',', ""), text.replace(',', "."));
-        return Err(Some(format!("a comma before three digits is ambiguous; write {whole} or {decimal}")));
-    }
-    text.parse().map_err(|_| None)
+    let duration = time_argument::with_unit(text)?;
+    if duration > DURATION_MAX { Err("expected a time of a year at most".to_owned()) } else { Ok(duration) }
 }
 
 /// Parses a number of acquisitions per second.
@@ -48,7 +34,7 @@ pub(crate) fn in_range(rate_per_s: f64) -> Result<f64, String> {
     }
 }
 
-/// Formats a duration in its largest whole unit, as [`duration`] parses it.
+/// Formats a duration in its largest whole unit, as [`duration`] parses it. Runs store this text.
 pub(crate) fn show(duration: Duration) -> String {
     let ns = duration.as_nanos();
     let units = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "us"), (1, "ns")];

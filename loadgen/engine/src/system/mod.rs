@@ -7,7 +7,6 @@
 pub mod output;
 pub mod clock;
 pub mod process;
-pub mod text_file;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

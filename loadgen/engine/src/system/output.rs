@@ -4,6 +4,8 @@ use std::fmt::Arguments;
 use std::io::{self, ErrorKind, Write as _};
 use std::sync::OnceLock;
 
+use loadgen_record::text::is_obeyed;
+
 /// Prints a line. Unlike `println!`, it does not panic: `main` reports a failure.
 #[macro_export]
 macro_rules! say {
@@ -13,10 +15,7 @@ macro_rules! say {
 /// Prints a line to standard error. Unlike `eprintln!`, it ignores a closed pipe.
 #[macro_export]
 macro_rules! log {
-    ($($text:tt)+) => {
-        std::io::Write::write_fmt(&mut std::io::stderr().lock(), format_args!("{}\n", format_args!($($text)+)))
-            .unwrap_or_default()
-    };
+    ($($text:tt)+) => { $crate::system::output::print_error(format_args!("{}\n", format_args!($($text)+))) };
 }
 
 /// Why standard output could not be written.
@@ -24,7 +23,19 @@ static OUTPUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 pub fn print(text: Arguments<'_>) {
     let mut out = io::stdout().lock();
-    note_output(out.write_fmt(text).and_then(|()| out.flush()));
+    note_output(out.write_all(harmless(text).as_bytes()).and_then(|()| out.flush()));
+}
+
+pub fn print_error(text: Arguments<'_>) {
+    io::stderr().write_all(harmless(text).as_bytes()).unwrap_or_default();
+}
+
+/// Any line may contain a file's name or text. The escapes are those of JSON, so that JSON stays valid.
+fn harmless(text: Arguments<'_>) -> String {
+    let escape = |c: char| {
+        if is_obeyed(c) && !matches!(c, '\n' | '\t') { format!("\\u{:04x}", u32::from(c)) } else { c.into() }
+    };
+    text.to_string().chars().map(escape).collect()
 }
 
 /// Keeps the error of a write to standard output, unless the reader has merely gone.

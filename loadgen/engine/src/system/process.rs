@@ -1,43 +1,56 @@
 //! Processor time, memory, priorities and signals of processes, if the system reports them.
 
+use std::fmt::Display;
 use std::fs;
 use std::io;
-use std::ops::RangeInclusive;
-use std::path::Path;
 
+use procfs_core::FromRead as _;
+use procfs_core::process::{Stat, Status};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The most memory that this process has used.
 pub(crate) fn rss_kib_max() -> Option<u64> {
-    rss_kib_max_of(Path::new("/proc/self"))
+    status("self")?.vmhwm
 }
 
-fn rss_kib_max_of(process: &Path) -> Option<u64> {
-    let status = fs::read_to_string(process.join("status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    line.trim().strip_suffix("kB")?.trim().parse().ok()
+fn status(process: impl Display) -> Option<Status> {
+    Status::from_file(format!("/proc/{process}/status")).ok()
+}
+
+fn stat(id: u32) -> Option<Stat> {
+    Stat::from_file(format!("/proc/{id}/stat")).ok()
+}
+
+/// The id and the state of each process.
+fn all() -> impl Iterator<Item = (u32, Stat)> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        .filter_map(|id| Some((id, stat(id)?)))
+}
+
+fn own_s(stat: &Stat) -> f64 {
+    seconds(stat.utime + stat.stime)
+}
+
+/// The processor time of a process's children that have ended.
+fn children_s(stat: &Stat) -> f64 {
+    seconds((stat.cutime + stat.cstime).unsigned_abs())
 }
 
 /// Processor time that another process has used, in seconds.
 pub(crate) fn cpu_s(pid: u32) -> Option<f64> {
-    let stat = fs::read_to_string(Path::new("/proc").join(pid.to_string()).join("stat")).ok()?;
-    process_ticks(&stat).map(seconds)
+    stat(pid).as_ref().map(own_s)
 }
 
 /// The processor time in seconds and the memory in KiB that the other processes of this one's group have used.
 pub(crate) fn usage_of_group() -> (f64, u64) {
     let own = std::process::id();
-    let usage = |process: &Path| {
-        let pid: u32 = process.file_name()?.to_str()?.parse().ok()?;
-        let stat = fs::read_to_string(process.join("stat")).ok()?;
-        // Field 5 is the group. Fields 16 and 17 are the times of children that have ended.
-        let is_member = pid != own && sum_of_fields(&stat, 5..=5)? == u64::from(own);
-        is_member.then(|| Some((sum_of_fields(&stat, 14..=17)?, rss_kib_max_of(process)?)))?
-    };
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let (ticks, kib): (Vec<u64>, Vec<u64>) = processes.filter_map(|entry| usage(&entry.path())).unzip();
-    (seconds(ticks.iter().sum()), kib.iter().sum())
+    let members = all().filter(|(id, stat)| *id != own && stat.pgrp == own.cast_signed());
+    let usages =
+        members.filter_map(|(id, stat)| Some((own_s(&stat) + children_s(&stat), status(id)?.vmhwm?)));
+    usages.fold((0.0, 0), |(all_s, all_kib), (cpu_s, kib)| (all_s + cpu_s, all_kib + kib))
 }
 
 /// A process of this machine.
@@ -54,16 +67,17 @@ pub(crate) struct OtherProcess {
 
 /// The processes with one of these names, which the system cuts to 15 bytes.
 pub(crate) fn processes(is_wanted: impl Fn(&str) -> bool) -> Vec<OtherProcess> {
-    let read = |process: &Path| {
-        let file = |name| fs::read_to_string(process.join(name)).ok();
-        let id = process.file_name()?.to_str()?.parse().ok()?;
-        let name = Some(file("comm")?.trim_end().to_owned()).filter(|name| is_wanted(name))?;
-        let stat = file("stat")?;
-        let (cpu_s, children_cpu_s) =
-            (seconds(process_ticks(&stat)?), seconds(sum_of_fields(&stat, 16..=17)?));
-        Some(OtherProcess { id, name, arguments: file("cmdline")?, cpu_s, children_cpu_s })
+    let read = |(id, stat): (u32, Stat)| {
+        let arguments = fs::read_to_string(format!("/proc/{id}/cmdline")).ok()?;
+        Some(OtherProcess {
+            id,
+            arguments,
+            cpu_s: own_s(&stat),
+            children_cpu_s: children_s(&stat),
+            name: stat.comm,
+        })
     };
-    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| read(&entry.path())).collect()
+    all().filter(|(_, stat)| is_wanted(&stat.comm)).filter_map(read).collect()
 }
 
 /// The processors that this process may run on.
@@ -79,9 +93,8 @@ pub(crate) struct Processors {
 impl Processors {
     /// `None` if the system does not tell.
     pub(crate) fn look() -> Option<Self> {
-        let status = fs::read_to_string("/proc/self/status").ok()?;
-        let allowed = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"))?;
-        let (count, used, steal) = processor_ticks(&fs::read_to_string("/proc/stat").ok()?, allowed)?;
+        let allowed = status("self")?.cpus_allowed_list?;
+        let (count, used, steal) = processor_ticks(&fs::read_to_string("/proc/stat").ok()?, &allowed)?;
         Some(Self { count, used_s: seconds(used), steal_s: seconds(steal) })
     }
 }
@@ -91,25 +104,14 @@ fn seconds(ticks: u64) -> f64 {
     ticks as f64 / rustix::param::clock_ticks_per_second() as f64
 }
 
-/// Fields 14 and 15: user and system time.
-fn process_ticks(stat: &str) -> Option<u64> {
-    sum_of_fields(stat, 14..=15)
-}
-
-/// The name in field 2 may contain spaces and parentheses.
-pub(crate) fn sum_of_fields(stat: &str, numbers: RangeInclusive<usize>) -> Option<u64> {
-    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    fields.get(numbers.start() - 3..=numbers.end() - 3)?.iter().map(|field| field.parse::<u64>().ok()).sum()
-}
-
-/// The number of processors in a list such as `0-3,7`, their used ticks, and the stolen ones among those. All fields of
+/// The number of processors in these ranges, their used ticks, and the stolen ones among those. All fields of
 /// their lines count as used, except idle and iowait. `guest` and `guest_nice` are included in `user` and `nice`.
-fn processor_ticks(stat: &str, list: &str) -> Option<(u32, u64, u64)> {
-    let number = |text: &str| text.trim().parse::<u32>().ok();
+///
+/// `procfs` drops the processors' numbers, which have gaps if one is off.
+fn processor_ticks(stat: &str, ranges: &[(u32, u32)]) -> Option<(u32, u64, u64)> {
     let (mut count, mut used, mut steal) = (0, 0, 0);
-    for range in list.split(',') {
-        let (first, last) = range.split_once('-').unwrap_or((range, range));
-        for processor in number(first)?..=number(last)? {
+    for &(first, last) in ranges {
+        for processor in first..=last {
             let name = format!("cpu{processor} ");
             // A processor that is off has no line.
             let Some(line) = stat.lines().find_map(|line| line.strip_prefix(&name)) else { continue };
@@ -209,14 +211,11 @@ mod tests {
 
     #[test]
     fn times_are_found_in_the_systems_texts() {
-        let stat = "42 (a) b (c) S 1 42 42 0 -1 4194560 100 0 0 0 17 25 0 0 20 0 5 0 1234";
-        assert_eq!(process_ticks(stat), Some(42));
-        assert_eq!(process_ticks("nonsense"), None);
         let machine =
             "cpu  50 9\ncpu0 10 1 5 1000 50 2 3 4 10 0\ncpu1 88 0 0 7 0 0 0 2 0 0\ncpu3 1 0 0 7 0 0 0 0 0 0";
-        assert_eq!(processor_ticks(machine, "\t0"), Some((1, 25, 4)), "taskset leaves the others out");
-        assert_eq!(processor_ticks(machine, "0-1,3"), Some((3, 116, 6)));
-        assert_eq!(processor_ticks(machine, "nonsense"), None);
+        assert_eq!(processor_ticks(machine, &[(0, 0)]), Some((1, 25, 4)), "taskset leaves the others out");
+        assert_eq!(processor_ticks(machine, &[(0, 1), (3, 3)]), Some((3, 116, 6)));
+        assert_eq!(processor_ticks("cpu0 nonsense", &[(0, 0)]), None);
     }
 
     #[test]
@@ -229,6 +228,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn this_process_holds_memory_and_uses_the_processor() {
+        assert!(cpu_s(std::process::id()).is_some() && cpu_s(u32::MAX).is_none());
         assert!(rss_kib_max().is_some_and(|kib| kib > 100));
         assert!(Processors::look().is_some_and(|processors| processors.count > 0 && processors.used_s > 0.0));
     }

@@ -81,9 +81,9 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn the_threads_of_any_lock_wait_for_their_turn_only_at_high_rates() {
         let waits = || {
-            let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
-            // The policy is the 41st field.
-            crate::system::process::sum_of_fields(&stat, 41..=41).unwrap() == libc::SCHED_BATCH as u64
+            use procfs_core::{FromRead as _, process::Stat};
+            Stat::from_file("/proc/thread-self/stat").unwrap().policy
+                == Some(libc::SCHED_BATCH.cast_unsigned())
         };
         for threads in [1, 2] {
             let runtime =

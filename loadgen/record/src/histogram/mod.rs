@@ -97,6 +97,11 @@ impl Timeline {
         Ok(())
     }
 
+    /// Frees the totals of all other phases, which take 140 kB each. Their seconds stay.
+    pub fn keep_only_total_of(&mut self, phase: Phase) {
+        self.totals.retain(|of, _| *of == phase);
+    }
+
     /// The phases that have samples.
     pub fn totals(&self) -> &BTreeMap<Phase, Histogram<u64>> {
         &self.totals

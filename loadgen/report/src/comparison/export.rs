@@ -83,7 +83,8 @@ pub fn json(sides: &[impl Side], metrics: &[Metric], notes: &[String], missed: &
     json!({ "schema": 1, "figures": lines(sides, metrics), "notes": notes, "missed": missed })
 }
 
-/// The figures as comma-separated values, with a line of names first.
+/// The figures as comma-separated values, with a line of names first. Exactly the texts have quotes, which scripts rely on.
+/// The crate `csv` would quote by what a cell looks like.
 pub fn csv(sides: &[impl Side], metrics: &[Metric]) -> String {
     let cell = |value: &Value| match value {
         Value::Null => String::new(),

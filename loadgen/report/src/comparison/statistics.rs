@@ -17,6 +17,8 @@ const SHOWN: Level = (0.025 / CLAIMED.len() as f64, 2.638);
 const LIKELY: Level = (0.04, 1.751);
 /// The most runs of both sides whose orders are all counted. For more, the normal distribution is close enough.
 const EXACT_RUNS_MAX: usize = 16;
+/// The most runs of one side that are each compared with those of the other.
+const PAIRED_RUNS_MAX: usize = 101;
 
 /// The decision about a difference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +49,12 @@ impl Certainty {
 
 /// The median of all differences between a value of `b` and one of `a`, after Hodges and Lehmann.
 pub(crate) fn shift(a: &[f64], b: &[f64]) -> Option<f64> {
+    // Evenly spread ranks stand for a larger side, because all its pairs would grow with the square of the runs.
+    let [a, b] = [a, b].map(|side| {
+        let (mut side, len) = (side.to_owned(), side.len().min(PAIRED_RUNS_MAX));
+        side.sort_by(f64::total_cmp);
+        Vec::from_iter((0..len).map(|part| side[(2 * part + 1) * side.len() / (2 * len)]))
+    });
     median(&b.iter().flat_map(|b| a.iter().map(move |a| b - a)).collect::<Vec<_>>())
 }
 
@@ -82,13 +90,17 @@ pub(crate) fn rise(before: &[f64], after: &[f64]) -> Certainty {
 fn is_lower_by_rank(before: &[f64], after: &[f64], (alpha, deviations): Level) -> bool {
     let mut all = [before, after].concat();
     all.sort_by(f64::total_cmp);
-    let of_rank = |rank: usize| (rank + 1..=all.len()).map(|later| 1.0 / later as f64).sum::<f64>();
-    let by_rank: Vec<f64> = (0..all.len()).map(of_rank).collect();
+    // The score of a rank is the sum of 1 / n over all later ranks n. `sums` adds up the scores below each rank.
+    let (mut sums, mut of_rank) = (vec![0.0], (1..=all.len()).map(|later| 1.0 / later as f64).sum::<f64>());
+    for rank in 0..all.len() {
+        sums.push(sums[rank] + of_rank);
+        of_rank -= 1.0 / (rank + 1) as f64;
+    }
     // Equal values share their scores.
     let score = |value: &f64| {
-        let equal =
-            &by_rank[all.partition_point(|other| other < value)..all.partition_point(|other| other <= value)];
-        equal.iter().sum::<f64>() / equal.len() as f64
+        let (first, end) =
+            (all.partition_point(|other| other < value), all.partition_point(|other| other <= value));
+        (sums[end] - sums[first]) / (end - first) as f64
     };
     let scores: Vec<f64> = all.iter().map(score).collect();
     let observed: f64 = before.iter().map(score).sum();
@@ -145,6 +157,12 @@ mod tests {
         });
         let count = |certainty| rises.clone().filter(|found| *found == certainty).count();
         assert_eq!([Certainty::Shown, Certainty::Likely].map(count), [1, 9], "of 252");
+    }
+
+    #[test]
+    fn the_shift_of_thousands_of_runs_is_that_of_their_distributions() {
+        let side = |offset: f64| Vec::from_iter((0..5_000).map(|run| f64::from(run * 7 % 5_000) + offset));
+        assert_eq!(shift(&side(0.0), &side(30.0)), Some(30.0));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::slice;
 
 use loadgen_record::text::{DOUBT, percent};
-use loadgen_record::{Error, Exit, REPORT_FILE, Record, Run, conclusion, is_peer, title, verdicts};
+use loadgen_record::{Error, Exit, Phase, REPORT_FILE, Record, Run, conclusion, is_peer, title, verdicts};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value;
 
@@ -221,8 +221,13 @@ struct Saved<'a>(Vec<(&'a Path, Record)>);
 
 impl<'a> Saved<'a> {
     fn read(folders: &'a [PathBuf]) -> Result<Self, Error> {
-        let records = folders.iter().map(|folder| Ok((folder.as_path(), Record::read(folder)?)));
-        records.collect::<Result<_, _>>().map(Self)
+        let read = |folder: &'a PathBuf| {
+            let mut record = Record::read(folder)?;
+            // A comparison draws no other, and may have hundreds of runs.
+            record.timeline.keep_only_total_of(Phase::Acquire);
+            Ok((folder.as_path(), record))
+        };
+        folders.iter().map(read).collect::<Result<_, _>>().map(Self)
     }
 
     /// The folder and the record of each run of a group.

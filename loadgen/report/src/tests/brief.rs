@@ -68,7 +68,7 @@ fn all_that_went_wrong_is_shown_and_still_fits() {
         "| renewals that succeeded | 75.00 % |",
         "Violations (82 with SET NX + bare DEL): releases of another holder's lock.",
         "(30 with SET NX + bare DEL, 30 with leasehold): the name was still held when --wait 2s ran out.",
-        "Servers did not vote for up to 31.0 s with leasehold.",
+        "Servers did not vote for up to 31 s with leasehold.",
     ] {
         assert!(text.contains(told), "{told} is missing: {text}");
     }

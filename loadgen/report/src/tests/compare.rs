@@ -87,7 +87,7 @@ fn invalid_runs_show_their_percentiles_and_support_no_claim() {
     let cells = ["1115.0 ms (1115.0 to 1115.0)", "20.00 ms (20.00 to 20.00)*", "-98.2 %, undecided"];
     assert_eq!(row(&a, &b, "acquire p99").unwrap(), cells);
     let text = compare(&groups(&a, &b));
-    assert!(text.contains("p99 1.11 s; ") && text.contains("p99 20 ms*."), "{text}");
+    assert!(text.contains("p99 1.12 s; ") && text.contains("p99 20 ms*."), "{text}");
     assert!(!text.contains(" against "), "{text}");
     let all = json(&groups(&a, &b), &[Metric::P99], &[], &[]);
     let line = &all["figures"][1];
@@ -115,7 +115,7 @@ fn what_really_ran_is_pointed_out() {
     for told in [
         "servers (3 against 1)",
         "pairs (0 % against 20.00 %)",
-        "endpoint 0 did not vote for up to 5.0 s",
+        "endpoint 0 did not vote for up to 5 s",
         "stall from 9s never happened",
         "ran without pairs",
         "node 50 of pause-node",

@@ -98,6 +98,8 @@ fn what_an_editor_did_to_run_json_is_no_damage() {
     fs::write(&file, &text).unwrap();
     assert_eq!(read_run(folder.path()).unwrap(), run(), "a byte-order mark");
     fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    assert_eq!(read_run(folder.path()).unwrap(), run(), "UTF-16");
+    fs::write(&file, b"{\"scenario\": \"K\xf6ln\"}").unwrap();
     let error = read_run(folder.path()).unwrap_err().to_string();
     assert!(error.ends_with("run.json: it is not UTF-8: save it in that encoding"), "{error}");
 }

@@ -314,7 +314,7 @@ fn a_run_with_a_dead_server_does_not_say_no_faults() {
     server.outages.push(Outage { kind: OutageKind::NoAnswer, start_ms: 2_000, end_ms: 5_000, cause });
     let text = unwrapped(&run);
     assert!(
-        text.contains("Endpoint 2, redis://host:7462, did not answer for 3.0 s (the connection broke)."),
+        text.contains("Endpoint 2, redis://host:7462, did not answer for 3 s (the connection broke)."),
         "{text}"
     );
     assert!(!text.contains("no faults"), "{text}");

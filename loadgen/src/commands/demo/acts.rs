@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use leasehold::internal::durations::exactly;
 use loadgen_engine::plan::Plan;
 use loadgen_engine::scenario::Hold;
 use loadgen_engine::servers::Servers;
-use loadgen_record::text::{DOUBT, NOTHING, counted, decimal, length, ms, percent, whole};
+use loadgen_record::text::{DOUBT, NOTHING, counted, decimal, ms, percent, whole};
 use loadgen_record::{BUSY_NAME_ACT, Count, Doubt, LOST_SERVER_ACT, Run, Skew};
 use loadgen_report::table::Table;
 use loadgen_report::{ActChart, percentile_cell};
@@ -207,7 +208,9 @@ pub(super) fn crashes(duration: Duration, on_containers: bool) -> LoadArgs {
 fn story_of_crashes(plan: &Plan) -> Vec<String> {
     let faults = plan.planned_for_all();
     let [first, last] = [faults.first(), faults.last()].map(|fault| {
-        shown(Duration::from_nanos(fault.map_or(0, |fault| fault.start_ns)).saturating_sub(plan.load.warm_up))
+        exactly(
+            Duration::from_nanos(fault.map_or(0, |fault| fault.start_ns)).saturating_sub(plan.load.warm_up),
+        )
     });
     let load = format!(
         "{} nodes want leases on {} accounts, {} times a second, and hold each for {}. After {first}, one server \
@@ -216,8 +219,8 @@ fn story_of_crashes(plan: &Plan) -> Vec<String> {
         plan.load.nodes,
         whole(plan.load.keys.into()),
         plan.load.rate_per_s,
-        shown(plan.load.hold.mean()),
-        shown(plan.load.duration),
+        exactly(plan.load.hold.mean()),
+        exactly(plan.load.duration),
     );
     vec![THE_LOCKS.to_owned(), load]
 }
@@ -231,8 +234,8 @@ fn story_of_pauses(plan: &Plan) -> Vec<String> {
         plan.load.keys,
         plan.load.rate_per_s,
         plan.paused_nodes().len(),
-        shown(Duration::from_nanos(pause_ns)),
-        shown(plan.load.ttl),
+        exactly(Duration::from_nanos(pause_ns)),
+        exactly(plan.load.ttl),
         cost(1),
     );
     let ledger = "The ledger refuses a fencing token that is smaller than one it has seen. Plain Redis gives no tokens. \
@@ -248,8 +251,8 @@ fn story_of_busy_name(plan: &Plan) -> Vec<String> {
         plan.load.nodes,
         plan.load.rate_per_s,
         HOT_SHARE * 100.0,
-        shown(plan.load.hold.mean()),
-        shown(plan.poll),
+        exactly(plan.load.hold.mean()),
+        exactly(plan.poll),
     )]
 }
 
@@ -285,11 +288,4 @@ fn retries(run: &Run) -> String {
 fn cost(payments: u64) -> String {
     let cents = payments * PAYMENT_CENTS;
     format!("{}.{:02}", whole(cents / 100), cents % 100)
-}
-
-pub(super) fn shown(time: Duration) -> String {
-    match u64::try_from(time.as_millis()).unwrap_or(u64::MAX) {
-        ms @ 1_000.. => format!("{} s", ms as f64 / 1e3),
-        ms => length(ms),
-    }
 }

@@ -129,8 +129,13 @@ pub(super) fn balance(crash: &Runs, pauses: &Runs, calm: &Runs, is_own: bool) ->
     if is_own {
         // Safety comes before grants.
         rows.swap(1, 2);
-        let has_refusals = calm.iter().any(|run| run.granted < run.attempted);
-        rows.splice(3..3, has_refusals.then(|| excusable("calm: requests granted", calm, granted)));
+        let has_refusals = |runs: &Runs| runs.iter().any(|run| run.granted < run.attempted);
+        let acts =
+            [("holder pauses", pauses), ("calm", calm)].into_iter().filter(|(_, runs)| has_refusals(runs));
+        rows.splice(
+            3..3,
+            acts.map(|(act, runs)| excusable(&format!("{act}: requests granted"), runs, granted)),
+        );
     }
     let section = |row: &Row| match row.section() {
         Section::Unknown if !is_own => Section::Equal,

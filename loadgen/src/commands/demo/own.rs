@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold::internal::durations::exactly;
 use loadgen_engine::locks::LEASEHOLD;
 use loadgen_engine::plan::Plan;
 use loadgen_engine::scenario::{Profile, Scenario, find};
@@ -11,7 +12,7 @@ use loadgen_record::{CALM_ACT, Error, Run, beyond_any_lock};
 
 use super::acts::{
     BUSY_NAME, DOUBLE, GRANTED, LOST_SERVER, PAUSES, Script, THE_LOCKS, booked_twice, booked_twice_cell,
-    doubles, doubt, found_in_crashes, found_in_waits, shown,
+    doubles, doubt, found_in_crashes, found_in_waits,
 };
 use super::{DURATION, DemoArgs, Runs};
 use crate::commands::options::ServerArgs;
@@ -157,7 +158,7 @@ fn story_of_crashes(plan: &Plan) -> Vec<String> {
     let crashes = format!(
         "Your load runs for {}. One server crashes {} times. It restarts without its data, but the last time it stays down. A \
          double acquisition gives a name to a second holder.",
-        shown(plan.load.duration),
+        exactly(plan.load.duration),
         plan.faults.len(),
     );
     vec![THE_LOCKS.to_owned(), crashes]
@@ -168,10 +169,10 @@ fn story_of_pauses(plan: &Plan) -> Vec<String> {
         "Your load runs for {}. {} of its {} nodes are paused for longer than their lease of {}, as by a garbage collector. \
          The resource refuses a fencing token that is smaller than one it has seen. Plain Redis gives no tokens. Without \
          that check no lock is enough: a paused process writes when it wakes.",
-        shown(plan.load.duration),
+        exactly(plan.load.duration),
         plan.paused_nodes().len(),
         plan.load.nodes,
-        shown(plan.load.ttl),
+        exactly(plan.load.ttl),
     )]
 }
 
@@ -179,7 +180,7 @@ fn story_of_calm(plan: &Plan) -> Vec<String> {
     vec![format!(
         "Your load runs for {} without faults. Plain Redis asks for a held name every {} on average, and leasehold waits in \
          a queue. A perfect queue hands over in no time, so its p99 is what the load alone causes.",
-        shown(plan.load.duration),
-        shown(plan.poll),
+        exactly(plan.load.duration),
+        exactly(plan.poll),
     )]
 }

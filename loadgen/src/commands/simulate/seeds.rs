@@ -11,6 +11,7 @@ use leasehold_sim::plan::{Assumptions, KINDS, Plan};
 use leasehold_sim::shrink::shrink;
 use leasehold_sim::swarm::{Failure, Report, Swarm};
 use leasehold_sim::world::{Options, simulate};
+use loadgen_engine::plan::limits::check_simulated;
 use loadgen_engine::scenario::find;
 use loadgen_engine::system::output::print;
 use loadgen_record::{Count, Error, Exit};
@@ -29,7 +30,9 @@ pub(crate) fn run(args: &SimulateArgs) -> Result<Exit, Error> {
     let Some(name) = &args.scenario else {
         return Ok(run_seeds(&Plan::draw, args, threads));
     };
-    let scenario = SimulatedScenario::new(find(name)?)?;
+    let scenario = find(name)?;
+    check_simulated(&scenario)?;
+    let scenario = SimulatedScenario::new(scenario)?;
     Ok(run_seeds(&|seed| scenario.draw(seed), args, threads))
 }
 

@@ -122,6 +122,7 @@ impl Docker {
     }
 
     fn send(&self, method: &str, path: &str, body: &str) -> io::Result<Value> {
+        // Faults call this from threads without a runtime, which hyper would need. The build of the demo has no hyper either.
         // A reply to HTTP/1.0 has no chunks, and ends with its connection.
         let request = format!(
             "{method} {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",

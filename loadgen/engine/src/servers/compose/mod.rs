@@ -20,8 +20,8 @@ use leasehold_test_servers::{Data, ReservedPort};
 use super::{Cluster, ENDPOINTS, variable};
 use crate::system::clock::now_ns;
 use crate::system::locked;
-use crate::system::text_file::read_text;
 use docker::Docker;
+use loadgen_record::text_file::read_text;
 use project::Project;
 
 /// That of `docker-compose.yml`.
@@ -53,7 +53,7 @@ impl Containers {
         let image = match variable("LEASEHOLD_IMAGE") {
             Some(image) => image,
             // The file may belong to something else, and Compose may be unable to read it.
-            None if read_text(Path::new(".env")).is_ok_and(|file| file.contains("LEASEHOLD_IMAGE")) => {
+            None if read_text(Path::new(".env"), 1).is_ok_and(|file| file.contains("LEASEHOLD_IMAGE")) => {
                 docker.resolve_image(&format!("${{LEASEHOLD_IMAGE:-{DEFAULT_IMAGE}}}"))?
             }
             None => DEFAULT_IMAGE.to_owned(),

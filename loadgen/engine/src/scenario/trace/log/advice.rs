@@ -31,7 +31,13 @@ pub(super) fn no_columns(sample: &Sample, wanted: Wanted<'_>) -> String {
         return no_fields(sample, wanted);
     }
     let of_monitor = sample.splits.iter().filter(|(dialect, _)| dialect.format == Format::Monitor);
+    // Decimal commas split the rows too, but not their header.
+    let splits_first_line = |(dialect, records): &&(Dialect, Vec<Record>)| {
+        matches!(dialect.format, Format::Table(_))
+            && records.first().is_some_and(|first| first.cells.len() > 1)
+    };
     let found = of_monitor
+        .chain(sample.splits.iter().filter(splits_first_line))
         .chain(&sample.splits)
         .find_map(|(dialect, records)| typical_cells(*dialect, records, wanted));
     let Some(cells) = found.filter(|cells| !cells.is_empty()) else { return "it is empty".to_owned() };

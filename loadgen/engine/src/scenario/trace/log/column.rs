@@ -18,6 +18,9 @@ pub(super) const TITLES: [&[&str]; 3] = [
 /// k6 has a row for each metric of a request, and calls their column so.
 pub(super) const KIND_TITLES: [&str; 2] = ["metric_name", "metric"];
 
+/// Excel saves in the system's code page, unless told otherwise.
+pub(super) const NOT_UTF_8: &str = "is not UTF-8; save the file as \"CSV UTF-8\", or name its encoding in --trace <(iconv -f windows-1252 -t utf-8 FILE)";
+
 #[derive(Clone)]
 pub(super) struct Column {
     /// The positions of its cells.
@@ -103,6 +106,7 @@ impl Column {
                 "the {role} is missing in column {title}; check --columns, or skip such rows with --where {}",
                 argument(&format!("{}!=", self::title(header, self.parts[0])))
             ),
+            _ if cell.contains(char::REPLACEMENT_CHARACTER) => format!("the {role} {shown} {NOT_UTF_8}"),
             NO_UNIT => format!(
                 "the {role} {shown} {why}; add {role}={title}:UNIT to --columns, with s, ms, us, 100ns or ns"
             ),

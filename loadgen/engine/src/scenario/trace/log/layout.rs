@@ -7,11 +7,11 @@ use std::time::Duration;
 use loadgen_record::SkipReason;
 
 use super::cell::{NO_UNIT, Spelling, Stamp, compact_time};
-use super::column::{Column, TITLES, position};
+use super::column::{Column, NOT_UTF_8, TITLES, position};
 use super::dialect::{Dialect, Format, MONITOR_COMMAND, Record};
 use super::pattern::{OR_A_PATTERN, Pattern};
 use crate::scenario::trace::columns::{Columns, ROLES};
-use crate::scenario::trace::name::{NAME_BYTES_MAX, fitted, is_placeholder};
+use crate::scenario::trace::name::{NAME_BYTES_MAX, fitted, is_placeholder, quoted};
 use crate::scenario::trace::selection::{Condition, Selection};
 
 /// JMeter's header begins with these, and its times are in milliseconds.
@@ -224,6 +224,12 @@ impl Layout {
                 SkipReason::NotJson
             }));
         }
+        for (at, _) in self.conditions.iter().filter(|(_, condition)| !condition.value.is_ascii()) {
+            // It may be the value in another encoding.
+            if let Some(cell) = cells.get(*at).filter(|cell| cell.contains(char::REPLACEMENT_CHARACTER)) {
+                return Err(format!("the cell {} {NOT_UTF_8}", quoted(cell)));
+            }
+        }
         if self.rejected_cell(cells).is_some() {
             return Ok(Err(SkipReason::NotSelected));
         }
@@ -254,7 +260,11 @@ impl Layout {
             ));
         }
         let name = self.name.of(cells);
-        if name.is_empty() || (name.len() > NAME_BYTES_MAX && record.has_line_breaks) {
+        // Two names that differ only in bytes that are no text would become one.
+        if name.is_empty()
+            || name.contains(char::REPLACEMENT_CHARACTER)
+            || (name.len() > NAME_BYTES_MAX && record.has_line_breaks)
+        {
             let why = format!("has over {NAME_BYTES_MAX} bytes; look for a quote that is not closed");
             return Err(self.name.complaint(&self.header, "name", &name, &why));
         }

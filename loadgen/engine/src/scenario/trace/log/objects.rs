@@ -77,7 +77,8 @@ impl<R: BufRead> Objects<R> {
         Ok(Some(self.line - 1))
     }
 
-    /// The same for the text from the next opening brace to the one that closes it.
+    /// The same for the text from the next opening brace to the one that closes it. `serde_json` would take a whole array, or
+    /// an object without an end, into memory.
     fn read_braces(&mut self) -> io::Result<Option<u64>> {
         let (mut first_line, mut depth, mut is_in_string, mut is_escaped) = (None, 0_u32, false, false);
         for byte in self.text.by_ref().bytes() {

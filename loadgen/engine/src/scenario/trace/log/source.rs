@@ -1,12 +1,13 @@
 //! Opens a log as text, and shows how much of it has been read.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read, Seek as _};
+use std::io::{self, BufRead as _, BufReader, Read, Seek as _, Write as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use encoding_rs::WINDOWS_1252;
+use encoding_rs::UTF_8;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::bufread::MultiGzDecoder;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
@@ -23,25 +24,26 @@ const PACKED: [(&[u8], &str); 4] = [
 const SHOWN_EVERY: Duration = Duration::from_secs(1);
 const PLAIN_EVERY: Duration = Duration::from_secs(5);
 
+/// The most that is read of a pipe that is needed twice.
+const COPY_GIB_MAX: u64 = 16;
+
 pub(super) struct Source {
     file: File,
+    /// What was read of a pipe that is needed twice. The first reading fills it, so that a wrong input is refused at once.
+    copy: Option<File>,
+    was_read: Cell<bool>,
     quiet: bool,
 }
 
 impl Source {
-    /// If the text is needed `twice`, this copies a pipe into a temporary file.
+    /// If the text is needed `twice`, the first reading must reach its end.
     pub(super) fn open(path: &Path, twice: bool, quiet: bool) -> io::Result<Self> {
-        let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
-        let source = Self { file: File::open(path)?, quiet };
-        if !twice || source.file.metadata()?.is_file() {
-            return Ok(source);
-        }
-        let mut file = tempfile::tempfile()?;
-        io::copy(&mut source.bytes()?, &mut file)?;
-        Ok(Self { file, quiet })
+        let file = File::open(if path == Path::new("-") { Path::new("/dev/stdin") } else { path })?;
+        let copy = (twice && !file.metadata()?.is_file()).then(tempfile::tempfile).transpose()?;
+        Ok(Self { file, copy, was_read: Cell::new(false), quiet })
     }
 
-    /// The text from its start. UTF-16 becomes UTF-8.
+    /// The text from its start, as UTF-8. Bytes that are no text become U+FFFD.
     pub(super) fn text(&self) -> io::Result<impl Read> {
         let mut bytes = BufReader::with_capacity(64 << 10, self.bytes()?);
         let start = bytes.fill_buf()?;
@@ -52,17 +54,26 @@ impl Source {
         }
         let bytes: Box<dyn Read> =
             if start.starts_with(GZIP) { Box::new(MultiGzDecoder::new(bytes)) } else { Box::new(bytes) };
-        Ok(DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(bytes))
+        Ok(DecodeReaderBytesBuilder::new()
+            .encoding(Some(UTF_8))
+            .bom_override(true)
+            .strip_bom(true)
+            .build(bytes))
     }
 
     fn bytes(&self) -> io::Result<Progress<'_>> {
-        let metadata = self.file.metadata()?;
+        let (mut file, copy) = match &self.copy {
+            Some(copy) if self.was_read.replace(true) => (copy, None),
+            copy => (&self.file, copy.as_ref()),
+        };
+        let metadata = file.metadata()?;
         if metadata.is_file() {
-            (&self.file).rewind()?;
+            file.rewind()?;
         }
         let style = ProgressStyle::with_template("{msg}").map_err(io::Error::other)?;
         Ok(Progress {
-            file: &self.file,
+            file,
+            copy,
             read_bytes: 0,
             all_bytes: metadata.is_file().then_some(metadata.len()),
             line: (!self.quiet).then(|| ProgressBar::no_length().with_style(style)),
@@ -71,25 +82,15 @@ impl Source {
     }
 }
 
-/// Some bytes of the text. Excel saves in the system's code page, unless told otherwise.
-///
-/// Only the bytes that are no UTF-8 are read in that code page, so that a stray one changes no name in its line. Joined
-/// files leave byte order marks at the start of a line, and rotated ones leave zeros.
+/// Some bytes of the text. Joined files leave byte order marks at the start of a line, and rotated ones leave zeros.
 pub(super) fn decoded(bytes: &[u8]) -> Cow<'_, str> {
     let bytes = &bytes[bytes.iter().take_while(|byte| **byte == 0).count()..];
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    let mixed = |_| {
-        let parts = bytes.utf8_chunks();
-        let parts = parts.flat_map(|part| {
-            [part.valid().into(), WINDOWS_1252.decode_without_bom_handling(part.invalid()).0]
-        });
-        Cow::from(parts.collect::<String>())
-    };
-    str::from_utf8(bytes).map_or_else(mixed, Cow::from)
+    UTF_8.decode_with_bom_removal(bytes).0
 }
 
 struct Progress<'a> {
     file: &'a File,
+    copy: Option<&'a File>,
     read_bytes: u64,
     all_bytes: Option<u64>,
     /// Hidden without a terminal, and cleared when it is dropped.
@@ -101,6 +102,14 @@ impl Read for Progress<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.file.read(buffer)?;
         self.read_bytes += count as u64;
+        if let Some(mut copy) = self.copy {
+            if self.read_bytes > COPY_GIB_MAX << 30 {
+                return Err(io::Error::other(format!(
+                    "the pipe has over {COPY_GIB_MAX} GiB; save it as a file"
+                )));
+            }
+            copy.write_all(&buffer[..count])?;
+        }
         if let Some(line) = &self.line
             && self.shown_at.elapsed() >= if line.is_hidden() { PLAIN_EVERY } else { SHOWN_EVERY }
         {

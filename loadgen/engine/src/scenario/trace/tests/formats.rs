@@ -15,7 +15,7 @@ fn the_same_rows_may_be_saved_in_many_ways() {
     let plain = "time_s,name,hold_ms\n0,007,2.5\n1.250,Zoë,1200\n";
     let utf_16 =
         format!("\u{feff}{plain}").replace(',', "\t").encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let latin = plain.chars().map(|c| u8::try_from(c).unwrap()).collect();
+    let stray_byte = b"time_s,name,hold_ms,city\n0,007,2.5,K\xf6ln\n1.250,Zo\xc3\xab,1200,\xff\n".to_vec();
     let gzip = [&plain[..9], &plain[9..]].map(|part| {
         let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         packed.write_all(part.as_bytes()).unwrap();
@@ -35,9 +35,21 @@ fn the_same_rows_may_be_saved_in_many_ways() {
         "\"@timestamp\",\"url.path\",hold_ms\n\"Dec 4, 2026 @ 09:00:00.123\",007,2.5\n\"Dec 4, 2026 @ 09:00:01.373\",Zoë,1200\n",
         "time, name, hold_ms\n9:00:00, 007, 2.5\n9:00:01.25, Zoë, 1 200\n",
     ];
-    for text in texts.map(Vec::from).into_iter().chain([utf_16, latin, gzip.concat()]) {
+    for text in texts.map(Vec::from).into_iter().chain([utf_16, stray_byte, gzip.concat()]) {
         let expected = Ok(["0 007 2.5", "1250 Zoë 1200.0"].map(str::to_owned).to_vec());
         assert_eq!(replayed(&text, ""), expected, "{}", String::from_utf8_lossy(&text));
+    }
+}
+
+#[test]
+fn a_name_or_a_selected_value_in_another_encoding_is_refused_with_the_way_out() {
+    let text = b"time_s,name,hold_ms,city\n0,a,1,K\xf6ln\n1,Zo\xeb,1,Bonn\n2,Zo\xe9,1,Bonn\n";
+    for (settings, place) in [("", ":3: the name"), ("where = [\"city=Köln\"]", ":2: the cell")] {
+        let error = replayed(text, settings).unwrap_err();
+        assert!(
+            error.contains(place) && error.contains("is not UTF-8") && error.contains("iconv"),
+            "{error}"
+        );
     }
 }
 
@@ -53,6 +65,7 @@ fn an_error_names_its_line_and_nothing_is_guessed() {
     for (text, expected) in [
         ("0,a,1ms\n", "no column called time and name"),
         ("Date,@account_id,@held_ms\n", "no column called name. It has 1 \"Date\", 2 \"@acc"),
+        ("Uhrzeit;Sperre;Dauer\n14:05:00,1;a;2\n14:05:00,2;b;3\n", "It has 1 \"Uhrzeit\", 2 \"Sperre\""),
         ("time,name,hold\n", "no rows"),
         ("", "it is empty"),
         ("9:00:00 started\n9:00:01 no time to lock it\n", "Choose by title or number"),

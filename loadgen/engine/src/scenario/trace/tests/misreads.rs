@@ -123,7 +123,7 @@ fn a_missing_url_is_no_name() {
 #[test]
 fn a_stray_byte_splits_no_name() {
     for (rows, columns) in [
-        (&b"0s /caf\xc3\xa9 curl\n1s /caf\xc3\xa9 bot\xff\n2s /caf\xe9 excel\n"[..], "time=1,name=2"),
+        (&b"0s /caf\xc3\xa9 curl\n1s /caf\xc3\xa9 bot\xff\n2s /caf\xc3\xa9 \xe9xcel\n"[..], "time=1,name=2"),
         (b"{\"t\":\"0s\",\"n\":\"/caf\xc3\xa9\"}\n{\"t\":\"1s\",\"n\":\"/caf\xc3\xa9\",\"by\":\"\xc3\"}\n{\"t\":\"2s\",\"n\":\"/caf\xc3\xa9\"}", "time=t,name=n"),
         (b"/caf\xc3\xa9,0s\n\xef\xbb\xbf/caf\xc3\xa9,1s\n\0\0/caf\xc3\xa9,2s\n", "time=2,name=1"),
     ] {
