@@ -75,7 +75,7 @@ fn write(f: &mut fmt::Formatter<'_>, statuses: &[Status]) -> fmt::Result {
             continue;
         }
         for status in statuses {
-            sample(f, name, &[("work", &status.work)], value(status))?;
+            sample(f, name, &[("work", status.work)], value(status))?;
         }
     }
     Ok(())
