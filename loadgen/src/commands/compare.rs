@@ -26,6 +26,28 @@ Examples:
   loadgen compare small large --vary nodes
   loadgen compare before.hlog after.hgrm --unit us,ms        HdrHistogram files of any tool
 
+Two runs or folders are two groups, and so is one folder with exactly two runs. If both folders hold several \
+locks, each lock is compared with itself. Anything else gives one group for each lock and load. If a lock has \
+several groups, its first one is its baseline.
+
+A difference is the median of the ratios of all pairs of runs (the Hodges-Lehmann estimate). It can differ \
+from the ratio of the two medians in the table, because it uses all runs. It is blank if the figure reads \
+'refused', or if most of the baseline's runs granted too few requests. Lower --rate then.
+
+A rank test judges each difference. It uses the runs in which the figure has no *, or all runs if five in each \
+group took turns. A difference is:
+  shown      if it is significant, even after a correction for testing several figures
+  likely     if it is significant when this figure is tested alone
+  untested   if a group has only one run without a *
+  noise      if the runs within a group differ as much as the groups do
+  undecided  if all runs of a group have a * and too few took turns, or the send lag may explain it
+
+Each group needs five runs for 'shown'. If a difference exceeds a rule's bound, the first three kinds fail the \
+rule, noise passes, and undecided exits with 4. JSON and CSV call likely and untested differences undecided.
+
+The charts over time count each acquisition in the second in which it was due, so they show no throughput. \
+`loadgen report --help` explains HDR files.
+
 Each rule prints a line with its outcome; with --json or --csv, to standard error. \
 A change that is smaller than the spread of the runs is noise, and fails nothing. Status 4 means that a rule is \
 undecided, because runs were disturbed, too short, unserved, incomplete or unsafe. For violations and lost leases, a whole \

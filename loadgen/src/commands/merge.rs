@@ -32,6 +32,10 @@ Example, on two machines and then on either:
   loadgen run --shard 2/2 --start-at 2026-11-25T12:00:00Z --endpoints URL,URL,URL --out b
   loadgen merge a b
 
+The summary says how far the machines' clocks may disagree. loadgen cannot see an overlap of two leases that \
+is shorter than that error, so set --hold to several times the error. If leases are held for less than the \
+error, the status is 2.
+
 ", exit_status!()))]
 pub(crate) struct MergeArgs {
     /// All shards, or folders to search for them

@@ -129,14 +129,22 @@ pub(crate) struct LoadArgs {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) think: Option<Duration>,
     /// Mean pause between two attempts of a lock that polls [default: 10ms]
+    ///
+    /// The locks that poll are rslock, redis-plain, setnx and postgres.
     #[arg(long, value_name = "TIME", value_parser = duration, help_heading = CONDITIONS)]
     pub(crate) poll: Option<Duration>,
     /// Add this to every round trip between a node and a server, as between zones; at most 400ms. The report gives
     /// the measured round trip
+    ///
+    /// The delay lowers a busy name's throughput, because each hand-over to the next waiter takes a round trip. To vary
+    /// the delay, or to delay only some links, give a scenario a fault of the kind latency.
     #[arg(long, value_name = "TIME", value_parser = duration, help_heading = CONDITIONS)]
     pub(crate) latency: Option<Duration>,
     /// Processes that share the unpaused nodes, with up to two cores each; at most 128, and one for each node [default:
     /// by the rate and the cores]
+    ///
+    /// Under taskset, the servers that loadgen starts are confined to the same cores. Memory grows with --keys, not
+    /// with a run's length.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=128), help_heading = CONDITIONS)]
     pub(crate) processes: Option<u8>,
     /// Spacing of the arrivals
@@ -153,22 +161,55 @@ pub(crate) struct LoadArgs {
 #[command(next_help_heading = "Replay of a log")]
 pub(crate) struct ReplayArgs {
     /// Replay a CSV file, JSON lines, a web server's access log or another log, perhaps in gzip. --hold replaces its holds
+    ///
+    /// Each row goes to a random node, and there is no warm-up. Rows may come in any order, and - reads standard input.
+    /// A row's time counts as the start of its hold. Caddy and nginx log the end of a request, which distorts the
+    /// replay if the holds differ widely in length.
+    ///
+    /// loadgen skips and counts rows without a time or a name, and rows whose hold is -1, a dash or empty. But in a
+    /// table, an empty name is an error, because it suggests that the wrong column was selected.
+    ///
+    /// A time may have an offset such as +03, or the zone UTC or GMT. loadgen does not guess a missing date, year or
+    /// offset. Times without a date all count as one day, and dates without a year as one leap year. A two-digit year
+    /// must come after the day, except in the form 261230 140509. loadgen warns if the times suggest another reading,
+    /// but cannot notice several days whose times of day keep rising.
+    ///
+    /// A log is UTF-8, or UTF-16 with a byte-order mark. Its first 256 KiB decide about its format. The replayed part
+    /// may have up to 100 million rows and 5 million names. A hold may last up to 15 minutes, and the replay up to 24
+    /// hours. On the servers and in reports, a number replaces each name, such as txn:0.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// Read any other format with a regular expression whose named groups are the columns, such as
     /// '^(?<time>\S+) locked (?<name>\S+) for (?<hold_ms>\d+)'. Lines that do not match are skipped and counted
+    ///
+    /// If the holds have several units, give each its own group, such as hold_ms and hold_us. If loadgen does not
+    /// recognize your times, capture the date in a group called date. --columns and --where can select any group by its
+    /// name.
+    ///
+    /// The syntax is that of the crate regex-lite, which has no look-around and no back-references. \w, \d and \s know
+    /// only ASCII, so use \S+ for names.
     #[arg(long, value_name = "REGEX", allow_hyphen_values = true)]
     pattern: Option<String>,
     /// Its columns, by title, number or dotted field, such as time=1+2,name=request.uri:path,hold=took:ms. :path takes
     /// the path of a URL, without its query [default: by their titles]
+    ///
+    /// Numbers start at 1, and + joins two columns. Dates, times of day and Unix times need no unit. Spaces within
+    /// quotes or square brackets separate no columns. In a web server's log, any fields after those of the combined
+    /// format are columns 10 and up. In the output of MONITOR, the first key of a Lua script is column 6.
     #[arg(long, value_name = "LIST")]
     columns: Option<Columns>,
     /// Replay only the rows with this value in a column, such as 1=REQUEST, or those without it: status!=404. Repeat it
     /// for other columns, or to allow several values
+    ///
+    /// Values are case-sensitive, except in Redis commands. To replay the requests in k6's output, use --where
+    /// metric_name=http_req_duration --columns hold=metric_value:ms. In a scenario, where is one condition or a list.
     #[arg(long = "where", value_name = "COLUMN=VALUE")]
     conditions: Vec<Condition>,
     /// Begin at this time of the log, such as 14:05, or so long after its first row, such as 90m. --duration ends the
     /// replay
+    ///
+    /// The time is in the log's time zone. --duration is the length of the replay, so at speed 2, one minute covers two
+    /// minutes of the log.
     #[arg(long, value_name = "TIME")]
     from: Option<String>,
     /// Replay so many times faster. Holds keep their length, so this multiplies the load [default: 1]
@@ -187,9 +228,19 @@ pub(crate) struct ServerArgs {
     /// postgres://USER@HOST/DATABASE, or etcd members as http://HOST:PORT. Separate them by commas.
     /// LEASEHOLD_USER, LEASEHOLD_PASSWORD and LEASEHOLD_NAMESPACE apply to them. LEASEHOLD_ENDPOINTS is ignored: it may
     /// name production
+    ///
+    /// Of the variables for TLS, rslock uses only LEASEHOLD_TLS_CA. With the URLs of a cluster or of Sentinels, you
+    /// cannot use rslock, network faults, --latency or --shard.
     #[arg(long, value_name = "URL")]
     pub(crate) endpoints: Vec<String>,
     /// The Redis servers to start [default: the simplest that can have the scenario's faults]
+    ///
+    /// loadgen triggers each failover itself, so a run does not measure how long servers take to notice a failure.
+    /// Network faults affect only the nodes' traffic, not replication. In cluster-6 and cluster-12, faults hit only the
+    /// set that lists the other sets.
+    ///
+    /// For compose, LEASEHOLD_IMAGE may also be in the file .env, and its default is redis:8. Your other Compose
+    /// settings are ignored. If loadgen is killed, the next such run removes its containers.
     #[arg(long, value_enum, value_name = "KIND")]
     pub(crate) servers: Option<Topology>,
     /// Keep the endpoints in memory, without any server
@@ -205,6 +256,8 @@ pub(crate) struct WatchArgs {
     pub(crate) quiet: bool,
     /// Serve Prometheus metrics at /metrics during the run. A port alone listens on 127.0.0.1; 0 takes a free
     /// port
+    ///
+    /// Prometheus may miss a run that is shorter than its scrape interval.
     #[arg(long, value_name = "[ADDRESS:]PORT", value_parser = metrics_address)]
     pub(crate) metrics: Option<SocketAddr>,
 }

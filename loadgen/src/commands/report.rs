@@ -12,7 +12,18 @@ use loadgen_report::{write_percentiles, write_report};
 #[command(after_help = "\
 Examples:
   loadgen report results                  a new report.html for each run in this folder
-  loadgen report wrk2.hgrm --unit ms      a table of percentiles, and a chart in wrk2.hgrm.html")]
+  loadgen report wrk2.hgrm --unit ms      a table of percentiles, and a chart in wrk2.hgrm.html
+
+A log can hold several histograms, each with a tag. `loadgen compare` compares each with the baseline's \
+histogram of the same tag, and its rules check all tags unless you pass --tag. Each file counts as one run, \
+unless you pass --sum. If lines are missing from one of loadgen's own logs, its figures get a *, and rules \
+about them are undecided.
+
+A table of percentiles may be a CSV file. If a table lacks a percentile, loadgen uses the next higher one. So \
+compare only tables that list the same percentiles.
+
+loadgen rejects files over 512 MiB, and logs in the formats V0 and DoubleHistogram. HistogramLogProcessor \
+converts those two formats to .hgrm.")]
 pub(crate) struct ReportArgs {
     /// Runs, .hlog or .hgrm files, or folders to search for them
     #[arg(required = true, value_name = "RUN")]

@@ -25,6 +25,13 @@ Examples:
   loadgen run --memory --duration 5s                 needs no server
   loadgen run --metrics 9100                         Prometheus metrics at 127.0.0.1:9100/metrics
 
+Some figures need care. Retries per grant are too low if requests still wait when the run ends. leasehold \
+attempts no renewal while it knows that the servers are down, so check the lost leases even if all renewals \
+succeeded. A server's processor time per grant falls as the rate grows, so a low rate understates its \
+capacity. The time for which a server was unavailable excludes network faults.
+
+NO_COLOR turns colours off.
+
 ", exit_status!()))]
 pub(crate) struct RunArgs {
     /// The lock to drive

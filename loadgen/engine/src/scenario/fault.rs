@@ -47,7 +47,8 @@ pub enum FaultKind {
         /// Whether some nodes keep reaching the old primary. Otherwise, it is killed.
         splits: bool,
     },
-    /// The endpoint's hash slot moves to another primary of the cluster.
+    /// The endpoint's hash slot moves to another primary of the cluster. That is one of leasehold's slots, so the fault
+    /// hardly affects other locks.
     Reshard,
     Clock(ClockChange),
     /// The links between nodes and endpoints have a fault.

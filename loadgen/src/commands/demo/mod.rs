@@ -53,6 +53,9 @@ loads run for longer than 12 s where a pause or a p99 needs it.
 Of the built-in loads, the lost server takes two thirds of --duration, or at least 20s on Docker. The busy name takes at \
 most 10s.
 
+`loadgen compare` on the demo's folder compares the runs with paused holders. The other runs are in its \
+folders server-crash, and hot-name or calm.
+
 The exit status is 3 if leasehold was not safe, and 4 if the demo was interrupted.")]
 pub(crate) struct DemoArgs {
     /// Seed of all random choices
