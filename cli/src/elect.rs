@@ -25,6 +25,13 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 #[command(after_long_help = exit::HELP, after_help = exit::SHORT_HELP)]
 pub(crate) struct ElectArgs {
     /// The name of the election: any text without white space, up to 1,024 bytes; letter case counts
+    ///
+    /// At boot, `elect` waits until the servers answer, and until any move has ended. It exits with 125 if most of
+    /// their host names do not resolve, or if most of them refuse its password or certificate. If the command keeps
+    /// exiting, this machine waits for up to a minute before it asks for the lease again.
+    ///
+    /// Without a terminal, SIGHUP is a request to reload. Only the command's first process gets it, and `elect` keeps
+    /// running.
     name: String,
     #[command(flatten)]
     task: Task,

@@ -43,6 +43,8 @@ pub(crate) struct RunArgs {
     #[arg(short, long, value_name = "TIME", value_parser = time_argument::or_seconds)]
     wait: Option<Duration>,
     /// Give up at once if another process holds the lease
+    ///
+    /// The call then also fails during a quarantine, which a wait of a minute outlasts.
     #[arg(short, long, conflicts_with = "wait")]
     nonblock: bool,
     /// The exit status if another process holds the lease
@@ -56,6 +58,12 @@ pub(crate) struct RunArgs {
     ///
     /// AN INTERVAL AS LONG AS THE SCHEDULE'S PERIOD WOULD SKIP EVERY OTHER RUN. For a nightly job, use 1h. A refused call
     /// runs nothing. It exits with 122 if the run that has started has failed, and otherwise with 0.
+    ///
+    /// A run that has lost its lease without recording an end counts as failed. A machine that only loses the race
+    /// for the job exits with 0, also with --nonblock.
+    ///
+    /// If this machine cannot start the program, no start is recorded, so another machine can run the job. Under -c or
+    /// `timeout`, that program is the shell or `timeout`, so the start counts.
     #[arg(long, value_name = "TIME", value_parser = time_argument::or_seconds)]
     min_interval: Option<Duration>,
     /// With --min-interval: what to do if the job's last start is unknown, as on a new set, or after a restart of most servers

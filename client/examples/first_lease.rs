@@ -1,4 +1,4 @@
-//! The program of the README. It needs the servers of `docker-compose.yml`.
+//! The program of the README. It needs a set, whose servers are in `LEASEHOLD_ENDPOINTS`.
 //!
 //! `cargo run -p leasehold --example first_lease`
 
@@ -7,8 +7,7 @@ use leasehold::Client;
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt::init(); // some problems, such as a wrong list of servers, show only in the log
-    let servers = ["redis://127.0.0.1:7001", "redis://127.0.0.1:7002", "redis://127.0.0.1:7003"];
-    let locks = Client::builder().endpoints(servers).connect().await?;
+    let locks = Client::from_env().await?; // LEASEHOLD_ENDPOINTS names the servers
     locks.wait_until_ready(std::time::Duration::from_secs(60)).await?; // the log says why, if this waits
 
     let lease = locks.lease("account:7").acquire().await?; // waits up to 10 s while another client holds it

@@ -1,5 +1,9 @@
 //! Tests on real servers: each test gets a namespace of its own, so none waits for a quarantine or for another's lease.
 //!
+//! A reused namespace would go into quarantine after each `FLUSHALL` or restart. In a shell, export a new
+//! `LEASEHOLD_NAMESPACE`, and run `leasehold members new`. Do this only in tests, because clients in different
+//! namespaces can hold the same name at the same time.
+//!
 //! `cargo run -p leasehold --example real_server_tests`
 
 use std::error::Error;

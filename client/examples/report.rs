@@ -1,4 +1,4 @@
-//! A nightly report that starts on every machine, but is written by only one, as in the guide.
+//! A nightly report that starts on every machine, but is written by only one.
 //!
 //! `cargo run -p leasehold --example report`
 

@@ -206,6 +206,12 @@ impl Client {
     ///
     /// Names are compared byte by byte, so `cus_A` and `cus_a` are two leases, and so are two Unicode forms of `ü`.
     /// [`LeaseName::key`](crate::LeaseName::key) shows how a name stands in keys.
+    ///
+    /// A name is only a label: leasehold does not touch your own Redis key of the same name. Names appear in logs and
+    /// on the servers, so hash an id that must stay secret.
+    ///
+    /// Leases are not re-entrant: a second request waits for the first lease, and the log reports that. You cannot pass
+    /// a lease to another process, so let that process acquire it.
     pub fn lease(&self, name: impl AsRef<str>) -> LeaseRequest {
         LeaseRequest::new(&self.router, &self.slot_queues, name.as_ref())
     }

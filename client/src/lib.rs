@@ -57,6 +57,7 @@
 //! * `tls`: `rediss://` endpoints, with rustls and its provider ring. Needs a C compiler.
 //! * `tls-aws-lc`: the same with the provider aws-lc-rs. Choose the one that your program has already. With two, rustls
 //!   panics in every library that relies on its default, such as fred. This crate never does.
+//!   `cargo tree -e features -i rustls` shows which crate enables which provider.
 //! * `serde`: `Settings`, which a service reads with its own. `Serialize` and `Deserialize` for [`FencingToken`].
 
 // The layout. A module imports only from the lines below its own.

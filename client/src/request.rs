@@ -94,7 +94,9 @@ impl LeaseRequest {
     /// Default: one, which locks the name itself. Zero counts as one.
     ///
     /// The callers of one client get their slots in the order of their arrival. Neighbours with different settings, such as the TTL, may
-    /// swap places. Callers with a schedule are outside that order.
+    /// swap places. Callers with a schedule are outside that order, and those of different clients are only roughly
+    /// in order. A client that waits is in the queue of every slot. **If its process is paused, it can be handed every
+    /// free slot, and blocks each for half of its TTL.**
     ///
     /// With more, each holder has a name and tokens of its own: `import.1`, `import.2` and so on, as with
     /// `leasehold run --holders`. With [`min_interval`](Self::min_interval), as many starts are granted in each interval. A request for
@@ -119,6 +121,12 @@ impl LeaseRequest {
     }
 
     /// How long the lock remains after its holder crashes. Default: the client's TTL.
+    ///
+    /// Choose four times the longest pause that the lease must survive. A pause can begin just before a renewal, when
+    /// 40 % of the TTL is left, or 30 % after a wait for the lease. Reconnecting and renewing take time too.
+    ///
+    /// A paused waiter blocks the name for half of its own TTL, because the servers hand the lease over to it. So one
+    /// caller with a long TTL can delay callers with a short one.
     pub const fn ttl(mut self, ttl: Duration) -> Self {
         self.acquirer.ttl = Some(ttl);
         self
@@ -143,6 +151,9 @@ impl LeaseRequest {
     }
 
     /// Stops renewals after this time, so that a stuck holder loses the lease. Default: never.
+    ///
+    /// The last renewal still counts, so the lease lasts up to one TTL longer. If it is
+    /// [degraded](crate::LeaseState::Degraded) by then, it lasts until its grace locks expire.
     pub const fn max_hold(mut self, time: Duration) -> Self {
         self.acquirer.hold_max = Some(time);
         self
@@ -177,6 +188,8 @@ impl LeaseRequest {
     /// sum. The client logs a warning if it refuses a caller in the last twentieth of the interval.
     ///
     /// * A refused caller does not move the last start.
+    /// * The servers measure the interval. It is exact to within the drift of their clocks, and the delay with which an
+    ///   operator's command has copied the job's record.
     /// * A shorter interval applies at once, and a longer one from the next start.
     /// * With [several names](Self::and), the first one identifies the job.
     /// * Requests without this setting ignore earlier starts.

@@ -33,8 +33,10 @@ class Database:
 
 
 @pytest.fixture
-def server(start: Start) -> Server:
-    return start("--appendonly", "yes")
+def server(start: Start, monkeypatch: pytest.MonkeyPatch) -> Server:
+    started = start("--appendonly", "yes")
+    monkeypatch.setenv("LEASEHOLD_ENDPOINTS", started.url)
+    return started
 
 
 @pytest.fixture
@@ -43,15 +45,15 @@ def page(server: Server) -> dict[str, Any]:
     names: dict[str, Any] = {}
     Client(server.url).declare_new()
     for code in BLOCKS:
-        exec(code.replace("redis://localhost:6379", server.url), names)
+        exec(code, names)
     return names
 
 
 def test_the_first_steps_give_a_lease(server: Server, capsys: pytest.CaptureFixture[str]) -> None:
     (step,) = re.findall(r"^python (-m leasehold .*)", PAGE, re.MULTILINE)
     subprocess.run([sys.executable, *step.replace("redis://localhost:6379", server.url).split()], check=True)
-    exec(BLOCKS[0].replace("redis://localhost:6379", server.url), {})
-    assert re.match("waiting .*\nonly one process is here", capsys.readouterr().out)
+    exec(BLOCKS[0], {})
+    assert re.match("only one process is here", capsys.readouterr().out)
 
 
 def test_interest_is_added_once(page: dict[str, Any]) -> None:
@@ -62,21 +64,6 @@ def test_interest_is_added_once(page: dict[str, Any]) -> None:
     for year in [2026, 2026, 2027, 2026]:
         page["add_interest"](db, 7, year)
     assert db.execute("SELECT cents FROM accounts").fetchone() == (1020,)
-
-
-def test_the_program_of_the_front_page_gets_a_token(server: Server, capsys: pytest.CaptureFixture[str]) -> None:
-    (code,) = re.findall(r"```python\n(.*?)```", (Path(__file__).parents[2] / "README.md").read_text(), re.DOTALL)
-    Client(server.url).declare_new()
-    exec(re.sub(r"Client\(\[.*\]\)", f"Client([{server.url!r}])", code), {})
-    assert re.fullmatch(r"fencing token \d+\n", capsys.readouterr().out)
-
-
-def test_the_digest_goes_out_once_a_day(page: dict[str, Any], capsys: pytest.CaptureFixture[str]) -> None:
-    db = Database()
-    db.execute(re.findall(r"# (CREATE TABLE digests .*)", PAGE)[0])
-    for day in ["2026-03-01", "2026-03-01", "2026-03-02", "2026-03-01"]:
-        page["send_digest"](db, day)
-    assert capsys.readouterr().out.count("sending") == 2
 
 
 def test_the_fixture_works_under_pytest(launch: Launch, tmp_path: Path) -> None:

@@ -10,6 +10,19 @@ use leasehold::{LeaseName, NameError};
 #[derive(Debug, Args)]
 pub(crate) struct Task {
     /// The command and its arguments
+    ///
+    /// All of its processes get each signal that `leasehold` gets, and twice if a wrapper script also forwards it. They
+    /// get SIGTERM when a fifth of the TTL is left without a renewal, and SIGKILL when a twentieth is left. They get
+    /// only SIGKILL if the lease ends without warning, and perhaps if both `leasehold` and a watchdog are killed. Use a
+    /// longer TTL on a busy machine, or the lease may end before processes in other process groups are found.
+    ///
+    /// Ctrl-Z suspends `leasehold` too, which then stops renewing. The command is killed unless you resume it before
+    /// the lease ends.
+    ///
+    /// Give the program `timeout` its option --foreground if the command reads the terminal, and on systems other than
+    /// Linux. Status 124 can come from either program, but only `leasehold` also prints a reason.
+    ///
+    /// LVM warns about the pipe by which `leasehold` tracks processes. `LVM_SUPPRESS_FD_WARNINGS=1` silences that.
     #[arg(required_unless_present = "script", trailing_var_arg = true, value_name = "COMMAND")]
     command: Vec<OsString>,
     /// Run this text in a shell instead of COMMAND, like -c 'make report && make mail'

@@ -108,6 +108,8 @@ impl LeaseHandle {
 
     /// The fencing token: larger than the token of every earlier lease on this name. It stays readable after
     /// a loss. With several names, this is the token of the first that was requested; [each](Self::each_name) has its own.
+    ///
+    /// Knowing a token gives no control over its lease, so it is safe to log tokens.
     #[must_use]
     pub fn fencing_token(&self) -> FencingToken {
         self.shared.fencing_token()
@@ -383,6 +385,9 @@ impl LeaseHandle {
     }
 
     /// A token that is cancelled when the lease is lost or released.
+    ///
+    /// It does not announce a shutdown, so it fires too late to finish a step. Use
+    /// [`shutting_down`](Self::shutting_down) for that.
     #[must_use]
     pub fn cancellation_token(&self) -> CancellationToken {
         let token =

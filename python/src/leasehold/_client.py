@@ -47,8 +47,9 @@ class Client:
     """Connects at its first use in each process. Make one, and share it among threads, tasks and forks.
 
     `endpoints` is one URL, or an odd number of them. Without any, `LEASEHOLD_ENDPOINTS` and the other variables apply,
-    and the arguments override them. Times are in seconds. An invalid URL raises `ConfigError` at once, and any other
-    invalid setting at the first use. `tls_insecure=True` encrypts without verifying the server's certificate.
+    and the arguments override them. Times are in seconds, or a `timedelta`. An invalid URL raises `ConfigError` at
+    once, and any other invalid setting at the first use. `tls_insecure=True` encrypts without verifying the server's
+    certificate.
 
     The servers need a set first, from `python -m leasehold create URL`. With `auto_create=True`, for servers that keep
     no data, the client creates one itself, and so does a client with a wrong URL. Default: `LEASEHOLD_AUTO_CREATE`.
@@ -124,16 +125,18 @@ class Client:
         """A lease on all these names or none, for `with` or `async with`. Up to 1,000 names of 1 to 1,024 bytes.
 
         ttl: how long the lock remains after a crash. Default: the client's, or 10 s.
-        wait: how long to wait for the lease. Zero only connects and asks. Default: the client's, or 10 s.
+        wait: how long to wait for the lease. Zero only connects and asks. Default: the client's, or 10 s. In a
+            serverless function, pass at least 2, because a connection may have died silently.
         holders: how many may hold it at a time. All callers must name the same number. It excludes `more_names`.
         min_interval: for a job that a schedule starts on many machines. It starts unless it has started within this
             time. An interval as long as the schedule's period would skip every other run: give a nightly job an hour.
         on_unknown: what to do if that job's last start is unknown, as on a new set, or after a restart of most servers.
             "skip" raises `StartUnknown`. "run" is for jobs that are safe to repeat, and logs a warning.
-        max_hold: stops renewals after this time, so that a stuck holder loses the lease.
+        max_hold: stops renewals after this time, so that a stuck holder loses the lease. The last renewal still
+            counts, so the lease lasts up to one TTL longer.
         heartbeat: renews it only after a call of `Lease.heartbeat`.
 
-        Entering raises `Held`, `NoQuorum`, `AlreadyStarted` or `ConfigError`. The block has not run then.
+        Entering raises `Held`, `NoQuorum`, `AlreadyStarted`, `StartUnknown` or `ConfigError`. The block has not run.
         """
         _check_names(name, *more_names)
         if not 1 <= holders <= _HOLDERS_MAX:
@@ -183,7 +186,10 @@ class Client:
         return Leader(self._native.lead(name, ttl_ms, to_ms("pause", pause), step_timeout_ms), name, step)
 
     def holder(self, name: str) -> Holder | None:
-        """Who holds this lease, or `None`. It is a hint: never decide by it that you may write. Raises `NoQuorum`."""
+        """Who holds this lease, or `None`. It is a hint: never decide by it that you may write. Raises `NoQuorum`.
+
+        With `holders=3`, the three leases are called `name.1` to `name.3`, so pass those names.
+        """
         found = wait(self._native.holder(name))
         return None if found is None else Holder(*found)
 
@@ -195,7 +201,8 @@ class Client:
     def is_ready(self) -> bool:
         """Whether a majority of the servers votes, for a readiness probe. False after `shutdown`.
 
-        It asks no server. Only the first call in a process may block, for up to 0.25 s while the client connects.
+        It asks no server, so after a `FLUSHALL` it stays true until the next acquisition.
+        Only the first call in a process may block, for up to 0.25 s while the client connects.
         With several sets, it is false while any of them is down, although the others grant their names.
         """
         try:
@@ -249,7 +256,7 @@ class Client:
     def allow_failovers(self) -> None:
         """Lets servers in use have replicas. Call it once: all leases end, and grants pause for up to 31 s.
 
-        The last start of a scheduled job may be unknown in its next period.
+        The last start of a scheduled job may be unknown for one interval afterwards.
         With a single primary, a failover can give one lease to two holders, so check the token.
         """
         wait(self._native.allow_failovers())

@@ -10,7 +10,11 @@ class Held(Error):
 
 
 class NoQuorum(Error):
-    """Too few servers voted in time, so nobody knows whether the lease is free. The block has not run."""
+    """Too few servers voted in time, so nobody knows whether the lease is free. The block has not run.
+
+    A quarantine raises it too. To make a Celery task retry after that, give it `autoretry_for=(leasehold.NoQuorum,)`,
+    `dont_autoretry_for=(leasehold.AccessDenied,)` and `default_retry_delay=35`.
+    """
 
 
 class AccessDenied(NoQuorum):

@@ -36,7 +36,8 @@ _tasks: set[asyncio.Task[None]] = set()
 class Leader:
     """What `Client.lead` returns: this process's part in an election, whether it leads or waits.
 
-    Deleting it stops nothing. In a fork it never leads, and leaves the parent's leader alone.
+    Deleting it stops nothing. In a fork it never leads, and leaves the parent's leader alone. Without `stop`, the exit
+    of the process waits up to 1 s for a leader on a thread.
     """
 
     def __init__(self, native: _native.Leader, name: str, step: Callable[[Lease], Any]) -> None:

@@ -31,7 +31,10 @@ class Terms(TypedDict):
 
 
 class Lease:
-    """A lease that the client renews until its block ends. Any thread may ask it."""
+    """A lease that the client renews until its block ends. Any thread may ask it.
+
+    Deleting this object does not release the lease. A child process sees it as invalid, and never releases it.
+    """
 
     def __init__(self, native: _native.Lease) -> None:
         self._native = native

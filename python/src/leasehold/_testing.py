@@ -52,7 +52,8 @@ _active: list[_Redirection] = []
 def in_memory() -> Iterator[MemoryServers]:
     """Inside this block, every `Client` of this process uses the same new servers in memory, whatever its URL is.
 
-    That includes a client which was made at import. Its other settings apply. Leases follow the real clock.
+    That includes a client which was made at import. Its other settings apply. Leases and `min_interval` follow the real
+    clock, even under freezegun. To run a daily job again in a test, begin a new block.
     """
     servers = MemoryServers()
     with _Redirection(lambda settings: _native.Client(settings, memory=servers._native)):
