@@ -14,6 +14,20 @@
 //! inputs, and take the current [`Moment`] if time matters. `poll_*` methods are outputs. After each input,
 //! drain `poll_request`, then `poll_event` or `outcome`, then call `poll_timeout`.
 //!
+//! # Terms
+//!
+//! `docs/design.md` defines the admission record and the witness. [`membership`] has the roster and the permit.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | blank | A server that belongs to no set, because it is new or has lost all its data. |
+//! | space | A namespace in one database, such as `lh@0`. Every call names its space, and each space has its own set. |
+//! | voter | The text by which a server says which member of which set it is. Any other server refuses the call. |
+//! | ticket | The time at which a caller began to wait. It orders the queues, in the client and on the endpoints. |
+//! | look | A client's request for a server's state, such as its set and its quarantine. |
+//! | claim | A holder's reservation of a lock that it lacks on one server. It goes ahead of all waiters there. |
+//! | link | The client's connection to one endpoint. |
+//!
 //! # Layout
 //!
 //! * [`engine`]: the state machine of a client for one set. It combines the others. [`sets`]: connects the engines of several.

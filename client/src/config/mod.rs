@@ -191,6 +191,9 @@ impl ClientBuilder {
     ///
     /// Switch it on for servers that keep no data, so that they recover without a person. A client with a wrong or outdated list then
     /// makes a second set, which grants the same leases. Endpoints in [memory](Self::memory) always get a set.
+    ///
+    /// With this setting, the client also restores a majority of empty servers, and lets a promoted replica keep its
+    /// primary's place in an ordinary set. Either can give a lease to two holders while the old servers still run.
     #[must_use]
     pub const fn auto_create(mut self, creates: bool) -> Self {
         self.auto_create = Some(creates);
@@ -217,6 +220,9 @@ impl ClientBuilder {
 
     /// How long an acquisition waits while the lease is held, unless the request sets its own wait. Default:
     /// 10 s.
+    ///
+    /// On very slow servers, a wait of many TTLs can keep a backlog up after an overload. Set a longer TTL or a shorter
+    /// wait there.
     #[must_use]
     pub const fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait;
@@ -225,6 +231,8 @@ impl ClientBuilder {
 
     /// How long an endpoint may take to reply before its vote counts as unknown. Limited to 40 % of a lease's
     /// TTL. Default: 500 ms.
+    ///
+    /// Replies should arrive within 80 % of this time, or the client takes them for a sign of overload.
     #[must_use]
     pub const fn request_timeout(mut self, timeout: Duration) -> Self {
         self.request_timeout = timeout;
@@ -233,6 +241,8 @@ impl ClientBuilder {
 
     /// How long [`connect`](Self::connect) waits for a majority, and how long setting up one connection may
     /// take. Even a caller that does not [wait](crate::LeaseRequest::wait) gives a first connection that long. Default: 2 s.
+    ///
+    /// While the client connects, a caller gives up after twice this time, or after its own wait if that is longer.
     #[must_use]
     pub const fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;

@@ -35,6 +35,25 @@
 //! | unanswered releases | The client repeats a release that got no reply once, when its endpoint answers again. | `links/link.rs` |
 //! | refusals | While one of its preferred endpoints refuses requests, the client asks all of them. It repeats a refused release every 0.1 s, for up to the set's longest TTL. | `links/distances.rs`, `links/link.rs` |
 //!
+//! # Limits of the promises
+//!
+//! These add to the conditions in `docs/guarantees.md`. If round trips vary, a promise refers to the longest.
+//!
+//! * **Bursts.** If over 128 callers ask at once, some are delayed by extra round trips.
+//! * **A link that has become slower.** The client needs two seconds to adapt, or up to a minute if round trips vary
+//!   by more than 25 %. Until then, it may delay a request by 0.1 s, and sends at most 6,400 a second on that link.
+//! * **A caller that does not wait.** If replies are missing, it gives up after four typical round trips, but not
+//!   before 0.1 s. So a sudden delay, or a connection that a firewall has silently dropped, makes it fail.
+//! * **A server that fails** after its vote, but before the agreement on the token, delays the caller until that
+//!   request times out. After a restart, the client first asks the other members which processes they accept.
+//! * **Many renewals.** If over 96 are due at once, a renewal waits up to one round trip for every 96 ahead of it.
+//! * **A second failure.** A lease survives it once its lock is back on the server that failed first. That takes two
+//!   renewals after this server votes again, and after any former holder's lock there has expired.
+//! * **A lost release** leaves a lock. On one of three servers, it blocks its name only while another cannot vote.
+//! * **Recovery from an overload.** A load that kept the servers at most 60 % busy is carried again within 30 s. The
+//!   simulator checks that for waits of up to three TTLs. With a TTL near 1 s, waits of six TTLs or more, and servers
+//!   that carry under 100 leases a second, a backlog can keep itself up.
+//!
 //! # Parts
 //!
 //! [`Engine`] routes each input (`messages`) to the part that owns the state. A part uses only those below it, and

@@ -4,6 +4,7 @@
 //! plus a record's remaining TTL is never later than the original's end, however long the command is paused.
 //!
 //! A copy ends no doubt: a member that has lost data may still lack a later start.
+//! A start is copied only if there is a sign that a majority has confirmed it.
 
 use super::records::{Entry, Period};
 use crate::{LeaseName, Space};

@@ -3,6 +3,9 @@
 //! A number of sets in each record would not do. If the URL's members lose their data, any client makes an ordinary set
 //! there, while holders in the other sets keep renewing. So a client's knowledge of the list must expire.
 //!
+//! Nor can each client's URL list the sets, because a client with an outdated URL would ask the wrong set. And if all
+//! primaries formed one set, a promoted replica could not vote until every one of them had accepted it.
+//!
 //! # Rules
 //!
 //! Without any one of these, the model finds two valid leases.

@@ -1,4 +1,11 @@
 //! The function library that endpoints run; `head.lua` has its layout.
+//!
+//! A client with a newer library replaces the server's in one transaction, in which the old library passes its memory
+//! on. No client downgrades the library, so a new version must keep all operations that the last release calls.
+//!
+//! A client that may not load libraries uses the one on the server, if that has version 15 or later. The memory of an
+//! older library is incomplete, so its successor takes none of it, and begins with a quarantine. A client tells its
+//! own library's version when it joins, so that a later library can refuse older clients.
 
 use crate::wire::Function;
 

@@ -51,6 +51,9 @@
 //! | decision | instead of | reason |
 //! |---|---|---|
 //! | wait queues in the library's memory | in keys | A waiter's request then runs two reads instead of ten commands, and reaches neither the disk nor the replicas. In return, the library frees queues itself, and an upgrade drops them. |
+//! | refuse servers that forbid `INFO` in functions | treating them as caches | Only `INFO` shows a promotion. A primary that was a replica meanwhile has no copies of another primary's votes. |
+//! | a quarantine begins with the call that notices a loss | measuring it by uptime | The data may have been lost long after the start, and uptime jumps with the clock. |
+//! | declaring a server new is a command | a setting | A setting would also skip the quarantine after every later loss of data. |
 //! | a member of a cluster remembers its keys | a quarantine after each `MIGRATE` | `INFO` counts for the whole server, so any rebalancing would end all leases. |
 
 mod acquire_release;
