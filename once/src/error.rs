@@ -67,8 +67,11 @@ pub enum RunError {
         /// The error of the work.
         problem: String,
     },
-    /// The request did not take effect and never will. Every repetition gets this error, and so does another
-    /// request with the same key. To try again, use another key.
+    /// The request was refused, and the library does not run it any more. Every repetition gets this error, and so
+    /// does another request with the same key. To try again, use another key.
+    ///
+    /// After [`Settings::keep`](crate::Settings::keep), the key is forgotten unless an effect was reported for it. A
+    /// repetition then runs as a new request, and may take effect.
     #[error("request {key} was refused: {reason}")]
     Refused {
         /// The key.

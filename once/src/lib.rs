@@ -72,7 +72,8 @@
 //! * Before the bank is called again, it is asked for the outcome of the first call. Every call carries the
 //!   same [`StepId`].
 //! * The bank gets no id that it may have forgotten. After 23 hours, a webhook or a person settles the request.
-//! * A key that took effect never runs again, even after its answer has expired.
+//! * A key that took effect never runs again, even after its answer has expired, unless you limit
+//!   [`Settings::remember`].
 //! * If an instance crashes after it has reserved something or called the bank, another instance completes the
 //!   request, even if the caller never returns.
 //!

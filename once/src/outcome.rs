@@ -91,8 +91,8 @@ pub enum CallError {
         /// [`Settings::look_every_max`](crate::Settings::look_every_max).
         retry_after: Option<Duration>,
     },
-    /// The call did nothing and never will, as with a declined card. The request becomes FAILED permanently,
-    /// and every repetition gets this text.
+    /// The call did nothing and never will, as with a declined card. The request becomes FAILED, and every
+    /// repetition gets this text for as long as the request is [kept](crate::Settings::keep).
     Refused(String),
     /// The outside party has accepted the call and decides later. Report the decision with
     /// [`Once::settle`](crate::Once::settle) or [`Once::refuse`](crate::Once::refuse) in the handler of its

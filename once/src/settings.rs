@@ -15,7 +15,8 @@ pub struct Settings {
     /// [`RunError::AnswerExpired`](crate::RunError::AnswerExpired). A request that had no effect is forgotten.
     pub keep: Duration,
     /// How long the key of a request that took effect is remembered after the request finished. It is never forgotten
-    /// before [`keep`](Self::keep) is over. Default: `None`, which means forever.
+    /// before [`keep`](Self::keep) is over. Default: `None`, which means forever. Each key takes about 400 bytes
+    /// on PostgreSQL.
     ///
     /// A limit also applies to the keys that are remembered already. **A key that returns after the limit runs again,**
     /// so choose more than the longest time after which a caller or a queue may repeat a request.

@@ -44,6 +44,9 @@ pub trait Steps<D: OnceDb>: Send + Sync + 'static {
     /// The request. See [`Work::Request`] for its requirements.
     type Request: Stored;
     /// The outcome of the outside call. It is saved before [`settle`](Self::settle).
+    ///
+    /// Use the bank's number of the charge, so that the library notices a second charge. If your effect was `()`,
+    /// change it to `Option<String>`, because the stored requests have no number.
     type Effect: Stored;
     /// The answer to the request and to every repetition.
     type Answer: Stored;

@@ -40,7 +40,7 @@ pub trait Work<D: OnceDb>: Send + Sync + 'static {
     ///
     /// Records outlive a release, so give new fields `#[serde(default)]`. Instances that do not know a field
     /// leave the request to those that do. Before you remove a field, keep it for a release with
-    /// `#[serde(default, skip_serializing)]`.
+    /// `#[serde(default, skip_serializing)]`. Delete it when no unfinished request has it.
     ///
     /// A repeated request must be equal, so it must not contain the time or random values. The order may
     /// differ in sets, but not in lists.

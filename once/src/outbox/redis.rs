@@ -26,7 +26,7 @@ const RECONNECT_EVERY: Duration = Duration::from_secs(1);
 ///
 /// The relay removes no event, so **consumers must trim each stream.** Run `XTRIM topic MINID id` with the oldest entry
 /// that a consumer still needs. For consumer groups, that is the smallest of their pending entries (`XPENDING`) and their
-/// last delivered ones (`XINFO GROUPS`).
+/// last delivered ones (`XINFO GROUPS`). If the server is full and evicts no keys, new events wait in your database.
 #[derive(Clone)]
 pub struct RedisStreamRelay {
     client: Client,
