@@ -7,6 +7,9 @@
 # usage: users.sh [--no-save] [options of redis-cli]
 #   Creates the users on each running server in LEASEHOLD_ENDPOINTS, and checks the logins. It changes no user that exists.
 #   Until a server has the user admin, it logs in by the URL, or by LEASEHOLD_USER and LEASEHOLD_PASSWORD.
+#   That login stops working if it is a `requirepass`. Each URL must name a single server.
+#   Each server needs an aclfile. If it has none, restart it with the output of --print as that file, because an empty
+#   file would switch its `requirepass` off. The user `default` keeps its rights, which the append-only file needs.
 #   --no-save   for servers without an aclfile, which forget their users when they restart
 set -eu
 umask 077

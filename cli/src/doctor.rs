@@ -21,7 +21,8 @@ pub(crate) struct DoctorArgs {
     endpoints: Endpoints,
     /// Return when every endpoint votes and no failover is in progress, or after TIME (60s if omitted)
     ///
-    /// The status is 1 if any problem remains, also one that keeps no endpoint from voting.
+    /// The status is 1 if any problem remains, also one that keeps no endpoint from voting. It is 1 too if the
+    /// command cannot tell whether an endpoint votes or is failing over, for example because a Sentinel hangs.
     #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "60s", value_parser = time_argument::or_seconds)]
     wait: Option<Duration>,
     /// Print JSON, for scripts

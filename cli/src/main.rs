@@ -39,11 +39,15 @@ enum Command {
     ///
     /// The next holder gets the lease when the old one has confirmed the end, or when its TTL has passed;
     /// never earlier. Exits with 1 if nobody holds the lease.
+    ///
+    /// While a server is lost, a waiter can look like the holder. The command then names both, and revokes both.
     Revoke(revoke::RevokeArgs),
     /// Find problems with the endpoints, and their remedies; exits with 1 if something must be fixed
     ///
     /// Like any client, this command also loads the function library, or replaces an older one, and restores members that
     /// have restarted or lost their data. It takes one trial lease on each endpoint. It never creates a set.
+    ///
+    /// It also copies the records of scheduled jobs to members that lack them.
     Doctor(doctor::DoctorArgs),
     /// Show or change which endpoints vote together
     #[command(subcommand)]

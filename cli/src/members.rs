@@ -22,6 +22,11 @@ const LISTED_TTL_MAX: Duration = Duration::from_millis(LISTED_TTL_MS_MAX as u64)
 #[derive(Debug, Subcommand)]
 pub(crate) enum MembersCommand {
     /// Show each endpoint's set, and whether it votes; exits with 1 unless a majority does
+    ///
+    /// An endpoint in quarantine is shown with the cause and the time left. A quarantine lasts slightly longer than
+    /// the set's longest TTL. It lasts about 31 s if the servers cannot be sure which TTLs were granted. That is so in
+    /// a new set, after a majority has lost its data or left, and after an interrupted move. It is also so for a
+    /// promoted replica in an ordinary set, and if a majority fails over at once.
     Show(Endpoints),
     /// Create a set, which grants leases after a quarantine of about 31 s; also after a loss of all data
     ///
@@ -33,12 +38,28 @@ pub(crate) enum MembersCommand {
     /// For tests: declare that these servers have never voted, so that the first lease needs no quarantine
     ///
     /// After a loss of data, this can give a lease to two holders, so use `members create` everywhere else. A server that was
-    /// promoted from a replica is never new, so its set is made, but waits 31 s.
+    /// promoted from a replica is never new, so its set is made, but waits 31 s. A server also looks promoted if it has
+    /// loaded a snapshot from a time when it had replicas, or from the hour after `redis-cli --rdb`.
+    ///
+    /// The command refuses if a server has a set, or if a running client has known one there. If it is killed, a server
+    /// may still count as new, which `doctor` reports. Restart that server.
     New(FirstSet),
     /// Spread the names over several sets in a Redis Cluster, or go back to one
     ///
     /// All leases end, none is granted until a quarantine of about 31 s has passed, whatever the TTL is, and a scheduled job may be repeated or skipped. With several sets, TTLs longer
     /// than 20 s fail. Clients need no restart. If the command is interrupted, run it again.
+    ///
+    /// The new sets do not inherit the longest TTL, so pass --max-ttl again. The command refuses primaries whose clocks
+    /// are too far behind. Unlike `members move`, it works even if the servers forbid BGSAVE.
+    ///
+    /// The URL's own set becomes a directory, which grants no leases, and lists up to 32 sets. Each member of a listed
+    /// set uses the highest hash slot of its primary, and has a label such as slot/2730/set1.
+    ///
+    /// If a listed set loses its majority, only its names are unavailable. Run this command to create new sets on
+    /// healthy primaries. It needs all members of the directory, so first replace any that are lost.
+    ///
+    /// If the directory loses all its data, clients wait for `members create`, or fall back to one set if they may
+    /// create it. Run this command again to get several sets back.
     Spread {
         /// How many sets; each needs three primaries of its own
         #[arg(long, value_name = "N")]
@@ -64,6 +85,16 @@ pub(crate) enum MembersCommand {
     /// All leases end, and none is granted until the longest TTL of both sets has passed. A scheduled job may be repeated or
     /// skipped; if a single set keeps its members, it may only be skipped. Several sets become fewer if primaries are missing.
     /// If the command is interrupted, run it again. If a move to another list has ended, running it again ends no lease.
+    ///
+    /// The servers save their data, so that a restart cannot bring the old set back. If one cannot write to its disk,
+    /// the command changes nothing. A server without persistence saves only to overwrite an older snapshot.
+    ///
+    /// A server that is in both lists must keep its database number. The command refuses if the new servers' clocks are
+    /// so far behind that fencing tokens would fall. If a client adds an empty server to a set meanwhile, the command
+    /// starts over, and grants can pause for over 30 s.
+    ///
+    /// A disconnected replica misses the move, and may bring the old set back. So may a node of a cluster that evicts
+    /// keys, if its member's hash slot is on another node while the command runs.
     Move {
         #[command(flatten)]
         old: Endpoints,

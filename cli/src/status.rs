@@ -24,7 +24,7 @@ const MANY: u32 = 10;
 /// Arguments of `leasehold status`.
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
-    /// The lease's name; without it, all held leases are shown
+    /// The lease's name; without it, all held leases are shown, which needs the rights of the user leasehold-operator
     name: Option<String>,
     #[command(flatten)]
     endpoints: Endpoints,

@@ -106,14 +106,14 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: a request of {{ $labels.work }} has had an unknown outcome for {{ $value | humanizeDuration }}"
-          runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdpaymentsunresolved
+          runbook_url: https://git.example.com/leasehold/once/docs/runbooks.md#leaseholdpaymentsunresolved
 
       - alert: LeaseholdLateEffect
         expr: sum by (job, work) (increase(leasehold_once_requests_total{outcome="late_effect"}[1h])) > 0
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: a request of {{ $labels.work }} took effect after it was refused, or took effect twice"
-          runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdlateeffect
+          runbook_url: https://git.example.com/leasehold/once/docs/runbooks.md#leaseholdlateeffect
 
       - alert: LeaseholdRenewalsLate
         # Counts renewals without a reply, and those with less than 30 % of the TTL left. Normally, half of
@@ -195,10 +195,11 @@ groups:
           runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdgrantsslow
 
       - alert: LeaseholdNotALock
+        # Such data on one of three endpoints blocks no lease, so only `leasehold doctor` reports that.
         expr: sum by (job) (increase(leasehold_attempts_total{outcome="not_a_lock"}[5m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.job }}: other data is stored under the key of a lock, so nobody can get that lease"
+          summary: "{{ $labels.job }}: too many endpoints have other data under the key of a lock, so nobody can get that lease"
           runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdnotalock
 
       - alert: LeaseholdJobLate
@@ -221,4 +222,4 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: events are late or were given up"
-          runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdeventslate
+          runbook_url: https://git.example.com/leasehold/once/docs/runbooks.md#leaseholdeventslate

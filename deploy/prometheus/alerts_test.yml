@@ -98,7 +98,7 @@ tests:
           - exp_labels: { job: shop, work: payments, severity: page }
             exp_annotations:
               summary: "shop: a request of payments has had an unknown outcome for 40s"
-              runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdpaymentsunresolved
+              runbook_url: https://git.example.com/leasehold/once/docs/runbooks.md#leaseholdpaymentsunresolved
 
   - name: a charge that the bank reports after a refusal
     interval: 5s
@@ -112,7 +112,7 @@ tests:
           - exp_labels: { job: shop, work: payments, severity: page }
             exp_annotations:
               summary: "shop: a request of payments took effect after it was refused, or took effect twice"
-              runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdlateeffect
+              runbook_url: https://git.example.com/leasehold/once/docs/runbooks.md#leaseholdlateeffect
 
   # The following tests use Prometheus's default interval.
 
@@ -139,7 +139,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: shop, severity: ticket }
             exp_annotations:
-              summary: "shop: other data is stored under the key of a lock, so nobody can get that lease"
+              summary: "shop: too many endpoints have other data under the key of a lock, so nobody can get that lease"
               runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdnotalock
     promql_expr_test:
       - expr: count(ALERTS{alertname="LeaseholdGrantsFail", alertstate="firing"})

@@ -89,7 +89,7 @@ fn it_closes_the_servers_from_any_folder_and_after_a_failed_try() {
     let site = Site::start();
     let alone = site.shell(r#"cp "$ROOT/deploy/users.sh" . && ./users.sh"#, &site.urls(""));
     assert!(!alone.status.success() && !site.file().exists(), "{}", text(&alone));
-    // The commands in the manual of 0.1.9 left this behind outside the clone.
+    // A file without users must not count as the file of passwords.
     fs::write(site.file(), "ACL SAVE\n").unwrap();
     let told = site.create_users(&site.urls(""), true);
     assert!(site.closed() == 3 && !told.contains(&site.password("admin")), "{told}");

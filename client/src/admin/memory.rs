@@ -1,4 +1,7 @@
 //! The part of a diagnosis that is about a server's memory: evictions, the function library's share, and shortage.
+//!
+//! The library's share includes Lua's garbage, and about 5 KB for each namespace until the server restarts. The library
+//! frees the copies of expired locks only while clients call it.
 
 use leasehold_proto::advice::Action;
 use leasehold_proto::remedy;

@@ -1,5 +1,7 @@
 //! Spreads the names over several sets in a large cluster: chooses their slots, and makes the URL's set their
 //! [directory](leasehold_proto::membership::directory).
+//!
+//! Replaced sets leave their counters for fencing tokens behind, up to 1 MB each time.
 
 use std::time::Duration;
 
