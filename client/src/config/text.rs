@@ -3,9 +3,9 @@
 /// The most lines of a file that are named as ignored.
 const IGNORED_MAX: usize = 10;
 
-/// Decodes a file by its byte-order mark, or else as UTF-8. Invalid text becomes U+FFFD.
+/// Decodes a file by its byte-order mark, or else as UTF-8. Invalid text becomes U+FFFD, and every end of a line LF.
 pub fn decode(bytes: &[u8]) -> String {
-    encoding_rs::UTF_8.decode(bytes).0.into_owned()
+    encoding_rs::UTF_8.decode(bytes).0.replace("\r\n", "\n").replace('\r', "\n")
 }
 
 /// A value from a file, and its line number.

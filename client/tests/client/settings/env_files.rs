@@ -10,9 +10,10 @@ fn endpoints(text: &str) -> Result<Vec<String>, String> {
 
 #[test]
 fn a_file_is_read_as_people_and_their_tools_write_it() {
-    let files: [&[u8]; 17] = [
+    let files: [&[u8]; 18] = [
         b"LEASEHOLD_ENDPOINTS=redis://a,redis://b:7002",
         b"\xEF\xBB\xBFLEASEHOLD_ENDPOINTS=redis://a,redis://b:7002\r\n",
+        b"# servers\rLEASEHOLD_ENDPOINTS=redis://a,redis://b:7002\r",
         b"export LEASEHOLD_ENDPOINTS='redis://a,redis://b:7002'",
         b"export\tLEASEHOLD_ENDPOINTS = \"redis://a,redis://b:7002\" # two",
         b"# Schl\xFCssel\nLEASEHOLD_ENDPOINTS=redis://a,redis://b:7002 # Schl\xFCssel",
