@@ -82,9 +82,10 @@ fuzz: ## Search for inputs that break what reads them, FUZZ_TIME (60) seconds a 
 bench: ## Measure, side by side with the peers, and write a table of each into results/ (20 minutes)
 	@$(WITH) redis postgresql etcd -- scripts/bench
 
-results: ## Record the figures of results/README.md again (about three hours on a quiet machine)
+results: ## Record the figures of results/README.md again (about an hour on a quiet machine); run `make python` first
 	@cargo build --release --locked -p loadgen -p leasehold-cli
-	@$(WITH) redis -- scripts/results "$(TARGET)/release/loadgen"
+	@cargo build --release --locked -p leasehold-payments
+	@$(WITH) redis postgresql -- scripts/results "$(TARGET)/release"
 
 # How many payments `make payments` makes.
 PAYMENTS ?= 10000
