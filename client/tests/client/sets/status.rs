@@ -51,6 +51,7 @@ async fn all_leases_are_shown_and_where_there_are_more_it_says_so() {
     for number in 0..5 {
         held.push(client.lease(format!("job-{number}")).acquire().await.unwrap());
     }
+    common::eventually("all three hold them", || held.iter().all(|lease| lease.votes() == 3)).await;
     // An endpoint that is down is listed, and no lease is missing because of it.
     servers.server(0).kill().unwrap();
     let builder = common::builder(&servers);
