@@ -113,7 +113,7 @@ list_users() {
 is_present() { printf '%s\n' "$present" | grep -qxF "$1"; }
 
 save() {
-    ! "$must_save" || [ "$(echo ACL SAVE | administer "$@")" = OK ] ||
+    ! "$must_save" || echo ACL SAVE | administer "$@" | grep -qx OK ||
         fail "$server cannot save users, so a restart would undo this script. Start it with an aclfile that it can write, and that contains the output of users.sh --print: an empty one opens the server"
 }
 
