@@ -73,8 +73,8 @@ where
 }
 
 #[track_caller]
-fn assert_too_old<A: std::fmt::Debug>(outcome: &Result<A, RunError>, hours: u32) {
-    let expected = format!("older than the {hours} h");
+fn assert_too_old<A: std::fmt::Debug>(outcome: &Result<A, RunError>, age: &str) {
+    let expected = format!("older than the {age} for");
     assert!(
         matches!(outcome, Err(RunError::Unresolved { problem, .. }) if problem.contains(&expected)),
         "{outcome:?}"
@@ -90,7 +90,7 @@ on_both_databases! {
         // It would deny the first call, and take the next one.
         bank.turn(Mood::Charges);
         assert_eq!(once.reconcile().await.unwrap(), 0);
-        assert_too_old(&once.run(key.clone(), order("7", 100)).await, 23);
+        assert_too_old(&once.run(key.clone(), order("7", 100)).await, "23 h");
         assert_eq!((bank.arrived.available_permits(), once.status().await.unwrap().unresolved), (1, 1));
         once.settle(&key, "ch_7".to_owned()).await.unwrap();
         assert_eq!(once.run(key, order("7", 100)).await.unwrap(), "7 paid");
@@ -111,8 +111,8 @@ on_both_databases! {
         pass_hours!(pool, 1);
         let before = parcels.calls();
         assert_eq!(once.reconcile().await.unwrap(), 0);
-        assert_too_old(&send(&once, "silent").await, 23);
-        assert_too_old(&send(&once, "busy").await, 23);
+        assert_too_old(&send(&once, "silent").await, "23 h");
+        assert_too_old(&send(&once, "busy").await, "23 h");
         // A party that has accepted the call still reports its decision.
         assert!(matches!(send(&once, "later").await, Err(RunError::Pending { .. })));
         assert_eq!(once.status().await.unwrap().unresolved, 2);
@@ -129,9 +129,9 @@ on_both_databases! {
         let before = parcels.calls();
         pass_hours!(pool, 166);
         send(&once, "silent").await.unwrap_err();
-        assert_too_old(&send(&once, "within an hour").await, 1);
+        assert_too_old(&send(&once, "within an hour").await, "1 h");
         pass_hours!(pool, 1);
-        assert_too_old(&send(&once, "silent").await, 167);
+        assert_too_old(&send(&once, "silent").await, "6 days 23 h");
         assert_eq!(parcels.calls(), before + 1);
     }
 
@@ -143,7 +143,7 @@ on_both_databases! {
         pass_hours!(pool, 48);
         let short = once(&pool, InSteps(Parcels::<false>::default()));
         for _ in 0..2 {
-            assert_too_old(&send(&short, "sent").await, 23);
+            assert_too_old(&send(&short, "sent").await, "23 h");
         }
         let request = Admin::new(pool.clone()).request("parcels", &key).await.unwrap().unwrap();
         assert_eq!(request.report.state, RequestState::Pending);

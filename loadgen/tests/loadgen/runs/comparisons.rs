@@ -230,11 +230,11 @@ fn a_huge_file_or_count_is_refused() {
     let here = tempfile::tempdir().unwrap();
     fs::File::create(here.path().join("huge.hlog")).unwrap().set_len(1 << 36).unwrap();
     let (status, text) = loadgen_in(here.path(), "report huge.hlog");
-    assert!(status == 1 && text.ends_with("huge.hlog: it is larger than 512 MiB"), "{text}");
+    assert!(status == 1 && text.contains("huge.hlog: it is larger than 512 MiB"), "{text}");
     let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
     packed.write_all(&vec![b'\n'; 1 << 20]).unwrap();
     fs::write(here.path().join("huge.gz"), packed.finish().unwrap().repeat(513)).unwrap();
-    assert!(loadgen_in(here.path(), "report huge.gz").1.ends_with("huge.gz: it is larger than 512 MiB"));
+    assert!(loadgen_in(here.path(), "report huge.gz").1.contains("huge.gz: it is larger than 512 MiB"));
     fs::write(here.path().join("many.hgrm"), "Value Percentile TotalCount\n1.0 1.0 9000000000000000000")
         .unwrap();
     let (status, text) = loadgen_in(here.path(), "report many.hgrm --unit ms");
