@@ -39,7 +39,9 @@ fn a_file_is_read_as_people_and_their_tools_write_it() {
         let units = std::iter::once(0xFEFF).chain(text.encode_utf16());
         decode(&units.flat_map(unit).collect::<Vec<_>>())
     };
-    assert_eq!((utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)), (text.into(), text.into()));
+    for decoded in [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+        assert_eq!(decoded, "LEASEHOLD_ENDPOINTS=redis://a\n");
+    }
 }
 
 #[test]
