@@ -66,13 +66,19 @@ impl Doubt {
             join_all(doubtful.iter().map(|&at| set.last_loss(at))),
             time_left(set, probe, interval_ms)
         );
+        let (new, forgetful): (Vec<_>, Vec<_>) = doubtful
+            .iter()
+            .zip(&losses)
+            .partition(|(_, loss)| loss.as_ref().is_some_and(|loss| loss.is_new_set()));
+        let both = if new.is_empty() { "" } else { "the set is new, and " };
+        let forgetful = labels(&Vec::from_iter(forgetful.into_iter().map(|(&at, _)| at)));
         let losses = Vec::from_iter(losses.into_iter().flatten());
         let is_new = !losses.is_empty() && losses.iter().all(|loss| loss.is_new_set());
         let mut cause = match losses.iter().find(|loss| !loss.is_new_set()) {
             _ if is_new => "the set is new".to_owned(),
-            Some(loss) => format!("{} may have forgotten its start ({})", labels(&doubtful), loss.reason),
+            Some(loss) => format!("{both}{forgetful} may have forgotten its start ({})", loss.reason),
             None if doubtful.is_empty() => "too few servers answer".to_owned(),
-            None => format!("{} may have forgotten its start", labels(&doubtful)),
+            None => format!("{forgetful} may have forgotten its start"),
         };
         // The answer of a silent endpoint would end the doubt.
         if replies.len() - doubtful.len() >= set.majority() {

@@ -222,6 +222,21 @@ async fn a_skipped_job_is_told_the_one_cause_and_its_end() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restart_in_a_new_set_is_not_blamed_on_the_other_servers() {
+    let (endpoints, first) = machine().await;
+    first.shutdown(SECOND).await;
+    endpoints.servers().iter().for_each(MemoryServer::restart_empty);
+    let machine = Client::builder().memory(&endpoints).auto_create(true).connect().await.unwrap();
+    assert_eq!(doubt(&machine).await.0, "the set is new");
+    endpoints.servers()[1].restart();
+    sleep(MINUTE).await;
+    assert_eq!(
+        doubt(&machine).await.0,
+        "the set is new, and memory:1 may have forgotten its start (it restarted, or its data was replaced)"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_long_record_without_a_mark_counts_from_the_first_call_that_finds_it() {
     let (endpoints, machine) = machine().await;
     for server in endpoints.servers() {
