@@ -332,11 +332,11 @@ fn read(id: i32) -> ProcResult<Process> {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 
     #[test]
-    #[cfg(target_os = "linux")]
     fn a_command_in_its_own_session_is_killed_before_its_id_is_known() {
         use std::io::Read as _;
         use std::os::unix::process::ExitStatusExt as _;
@@ -352,7 +352,6 @@ mod tests {
     }
 
     #[test]
-    #[cfg(target_os = "linux")]
     fn a_name_may_hold_anything() {
         let mut shell = std::process::Command::new("sh");
         let mut child = shell.args(["-c", r"printf 'a) b (\377' >/proc/$$/comm"]).spawn().unwrap();
