@@ -70,7 +70,7 @@ async fn check_scripts(setup: &Setup) -> Result<(), ConnectError> {
     released.map_err(|error| {
         ConnectError(format!(
             "{PLAIN_ID} releases with a script, which the server refuses: {}\n  allow EVAL, EVALSHA, GET and DEL on the \
-             keys {PLAIN_ID}:*, or use --lock setnx",
+             keys {PLAIN_ID}:*, or log in as a user with those rights, such as admin",
             connection::in_words(&error),
         ))
     })
