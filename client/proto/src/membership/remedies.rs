@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::address::{SERVICE, SLOT};
 use super::join::{JoinReply, Member, OTHER_SETS_MAX, SetRecord};
-use super::set_move::replaced_majority;
+use super::set_move::replaced_majorities;
 use super::{Membership, MembershipError, address, addresses};
 use crate::advice::{Action, Remedy, Setting};
 use crate::quorum::EndpointId;
@@ -155,14 +155,9 @@ impl Membership {
 
     /// The members that a move must be told are gone, because other servers answer for most of their set.
     fn empty_majorities(&self) -> Vec<Arc<str>> {
-        let mut gone = Vec::new();
-        for (_, set) in self.records().filter(|(_, set)| self.needs_operator_for(set)) {
-            let is_at = |place: usize, member: &Member| self.is_address_of(&self.addresses[place], member);
-            gone.extend(replaced_majority(set, &Vec::from_iter(self.replies()), is_at));
-        }
-        gone.sort_unstable();
-        gone.dedup();
-        gone
+        let sets = self.records().map(|(_, set)| set).filter(|set| self.needs_operator_for(set));
+        let is_at = |place: usize, member: &Member| self.is_address_of(&self.addresses[place], member);
+        replaced_majorities(sets, &Vec::from_iter(self.replies()), is_at)
     }
 
     /// The record of each endpoint that has one, with the endpoint's index.

@@ -9,6 +9,7 @@
 //! Clients keep running meanwhile, and give each empty server a set. If one does so after the command has looked, that
 //! server refuses the new set. The command then [starts over](SetMove::start_over) by itself.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::address::{is_found, is_same};
@@ -39,19 +40,25 @@ pub enum Step {
     Done(SetRecord),
 }
 
-/// The addresses of a set's members for which a server outside the set answers, if those are a majority. `replies` has each
-/// endpoint's index, and `is_at` says whether that endpoint has a member's address.
-pub(super) fn replaced_majority(
-    set: &SetRecord,
+/// The addresses of members for which a server outside their set answers, of each set in which those are a majority. One
+/// command must name them all. `replies` has each endpoint's index, and `is_at` says whether that endpoint has a member's address.
+pub(super) fn replaced_majorities<'a>(
+    sets: impl Iterator<Item = &'a SetRecord>,
     replies: &[(usize, &JoinReply)],
     is_at: impl Fn(usize, &Member) -> bool,
 ) -> Vec<Arc<str>> {
-    let is_replaced = |member: &&Member| {
-        replies.iter().all(|(_, reply)| reply.id != member.id)
-            && replies.iter().any(|(place, reply)| !is_in(reply, set.set) && is_at(*place, member))
-    };
-    let replaced = set.members.iter().filter(is_replaced).map(|member| Arc::clone(&member.address));
-    Some(Vec::from_iter(replaced)).filter(|all| all.len() > set.members.len() / 2).unwrap_or_default()
+    let mut addresses = BTreeSet::new();
+    for set in sets {
+        let is_replaced = |member: &&Member| {
+            replies.iter().all(|(_, reply)| reply.id != member.id)
+                && replies.iter().any(|(place, reply)| !is_in(reply, set.set) && is_at(*place, member))
+        };
+        let replaced = Vec::from_iter(set.members.iter().filter(is_replaced));
+        if replaced.len() > set.members.len() / 2 {
+            addresses.extend(replaced.iter().map(|member| Arc::clone(&member.address)));
+        }
+    }
+    Vec::from_iter(addresses)
 }
 
 /// The state machine of the command. Call [`poll_step`](Self::poll_step), carry out the step, and pass on the
@@ -510,10 +517,9 @@ impl SetMove {
     /// Checks that no old set can still vote.
     fn check_old(&self) -> Result<(), MoveError> {
         let is_gone = |address: &Arc<str>| self.is_gone(address);
+        let is_at = |place: usize, member: &Member| is_same(&self.endpoints[place].address, &member.address);
         for set in &self.old {
             // A server that lost its data has left the set too. It answers with a new id, and may have joined another set.
-            let is_at =
-                |place: usize, member: &Member| is_same(&self.endpoints[place].address, &member.address);
             let has_left = |member: &Member| {
                 self.answering().any(|(place, reply)| {
                     reply.id == member.id || !is_in(reply, set.set) && is_at(place, member)
@@ -527,10 +533,11 @@ impl SetMove {
             if let Some(member) = set.members.iter().find(is_silent).filter(|_| silent > spare) {
                 return Err(MoveError::Silent { endpoint: Arc::clone(&member.address) });
             }
-            let endpoints = replaced_majority(set, &Vec::from_iter(self.answering()), is_at);
-            if self.doubts_empty && !set.is_in_cluster() && !endpoints.iter().all(is_gone) {
-                return Err(MoveError::Replaced { endpoints });
-            }
+        }
+        let doubted = self.old.iter().filter(|set| self.doubts_empty && !set.is_in_cluster());
+        let endpoints = replaced_majorities(doubted, &Vec::from_iter(self.answering()), is_at);
+        if !endpoints.iter().all(is_gone) {
+            return Err(MoveError::Replaced { endpoints });
         }
         // Endpoints that do not answer may belong to a replaced set of which the others have no record.
         let silent = |endpoint: &&Listed| endpoint.reply.is_none() && !is_gone(&endpoint.address);

@@ -277,3 +277,21 @@ fn if_clients_create_no_set_an_empty_majority_must_be_named_as_gone() {
     assert_eq!(outcome(&["b", "c"], &[], false, false), Ok(()));
     assert_eq!(outcome(&["b", "c"], &[], true, true), refusal);
 }
+
+#[test]
+fn one_refusal_names_the_empty_majorities_of_all_old_sets() {
+    // `a` came back with an earlier set. `c` has the latest one, and `b` is empty.
+    let same = [("a", true), ("b", true), ("c", true)];
+    let mut servers = servers();
+    servers.insert("b", JoinReply::blank(MemberId::new(12)));
+    let latest = Some(record(2, &[("a", 6), ("b", 7), ("c", 8)], &[]));
+    servers.insert("c", JoinReply { record: latest, ..JoinReply::blank(MemberId::new(8)) });
+    let mut outcome = |gone: &[&str]| {
+        play(&mut command_without(9, &same, gone).doubting_empty(true), &same, &mut servers, &[], 10)
+            .map(drop)
+    };
+    let refusal = Err(MoveError::Replaced { endpoints: vec!["a".into(), "b".into(), "c".into()] });
+    assert_eq!(outcome(&[]), refusal);
+    assert_eq!(outcome(&["b", "c"]), refusal);
+    assert_eq!(outcome(&["a", "b", "c"]), Ok(()));
+}
