@@ -217,7 +217,7 @@ impl Driver {
             }
             Input::CutOff(caller) => {
                 let names = shutdown::cut_off(now, &mut self.engine, &self.leases);
-                may_log(|| log_undrained(&names));
+                may_log(|| shutdown::log_undrained(&names));
                 let _ = caller.send(names);
             }
             Input::WhenConnected(connecting) => {
@@ -538,16 +538,6 @@ impl Driver {
 /// Runs a step that may log. A logger of the `log` crate may panic, which must not end the driver and its leases.
 fn may_log(step: impl FnOnce()) {
     drop(catch_unwind(AssertUnwindSafe(step)));
-}
-
-fn log_undrained(names: &[String]) {
-    if let Some(example) = names.first() {
-        tracing::warn!(
-            count = names.len(),
-            example,
-            "the shutdown ends leases that are still held after its drain; their names stay blocked while their work may go on"
-        );
-    }
 }
 
 fn log_missing_state(at: &Location<'_>) {

@@ -59,3 +59,13 @@ pub(super) fn cut_off(now: Moment, engine: &mut Engine, leases: &Registry) -> Ve
     }
     names
 }
+
+pub(super) fn log_undrained(names: &[String]) {
+    if let Some(example) = names.first() {
+        tracing::warn!(
+            count = names.len(),
+            example,
+            "the shutdown ends leases that are still held after its drain; their names stay blocked while their work may go on"
+        );
+    }
+}
