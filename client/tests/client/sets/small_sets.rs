@@ -106,7 +106,8 @@ async fn a_rival_that_appears_later_ends_the_leases() {
     let client = builder.clone().connect().await.unwrap();
     let lease =
         client.lease("job").ttl(Duration::from_secs(30)).clean_up_when_revoked().acquire().await.unwrap();
-    admin::declare_new(builder.endpoints([&servers.urls()[2]])).await.unwrap();
+    // It cannot be declared new once the client, which knows a set by now, has looked at it again.
+    admin::create_set(&builder.endpoints([&servers.urls()[2]])).await.unwrap();
     assert_eq!(common::soon("the loss", lease.lost()).await, LossReason::RivalSet);
     assert!(lease.release().await.unwrap_err().to_string().contains("separate sets"));
     let is_counted = || client.metrics().to_string().contains(r#"lost_total{reason="rival_set"} 1"#);
