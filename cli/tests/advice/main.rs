@@ -116,8 +116,8 @@ fn whoever_follows_our_advice_gets_one_holder() {
     let running: Vec<_> = CASES.iter().filter(|(name, ..)| name.contains(&wanted)).map(start).collect();
     assert!(!running.is_empty(), "no case has {wanted:?} in its name");
     let judge = |(name, harm, case): (&str, &str, thread::JoinHandle<Verdict>)| match case.join() {
-        Ok(Ok(())) if harm.is_empty() => None,
-        Ok(Ok(())) => Some(format!("{name}: the check has missed {harm:?}")),
+        Ok(Ok(_)) if harm.is_empty() => None,
+        Ok(Ok(history)) => Some(format!("{name}: the check has missed {harm:?} in:\n{history}")),
         Ok(Err(found)) if !harm.is_empty() && found.starts_with(harm) => None,
         Ok(Err(found)) => Some(format!("{name}: {found}")),
         Err(_) => Some(format!("{name} could not be played; see its panic")),

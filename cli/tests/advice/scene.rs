@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-/// The harm that was done, followed by all that the operator has read.
-pub(crate) type Verdict = Result<(), String>;
+/// The leases, if they show no harm. Otherwise the harm, followed by all that the operator has read.
+pub(crate) type Verdict = Result<History, String>;
 
 /// The longest TTL of each set that a scene begins with, and the option for it.
 const TTL: Duration = Duration::from_secs(10);
@@ -199,11 +199,12 @@ impl Scene {
             self.runtime.block_on(caller).unwrap();
         }
         self.record(self.runtime.block_on(take(NAME)).map_err(no_grant)?);
-        self.history.lock().unwrap().judge().map_err(|violation| violation.0)?;
+        let history = std::mem::take(&mut *self.history.lock().unwrap());
+        history.judge().map_err(|violation| violation.0)?;
         if has_repeated && !self.read.contains("may be repeated") {
             return Err("the job ran twice, and nothing had said that it might".to_owned());
         }
-        Ok(())
+        Ok(history)
     }
 
     fn connect(&self, urls: &str) -> Client {
