@@ -79,6 +79,15 @@ fn a_server_without_scripts_is_no_handicap_for_the_plain_lock_but_a_refusal() {
 }
 
 #[test]
+fn a_user_without_the_keys_of_a_simple_lock_is_refused_before_the_run() {
+    let server = Server::start(ServerOptions::default()).unwrap();
+    server.command(&["ACL", "SETUSER", "default", "resetkeys", "~lh:*"]).unwrap();
+    for lock in ["setnx", "redis-plain"] {
+        refused(&format!("run --lock {lock} --endpoints {}", server.url()), &format!("on the keys {lock}:*"));
+    }
+}
+
+#[test]
 fn a_scenario_file_without_load_and_faults_gets_a_warning() {
     let file = tempfile::NamedTempFile::new().unwrap();
     for (content, is_empty) in

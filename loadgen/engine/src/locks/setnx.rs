@@ -21,11 +21,11 @@ use crate::system::clock::{duration_ns, now_ns};
 
 /// The lock of Redis's documentation, which is the baseline of comparisons.
 pub const REDIS_PLAIN: Driver = Driver {
-    id: PLAIN_ID,
+    id: "redis-plain",
     title: "plain Redis",
     about: "the lock of Redis's documentation: SET NX PX on the first server, no renewal, and a release that compares \
             the owner",
-    prepare: |setup| check_scripts(setup).boxed(),
+    prepare: |setup| check_release(setup, Recipe::Documented).boxed(),
     connect: |setup| async { Ok(Arc::new(Setnx::connect(setup, Recipe::Documented).await?) as _) }.boxed(),
     ..SETNX
 };
@@ -43,11 +43,10 @@ pub(super) const SETNX: Driver = Driver {
     polls: true,
     needs_runtime: true,
     attempts_max: Some(5_120),
-    prepare: |setup| preflight::redis(setup).boxed(),
+    prepare: |setup| check_release(setup, Recipe::Tutorial).boxed(),
     connect: |setup| async { Ok(Arc::new(Setnx::connect(setup, Recipe::Tutorial).await?) as _) }.boxed(),
 };
 
-const PLAIN_ID: &str = "redis-plain";
 const RELEASE: &str =
     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
 static RELEASE_SHA: LazyLock<String> = LazyLock::new(|| fred::util::sha1_hash(RELEASE));
@@ -62,15 +61,19 @@ enum Recipe {
 }
 
 /// Fails if the server refuses the release. Each lock would then stay for its TTL, and the run would blame the lock.
-async fn check_scripts(setup: &Setup) -> Result<(), ConnectError> {
+async fn check_release(setup: &Setup, recipe: Recipe) -> Result<(), ConnectError> {
     preflight::redis(setup).await?;
-    let client = connection::connect(setup.first_endpoint()?).await?;
-    let released = run_release(&client, &format!("{PLAIN_ID}:loadgen:check"), "nobody").await;
+    let (client, id) = (connection::connect(setup.first_endpoint()?).await?, setup.lock.id);
+    let key = format!("{id}:loadgen:check");
+    let (released, commands) = match recipe {
+        Recipe::Documented => (run_release(&client, &key, "nobody").await, "EVAL, EVALSHA, SET, GET and DEL"),
+        Recipe::Tutorial => (client.getdel(&key).await, "SET and GETDEL"),
+    };
     client.quit().await.unwrap_or_default();
     released.map_err(|error| {
         ConnectError(format!(
-            "{PLAIN_ID} releases with a script, which the server refuses: {}\n  allow EVAL, EVALSHA, GET and DEL on the \
-             keys {PLAIN_ID}:*, or log in as a user with those rights, such as admin",
+            "the server refuses the release of {id}: {}\n  allow {commands} on the keys {id}:*, or log in as a user \
+             with those rights, such as admin",
             connection::in_words(&error),
         ))
     })
