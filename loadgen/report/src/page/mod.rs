@@ -210,10 +210,14 @@ fn fault_list(record: &Record) -> Markup {
 /// Writes the page of the run in this folder, and returns its path.
 pub fn write_report(run: &Path) -> Result<PathBuf, Error> {
     let record = Record::read(run)?;
-    let folder = if run.is_dir() { run } else { run.parent().unwrap_or(run) };
-    let file = folder.join(REPORT_FILE);
+    let file = report_of(run);
     write(&file, &run_page(&record))?;
     Ok(file)
+}
+
+/// The page of a run, which is named by its folder or by a file in it.
+fn report_of(run: &Path) -> PathBuf {
+    if run.is_file() { run.with_file_name(REPORT_FILE) } else { run.join(REPORT_FILE) }
 }
 
 /// Runs as they were saved.
@@ -299,7 +303,11 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
                 @let run = &record.run;
                 @let [served, _, safe] = verdicts(run);
                 tr {
-                    th scope="row" { a href=(link(file, folder)) { (group.name) } @if run.may_be_off_at(0.99) { (DOUBT) } }
+                    th scope="row" {
+                        // A run that was kept without its page, such as a sample, gets no dead link.
+                        @if report_of(folder).is_file() { a href=(link(file, folder)) { (group.name) } } @else { (group.name) }
+                        @if run.may_be_off_at(0.99) { (DOUBT) }
+                    }
                     td { (run.seed) }
                     td.bad[!run.was_served()] title=(served.reason) { (percent(run.granted_count().rate)) }
                     td.bad[safe.passed == Some(false)] { (safe.answer()) }
@@ -362,8 +370,7 @@ pub fn write_percentiles(
 fn link(file: &Path, folder: &Path) -> String {
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     // `page.html` alone has a parent only once it is absolute.
-    let folder = if folder.is_file() { folder.parent().unwrap_or(folder) } else { folder };
-    let (file, to) = (absolute(file), absolute(folder));
+    let (file, to) = (absolute(file), absolute(&report_of(folder)));
     let from = file.parent().unwrap_or(&file);
     let shared = from.components().zip(to.components()).take_while(|(a, b)| a == b).count();
     let up = from.components().skip(shared).map(|_| "..".to_owned());
@@ -371,7 +378,7 @@ fn link(file: &Path, folder: &Path) -> String {
     // These characters would end the path of a URL, or begin its scheme.
     let down =
         down.map(|part| part.replace('%', "%25").replace('#', "%23").replace('?', "%3F").replace(':', "%3A"));
-    let parts: Vec<String> = up.chain(down).chain([REPORT_FILE.to_owned()]).collect();
+    let parts: Vec<String> = up.chain(down).collect();
     parts.join("/")
 }
 

@@ -271,7 +271,10 @@ fn any_percentile_of_a_run_comes_from_its_log() {
         ["p50", "p75", "p90"].map(|name| figure(&text, "B (SET NX PX)", name)["value"].as_f64().unwrap());
     assert!(us[0] < us[1] && us[1] < us[2], "{us:?}");
     assert_eq!(compare("--fail-if p75>1000s --fail-if p75>+1%").0, 0);
-    assert!(fs::read_to_string(here.path().join("a.html")).unwrap().contains("a/report.html"));
+    let has_link = || fs::read_to_string(here.path().join("a.html")).unwrap().contains("a/report.html");
+    assert!(has_link());
+    fs::remove_file(here.path().join("a/report.html")).unwrap();
+    assert_eq!((compare("--fail-if p75>1000s").0, has_link()), (0, false));
 }
 
 #[test]
