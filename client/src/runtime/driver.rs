@@ -498,6 +498,8 @@ impl Driver {
         match state {
             // Do not log a later end of the same quarantine, or a new cause of the same outage.
             _ if name == before => {}
+            // A client that ends closes its connections itself, which fails the calls in flight.
+            EndpointState::Unreachable { .. } if self.is_ending => {}
             EndpointState::Ready => tracing::info!(endpoint = label, "endpoint is ready"),
             // Endpoints in memory wait for each other at every start.
             EndpointState::Waiting { .. } if matches!(self.clock, Clock::Runtime(_)) => {}

@@ -71,3 +71,23 @@ async fn a_client_that_has_not_chosen_says_once_that_servers_without_a_file_may_
     client.shutdown(Duration::ZERO).await;
     assert!(matches!(&told()[..], [line] if line.contains("auto_create(true)")), "{:?}", told());
 }
+
+/// The runtime has one thread, so the call cannot fail before the client has heard of its own end.
+#[tokio::test]
+async fn a_client_that_disconnects_during_a_call_blames_no_server() {
+    let (log, servers) = (log_lines::record(), common::servers().await);
+    let client = common::client(&servers).await;
+    let lines = || Vec::from_iter(servers.servers().iter().flat_map(|server| log.about(server)));
+    let count = |words: &str| lines().iter().filter(|line| line.contains(words)).count();
+    common::eventually("all are said to be ready", || count("is ready") == 3).await;
+    let lease = client.lease("job").acquire().await.unwrap();
+    servers.servers().iter().for_each(|server| server.pause().unwrap());
+    let mut validation = std::pin::pin!(lease.validate());
+    assert!(futures::poll!(&mut validation).is_pending());
+    tokio::task::yield_now().await;
+    client.disconnect();
+    common::soon("the call's end", validation).await.unwrap_err();
+    // A shutdown writes the lines that are still queued.
+    client.shutdown(Duration::ZERO).await;
+    assert_eq!(count("is unreachable"), 0, "{:#?}", lines());
+}
