@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use leasehold::internal::admin::{AdminError, Lookout};
+use leasehold::internal::admin::{AdminError, LeaseStanding, Lookout};
 use leasehold::internal::durations::about;
 use leasehold::internal::terminal::{log, say};
 
@@ -33,6 +33,12 @@ pub(crate) async fn run(args: RevokeArgs) -> Result<ExitCode, AdminError> {
     // After any other error, the name of a slot would fail in the same way.
     if let Ok(_) | Err(AdminError::NotHeld { .. }) = revoked {
         let status = lookout.status(Some(&args.name), 1).await?;
+        let is_unknown = status.leases.first().is_some_and(|lease| lease.standing == LeaseStanding::Unknown);
+        if is_unknown && revoked.is_err() {
+            log!("nothing is revoked: {:?} may be held, but too few endpoints can tell by whom", args.name);
+            status::print_endpoints(&status.endpoints, |line| log!("{line}"));
+            return Ok(ExitCode::FAILURE);
+        }
         for slot in status.leases.iter().skip(1) {
             log!(
                 "{} has a name of its own, and is not revoked; for that, run this command with {}",

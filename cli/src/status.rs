@@ -8,11 +8,12 @@ use clap::Args;
 use leasehold::internal::admin::{
     self, AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Status,
 };
+use leasehold::internal::advice::Check;
 use leasehold::internal::durations::about;
 use leasehold::internal::terminal::{log, print_json, print_line, print_table, say};
 use serde_json::{Value, json};
 
-use crate::endpoints::Endpoints;
+use crate::endpoints::{Endpoints, word};
 use crate::holder::{holder, is_held};
 use crate::members::{has_majorities, list_problem};
 
@@ -68,7 +69,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
             say!("many wait: `leasehold run --wait TIME` or `--nonblock` limits that");
         }
         say!("");
-        print_endpoints(&status.endpoints);
+        print_endpoints(&status.endpoints, print_line);
     }
     Ok(match status.leases.first().filter(|_| args.exit_code) {
         Some(_) if status.leases.iter().any(is_held) => ExitCode::SUCCESS,
@@ -192,13 +193,17 @@ fn has_left(run: &JobRun, lease: &LeaseReport) -> bool {
     }
 }
 
-fn print_endpoints(endpoints: &[EndpointReport]) {
-    for EndpointReport { endpoint, votes, reason, .. } in endpoints {
-        let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-        say!("endpoint {endpoint} {}{reason}", if *votes { "votes" } else { "does not vote" });
+/// Prints whether each endpoint votes, and where to look if too few do.
+pub(crate) fn print_endpoints(endpoints: &[EndpointReport], print: fn(Arguments<'_>)) {
+    for EndpointReport { endpoint, votes, reason, members, .. } in endpoints {
+        let reason = reason.as_deref().or_else(|| members.is_empty().then_some("it belongs to no set"));
+        let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+        print(format_args!("endpoint {endpoint} {}{reason}", if *votes { "votes" } else { "does not vote" }));
     }
     if let Some(problem) = list_problem(endpoints) {
-        say!("{problem}");
+        print(format_args!("{problem}"));
+    } else if !has_majorities(endpoints) {
+        print(format_args!("{} says what to do", word(&Check::Doctor.into())));
     }
 }
 

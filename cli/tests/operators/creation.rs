@@ -36,6 +36,21 @@ fn a_job_waits_for_the_operator_and_nothing_skips_the_quarantine() {
 }
 
 #[test]
+fn a_stray_database_number_is_named_by_each_command() {
+    let servers = RedisServers::start().unwrap();
+    let told = succeed("members create", &servers.urls().join(","));
+    assert!(!told.contains("other sets"), "{told}");
+    let stray = servers.urls().join("/1,") + "/1";
+    for words in ["status", "status job", "revoke job --reason stuck --wait"] {
+        let told = fail(words, &stray);
+        assert!(told.contains("it belongs to no set") && told.contains("leasehold doctor"), "{told}");
+        assert!(!told.contains("nobody") && !told.contains("--holders"), "{told}");
+    }
+    let told = succeed("members create", &stray);
+    assert!(told.contains("other sets: namespace lh in database 0"), "{told}");
+}
+
+#[test]
 fn empty_servers_with_a_replica_are_only_offered_that_command() {
     let (server, replica) = (start(), start());
     replica.follow(&server).unwrap();

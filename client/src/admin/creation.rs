@@ -35,11 +35,19 @@ impl Operator {
         let mut command = servers.first_set(Goal::Create { sets }, sets != 1);
         let is_needed = servers.drive(&mut command).await?;
         if is_needed {
+            let others = command.membership().other_sets();
             command.handle_checked(servers.clock.now(), servers.choose_list(sets).await?);
             servers.drive(&mut command).await?;
             if let Some(list) = command.membership().set().and_then(|set| set.list.as_deref()) {
                 let created = servers.create_listed(list).await;
                 created.map_err(|error| Failure { error, effect: Some(Effect::HasSet) })?;
+            }
+            // A second application and a slip look the same.
+            if !others.is_empty() {
+                (self.tell)(&format!(
+                    "these servers have other sets: {others}. The new set does not see their leases. If you meant one of those, \
+                     correct the database number or the namespace before a client uses the new one"
+                ));
             }
         }
         // A snapshot from before may hold an earlier set. A command that was killed may not have saved.

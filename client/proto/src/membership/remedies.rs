@@ -59,20 +59,25 @@ impl Membership {
         }
     }
 
-    /// The error if no endpoint that answers has a set.
-    pub(super) fn no_set(&self) -> MembershipError {
+    /// A few sets in other namespaces and databases, in words, as endpoints without a set name them. Empty if they name none.
+    #[must_use]
+    pub fn other_sets(&self) -> String {
         let spaces = self.replies().flat_map(|(_, reply)| &reply.other_sets);
         let is_cluster = self.addresses[0].starts_with(SLOT);
         let spaces =
             spaces.filter_map(|space| if is_cluster { space.without_tag() } else { Some(space.clone()) });
-        let others =
-            Vec::from_iter(BTreeSet::from_iter(spaces).iter().take(OTHER_SETS_MAX).map(Space::in_words));
+        Vec::from_iter(BTreeSet::from_iter(spaces).iter().take(OTHER_SETS_MAX).map(Space::in_words))
+            .join(", ")
+    }
+
+    /// The error if no endpoint that answers has a set.
+    pub(super) fn no_set(&self) -> MembershipError {
         let failovers = self.creates_for_failovers
             || self.replies().any(|(_, reply)| reply.trouble.is_some())
             || self.addresses.iter().any(|address| address::is_found(address));
         // A silent endpoint may have the set.
         let create = self.has_heard_all().then_some(Action::CreateSet { failovers });
-        MembershipError::NoSet { others: others.join(", ").into(), create }
+        MembershipError::NoSet { others: self.other_sets().into(), create }
     }
 
     /// An error with the command that ends it, for `leasehold doctor`. A client's own errors leave those commands to it, because
