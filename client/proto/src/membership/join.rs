@@ -12,10 +12,10 @@ use super::address::{SLOT, is_same};
 use super::directory::SetList;
 pub use super::ids::{MemberId, ProcessId, SetId};
 use super::roster::{AcceptedRoster, Roster};
-use crate::Space;
 use crate::server::library::LIBRARY_VERSION;
 use crate::trouble::Trouble;
 use crate::validity::TTL_MS_MAX;
+use crate::wire::space::Space;
 
 /// The members of a set for failovers begin with this in a record.
 const FAILOVERS: &str = "failovers;";

@@ -47,7 +47,7 @@ pub mod address;
 pub mod directory;
 mod error;
 pub mod first_set;
-mod ids;
+pub(crate) mod ids;
 pub mod join;
 mod known;
 mod lists;

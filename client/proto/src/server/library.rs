@@ -7,8 +7,6 @@
 //! older library is incomplete, so its successor takes none of it, and begins with a quarantine. A client tells its
 //! own library's version when it joins, so that a later library can refuse older clients.
 
-use crate::wire::Function;
-
 /// A file as a block, after the names that it shares with later files. The file assigns those without `local`. Its other
 /// names end with the block, because a Lua function may have only 200 at a time.
 macro_rules! block {
@@ -95,18 +93,4 @@ pub struct Library {
 impl Library {
     /// The one of this crate.
     pub const CURRENT: Self = Self { text: LIBRARY, version: LIBRARY_VERSION };
-}
-
-impl Function {
-    /// Its name in the library.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Run => "lh_run",
-            Self::RunOutOfMemory => "lh_run_oom",
-            Self::Batch => "lh_batch",
-            Self::Acquire => "lh_acquire",
-            Self::Release => "lh_release",
-        }
-    }
 }

@@ -28,6 +28,20 @@ pub enum Function {
     Release,
 }
 
+impl Function {
+    /// Its name in the library.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Run => "lh_run",
+            Self::RunOutOfMemory => "lh_run_oom",
+            Self::Batch => "lh_batch",
+            Self::Acquire => "lh_acquire",
+            Self::Release => "lh_release",
+        }
+    }
+}
+
 /// The arguments of a batch, in one buffer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Arguments {

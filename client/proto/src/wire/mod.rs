@@ -18,6 +18,7 @@ use self::arguments::expected_token;
 pub use self::arguments::{Arguments, Function};
 use self::lock_record::{Lock, LockRecord};
 use self::operation::{Action, HandOver, Notification, Operation, Reply};
+use self::space::Space;
 use super::fence::{FencingToken, OwnerId};
 use super::membership::join::{JoinReply, Loss, MemberId, Peer, ProcessId, Quarantine, SetRecord};
 use super::membership::roster::AcceptedRoster;
@@ -160,7 +161,7 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     let mut later_flag = || fields.next().map_or(Ok(false), |field| flag(Some(field)));
     let (is_recalled, is_inherited) = (later_flag()?, later_flag()?);
     let other_sets = fields.next().map(|field| text(Some(field))).transpose()?.unwrap_or_default();
-    let other_sets = other_sets.split(' ').filter_map(crate::Space::parse).collect();
+    let other_sets = other_sets.split(' ').filter_map(Space::parse).collect();
     let last_loss = match fields.next() {
         Some(reason) => Some(Loss { reason: text(Some(reason))?, noticed_ms: unsigned(fields.next())? }),
         None => None,

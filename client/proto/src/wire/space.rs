@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::fence::{ClientId, OwnerId};
-use crate::membership::join::SetId;
+use crate::membership::ids::SetId;
 use crate::name::LeaseName;
 
 /// A namespace in one database. Sets may share a server if they use different spaces.
