@@ -14,6 +14,7 @@ mod revoke;
 mod run;
 mod status;
 mod textfile;
+mod votes;
 
 use std::convert::Infallible;
 use std::error::Error;

@@ -14,6 +14,7 @@ use leasehold::{ClientBuilder, ConfigError};
 
 use crate::endpoints::{Endpoints, word};
 use crate::status::timestamp;
+use crate::votes::{count_votes, each_set, has_majorities, list_problem};
 
 const AT_ONCE: &str = "the set is new, so clients can acquire leases at once";
 const LISTED_TTL_MAX: Duration = Duration::from_millis(LISTED_TTL_MS_MAX as u64);
@@ -381,24 +382,4 @@ fn tell_max_ttl(reports: &[EndpointReport]) {
 
 fn max_ttl(reports: &[EndpointReport]) -> Option<Duration> {
     reports.iter().filter_map(|report| report.max_ttl).max()
-}
-
-fn each_set(reports: &[EndpointReport]) -> impl Iterator<Item = &[EndpointReport]> {
-    reports.chunk_by(|one, next| one.set == next.set)
-}
-
-/// How many members of a set vote, and how many it has.
-fn count_votes(set: &[EndpointReport]) -> (usize, usize) {
-    let members = set.iter().map(|report| report.members.len()).max().unwrap_or_default();
-    (set.iter().filter(|report| report.votes).count(), members)
-}
-
-/// Whether a majority votes in every set.
-pub(crate) fn has_majorities(reports: &[EndpointReport]) -> bool {
-    each_set(reports).map(count_votes).all(|(votes, members)| votes > members / 2)
-}
-
-/// What is wrong with the list of these endpoints, and what to do.
-pub(crate) fn list_problem(reports: &[EndpointReport]) -> Option<&str> {
-    reports.first()?.list_problem.as_deref()
 }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::endpoints::{Endpoints, word};
 use crate::holder::{holder, is_held};
-use crate::members::{has_majorities, list_problem};
+use crate::votes::{has_majorities, list_problem};
 
 /// The exit status for a free lease, like that of `systemctl is-active`.
 const FREE: u8 = 3;
