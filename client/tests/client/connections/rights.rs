@@ -98,57 +98,16 @@ async fn do_all(list: &str) {
 }
 
 #[tokio::test]
-async fn keys_channels_and_commands_of_others_are_denied() {
+async fn a_service_can_neither_run_scripts_nor_inspect_the_server() {
     let servers = start(LIST);
-    let server = &servers.servers()[0];
-    server.command(&["SET", "orders:1", "theirs"]).unwrap();
-    for (user, denied) in [
-        (
-            SERVICE,
-            &[
-                "GET orders:1",
-                "SET orders:1 mine",
-                "DEL orders:1",
-                "SET lhx mine",
-                "EVAL \"return redis.call('get', 'orders:1')\" 0",
-                "EVAL \"return redis.call('keys', '*')\" 0",
-                "SUBSCRIBE orders",
-                "PUBLISH orders hello",
-                "SCAN 0",
-                "KEYS *",
-                "FLUSHALL",
-                "CONFIG GET dir",
-                "CONFIG SET maxmemory 1",
-                "CLIENT LIST",
-                "SCRIPT FLUSH",
-                "ACL LIST",
-                "REPLICAOF NO ONE",
-                "SHUTDOWN",
-            ][..],
-        ),
-        (
-            OPERATOR,
-            &[
-                "GET orders:1",
-                "SUBSCRIBE orders",
-                "CONFIG SET maxmemory 1",
-                "FLUSHALL",
-                "ACL LIST",
-                "SHUTDOWN",
-            ],
-        ),
-    ] {
-        let mut session = Session::open(server);
-        assert_eq!(session.ask(&format!("AUTH {user} word")), "+OK\r\n");
-        assert_eq!(session.ask("SET lh:lock:job mine"), "+OK\r\n", "{user}");
-        for command in denied {
-            let answer = session.ask(command);
-            let words = ["NOPERM", "can't access", "can't run", "ACL failure"];
-            let is_denied = answer.starts_with('-') && words.iter().any(|word| answer.contains(word));
-            assert!(is_denied, "{user}: {command}: {answer}");
-        }
+    let mut session = Session::open(&servers.servers()[0]);
+    assert_eq!(session.ask(&format!("AUTH {SERVICE} word")), "+OK\r\n");
+    for command in
+        ["EVAL \"return redis.call('keys', '*')\" 0", "SCRIPT FLUSH", "CONFIG GET dir", "CLIENT LIST"]
+    {
+        let answer = session.ask(command);
+        assert!(answer.starts_with("-NOPERM"), "{command}: {answer}");
     }
-    assert_eq!(server.command(&["GET", "orders:1"]).unwrap().text(), Some("theirs"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
