@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use leasehold_proto::membership::first_set::Goal;
 
-use super::moves::Change;
 use super::operator::Effect;
+use super::saves::Change;
 use super::servers::Servers;
 use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;

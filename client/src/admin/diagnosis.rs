@@ -13,13 +13,14 @@ use leasehold_proto::wire::operation;
 use leasehold_proto::{ClientId, LeaseName, Operation, OwnerId, Reply, remedy};
 
 use super::finding::{Checkup, Finding, redis_cli, server};
+use super::listed::find_eviction;
 use super::memory::check_memory;
-use super::persistence::check_persistence;
+use super::persistence::{NO_DATA, OUTAGE, find_risk, or_auto_create};
 use super::servers::{Servers, Timed};
 use super::votes::check_votes;
 use super::{AdminError, DECLARED};
 use crate::config::{ClientBuilder, UNVERIFIED};
-use crate::endpoint::{AdminEndpoint, CallError, ClusterNode, ServerFacts, eviction_policy, field};
+use crate::endpoint::{AdminEndpoint, CallError, ClusterNode, ServerFacts, field};
 use crate::system::clock;
 
 /// How far an endpoint's clock may be ahead of this machine's for a trial lease.
@@ -120,14 +121,18 @@ impl Diagnosis {
                 findings.push(Finding::outage(name, "its names get no lease", remedy, &root.reader));
             }
         }
-        findings.extend(nodes.iter().filter_map(find_eviction));
         findings.extend(nodes.iter().filter_map(|node| {
-            let Trouble { problem, remedy, .. } = node.info.as_ref().err()?;
+            let (finding, remedy) = match &node.info {
+                Ok(_) => find_eviction(node).map(|trouble| (trouble.problem.to_string(), trouble.remedy))?,
+                Err(Trouble { problem, remedy, .. }) => {
+                    (format!("it is not known whether it may evict keys: {problem}"), remedy.clone())
+                }
+            };
             Some(Finding {
                 endpoint: Some(node.label.clone()),
                 is_fault: false,
-                finding: format!("it is not known whether it may evict keys: {problem}"),
-                remedy: root.reader.word(&remedy.clone().unwrap_or_else(|| "look at its log".into())),
+                finding,
+                remedy: root.reader.word(&remedy.unwrap_or_else(|| "look at its log".into())),
             })
         }));
         findings
@@ -331,19 +336,6 @@ impl Servers {
     }
 }
 
-/// Finds a node that may evict keys, in a cluster with several sets.
-pub(super) fn find_eviction(node: &ClusterNode) -> Option<Finding> {
-    let policy = eviction_policy(node.info.as_ref().ok()?)?;
-    Some(Finding {
-        endpoint: Some(node.label.clone()),
-        is_fault: false,
-        finding: format!(
-            "it may evict keys (maxmemory-policy {policy}), and with several sets, lost records would often pause grants"
-        ),
-        remedy: "set maxmemory-policy noeviction on every node, or use one set".to_owned(),
-    })
-}
-
 /// Finds a server that would skip its wait if it took another one's address.
 fn find_standby(checkup: &Checkup) -> Option<Finding> {
     let reply = checkup.reply.as_ref().ok()?;
@@ -423,4 +415,16 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
         ));
     }
     findings.extend(check_persistence(checkup, facts));
+}
+
+/// Finds a server that may lose its set.
+fn check_persistence(checkup: &Checkup, facts: &ServerFacts) -> Option<Finding> {
+    let (risk, cure) = find_risk(facts)?;
+    if !checkup.reader.creates_sets {
+        let finding = format!("it {risk}, so it may lose its set. If most servers do, {OUTAGE}");
+        return Some(Finding::advice(checkup, finding, or_auto_create(cure)));
+    }
+    let is_alone = field(&facts.info, "connected_slaves").is_none_or(|count| count == "0");
+    let remedy = format!("{cure}: without data, nothing is granted for 31 s after a restart of all servers");
+    (risk == NO_DATA && is_alone).then(|| Finding::advice(checkup, format!("it {risk}"), remedy))
 }

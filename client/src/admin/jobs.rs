@@ -11,6 +11,7 @@ use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::{JoinReply, JoinRequest, LeaseName, SetId};
 
 use super::finding::{Checkup, Finding};
+use super::runs::JobRun;
 use super::scan::Names;
 use super::servers::Servers;
 use crate::endpoint::{AdminEndpoint, CallError};
@@ -39,6 +40,15 @@ struct Members {
 pub(super) struct Origins(Vec<Members>);
 
 impl Servers {
+    /// The latest run that any endpoint has a record of.
+    pub(super) async fn last_run(&self, name: &LeaseName) -> Option<JobRun> {
+        let key = self.space.run_key(name);
+        let replies =
+            join_all(self.endpoints.iter().map(|endpoint| endpoint.read(key.clone(), self.timeout_ms)));
+        let runs = replies.await.into_iter().filter_map(|reply| JobRun::parse(&reply.ok()??));
+        runs.max_by_key(|run| (run.started, run.end))
+    }
+
     /// How long until a job may start again, if its records have a mark.
     pub(super) async fn next_start(&self, job: &LeaseName) -> Option<Duration> {
         let items = keys_of(&self.space, job).map(Item::read);

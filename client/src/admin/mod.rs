@@ -8,27 +8,48 @@
 //!
 //! They log what an operator should know as warnings of `tracing`: what a change costs, and what a failure has left behind.
 
-mod clocks;
 mod creation;
 mod declaration;
-pub(crate) mod diagnosis;
-pub(crate) mod finding;
 mod first_set;
-mod jobs;
-mod keys;
-pub(crate) mod leases;
-pub(crate) mod lookout;
-pub(crate) mod members;
-mod memory;
-mod moves;
-mod neighbours;
+mod listed;
 pub(crate) mod operator;
 mod persistence;
-pub(crate) mod revocation;
 pub(crate) mod runs;
-mod scan;
+mod saves;
 mod servers;
+
+// Only commands use these, so a service does not compile them.
+#[cfg(feature = "operators")]
+mod clocks;
+#[cfg(feature = "operators")]
+pub(crate) mod diagnosis;
+#[cfg(feature = "operators")]
+pub(crate) mod finding;
+#[cfg(feature = "operators")]
+mod jobs;
+#[cfg(feature = "operators")]
+mod keys;
+#[cfg(feature = "operators")]
+pub(crate) mod leases;
+#[cfg(feature = "operators")]
+pub(crate) mod lookout;
+#[cfg(feature = "operators")]
+mod looks;
+#[cfg(feature = "operators")]
+pub(crate) mod members;
+#[cfg(feature = "operators")]
+mod memory;
+#[cfg(feature = "operators")]
+mod moves;
+#[cfg(feature = "operators")]
+mod neighbours;
+#[cfg(feature = "operators")]
+pub(crate) mod revocation;
+#[cfg(feature = "operators")]
+mod scan;
+#[cfg(feature = "operators")]
 mod spread;
+#[cfg(feature = "operators")]
 mod votes;
 
 use leasehold_proto::advice::{Check, Remedy};
@@ -37,15 +58,16 @@ use leasehold_proto::{NameError, remedy};
 
 pub use self::creation::create_set;
 pub use self::declaration::declare_new;
-use self::finding::Finding;
-use self::leases::{LeaseReport, LeaseStanding};
-use self::members::EndpointReport;
 use self::operator::{Failure, Operator};
-use self::runs::JobRun;
+#[cfg(feature = "operators")]
+use self::{
+    finding::Finding, leases::LeaseReport, leases::LeaseStanding, members::EndpointReport, runs::JobRun,
+};
 use crate::error::{ConfigError, ConnectError, EndpointReasons};
 pub use crate::system::identity::Holder;
 
 /// The state of a server that a killed command or `lh_new` has left without a set.
+#[cfg(feature = "operators")]
 const DECLARED: &str =
     "it is declared new, so it would grant at once, even in the place of a server with valid leases";
 

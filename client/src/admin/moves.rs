@@ -1,7 +1,6 @@
 //! The commands that replace a set. Each ends all leases, and makes the last starts of scheduled jobs unknown.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,18 +8,13 @@ use futures::future::join_all;
 use leasehold_proto::membership::address::{SLOT, is_found, is_same};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
-use leasehold_proto::trouble::Kind;
-use tokio::time::timeout;
 
 use super::neighbours::Neighbours;
 use super::operator::Effect;
+use super::saves::Change;
 use super::servers::{Servers, addresses};
 use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;
-use crate::endpoint::{AdminEndpoint, Saved};
-
-/// After how long a save says that it is still running.
-const LONG_SAVE: Duration = Duration::from_secs(3);
 
 /// What a command costs.
 const MAY_REPEAT: &str = "all leases end, and a scheduled job may be repeated or skipped in its next interval, because its records are not carried over";
@@ -91,9 +85,8 @@ impl Operator {
             () if origins.is_empty() => MAY_REPEAT,
             () => MAY_MISS,
         };
-        let change = Change { price, ..Change::new(self, &servers) };
-        let pause =
-            change.run(command.with_sets(sets).with_old_list(old_list).doubting_empty(doubts_empty)).await?;
+        let command = command.with_sets(sets).with_old_list(old_list).doubting_empty(doubts_empty);
+        let pause = Change::new(self, &servers).run_at(price, command).await?;
         if let Err(note) = origins.carry_to(&targets, pause.is_zero()).await {
             (self.tell)(&note);
         }
@@ -241,50 +234,28 @@ fn after_removal(labels: &BTreeSet<&str>, neighbours: &Neighbours) -> Option<Str
     })
 }
 
-/// One command's change of a set.
-pub(super) struct Change<'a> {
-    tell: fn(&str),
-    servers: &'a Servers,
-    /// Whether the command fails if a server cannot save its data. Otherwise it only tries.
-    must_save: bool,
-    /// What the command costs, unless the members stay. That depends on which records of jobs it goes on to copy.
-    price: &'static str,
-    /// What a failure would leave behind by now.
-    effect: Option<Effect>,
-    /// The notes that were told, because a move saves several times, and may start over.
-    told: BTreeSet<String>,
-    /// The servers of which it was told that they restart empty.
-    unsaved: BTreeSet<String>,
-}
-
-impl<'a> Change<'a> {
-    pub(super) const fn new(operator: Operator, servers: &'a Servers) -> Self {
-        Self {
-            tell: operator.tell,
-            servers,
-            must_save: true,
-            price: MAY_REPEAT,
-            effect: None,
-            told: BTreeSet::new(),
-            unsaved: BTreeSet::new(),
-        }
+impl Change<'_> {
+    pub(super) const fn only_trying_to_save(mut self) -> Self {
+        self.must_save = false;
+        self
     }
 
-    pub(super) fn only_trying_to_save(self) -> Self {
-        Self { must_save: false, ..self }
+    /// Carries out a move that copies no records of jobs. Returns how long no lease is granted.
+    pub(super) async fn run(self, command: SetMove) -> Result<Duration, Failure> {
+        self.run_at(MAY_REPEAT, command).await
     }
 
-    /// Carries out a move. Returns how long no lease is granted.
-    pub(super) async fn run(mut self, command: SetMove) -> Result<Duration, Failure> {
+    /// `price` is what the move costs, unless the members stay. That depends on which records of jobs the command goes on to copy.
+    async fn run_at(mut self, price: &str, command: SetMove) -> Result<Duration, Failure> {
         let reader = &self.servers.reader;
         let mut command = command.doubting_empty(!reader.creates_sets).with_reader(Arc::clone(reader));
-        match self.follow(&mut command).await {
+        match self.follow(price, &mut command).await {
             Ok(()) => Ok(Duration::from_millis(command.quarantine_ms().into())),
             Err(error) => Err(Failure { error, effect: self.effect }),
         }
     }
 
-    async fn follow(&mut self, command: &mut SetMove) -> Result<(), AdminError> {
+    async fn follow(&mut self, price: &str, command: &mut SetMove) -> Result<(), AdminError> {
         // A command that starts over makes another set, which needs its own checks and listed sets.
         let mut begun = None;
         loop {
@@ -295,7 +266,7 @@ impl<'a> Change<'a> {
                         _ => None,
                     });
                     if let Some(record) = record.filter(|record| begun != Some(record.set)) {
-                        self.begin(command, record, calls.iter().map(|(place, _)| *place)).await?;
+                        self.begin(price, command, record, calls.iter().map(|(place, _)| *place)).await?;
                         begun = Some(record.set);
                     }
                     if let Err(error) = self.ask(command, calls).await {
@@ -325,6 +296,7 @@ impl<'a> Change<'a> {
     /// Does all that may still fail without harm, and then says what the move costs.
     async fn begin(
         &mut self,
+        price: &str,
         command: &SetMove,
         record: &SetRecord,
         answering: impl Iterator<Item = usize>,
@@ -346,7 +318,7 @@ impl<'a> Change<'a> {
                 "clients get no leases until they have the new list, because the old members are no majority of the new set",
             );
         }
-        let price = if command.keeps_starts() { MAY_SKIP } else { self.price };
+        let price = if command.keeps_starts() { MAY_SKIP } else { price };
         self.tell_once(&format!("{price}; if this command is interrupted, run it again"));
         self.effect = Some(Effect::Halfway);
         Ok(())
@@ -391,65 +363,6 @@ impl<'a> Change<'a> {
                 Err(MoveError::Changed { endpoint: members.endpoints[place].label().into() }.into())
             }
             None => Ok(()),
-        }
-    }
-
-    /// Makes so many of the first endpoints save their data, and only tells of a failure.
-    pub(super) async fn try_to_save(&mut self, endpoints: usize) {
-        self.must_save = false;
-        drop(self.save(&Vec::from_iter(0..endpoints)).await);
-    }
-
-    /// Makes these endpoints save their data, side by side: nothing is granted meanwhile.
-    async fn save(&mut self, places: &[usize]) -> Result<(), AdminError> {
-        let (servers, tell) = (self.servers, self.tell);
-        let save = async |endpoint: &Arc<dyn AdminEndpoint>| {
-            let mut saving = pin!(endpoint.save(servers.timeout_ms));
-            if let Ok(outcome) = timeout(LONG_SAVE, &mut saving).await {
-                return outcome;
-            }
-            tell(&format!("waiting until the disk and the replicas of {} have its data", endpoint.label()));
-            saving.await
-        };
-        let endpoints = places.iter().map(|&place| &servers.endpoints[place]);
-        let (mut failure, mut unsaved) = (None, Vec::new());
-        for (endpoint, outcome) in endpoints.clone().zip(join_all(endpoints.map(save)).await) {
-            let label = endpoint.label();
-            let note = match outcome {
-                Ok(Saved::AsConfigured) => continue,
-                Ok(Saved::Nothing) => {
-                    unsaved.push(label);
-                    continue;
-                }
-                Ok(Saved::InDoubt) => format!(
-                    "{label} has saved a snapshot, because an older one may hold the old set. A restart loads it, with any keys \
-                     that were deleted since; if the server is meant to restart empty, delete that file"
-                ),
-                Err(error) if self.must_save => {
-                    if error.trouble().kind == Kind::RefusesWrites {
-                        self.effect.get_or_insert(Effect::Unsaved);
-                    }
-                    failure.get_or_insert_with(|| servers.failed(endpoint, &error));
-                    continue;
-                }
-                Err(error) => format!("the data of {label} was not saved: {error}"),
-            };
-            self.tell_once(&note);
-        }
-        unsaved.retain(|label| self.unsaved.insert((*label).to_owned()));
-        if !unsaved.is_empty() {
-            (self.tell)(&format!(
-                "{} saved nothing, and must restart empty. If an append-only file was switched off there at run time, delete it: a \
-                 restart would bring an earlier set back, which can give two holders",
-                unsaved.join(", ")
-            ));
-        }
-        failure.map_or(Ok(()), Err)
-    }
-
-    fn tell_once(&mut self, note: &str) {
-        if self.told.insert(note.to_owned()) {
-            (self.tell)(note);
         }
     }
 }

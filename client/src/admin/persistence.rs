@@ -4,15 +4,14 @@ use futures::future::join_all;
 use leasehold_proto::advice::{Remedy, Setting};
 use leasehold_proto::remedy;
 
-use super::finding::{Checkup, Finding};
 use super::servers::Servers;
 use crate::endpoint::{ServerFacts, eviction_policy, field};
 
-const NO_DATA: &str = "keeps no data on disk";
-const OUTAGE: &str = "nobody gets a lease until a person acts";
+pub(super) const NO_DATA: &str = "keeps no data on disk";
+pub(super) const OUTAGE: &str = "nobody gets a lease until a person acts";
 
 /// Why a restart may take the set away from a server, and what prevents that.
-fn find_risk(facts: &ServerFacts) -> Option<(&'static str, &'static str)> {
+pub(super) fn find_risk(facts: &ServerFacts) -> Option<(&'static str, &'static str)> {
     const SAVE: &str = "set `appendonly yes` in its configuration file";
     match facts.save.as_deref().filter(|_| field(&facts.info, "aof_enabled") == Some("0")) {
         Some("") => Some((NO_DATA, SAVE)),
@@ -24,24 +23,12 @@ fn find_risk(facts: &ServerFacts) -> Option<(&'static str, &'static str)> {
     }
 }
 
-fn remedy(cure: &str) -> Remedy {
+pub(super) fn or_auto_create(cure: &str) -> Remedy {
     remedy![
         format!("{cure}. If you cannot, give every client "),
         Setting::AutoCreate,
         ", with which a wrong list of servers makes a second set"
     ]
-}
-
-/// What a diagnosis says of one server.
-pub(super) fn check_persistence(checkup: &Checkup, facts: &ServerFacts) -> Option<Finding> {
-    let (risk, cure) = find_risk(facts)?;
-    if !checkup.reader.creates_sets {
-        let finding = format!("it {risk}, so it may lose its set. If most servers do, {OUTAGE}");
-        return Some(Finding::advice(checkup, finding, remedy(cure)));
-    }
-    let is_alone = field(&facts.info, "connected_slaves").is_none_or(|count| count == "0");
-    let remedy = format!("{cure}: without data, nothing is granted for 31 s after a restart of all servers");
-    (risk == NO_DATA && is_alone).then(|| Finding::advice(checkup, format!("it {risk}"), remedy))
 }
 
 impl Servers {
@@ -63,6 +50,6 @@ impl Servers {
         let risks = Vec::from_iter(risks);
         let (label, (risk, cure)) = risks.first().filter(|_| risks.len() > self.endpoints.len() / 2)?;
         let warning = format!("warning: the servers may lose this set, and then {OUTAGE}. {label} {risk}: ");
-        Some(self.reader.word(&remedy![warning, remedy(cure)]))
+        Some(self.reader.word(&remedy![warning, or_auto_create(cure)]))
     }
 }

@@ -2,10 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use futures::future::join_all;
 use leasehold_proto::{FencingToken, LeaseName};
 
-use super::servers::Servers;
 use crate::system::identity::Holder;
 use crate::{Client, EndpointState};
 
@@ -27,7 +25,7 @@ pub struct JobRun {
 impl JobRun {
     /// Parses `STARTED_US ENDED_US STATUS HOST PROCESS APPLICATION`. `ENDED_US` is 0 until the job ends, and
     /// `STATUS` is then 1 if an end is to follow.
-    fn parse(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.splitn(4, ' ');
         let mut number = || parts.next()?.parse::<u64>().ok();
         let (started_us, ended_us, status) = (number()?, number()?, number()?);
@@ -77,35 +75,4 @@ pub async fn failed_run(client: &Client, job: &str, token: FencingToken) -> Opti
     let has_failed =
         run.end.map_or_else(|| run.awaits_end && copies >= set.majority(), |(_, status)| status != 0);
     has_failed.then_some(run)
-}
-
-/// About the most records that [`Servers::forget_runs`] removes. Each takes a round trip.
-const FORGOTTEN_MAX: usize = 10_000;
-
-impl Servers {
-    /// The latest run that any endpoint has a record of.
-    pub(super) async fn last_run(&self, name: &LeaseName) -> Option<JobRun> {
-        let key = self.space.run_key(name);
-        let replies =
-            join_all(self.endpoints.iter().map(|endpoint| endpoint.read(key.clone(), self.timeout_ms)));
-        let runs = replies.await.into_iter().filter_map(|reply| JobRun::parse(&reply.ok()??));
-        runs.max_by_key(|run| (run.started, run.end))
-    }
-
-    /// Lets the records of all jobs' last runs expire, as far as this user may. No start depends on them.
-    pub(super) async fn forget_runs(&self) {
-        let forget = async |endpoint| {
-            let found = self.names_on(endpoint, &[self.space.run_prefix()], FORGOTTEN_MAX).await;
-            for name in found.unwrap_or_default().0 {
-                if endpoint
-                    .write(self.space.run_key(&name), "-".to_owned(), 1, self.timeout_ms)
-                    .await
-                    .is_err()
-                {
-                    break;
-                }
-            }
-        };
-        join_all(self.endpoints.iter().map(forget)).await;
-    }
 }

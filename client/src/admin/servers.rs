@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use leasehold_proto::advice::Reader;
-use leasehold_proto::membership::directory::{SetList, set_of};
+use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetRecord};
 use leasehold_proto::membership::{Membership, NextStep};
 use leasehold_proto::trouble::Trouble;
-use leasehold_proto::{EndpointId, LeaseName, Moment, Space};
+use leasehold_proto::{EndpointId, Moment, Space};
 use tokio::time::{Instant, timeout_at};
 
 use super::AdminError;
@@ -28,6 +28,7 @@ const RESTORE_STEPS_MAX: usize = 16;
 
 /// The endpoints that an operator's command talks to.
 #[derive(Clone)]
+#[cfg_attr(not(feature = "operators"), allow(dead_code, reason = "the creation of a set needs only a part"))]
 pub(super) struct Servers {
     pub(super) endpoints: Vec<Arc<dyn AdminEndpoint>>,
     /// It has no URLs for endpoints in memory.
@@ -52,6 +53,7 @@ pub(super) struct Servers {
 pub(super) type Timed = (Moment, Result<JoinReply, CallError>, Moment);
 
 /// A set, and its endpoints' replies to a look.
+#[cfg(feature = "operators")]
 pub(super) struct Seen {
     pub(super) servers: Servers,
     pub(super) replies: Vec<Result<JoinReply, CallError>>,
@@ -60,21 +62,10 @@ pub(super) struct Seen {
 }
 
 /// A URL's set, and those that it lists.
+#[cfg(feature = "operators")]
 pub(super) struct Sets {
     pub(super) root: Seen,
     pub(super) listed: Vec<Seen>,
-}
-
-impl Sets {
-    /// The set that grants a name.
-    pub(super) fn route(&self, name: &LeaseName) -> &Seen {
-        set_of(name, &self.listed).unwrap_or(&self.root)
-    }
-
-    /// The sets that grant leases.
-    pub(super) fn granting(&self) -> &[Seen] {
-        if self.listed.is_empty() { std::slice::from_ref(&self.root) } else { &self.listed }
-    }
 }
 
 impl Servers {
@@ -102,53 +93,6 @@ impl Servers {
         let sets = (1..).zip(self.endpoints[0].connect_listed(list));
         let any = Self { ttl_ms_max: list.ttl_ms(), list: Some(list.clone()), ..self.clone() };
         sets.map(|(number, endpoints)| Self { endpoints, number: Some(number), ..any.clone() }).collect()
-    }
-
-    /// Connects to each set that the endpoints with these replies list. Empty unless they are a directory.
-    pub(super) fn listed<'a>(
-        &self,
-        replies: impl Iterator<Item = &'a Result<JoinReply, CallError>> + Clone,
-    ) -> Vec<Self> {
-        self.list_in(replies).map(|list| self.of_list(&list)).unwrap_or_default()
-    }
-
-    /// The list of sets that the endpoints with these replies have, if they are a directory.
-    pub(super) fn list_in<'a>(
-        &self,
-        replies: impl Iterator<Item = &'a Result<JoinReply, CallError>> + Clone,
-    ) -> Option<Arc<SetList>> {
-        let membership = self.membership_after(replies.clone().map(|reply| reply.as_ref().ok()));
-        // During a move, no set votes.
-        let record = membership.set().or_else(|| replies.flatten().find_map(|reply| reply.record.as_ref()));
-        record?.list.clone()
-    }
-
-    /// Looks at these endpoints, and then at each set that they list.
-    pub(super) async fn look_at_sets(self) -> Sets {
-        let root = self.look().await;
-        Sets {
-            listed: join_all(root.servers.listed(root.replies.iter()).into_iter().map(Self::look)).await,
-            root,
-        }
-    }
-
-    pub(super) async fn look(self) -> Seen {
-        let looks =
-            join_all(self.endpoints.iter().map(|endpoint| self.ask_timed(endpoint, &JoinRequest::Look)))
-                .await;
-        self.after_looks(looks)
-    }
-
-    /// What these looks tell, one at each endpoint.
-    pub(super) fn after_looks(self, looks: Vec<Timed>) -> Seen {
-        let mut membership = self.membership();
-        membership.handle_wall_clock(self.clock.now(), clock::wall_us());
-        for (id, (sent, reply, received)) in membership.quorum().ids().zip(&looks) {
-            if let Ok(reply) = reply {
-                membership.handle_join(*sent, *received, id, JoinRequest::Look, reply.clone());
-            }
-        }
-        Seen { replies: looks.into_iter().map(|(_, reply, _)| reply).collect(), membership, servers: self }
     }
 
     pub(super) async fn ask_all(&self, request: &JoinRequest) -> Vec<Result<JoinReply, CallError>> {
@@ -190,20 +134,6 @@ impl Servers {
             .for_failovers(self.failovers)
             .listed_in(self.list.clone())
             .with_reader(Arc::clone(&self.reader))
-    }
-
-    /// What that client knows after a look at each endpoint. `None` is no reply.
-    pub(super) fn membership_after<'a>(
-        &self,
-        replies: impl Iterator<Item = Option<&'a JoinReply>>,
-    ) -> Membership {
-        let (mut membership, now) = (self.membership(), self.clock.now());
-        for (id, reply) in membership.quorum().ids().zip(replies) {
-            if let Some(reply) = reply {
-                membership.handle_join(now, now, id, JoinRequest::Look, reply.clone());
-            }
-        }
-        membership
     }
 
     /// Restores members of an existing set, as clients do: returns the membership of a server that lost its

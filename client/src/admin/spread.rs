@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::join_all;
 use leasehold_proto::advice::{Action, Remedy};
 use leasehold_proto::membership::address::SLOT;
 use leasehold_proto::membership::directory::{SETS_LEN_MAX, SetList};
@@ -13,15 +13,15 @@ use leasehold_proto::membership::join::{JoinRequest, SetId};
 use leasehold_proto::membership::set_move::SetMove;
 use leasehold_proto::remedy;
 
-use super::diagnosis::find_eviction;
-use super::moves::Change;
+use super::listed::{MEMBERS, deal, doubt, find_eviction};
+use super::saves::Change;
 use super::servers::Servers;
-use super::{AdminError, Failure, Finding, Operator};
+use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;
 use crate::endpoint::ClusterNode;
 
-/// The members of a listed set. Each has its own primary.
-const MEMBERS: usize = 3;
+/// About the most records that [`Servers::forget_runs`] removes. Each takes a round trip.
+const FORGOTTEN_MAX: usize = 10_000;
 
 impl Operator {
     /// Spreads the names over this many sets in a Redis Cluster, each on three primaries of its own. Clients need no setting
@@ -70,22 +70,21 @@ impl Operator {
 }
 
 impl Servers {
-    /// The hash tags of each set's members. One set needs no list.
-    pub(super) async fn choose_sets(&self, count: usize) -> Result<Vec<[u32; MEMBERS]>, AdminError> {
-        let nodes = self.endpoints[0].survey().await;
-        let problem = match nodes.iter().find_map(find_eviction) {
-            _ if nodes.is_empty() => {
-                "only a Redis Cluster can have several sets; name it with redis-cluster://HOST:PORT"
-                    .to_owned()
+    /// Lets the records of all jobs' last runs expire, as far as this user may. No start depends on them.
+    async fn forget_runs(&self) {
+        let forget = async |endpoint| {
+            let found = self.names_on(endpoint, &[self.space.run_prefix()], FORGOTTEN_MAX).await;
+            for name in found.unwrap_or_default().0 {
+                if endpoint
+                    .write(self.space.run_key(&name), "-".to_owned(), 1, self.timeout_ms)
+                    .await
+                    .is_err()
+                {
+                    break;
+                }
             }
-            _ if !(1..=SETS_LEN_MAX).contains(&count) => format!("the number of sets is 1 to {SETS_LEN_MAX}"),
-            _ if count == 1 => return Ok(Vec::new()),
-            Some(Finding { endpoint, finding, remedy, .. }) => {
-                format!("node {}: {finding}; {remedy}", endpoint.unwrap_or_default())
-            }
-            None => return deal(&nodes, count),
         };
-        Err(AdminError::Sets { problem })
+        join_all(self.endpoints.iter().map(forget)).await;
     }
 
     /// Chooses as many sets as `old` lists, or fewer: a move must also work after primaries were lost. Tells of fewer.
@@ -144,100 +143,5 @@ impl Servers {
     pub(super) fn spread_within(&self, nodes: &[ClusterNode], sets: usize) -> Action {
         let running = nodes.iter().filter(|node| node.tag.is_some() && node.info.is_ok()).count();
         Action::Spread { sets: sets.min(running / MEMBERS).max(1), ttl_ms: self.ttl_ms_max }
-    }
-
-    /// Creates the sets of a list that no directory has yet. A new set needs all its members, so a fault that the present
-    /// sets survive would otherwise stop grants.
-    ///
-    /// They are not declared new, so the last start of each scheduled job is unknown there.
-    pub(super) async fn create_listed(&self, list: &SetList) -> Result<(), AdminError> {
-        let create = async |set: Self| {
-            let name = format!("the new set {}", set.number.unwrap_or_default());
-            let failed = |failure: Failure| format!("{name} could not be made: {}", failure.error);
-            set.create_set(true).await.map_err(|failure| AdminError::Sets { problem: failed(failure) })
-        };
-        try_join_all(self.of_list(list).into_iter().map(create)).await.map(drop)
-    }
-
-    /// A directory writes no locks, so it looks new after a loss of data, while its sets have valid leases.
-    pub(super) async fn check_never_spread(&self, sets: usize, tell: fn(&str)) -> Result<(), AdminError> {
-        let nodes = self.endpoints[0].survey().await;
-        let silent = describe(nodes.iter().filter(|node| node.info.is_err()));
-        let trace = match nodes.iter().find(|node| node.has_listed_set.found) {
-            Some(node) => format!(
-                "this namespace is not new: {} has one of its sets, whose leases may be valid",
-                node.label
-            ),
-            // Any list has that many members outside its directory.
-            None if silent.len() >= MEMBERS => {
-                format!("other primaries may have sets of this namespace: {}", silent.join("; "))
-            }
-            None => {
-                doubt(&nodes).iter().for_each(|doubt| tell(doubt));
-                return Ok(());
-            }
-        };
-        let spread = self.reader.word(&Action::Spread { sets, ttl_ms: self.ttl_ms_max }.into());
-        Err(AdminError::Sets { problem: format!("{trace}. Instead, {spread}, and wait 31 s") })
-    }
-}
-
-/// Deals the primaries that accept writes out to the sets. Those of one host, or of one subnet, go to different sets if they can.
-fn deal(nodes: &[ClusterNode], count: usize) -> Result<Vec<[u32; MEMBERS]>, AdminError> {
-    let fit = nodes.iter().filter(|node| node.is_fit());
-    let mut primaries: Vec<_> =
-        fit.filter_map(|node| Some((node.label.rsplit_once(':')?.0, node.tag?))).collect();
-    primaries.sort_by_key(|&(host, _)| host);
-    let (found, needed) = (primaries.len(), count * MEMBERS);
-    if found < needed {
-        let others: String = describe(nodes.iter()).iter().flat_map(|node| ["; ", node]).collect();
-        let problem = format!(
-            "{count} sets need {needed} primaries with slots, and {found} accept writes{others}. Add some, or use --sets {}",
-            (found / MEMBERS).max(1)
-        );
-        return Err(AdminError::Sets { problem });
-    }
-    Ok((0..count)
-        .map(|set| std::array::from_fn(|member| primaries[set + member * found / MEMBERS].1))
-        .collect())
-}
-
-/// Says that a primary may have a listed set that was not found, and why.
-fn doubt(nodes: &[ClusterNode]) -> Option<String> {
-    let (node, gap) = nodes.iter().find_map(|node| Some((node, node.has_listed_set.gap.as_ref()?)))?;
-    Some(format!(
-        "the search for earlier sets of this namespace is incomplete: {}: {}",
-        node.label, gap.problem
-    ))
-}
-
-/// Each of these primaries that does not answer or refuses writes, and why.
-fn describe<'a>(nodes: impl Iterator<Item = &'a ClusterNode>) -> Vec<String> {
-    let describe = |node: &ClusterNode| {
-        let trouble = node.info.as_ref().err().or(node.refusal.as_ref())?;
-        Some(format!("{}: {}", node.label, trouble.problem))
-    };
-    nodes.filter(|node| node.tag.is_some()).filter_map(describe).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::endpoint::search::Search;
-
-    #[test]
-    fn each_set_gets_primaries_of_its_own_on_three_hosts() {
-        for (primaries, count) in [(6, 2), (9, 3), (12, 2), (12, 4)] {
-            let node = |tag: u32| ClusterNode {
-                label: format!("host{}:{tag}", tag % 3),
-                tag: Some(tag),
-                info: Ok(String::new()),
-                refusal: None,
-                has_listed_set: Search::default(),
-            };
-            let sets = deal(&(0..primaries).map(node).collect::<Vec<_>>(), count).unwrap();
-            assert!(sets.iter().all(|tags| tags.map(|tag| tag % 3) == [0, 1, 2]), "{sets:?}");
-            assert_eq!(std::collections::BTreeSet::from_iter(sets.concat()).len(), 3 * count);
-        }
     }
 }

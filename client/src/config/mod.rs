@@ -348,6 +348,7 @@ impl ClientBuilder {
     }
 
     /// The same settings for other servers, with the first endpoint's user and password.
+    #[cfg(feature = "operators")]
     pub(crate) fn beside<'a>(&self, urls: impl Iterator<Item = &'a str>) -> Self {
         let in_url = self.addresses().ok().and_then(|addresses| addresses.into_iter().next()?.login);
         Self { login: in_url.or_else(|| self.login.clone()), ..self.clone().endpoints(urls) }

@@ -11,6 +11,7 @@ use super::search::{Page, Search};
 use super::{CallError, Endpoint};
 
 /// A server that an operator inspects and maintains. No vote passes through these methods.
+#[cfg_attr(not(feature = "operators"), allow(dead_code, reason = "the creation of a set needs only a part"))]
 pub(crate) trait AdminEndpoint: Endpoint {
     /// The name that one of the space's keys has on the server. Other methods convert keys themselves.
     fn stored_key(&self, key: &str) -> String {
@@ -89,6 +90,7 @@ pub(crate) enum Saved {
 
 /// Where a scan looks for keys.
 #[derive(Clone, Copy)]
+#[cfg_attr(not(feature = "operators"), allow(dead_code, reason = "only commands scan"))]
 pub(crate) enum KeySource {
     Data,
     /// The same, whatever the prefix is: the keys of any namespace that a diagnosis needs, as they are stored, and some others.
@@ -99,6 +101,7 @@ pub(crate) enum KeySource {
 
 /// What a server reports about itself.
 #[derive(Clone, Debug)]
+#[cfg_attr(not(feature = "operators"), allow(dead_code, reason = "the creation of a set needs only a part"))]
 pub(crate) struct ServerFacts {
     /// The reply to `INFO`.
     pub(crate) info: String,

@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, watch};
 pub(crate) use self::admin::{AdminEndpoint, Candidates, ClusterNode, KeySource, Saved, ServerFacts, Spaces};
 
 /// The most names in one call to [`Endpoint::show`].
+#[cfg(feature = "operators")]
 pub(crate) const NAMES_LEN_MAX: usize = 256;
 
 /// How much longer than its timeout a call may take. After a pause of this process, this lets connections

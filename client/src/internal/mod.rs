@@ -30,15 +30,18 @@ use crate::{AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, Le
 
 /// The work of the command `leasehold`, and the public part of [`crate::admin`].
 pub mod admin {
-    pub use crate::admin::diagnosis::{Diagnosis, diagnose};
-    pub use crate::admin::finding::Finding;
-    pub use crate::admin::leases::{LeaseReport, LeaseStanding, Status, status};
-    pub use crate::admin::lookout::Lookout;
-    pub use crate::admin::members::{EndpointReport, members};
     pub use crate::admin::operator::{Failure, Operator};
-    pub use crate::admin::revocation::{Revoked, revoke};
     pub use crate::admin::runs::{JobRun, failed_run};
     pub use crate::admin::{AdminError, Holder, create_set, declare_new};
+    #[cfg(feature = "operators")]
+    pub use crate::admin::{
+        diagnosis::{Diagnosis, diagnose},
+        finding::Finding,
+        leases::{LeaseReport, LeaseStanding, Status, status},
+        lookout::Lookout,
+        members::{EndpointReport, members},
+        revocation::{Revoked, revoke},
+    };
 }
 
 /// The parsers of servers' replies, and a bare connection.
