@@ -43,7 +43,7 @@ pub(crate) enum MembersCommand {
     /// loaded a snapshot from a time when it had replicas, or from the hour after `redis-cli --rdb`.
     ///
     /// The command refuses if a server has a set, or if a running client has known one there. If it is killed, a server
-    /// may still count as new, which `doctor` reports. Restart that server.
+    /// may still count as new, which `doctor` reports with a remedy.
     New(FirstSet),
     /// Spread the names over several sets in a Redis Cluster, or go back to one
     ///
@@ -106,14 +106,15 @@ pub(crate) enum MembersCommand {
         to: Vec<String>,
         /// A member of the old set that will never answer again, as `members show` prints it
         ///
-        /// Delete its data before you switch it on again: it would still vote in the old set. Also name
+        /// It would still vote in the old set, so follow "Retire a server" in docs/maintain.md before you use it again. Also name
         /// the members whose servers were replaced by empty ones, if they are a majority.
         #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
         gone: Vec<String>,
     },
-    /// Make these endpoints leave their set; use it only when `doctor` prints it
+    /// Make these endpoints leave their set; use it only when `doctor` prints it, or to retire a server
     ///
-    /// To do without members that are gone for good, use `members move --gone`, which checks the others.
+    /// To do without members that are gone for good, use `members move --gone`, which checks the others. This command
+    /// keeps all other data of the servers. It also ends a declaration by `members new`.
     ///
     /// A single endpoint with a copy of another one's data gives up that endpoint's place, and clients restore its own.
     /// Otherwise all leases end, the endpoints need a new set, and a scheduled job may be repeated or skipped. If a member
@@ -318,7 +319,8 @@ async fn forget(endpoints: &Endpoints) -> Result<(), Failure> {
         say!(
             "the endpoints forgot their set. If a majority remains, a client restores these; if fewer do, see {doctor}"
         );
-        say!("if none remains, {}", word(&Action::CreateSet { failovers }.into()));
+        say!("a spare or a retired server needs no set: create none there");
+        say!("if the clients' own set is gone, {}", word(&Action::CreateSet { failovers }.into()));
         if let Some(spread) = spread {
             say!("that set grants all names, until you {spread}");
         }

@@ -10,6 +10,8 @@ mod manual;
 mod printed;
 mod production;
 mod scene;
+#[path = "../support/mod.rs"]
+mod support;
 mod upkeep;
 
 use std::path::{Path, PathBuf};
@@ -17,6 +19,7 @@ use std::thread;
 
 use leasehold::internal::advice::Action;
 use scene::{ROOT, Verdict};
+use support::Told as _;
 
 /// A case's name, the case, and the harm that it must show. That is empty unless the case breaks a stated condition.
 type Case = (&'static str, fn() -> Verdict, &'static str);
@@ -33,7 +36,7 @@ cases! {
     printed::new_namespaces_beside_a_used_one,
     printed::a_new_namespace_on_a_server_with_a_replica,
     printed::a_spare_whose_declaration_failed_takes_over,
-    printed::a_declared_spare_is_restarted_and_takes_over [Action::RestartSpare],
+    printed::a_declared_spare_forgets_that_and_takes_over,
     printed::a_promoted_cache_without_a_record_is_declared_new,
     printed::a_server_gets_a_replica [Action::AllowFailovers],
     printed::a_replica_is_detached [Action::DetachReplica],
@@ -48,6 +51,7 @@ cases! {
     upkeep::an_old_library_is_upgraded [Action::UpgradeLibrary],
     upkeep::a_missing_library_is_loaded [Action::LoadLibrary(_)],
     upkeep::caches_stop_evicting [Action::StopEvicting],
+    upkeep::a_server_with_snapshots_starts_appending [Action::StartAppending(_)],
     upkeep::a_full_server_gets_more_memory [Action::Configure(..)],
     upkeep::a_server_that_could_not_write_rewrites_its_file [Action::RewriteFile(_)],
     upkeep::a_foreign_key_is_moved_away [Action::MoveKeyAway { .. }],
@@ -68,7 +72,8 @@ cases! {
     production::those_servers_are_called_gone_while_they_run => "two holders",
     production::a_forgotten_client_with_the_setting_founds_no_rival,
     production::a_forgotten_client_without_the_setting_founds_no_rival,
-    production::the_original_takes_over_from_its_standby,
+    production::the_original_takes_over_from_its_standby [Action::Retire],
+    production::a_gone_member_is_retired_and_used_again,
     manual::servers_restart_one_after_the_other,
     manual::servers_without_persistence_restart_one_after_the_other,
     manual::an_empty_server_replaces_a_member [Action::RestartEmpty],
@@ -103,6 +108,19 @@ fn only_an_action_names_a_command_that_changes_a_set() {
     }
     // That is the function library's own text, which no reader gets.
     assert_eq!(found, [Path::new("client/proto/src/server/inspection.rs")]);
+}
+
+/// Any server may hold an application's keys.
+#[test]
+fn no_page_advises_to_delete_a_servers_data() {
+    for page in Path::new(ROOT).join("docs").read_dir().unwrap() {
+        let text = std::fs::read_to_string(page.unwrap().path()).unwrap().to_lowercase();
+        for wipe in
+            ["delete its data", "delete their data", "'s data first", "flush it", "flushall\n", "flushdb\n"]
+        {
+            text.as_str().lacks(wipe);
+        }
+    }
 }
 
 /// Each case waits for quarantines, so all run side by side. `LEASEHOLD_TEST_CASE` selects those whose names contain it.

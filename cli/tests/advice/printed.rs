@@ -7,6 +7,7 @@ use leasehold_test_servers::{
 };
 
 use crate::scene::{NEW, Scene, Verdict, command};
+use crate::support::{Shell, Told as _};
 
 pub(crate) fn options() -> ServerOptions {
     ServerOptions::default().setting("repl-diskless-sync-delay", "0")
@@ -20,6 +21,24 @@ pub(crate) fn start(options: ServerOptions) -> Server {
     Server::start(options).unwrap()
 }
 
+/// Gives a server the keys of an application.
+pub(crate) fn share(server: &Server) {
+    server.command(&["EVAL", "for n = 1, 100 do redis.call('SET', 'order:' .. n, 'paid') end", "0"]).unwrap();
+}
+
+#[track_caller]
+pub(crate) fn assert_spared(server: &Server) {
+    assert_eq!(server.ask("KEYS order:*").unwrap().matches("order:").count(), 100, "the application's keys");
+}
+
+/// Follows the manual's recipe. The server must keep an application's keys, and have no set, also after a restart.
+pub(crate) fn retire(server: &mut Server, scene: &mut Scene) {
+    scene.follow("docs/maintain.md", "## Retire a server", &[0, 0, 0, server.port()], &[]);
+    server.restart(Data::Keep).unwrap();
+    Shell::new(server.url()).fails("members show").has("belongs to no set");
+    assert_spared(server);
+}
+
 /// Three servers whose set is in use.
 pub(crate) fn three(options: ServerOptions) -> (RedisServers, Scene) {
     let servers = RedisServers::start_with(options).unwrap();
@@ -30,7 +49,7 @@ pub(crate) fn three(options: ServerOptions) -> (RedisServers, Scene) {
 /// One server in use, behind an address that another can take.
 pub(crate) struct Only {
     pub(crate) server: Server,
-    address: Proxy,
+    pub(crate) address: Proxy,
 }
 
 impl Only {
@@ -86,13 +105,16 @@ pub(crate) fn a_new_namespace_on_a_server_with_a_replica() -> Verdict {
     scene.end(&server.url())
 }
 
-pub(crate) fn a_declared_spare_is_restarted_and_takes_over() -> Verdict {
+pub(crate) fn a_declared_spare_forgets_that_and_takes_over() -> Verdict {
     let (mut only, mut scene) = Only::begin(start(options()), NEW);
-    let mut spare = start(options());
+    let spare = start(options());
+    share(&spare);
     scene.ask("doctor", &spare.url());
     spare.ask("FCALL lh_new 0").unwrap();
-    assert!(scene.ask("doctor", &spare.url()).contains("if it is a spare, restart it"));
-    spare.restart(Data::Keep).unwrap();
+    let told = scene.ask("doctor", &spare.url()).has("it is declared new").lacks("restart it");
+    scene.paste(&told, "members forget");
+    scene.ask("doctor", &spare.url()).lacks("it is declared new");
+    assert_spared(&spare);
     only.give_way(spare.port(), || {});
     scene.read("docs/maintain.md", "## A standby for your only server");
     scene.end(&only.url())
@@ -126,10 +148,12 @@ pub(crate) fn a_server_gets_a_replica() -> Verdict {
 
 pub(crate) fn a_replica_is_detached() -> Verdict {
     let (servers, mut scene) = three(options());
-    let (urls, replica) = (scene.urls.clone(), start(options()));
+    let (urls, mut replica) = (scene.urls.clone(), start(options().setting("save", "3600 1")));
+    share(&servers.servers()[0]);
     replica.follow(&servers.servers()[0]).unwrap();
-    assert!(scene.ask("doctor", &urls).contains("REPLICAOF NO ONE on the replica"));
+    scene.ask("doctor", &urls).has("REPLICAOF NO ONE on the replica").has("Retire a server");
     replica.ask("REPLICAOF NO ONE").unwrap();
+    retire(&mut replica, &mut scene);
     scene.shell(&format!("leasehold doctor --wait --endpoints {urls}"), &[]);
     scene.end(&urls)
 }
@@ -216,9 +240,14 @@ pub(crate) fn a_copy_is_listed_beside_its_original() -> Verdict {
 
 pub(crate) fn a_copy_of_the_only_server_is_listed_beside_it() -> Verdict {
     let server = start(lasting());
-    let (mut scene, copy) = (Scene::begin(&server.url(), NEW), server.copy().unwrap());
+    share(&server);
+    let (mut scene, mut copy) = (Scene::begin(&server.url(), NEW), server.copy().unwrap());
     let told = scene.ask("doctor", &[server.url(), copy.url()].join(","));
-    assert!(told.contains("switch the other off") && !told.contains("members forget"), "{told}");
-    drop(copy);
+    told.has("switch the other off")
+        .has("Retire a server")
+        .lacks("members forget")
+        .lacks("that one's replica");
+    retire(&mut copy, &mut scene);
+    assert!(scene.is_held());
     scene.end(&server.url())
 }

@@ -2,8 +2,9 @@
 
 use leasehold_test_servers::{Data, Proxy, RedisServers, Server};
 
-use crate::printed::{Only, lasting, start};
+use crate::printed::{Only, assert_spared, lasting, retire, share, start};
 use crate::scene::{CREATE, NEW, Scene, Verdict};
+use crate::support::Told as _;
 
 const RUNBOOKS: &str = "docs/runbooks.md";
 const NO_SET: &str = "## No set";
@@ -150,12 +151,31 @@ pub(crate) fn a_forgotten_client_without_the_setting_founds_no_rival() -> Verdic
 
 /// The scene begins on the standby. The original has a set of its own, with a shorter quarantine than the scene's leases last.
 pub(crate) fn the_original_takes_over_from_its_standby() -> Verdict {
-    let mut original = start(lasting());
+    let original = start(lasting());
     let (mut standby, mut scene) = Only::begin(start(lasting()), CREATE);
     scene.ask("members new --max-ttl 1", &original.url());
     scene.read(MAINTAIN, "## A standby for your only server");
-    original.restart(Data::Discard).unwrap();
+    share(&original);
+    // No restart follows, so only the recipe can begin the quarantine.
+    scene.follow(MAINTAIN, "## Retire a server", &[0, 0, 0, original.port()], &[]);
     standby.give_way(original.port(), || {});
-    scene.shell(&format!("leasehold {CREATE} --endpoints {}", standby.url()), &[]);
+    scene.shell(&format!("leasehold {CREATE} --endpoints {}", standby.url()), &[]).has("the set is made");
+    assert_spared(&original);
     scene.end(&standby.url())
+}
+
+/// The scene's clients keep the old list, which has only that server.
+pub(crate) fn a_gone_member_is_retired_and_used_again() -> Verdict {
+    let (mut old, mut scene) = Only::begin(start(lasting()), CREATE);
+    let (new, nobody) = (start(lasting()), start(lasting()));
+    share(&old.server);
+    nobody.pause().unwrap();
+    old.give_way(nobody.port(), || {});
+    let (url, gone) = (old.url(), old.url().replace("redis://", ""));
+    scene.ask(&format!("members move --gone {gone} --to {}", new.url()), &url).has("Retire a server");
+    old.server.restart(Data::Keep).unwrap();
+    retire(&mut old.server, &mut scene);
+    old.address.set_target(old.server.port());
+    drop(nobody);
+    scene.end(&new.url())
 }

@@ -5,8 +5,9 @@ use std::io::Write as _;
 
 use leasehold_test_servers::{Data, RedisServers, Server, wait_until};
 
-use crate::printed::{lasting, options, three};
+use crate::printed::{assert_spared, lasting, options, share, start, three};
 use crate::scene::{NEW, ROOT, Scene, Verdict, command};
+use crate::support::Told as _;
 
 fn end_with_lease(mut scene: Scene) -> Verdict {
     let urls = scene.urls.clone();
@@ -51,11 +52,39 @@ pub(crate) fn a_missing_library_is_loaded() -> Verdict {
 
 pub(crate) fn caches_stop_evicting() -> Verdict {
     let (servers, mut scene) = three(options().cache());
-    assert!(scene.ask("doctor", &scene.urls.clone()).contains("set its maxmemory-policy to noeviction"));
+    let told = scene.ask("doctor", &scene.urls.clone());
+    told.has("set its maxmemory-policy to noeviction (only if no application relies on eviction");
     for server in servers.servers() {
         server.ask("CONFIG SET maxmemory-policy noeviction").unwrap();
     }
     end_with_lease(scene)
+}
+
+pub(crate) fn a_server_with_snapshots_starts_appending() -> Verdict {
+    let mut server = start(options().setting("save", "3600 1"));
+    share(&server);
+    server.ask("SAVE").unwrap();
+    server.ask("ACL SETUSER admin on >secret ~* &* +@all").unwrap();
+    let mut scene = Scene::begin(&server.url(), NEW);
+    server.ask("ACL SETUSER default -config").unwrap();
+    let created = scene.ask("members create --namespace other", &server.url());
+    let told = scene.ask("doctor", &server.url());
+    let command =
+        format!("first run `redis-cli -h 127.0.0.1 -p {} CONFIG SET appendonly yes`", server.port());
+    for told in [&created, &told] {
+        told.has(&command).has("Only then change its configuration file");
+    }
+    scene.paste(&told.replace("`redis-cli", "`redis-cli --user admin --pass secret"), "redis-cli");
+    for field in ["aof_rewrite_scheduled:0", "aof_rewrite_in_progress:0", "aof_last_bgrewrite_status:ok"] {
+        wait_until(field, || server.says("INFO persistence", field)).unwrap();
+    }
+    assert!(scene.is_held(), "the advice has ended the lease");
+
+    let mut configuration = File::options().append(true).open(server.dir().join("server.conf")).unwrap();
+    configuration.write_all(b"appendonly yes\n").unwrap();
+    server.restart(Data::Keep).unwrap();
+    assert_spared(&server);
+    scene.end(&server.url())
 }
 
 pub(crate) fn a_full_server_gets_more_memory() -> Verdict {

@@ -23,6 +23,8 @@ mod saves;
 mod searches;
 mod sets;
 mod spares;
+#[path = "../support/mod.rs"]
+mod support;
 mod unfinished;
 #[cfg(unix)]
 mod users;

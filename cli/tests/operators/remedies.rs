@@ -5,6 +5,7 @@ use std::time::Duration;
 use leasehold_test_servers::{Sentinel, Server, ServerOptions, wait_until};
 
 use crate::lists::{paste, run};
+use crate::support::{Shell, Told as _};
 
 /// The creation that a message advises, which must come with its warning.
 fn advised(told: &str) -> &str {
@@ -75,4 +76,20 @@ fn every_sentinel_is_named() {
     );
     paste(advised(&told), &[]);
     assert!(run("run job --wait 60s -- true", &url).0);
+}
+
+#[test]
+fn failovers_are_offered_to_an_only_server_with_their_risk() {
+    const RISK: &str = "With only one primary, a failover can then give two holders";
+    let options = ServerOptions::default().setting("repl-diskless-sync-delay", "0");
+    let [server, replica] = [(); 2].map(|()| Server::start(options.clone()).unwrap());
+    let shell = Shell::new(server.url());
+    shell.ok("members new").has("at once");
+    replica.follow(&server).unwrap();
+    shell
+        .fails("doctor")
+        .has("members failovers on")
+        .has(RISK)
+        .has("if no application relies on the replica");
+    shell.fails("members create --namespace other").has("members create --failovers").has(RISK);
 }

@@ -3,6 +3,7 @@
 use leasehold_test_servers::{Data, RedisServers, Server, ServerOptions, wait_until};
 
 use crate::lists::run;
+use crate::support::{Shell, Told as _};
 
 const MOVE: &str = "members move --max-ttl 2";
 
@@ -91,18 +92,20 @@ fn the_sync_of_a_replica_is_no_sign_of_a_file() {
 }
 
 #[test]
-fn a_server_that_has_a_file_and_forbids_saving_is_told_its_ways_out() {
+fn only_a_move_that_may_not_save_is_told_to_do_without_the_server() {
     let server = Server::start(ServerOptions::default()).unwrap();
-    assert!(run("members new --max-ttl 1", &server.url()).0);
+    let shell = Shell::new(server.url());
     server.ask("SAVE").unwrap();
     server.ask("ACL SETUSER default -config -bgsave").unwrap();
-    let (has_moved, told) = run(MOVE, &server.url());
-    assert!(
-        !has_moved
-            && told.contains("detach it")
-            && told.contains(&format!("--gone 127.0.0.1:{}", server.port())),
-        "{told}"
-    );
+    shell.ok("members create").has("BGSAVE did not run").has("as an administrator").lacks("off for good");
+    shell.fails("members forget").has("CONFIG SET appendonly yes").lacks("off for good");
+    let gone = format!("--gone 127.0.0.1:{}", server.port());
+    shell
+        .fails(MOVE)
+        .has("CONFIG SET appendonly yes")
+        .has("detach it")
+        .has("only if nothing else uses")
+        .has(&gone);
 }
 
 #[test]

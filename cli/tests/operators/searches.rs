@@ -7,7 +7,9 @@ use leasehold_test_servers::{
 };
 
 use crate::lists::{run, succeed};
+use crate::support::{Shell, Told as _};
 
+const IF_UNUSED: &str = "once you know that no other set uses them, switch off";
 const INCOMPLETE: &str = "other namespaces and databases is incomplete";
 
 fn start() -> Server {
@@ -52,7 +54,7 @@ fn an_incomplete_search_for_other_sets_is_told_and_advises_no_deletion() {
                 "{told}"
             );
         }
-        assert!(!moved.contains("delete their data") && moved.contains("Keep them off"), "{moved}");
+        moved.has(IF_UNUSED).has("may run without its data");
     }
 }
 
@@ -67,10 +69,7 @@ fn a_silent_server_leaves_that_search_incomplete() {
         &format!("members move --gone 127.0.0.1:{gone} --to {first},{second},{}", spare.url()),
         &urls,
     );
-    assert!(
-        told.contains(&format!("{INCOMPLETE}: 127.0.0.1:{gone}")) && !told.contains("delete their data"),
-        "{told}"
-    );
+    told.has(&format!("{INCOMPLETE}: 127.0.0.1:{gone}")).has(IF_UNUSED).has("Retire a server");
 }
 
 #[test]
@@ -80,11 +79,11 @@ fn a_gone_member_that_is_not_listed_leaves_that_search_incomplete() {
     succeed("members new", &old.urls().join(","));
     old.server(2).kill().unwrap();
     let words = format!("members move --gone 127.0.0.1:{} --to {first}", old.servers()[2].port());
-    let told = succeed(&words, &format!("{first},{second}"));
-    assert!(
-        told.contains(INCOMPLETE) && !told.contains("delete their data") && told.contains("Keep them off"),
-        "{told}"
-    );
+    Shell::new(format!("{first},{second}"))
+        .ok(&words)
+        .has(INCOMPLETE)
+        .has(IF_UNUSED)
+        .has("may run without its data");
 }
 
 #[test]
@@ -95,7 +94,7 @@ fn an_applications_keys_are_no_sets_and_hide_none() {
         script(old, KEYS);
         old.ask("CONFIG SET maxmemory-policy allkeys-lru maxmemory 100mb").unwrap();
     });
-    assert!(moved.contains("delete their data") && !moved.contains("namespace"), "{moved}");
+    moved.has("unless an application uses them").lacks(IF_UNUSED).lacks("namespace").lacks("delete");
 
     for told in told_after(|old| {
         succeed("members new --namespace shop", &old.url());

@@ -10,6 +10,7 @@ use leasehold_test_servers::{Server, ServerOptions, isolated, wait_until};
 use tempfile::TempDir;
 
 use crate::lists::succeed;
+use crate::support::Told as _;
 use crate::text;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -235,5 +236,22 @@ fn it_takes_each_form_of_a_login_and_shows_no_password() {
         let shown = text(&output) + &fs::read_to_string(site.home.path().join("arguments")).unwrap();
         assert!(output.status.success() == succeeds && !shown.contains("s3c"), "{url}: {shown}");
         assert_eq!(shown.contains("WRONGPASS"), !succeeds, "{url}: {shown}");
+    }
+}
+
+#[test]
+fn the_manual_copies_users_only_from_a_server_that_lists_them() {
+    let mut site = Site::start();
+    site.servers[1].kill().unwrap();
+    site.servers[2].ask("CONFIG SET requirepass s3cret").unwrap();
+    let file = site.home.path().join("users.acl");
+    for (server, is_copied) in site.servers.iter().zip([true, false, false]) {
+        fs::write(&file, "as before").unwrap();
+        let script = format!(
+            r###""$ROOT/scripts/doc-commands" "$ROOT/docs/maintain.md" "## Replace a dead server" | sed s/7001/{}/ | sh"###,
+            server.port()
+        );
+        assert_eq!(site.shell(&script, "").status.success(), is_copied);
+        fs::read_to_string(&file).unwrap().has(if is_copied { "user default on" } else { "as before" });
     }
 }

@@ -69,8 +69,8 @@ impl Kind {
 }
 
 /// The advice if nothing answers.
-pub const UNANSWERED: &str = "restart the server if it does not answer on its own machine either; if it does, correct its address or the \
-     network";
+pub const UNANSWERED: &str = "restart the server if it does not answer on its own machine either, which loses the data that it has not saved; if \
+     it does, correct its address or the network";
 
 impl Trouble {
     /// A problem with advice.

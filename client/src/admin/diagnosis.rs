@@ -151,9 +151,9 @@ impl Servers {
         self.check_twins(&checkups, &mut findings).await;
         let is_voting =
             !findings.iter().any(|finding| finding.is_fault) && checkups.iter().all(Checkup::is_steady);
-        for checkup in &checkups {
+        for (place, checkup) in checkups.iter().enumerate() {
             check_server(checkup, &mut findings);
-            findings.extend(find_standby(checkup));
+            findings.extend(find_standby(checkup, self.url(place)));
             if self.unverified.iter().any(|label| label == checkup.endpoint.label()) {
                 let remedy = remedy![
                     "if you can get its certificate or its root, name that with ",
@@ -305,8 +305,7 @@ impl Servers {
                 });
                 let (copy, original) = if is_original { (twin, checkup) } else { (checkup, twin) };
                 let is_copy = |other: &Checkup| Arc::ptr_eq(&other.endpoint, &copy.endpoint);
-                let url = checkups.iter().position(is_copy).and_then(|place| self.reader.urls.get(place));
-                let url = url.map_or_else(|| copy.endpoint.label().to_owned(), String::clone);
+                let url = self.url(checkups.iter().position(is_copy).unwrap_or(place));
                 // Without its record, such a copy would make a second set for the clients that list only it.
                 let remedy = if reply.record.as_ref().is_some_and(|record| record.members.len() == 1) {
                     remedy![
@@ -328,6 +327,11 @@ impl Servers {
         }
     }
 
+    /// An endpoint's URL, or its label if it is in memory.
+    fn url(&self, place: usize) -> String {
+        self.reader.urls.get(place).map_or(self.endpoints[place].label(), String::as_str).to_owned()
+    }
+
     /// A primary of the cluster that accepts writes, and has none of these members.
     async fn find_primary_without(&self, members: &[Checkup]) -> Option<String> {
         let is_free =
@@ -337,10 +341,10 @@ impl Servers {
 }
 
 /// Finds a server that would skip its wait if it took another one's address.
-fn find_standby(checkup: &Checkup) -> Option<Finding> {
+fn find_standby(checkup: &Checkup, url: String) -> Option<Finding> {
     let reply = checkup.reply.as_ref().ok()?;
     let Some(record) = &reply.record else {
-        let remedy = remedy!["if it is a spare, ", Action::RestartSpare];
+        let remedy = remedy!["if it is a spare, ", Action::Forget(url), ", which ends the declaration"];
         return reply.is_declared.then(|| Finding::advice(checkup, DECLARED, remedy));
     };
     // A copy cannot tell itself from its original after a restart, so it serves its quarantine while the original still grants.
@@ -411,7 +415,7 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
         findings.push(Finding::advice(
             checkup,
             "it stops voting whenever any primary of its cluster has failed, until that one's failover is done",
-            "set `cluster-require-full-coverage no` on every node",
+            "set `cluster-require-full-coverage no` on every node, if each application there can work while only some of its keys answer",
         ));
     }
     findings.extend(check_persistence(checkup, facts));
@@ -419,12 +423,15 @@ fn check_server(checkup: &Checkup, findings: &mut Vec<Finding>) {
 
 /// Finds a server that may lose its set.
 fn check_persistence(checkup: &Checkup, facts: &ServerFacts) -> Option<Finding> {
-    let (risk, cure) = find_risk(facts)?;
+    let (risk, cure) = find_risk(facts, redis_cli(checkup, ""))?;
     if !checkup.reader.creates_sets {
         let finding = format!("it {risk}, so it may lose its set. If most servers do, {OUTAGE}");
         return Some(Finding::advice(checkup, finding, or_auto_create(cure)));
     }
     let is_alone = field(&facts.info, "connected_slaves").is_none_or(|count| count == "0");
-    let remedy = format!("{cure}: without data, nothing is granted for 31 s after a restart of all servers");
+    let remedy = remedy![
+        "without data, nothing is granted for 31 s after a restart of all servers. To avoid that, ",
+        cure
+    ];
     (risk == NO_DATA && is_alone).then(|| Finding::advice(checkup, format!("it {risk}"), remedy))
 }

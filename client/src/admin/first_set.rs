@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use leasehold_proto::advice::Check;
 use leasehold_proto::membership::first_set::{self, Answer, Cause, FirstSet, Goal, Step};
 use leasehold_proto::trouble::Kind;
 use leasehold_proto::{EndpointId, QuorumError, SetRecord};
@@ -55,8 +56,9 @@ impl Servers {
             error => {
                 let cause = error.map(|error| format!(". The command failed for this reason: {error}"));
                 let reason = format!(
-                    "it may remain declared new, and would then grant at once in another server's place, so restart it before \
-                     any other use{}",
+                    "it may remain declared new, and would then grant at once in another server's place, so before \
+                     any other use, follow the advice of {}{}",
+                    self.reader.word(&Check::Doctor.into()),
                     cause.unwrap_or_default()
                 );
                 let labels = Vec::from_iter(declared.into_iter().map(|endpoint| self.label(endpoint)));

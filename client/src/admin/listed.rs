@@ -1,7 +1,7 @@
 //! Chooses and makes the sets that a [directory](leasehold_proto::membership::directory) lists.
 
 use futures::future::try_join_all;
-use leasehold_proto::advice::Action;
+use leasehold_proto::advice::{Action, NO_EVICTION};
 use leasehold_proto::membership::directory::{SETS_LEN_MAX, SetList};
 use leasehold_proto::trouble::Trouble;
 
@@ -72,7 +72,7 @@ pub(super) fn find_eviction(node: &ClusterNode) -> Option<Trouble> {
         format!(
             "it may evict keys (maxmemory-policy {policy}), and with several sets, lost records would often pause grants"
         ),
-        "set maxmemory-policy noeviction on every node, or use one set",
+        format!("use one set, or set maxmemory-policy noeviction on every node{NO_EVICTION}"),
     ))
 }
 

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use leasehold_proto::advice::{Action, Remedy};
 use leasehold_proto::membership::address::{SLOT, is_found, is_same};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, Member, SetId, SetRecord};
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
+use leasehold_proto::remedy;
 
 use super::neighbours::Neighbours;
 use super::operator::Effect;
@@ -68,10 +70,12 @@ impl Operator {
         let labels = left.iter().map(|endpoint| endpoint.label()).chain(gone.iter().map(String::as_str));
         let removal = after_removal(&labels.filter(|label| !is_new(label)).collect(), &neighbours);
 
-        let replaced =
-            Vec::from_iter(gone.iter().map(String::as_str).filter(|label| is_new(label))).join(", ");
-        let replacement = (!replaced.is_empty()).then(|| {
-            format!("keep any former servers of {replaced} off: with their data, they could grant the same leases again")
+        let replacement = (!gone.is_empty()).then(|| {
+            let off = format!(
+                "keep any former servers of {} off: with their data, they could grant the same leases again",
+                gone.join(", ")
+            );
+            new.reader.word(&remedy![off, ". If you need one of them, first ", Action::Retire])
         });
 
         let members = new.endpoints.len();
@@ -147,12 +151,14 @@ impl Operator {
     }
 
     /// Makes these endpoints leave their set, so that they can join one. Use it only where `doctor`
-    /// advises it; [`move_set`](Self::move_set) does without members that are gone. A set that a client then creates waits 31 s, and the last
+    /// advises it, or to retire a server that no client reaches; [`move_set`](Self::move_set) does without members that are gone. A set that a client then creates waits 31 s, and the last
     /// start of a [scheduled job](crate::LeaseRequest::on_unknown) may become unknown.
     ///
     /// List exactly the endpoints that the advice names. Without such advice, a running member that is left out keeps voting
-    /// in the old set, which can give a lease to two holders. Never use this on a copy of a set's only member: switch that
-    /// copy off instead.
+    /// in the old set, which can give a lease to two holders. Never use this on a copy of a set's only member while clients
+    /// list that copy.
+    ///
+    /// This also ends a [declaration](Self::declare_new). It deletes no other data.
     ///
     /// The members of an ordinary set save their data. A restart would otherwise bring back that set, and its longest TTL.
     ///
@@ -171,7 +177,10 @@ impl Operator {
         (self.tell)(
             "leases end if these endpoints are a majority, and a scheduled job may then be repeated or skipped in its next interval",
         );
-        let forgotten = servers.tell_all(&JoinRequest::Forget).await;
+        let mut forgotten = servers.tell_all(&JoinRequest::Forget).await;
+        if replies.iter().any(|reply| reply.is_declared) {
+            forgotten = forgotten.and(servers.tell_all(&JoinRequest::Withdraw).await);
+        }
         change
             .save(&places)
             .await
@@ -221,15 +230,12 @@ fn after_removal(labels: &BTreeSet<&str>, neighbours: &Neighbours) -> Option<Str
         )
     } else if neighbours.warning().is_some() {
         format!("keep {all} running until the other sets there have moved too")
-    } else if neighbours.doubt().is_some() {
-        format!(
-            "once you know that no other set uses them, switch off {all} and any replicas. Keep them off until every client has the \
-             new list: the old list could make a second set there, which gives two holders"
-        )
     } else {
+        let when =
+            if neighbours.doubt().is_some() { "once you know that no other set uses them, " } else { "" };
         format!(
-            "switch off {all} and any replicas, and delete their data. Keep them off until every client has the new list: the \
-             old list could make a second set there, which gives two holders"
+            "{when}switch off {all} and any replicas, unless an application uses them. Until every client has the new list, none \
+             of them may run without its data: the old list could make a second set there, which gives two holders"
         )
     })
 }
@@ -247,6 +253,7 @@ impl Change<'_> {
 
     /// `price` is what the move costs, unless the members stay. That depends on which records of jobs the command goes on to copy.
     async fn run_at(mut self, price: &str, command: SetMove) -> Result<Duration, Failure> {
+        self.way_out = move_without_saving;
         let reader = &self.servers.reader;
         let mut command = command.doubting_empty(!reader.creates_sets).with_reader(Arc::clone(reader));
         match self.follow(price, &mut command).await {
@@ -365,6 +372,16 @@ impl Change<'_> {
             None => Ok(()),
         }
     }
+}
+
+/// How to do without a move, or without the server with this label, which may not save.
+fn move_without_saving(label: &str) -> Remedy {
+    remedy![
+        ". If you cannot, and a replica keeps the server from voting, then, ",
+        Action::DetachReplica,
+        ". Otherwise, and only if nothing else uses this server, move the set to another one: switch this one off for good, and ",
+        Action::MoveWithout(label.into())
+    ]
 }
 
 /// Corrects an error that calls an endpoint silent, although it has refused a password, a right or a certificate.

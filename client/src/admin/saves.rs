@@ -6,13 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use leasehold_proto::trouble::Kind;
+use leasehold_proto::advice::Remedy;
+use leasehold_proto::remedy;
+use leasehold_proto::trouble::{Kind, Trouble};
 use tokio::time::timeout;
 
 use super::operator::Effect;
 use super::servers::Servers;
 use super::{AdminError, Operator};
-use crate::endpoint::{AdminEndpoint, Saved};
+use crate::endpoint::{AdminEndpoint, CallError, Saved};
 
 /// After how long a save says that it is still running.
 const LONG_SAVE: Duration = Duration::from_secs(3);
@@ -23,6 +25,8 @@ pub(super) struct Change<'a> {
     pub(super) servers: &'a Servers,
     /// Whether the command fails if a server cannot save its data. Otherwise it only tries.
     pub(super) must_save: bool,
+    /// What else to do about the server with this label, if the command fails because that may not save.
+    pub(super) way_out: fn(&str) -> Remedy,
     /// What a failure would leave behind by now.
     pub(super) effect: Option<Effect>,
     /// The notes that were told, because a move saves several times, and may start over.
@@ -37,6 +41,7 @@ impl<'a> Change<'a> {
             tell: operator.tell,
             servers,
             must_save: true,
+            way_out: |_| Remedy::default(),
             effect: None,
             told: BTreeSet::new(),
             unsaved: BTreeSet::new(),
@@ -74,6 +79,13 @@ impl<'a> Change<'a> {
                     "{label} has saved a snapshot, because an older one may hold the old set. A restart loads it, with any keys \
                      that were deleted since; if the server is meant to restart empty, delete that file"
                 ),
+                Err(CallError::Forbidden(trouble)) if self.must_save => {
+                    let remedy = remedy![trouble.remedy.clone().unwrap_or_default(), (self.way_out)(label)];
+                    failure.get_or_insert_with(|| {
+                        servers.failed(endpoint, &CallError::Forbidden(trouble.with_advice(remedy)))
+                    });
+                    continue;
+                }
                 Err(error) if self.must_save => {
                     if error.trouble().kind == Kind::RefusesWrites {
                         self.effect.get_or_insert(Effect::Unsaved);
@@ -81,15 +93,21 @@ impl<'a> Change<'a> {
                     failure.get_or_insert_with(|| servers.failed(endpoint, &error));
                     continue;
                 }
-                Err(error) => format!("the data of {label} was not saved: {error}"),
+                // The command goes on, so only the save is missing.
+                Err(CallError::Forbidden(Trouble { problem, .. })) => {
+                    format!(
+                        "the data of {label} was not saved: {problem}; send it that command as an administrator"
+                    )
+                }
+                Err(error) => format!("the data of {label} was not saved: {}", error.worded(&servers.reader)),
             };
             self.tell_once(&note);
         }
         unsaved.retain(|label| self.unsaved.insert((*label).to_owned()));
         if !unsaved.is_empty() {
             (self.tell)(&format!(
-                "{} saved nothing, and must restart empty. If an append-only file was switched off there at run time, delete it: a \
-                 restart would bring an earlier set back, which can give two holders",
+                "{} saved nothing, because no data seems to be kept on disk there. If an append-only file was switched off at run \
+                 time, switch it off in the configuration file too: a restart would bring an earlier set back, which can give two holders",
                 unsaved.join(", ")
             ));
         }

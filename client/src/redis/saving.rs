@@ -120,11 +120,11 @@ impl RedisEndpoint {
         }
         Err(CallError::Refused(Trouble::new(
             "a replica of it is more than 20 s behind",
-            "let it catch up, or detach it",
+            "let it catch up, and run this command again",
         )))
     }
 
-    /// Checks whether a restart would restore the current data without a requested write.
+    /// Checks whether a restart would restore the current data without a requested write. Fails with [`CallError::Forbidden`] if not.
     async fn check_own_writes(
         &self,
         timeout_ms: u32,
@@ -146,19 +146,15 @@ impl RedisEndpoint {
         if self.persistence(timeout_ms).await?.restarts_empty() {
             return Ok(Saved::Nothing);
         }
-        Err(CallError::Refused(Trouble::new(
-            format!(
-                "a restart could bring back older data, and {command} did not run ({})",
-                refusal.trouble().problem
-            ),
-            remedy![
-                "allow it, as deploy/leasehold.acl does for its operator, or switch the append-only file on. If you can do neither, \
-                 and a replica keeps the server from voting, ",
-                Action::DetachReplica,
-                ". Otherwise move the set to another server: switch this one off for good, and ",
-                Action::MoveWithout(self.label.as_str().into())
-            ],
-        )))
+        let problem = format!(
+            "a restart could bring back older data, and {command} did not run ({})",
+            refusal.trouble().problem
+        );
+        let mut remedy = remedy!["allow it, as deploy/leasehold.acl does for its operator"];
+        if !has_file {
+            remedy = remedy![remedy, ". Or ", Action::StartAppending(redis_cli("", &self.server_label()))];
+        }
+        Err(CallError::Forbidden(Trouble::new(problem, remedy)))
     }
 
     /// Waits until the server has no background write running.

@@ -2,6 +2,9 @@
 //!
 //! A [`Remedy`] is a sequence of words, [`Setting`]s, [`Check`]s and [`Action`]s. Whatever changes a server must be an action.
 //! Its wording then includes its conditions and its price, and `cli/tests/advice` plays it while a lease is held.
+//!
+//! Any server may also hold an application's data. No action may destroy that data, and one that changes how the server treats
+//! the application says so.
 
 mod wording;
 
@@ -9,7 +12,7 @@ use std::fmt;
 use std::ops::Add;
 use std::sync::Arc;
 
-pub use self::wording::{Origin, Reader, join_urls, quoted};
+pub use self::wording::{NO_EVICTION, Origin, Reader, join_urls, quoted};
 
 /// Makes a [`Remedy`] of words, settings, checks, actions and other remedies.
 #[macro_export]
@@ -71,8 +74,10 @@ pub enum Action {
         /// A primary without a member, if there is one.
         to: Option<Arc<str>>,
     },
-    /// Make the endpoint with this URL leave its set.
+    /// Make the endpoint with this URL leave its set, and end its declaration.
     Forget(String),
+    /// Make a server that no client reaches leave its sets for good. Its other data stays.
+    Retire,
     /// Replace the function library, so that the old one hands its state over.
     UpgradeLibrary,
     /// Load the function library into a server that has none.
@@ -81,8 +86,6 @@ pub enum Action {
     DetachReplica,
     /// Make a listed replica a primary.
     PromoteReplica,
-    /// Restart a server that is declared new.
-    RestartSpare,
     /// Restart a member without its data.
     RestartEmpty,
     /// Let a standby with a copy of a server's data take over.
@@ -91,6 +94,8 @@ pub enum Action {
     DropCopy,
     /// Give the locks a server that evicts no keys.
     StopEvicting,
+    /// Switch a running server's append-only file on.
+    StartAppending(RedisCli),
     /// Change a setting of a server, which is given as for `CONFIG SET`.
     Configure(RedisCli, Arc<str>),
     /// Make room on a server's disk, repeat a snapshot that has failed, and let the server replace its append-only file,
@@ -146,7 +151,10 @@ impl Remedy {
     #[must_use]
     pub fn at(mut self, server: &RedisCli) -> Self {
         for part in &mut self.0 {
-            if let Part::Action(Action::Configure(meant, _) | Action::RewriteFile(meant)) = part {
+            if let Part::Action(
+                Action::Configure(meant, _) | Action::RewriteFile(meant) | Action::StartAppending(meant),
+            ) = part
+            {
                 meant.clone_from(server);
             }
         }

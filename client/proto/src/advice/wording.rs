@@ -5,6 +5,15 @@ use crate::validity::TTL_MS_MAX;
 
 /// Follows each command that replaces a set.
 const PRICE: &str = " (this ends all leases, and a scheduled job may be repeated or skipped)";
+/// Follows each command that allows failovers.
+const ONE_PRIMARY: &str =
+    ". With only one primary, a failover can then give two holders, if the old primary still runs";
+/// Follows each advice to stop evicting.
+pub const NO_EVICTION: &str =
+    " (only if no application relies on eviction there: a full server then refuses every write)";
+/// How a server leaves its sets. Deleting its keys would not do that, and they may be an application's.
+const RETIRE: &str =
+    "take it out of its set, which keeps all other data (\"Retire a server\" in docs/maintain.md)";
 /// Follows a remedy with a command, for Python.
 const NOT_IN_PACKAGE: &str = " (the command `leasehold` is not in this package: see docs/deploy.md)";
 
@@ -120,11 +129,12 @@ impl Text<'_> {
         match action {
             Action::CreateSet { failovers } => format!(
                 "make sure that the clients use exactly this list, namespace and database: with a list from before a move, or on a \
-                 spare, a second set would give two holders. Only then run {}",
-                self.create(if *failovers { " --failovers" } else { "" })
+                 spare, a second set would give two holders. Only then run {}{}",
+                self.create(if *failovers { " --failovers" } else { "" }),
+                if *failovers && self.reader.urls.len() == 1 { ONE_PRIMARY } else { "" }
             ),
-            Action::AllowFailovers if self.reader.is_python => format!("call allow_failovers() once{PRICE}"),
-            Action::AllowFailovers => format!("run {}{PRICE}", self.command("members failovers on")),
+            Action::AllowFailovers if self.reader.is_python => format!("call allow_failovers() once{PRICE}{ONE_PRIMARY}"),
+            Action::AllowFailovers => format!("run {}{PRICE}{ONE_PRIMARY}", self.command("members failovers on")),
             Action::Move { from, to, gone, ttl_ms } => {
                 let options = [("--gone", gone.join(",")), ("--to", join_urls(to)), max_ttl(*ttl_ms)];
                 let run = format!("run {}{PRICE}", self.command_for("members move", from, &options));
@@ -151,7 +161,8 @@ impl Text<'_> {
             }
             Action::ReassignLostSlots => {
                 "once a member's primary is off for good, give its slots to a running primary without another member (\"Lost \
-                 primaries\" in docs/cluster.md). That keeps the URL, but a scheduled job may be repeated or skipped"
+                 primaries\" in docs/cluster.md). That keeps the URL, but gives up every key in those slots, also an application's, and \
+                 a scheduled job may be repeated or skipped"
                     .to_owned()
             }
             Action::MoveSlot { slot, to } => {
@@ -164,6 +175,7 @@ impl Text<'_> {
             Action::Forget(url) => {
                 format!("run {}", self.command_for("members forget", std::slice::from_ref(url), &[]))
             }
+            Action::Retire => RETIRE.to_owned(),
             Action::UpgradeLibrary => format!(
                 "run {} as the Redis user admin, or another with +function|load; a library that is loaded by hand costs a quarantine",
                 self.command("doctor")
@@ -171,15 +183,15 @@ impl Text<'_> {
             Action::LoadLibrary(RedisCli(server)) => {
                 format!("load it: `redis-cli{server} -x FUNCTION LOAD < deploy/leasehold.lua`")
             }
-            Action::DetachReplica => {
-                "detach it (REPLICAOF NO ONE on the replica) and delete the replica's data, which could grant the same leases".to_owned()
-            }
+            Action::DetachReplica => format!(
+                "if no application relies on the replica, detach it (REPLICAOF NO ONE on the replica). Its copy could grant the same \
+                 leases, so then {RETIRE}"
+            ),
             Action::PromoteReplica => {
-                "REPLICAOF NO ONE makes it a server of its own, but gives two holders if that primary still runs, and is the only \
-                 server of its set"
+                "REPLICAOF NO ONE makes it a server of its own, so that it gets no more of any application's writes. That gives two \
+                 holders if its primary still runs, and is the only server of its set"
                     .to_owned()
             }
-            Action::RestartSpare => "restart it, which ends the declaration".to_owned(),
             Action::RestartEmpty => {
                 "restart this server without its data, and wait until it votes again before you restart the next one so".to_owned()
             }
@@ -188,30 +200,26 @@ impl Text<'_> {
                  have started since the copy was made may be repeated"
                     .to_owned()
             }
-            Action::DropCopy => {
-                "give all clients the address of one, and switch the other off, or make it that one's replica".to_owned()
-            }
-            Action::StopEvicting => {
-                "give the locks a server of their own, or set its maxmemory-policy to noeviction".to_owned()
-            }
-            // Without options, `redis-cli` would reach some other server.
-            Action::Configure(RedisCli(server), setting) if server.is_empty() => format!("send it CONFIG SET {setting}"),
-            Action::Configure(RedisCli(server), setting) => format!(
-                "run `redis-cli{server} CONFIG SET {setting}`, and change its configuration file too; a managed service has it among \
-                 its settings instead"
+            Action::DropCopy => format!("give all clients the address of one. Then switch the other off, or {RETIRE}"),
+            Action::StopEvicting => format!("give the locks a server of their own, or set its maxmemory-policy to noeviction{NO_EVICTION}"),
+            Action::StartAppending(server) => format!(
+                "first {} as an administrator, which stores all of its keys, also an application's. Wait until INFO persistence \
+                 shows aof_rewrite_scheduled:0, aof_rewrite_in_progress:0 and aof_last_bgrewrite_status:ok. Only then change its \
+                 configuration file too: a server that starts with that setting and without the file loses all its data",
+                server.send("CONFIG SET appendonly yes")
             ),
-            Action::RewriteFile(RedisCli(server)) => {
-                let send = |command| {
-                    if server.is_empty() { format!("send it {command}") } else { format!("run `redis-cli{server} {command}`") }
-                };
-                format!(
-                    "read its log, and free space on its disk. If a snapshot has failed, then {}, because only a snapshot that \
-                     succeeds ends the refusal. If it has an append-only file, also {}: a full disk can damage that file, so that the \
-                     server's next start fails",
-                    send("BGSAVE"),
-                    send("BGREWRITEAOF")
-                )
-            }
+            Action::Configure(server, setting) => format!(
+                "{}{}, and change its configuration file too; a managed service has it among its settings instead",
+                server.send(&format!("CONFIG SET {setting}")),
+                condition(setting)
+            ),
+            Action::RewriteFile(server) => format!(
+                "read its log, and free space on its disk. If a snapshot has failed, then {}, because only a snapshot that \
+                 succeeds ends the refusal. If it has an append-only file, also {}: a full disk can damage that file, so that the \
+                 server's next start fails",
+                server.send("BGSAVE"),
+                server.send("BGREWRITEAOF")
+            ),
             Action::MoveKeyAway { server: RedisCli(server), key } => {
                 format!("move the data away: `redis-cli{server} RENAMENX {} {}`", quoted(key), quoted(&format!("moved:{key}")))
             }
@@ -255,6 +263,27 @@ impl Text<'_> {
             if *has_secrets { " (with your LEASEHOLD_USER, LEASEHOLD_PASSWORD or TLS settings)" } else { "" };
         let sentinels = if *has_sentinel_login { " (add your Sentinels' login to each URL)" } else { "" };
         format!("`{words}{options}`{secrets}{sentinels}")
+    }
+}
+
+impl RedisCli {
+    /// Tells the reader to send this command.
+    fn send(&self, command: &str) -> String {
+        // Without options, `redis-cli` would reach some other server.
+        if self.0.is_empty() {
+            format!("send it {command}")
+        } else {
+            format!("run `redis-cli{} {command}`", self.0)
+        }
+    }
+}
+
+/// When a setting does no harm to the server's other users.
+fn condition(setting: &str) -> &'static str {
+    match setting.split(' ').next() {
+        Some("maxmemory") => " (only if its machine has that much memory)",
+        Some("maxmemory-policy") => NO_EVICTION,
+        _ => "",
     }
 }
 

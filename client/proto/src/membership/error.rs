@@ -188,9 +188,11 @@ impl MembershipError {
                 format!(
                     "the others count another process as {original}, so the old server may still run, or a copy of its data"
                 ),
-                "if two servers have had that address or that data, stop the one that is not needed, and delete its data. After \
-                 a mere restart, wait 31 s"
-                    .into(),
+                remedy![
+                    "if two servers have had that address or that data, keep clients away from the one that is not needed, and ",
+                    Action::Retire,
+                    ". After a mere restart, wait 31 s"
+                ],
             ),
             Self::UnknownAddress { original } => (
                 format!("it has the data of {original} at another address, and may be a copy: not every member answers"),

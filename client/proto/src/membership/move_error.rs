@@ -81,7 +81,8 @@ impl fmt::Display for MoveError {
                     remedy![
                         "Start it, and name it in --endpoints. Or ",
                         without,
-                        ", and delete its data before it is switched on again: while it runs, that can give two holders"
+                        ": while it runs, that can give two holders. If you ever need that server again, first ",
+                        Action::Retire
                     ]
                 };
                 write!(

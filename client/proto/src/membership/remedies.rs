@@ -41,7 +41,7 @@ impl Membership {
     pub fn with_all_remedies(&self, trouble: Trouble) -> Trouble {
         match trouble.kind {
             Kind::HasReplica => {
-                trouble.with_advice(remedy![Action::DetachReplica, ", or ", self.allow_failovers()])
+                trouble.with_advice(remedy![Action::DetachReplica, ". Otherwise, ", self.allow_failovers()])
             }
             _ => trouble,
         }

@@ -100,7 +100,9 @@ impl CallError {
                 let advice = remedy!["it cannot write its data: ", Action::RewriteFile(RedisCli::default())];
                 return Some(Self::Refused(Trouble::new(text, advice)));
             }
-            "BUSY" => "end the script that it runs: SCRIPT KILL, FUNCTION KILL, or a restart",
+            "BUSY" => {
+                "wait for the script that it runs, which may be an application's. SCRIPT KILL or FUNCTION KILL ends one that has not written yet"
+            }
             "NOREPLICAS" => {
                 "let its replicas reach it, or wait for its failover; if it is meant to have none, set its min-replicas-to-write to 0"
             }
@@ -108,7 +110,7 @@ impl CallError {
             "DENIED" => {
                 return Some(Self::Refused(Trouble::new(
                     "DENIED: it accepts connections from its own machine only (protected mode)",
-                    "set a password for its default user",
+                    "give every program that uses it a password, and then set that for its default user",
                 )));
             }
             "ERR" if words.starts_with("Library ") && words.ends_with(" already exists") => {

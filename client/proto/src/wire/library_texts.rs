@@ -15,7 +15,7 @@ const REPLICA: &str = "it has a replica, which would vote a second time if it we
 #[must_use]
 pub fn trouble(text: &str) -> Trouble {
     if text.starts_with(REPLICA) {
-        let remedy = remedy![Action::DetachReplica, ", or ", Action::AllowFailovers];
+        let remedy = remedy![Action::DetachReplica, ". Otherwise, ", Action::AllowFailovers];
         return Trouble::new(REPLICA, remedy).of_kind(Kind::HasReplica);
     }
     let parts = text.rsplit_once(": ").filter(|(problem, remedy)| !problem.is_empty() && !remedy.is_empty());
