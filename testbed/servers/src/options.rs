@@ -99,7 +99,7 @@ impl ServerOptions {
         self.value_of("cluster-port")?.parse().ok()
     }
 
-    fn value_of(&self, setting: &str) -> Option<&str> {
+    pub(crate) fn value_of(&self, setting: &str) -> Option<&str> {
         let found = self.settings.iter().rev().find(|(name, _)| name.eq_ignore_ascii_case(setting));
         found.map(|(_, value)| value.trim_matches('"'))
     }

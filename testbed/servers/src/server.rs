@@ -25,6 +25,8 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The server's message if its port is in use.
 const IN_USE: &str = "Address already in use";
+/// From Redis 8.12 on, a cluster's node without TLS starts only if this setting is off.
+const BUS_GUARD: &str = "cluster-bus-port-protected-mode";
 
 /// The data of a restarted server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -65,13 +67,19 @@ impl Server {
         Self::start_from(options, Some(&self.data_dir()))
     }
 
-    fn start_from(options: ServerOptions, data: Option<&Path>) -> Result<Self, StartError> {
+    fn start_from(mut options: ServerOptions, data: Option<&Path>) -> Result<Self, StartError> {
         let program = options.program.clone().map_or_else(ServerProgram::find, Ok)?;
         let tries = if options.port.is_some() { 1 } else { PORT_TRIES };
         let mut tried = 1;
         loop {
             match Self::start_once(&program, &options, data) {
                 Err(StartError::PortInUse { .. }) if tried < tries => tried += 1,
+                // The bus is on loopback. Servers that do not know this setting reject it, so only one that asks gets it.
+                Err(error)
+                    if error.to_string().contains(BUS_GUARD) && options.value_of(BUS_GUARD).is_none() =>
+                {
+                    options = options.setting(BUS_GUARD, "no");
+                }
                 outcome => return outcome,
             }
         }

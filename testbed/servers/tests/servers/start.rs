@@ -1,6 +1,8 @@
 //! Tests how a server starts.
 
-use leasehold_test_servers::{RedisServers, Server, ServerOptions, StartError};
+use leasehold_test_servers::{Data, RedisServers, Server, ServerOptions, ServerProgram, StartError};
+
+use crate::{VERSION, impostor};
 
 #[test]
 fn writes_only_into_its_own_directory_and_keeps_no_snapshot() {
@@ -24,4 +26,20 @@ fn servers_takes_three_ports_in_a_row_when_given_the_first() {
         };
     let (first, servers) = (23_000..24_000).step_by(3).find_map(start).expect("three free ports in a row");
     assert_eq!(servers.servers().each_ref().map(Server::port), [first, first + 1, first + 2]);
+}
+
+#[test]
+fn a_node_that_refuses_a_bus_without_tls_is_allowed_one() {
+    const GUARD: &str = "cluster-bus-port-protected-mode";
+    let real = ServerProgram::find().unwrap();
+    // As Redis 8.12 does.
+    let body = format!(
+        "grep -qx '{GUARD} no' \"$1\" || {{ echo '{GUARD} is enabled but tls-cluster is disabled'; exit 1; }}
+        grep -v {GUARD} \"$1\" >known.conf && exec '{}' known.conf",
+        real.path().display()
+    );
+    let (_dir, path) = impostor(VERSION, &body);
+    let options = ServerOptions { program: Some(ServerProgram::at(path).unwrap()), ..Default::default() };
+    Server::start(options.clone()).unwrap().restart(Data::Keep).unwrap();
+    assert!(Server::start(options.setting(GUARD, "yes")).is_err(), "the caller's choice stays");
 }
