@@ -3,9 +3,12 @@
  *
  * This reads the true time with raw system calls. Looking up the C library's own functions would allocate
  * memory, and the server's allocator reads the time. */
+#include <errno.h>
 #include <fcntl.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
@@ -77,3 +80,14 @@ time_t time(time_t *at) {
     if (at) *at = now;
     return now;
 }
+
+#ifdef __GLIBC__
+/* From 9.1 on, Valkey reads the wall clock once a millisecond, and adds the processor's counter in between. So a
+ * stopped clock would still advance by up to a millisecond, and fall back. On x86, Valkey uses the counter only if
+ * this file says that its rate is constant. */
+FILE *fopen64(const char *restrict path, const char *restrict mode) {
+    if (strcmp(path, "/proc/cpuinfo") != 0) return fopen(path, mode);
+    errno = ENOENT;
+    return NULL;
+}
+#endif

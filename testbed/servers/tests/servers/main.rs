@@ -1,6 +1,8 @@
 //! Tests with real servers: how they start, fail and end, and the proxy in front of them.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[cfg(target_os = "linux")]
+mod clock;
 mod data;
 mod end;
 mod failures;
