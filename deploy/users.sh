@@ -76,7 +76,7 @@ has_passwords() { [ -s "$file" ] && [ -n "$(password_of admin)" ]; }
 after() {
     login="$1"
     shift
-    { printf '%s\n' "$login" && cat; } | (unset REDISCLI_AUTH && ask "$@")
+    { printf '%s\n' "$login" && cat; } | (unset REDISCLI_AUTH VALKEYCLI_AUTH && ask "$@")
 }
 as() {
     login="AUTH $1 $(password_of "$1")"
@@ -175,7 +175,7 @@ for url in $urls; do
     done
     # Last, so that a failure locks nobody out.
     grep '^ACL SETUSER default ' "$file" | administer "$@" >/dev/null
-    case "$(echo PING | (unset REDISCLI_AUTH && ask "$@"))" in
+    case "$(echo PING | (unset REDISCLI_AUTH VALKEYCLI_AUTH && ask "$@"))" in
         NOAUTH*) ;;
         *) fail "$server is still open, or does not answer. Check that $file switches the user default off" ;;
     esac

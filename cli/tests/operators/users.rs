@@ -255,3 +255,16 @@ fn the_manual_copies_users_only_from_a_server_that_lists_them() {
         fs::read_to_string(&file).unwrap().has(if is_copied { "user default on" } else { "as before" });
     }
 }
+
+#[test]
+fn a_password_for_valkeys_client_does_not_stop_it_half_way() {
+    let site = Site::start();
+    site.servers.iter().for_each(|server| drop(server.ask("CONFIG SET requirepass old").unwrap()));
+    // This `redis-cli` reads the variable as Valkey's does.
+    let script = r#"printf '#!/bin/sh\n[ -z "$VALKEYCLI_AUTH" ] || export REDISCLI_AUTH="$VALKEYCLI_AUTH"\nexec %s "$@"\n' \
+            "$(command -v redis-cli)" >redis-cli; chmod +x redis-cli
+        PATH="$PWD:$PATH" VALKEYCLI_AUTH=old "$ROOT/deploy/users.sh""#;
+    let output = site.shell(script, &site.urls(":old@"));
+    assert!(output.status.success(), "{}", text(&output));
+    fs::read_to_string(site.home.path().join("3.acl")).unwrap().has("user default off");
+}

@@ -19,6 +19,6 @@ fn is_setting(name: &str) -> bool {
     match name.strip_prefix("LEASEHOLD_") {
         Some("SERVER" | "IMAGE" | "NO_DOWNLOAD" | "SKIP_NOTHING") => false,
         Some(rest) => !rest.starts_with("TEST_"),
-        None => matches!(name, "DATABASE_URL" | "REDISCLI_AUTH"),
+        None => matches!(name, "DATABASE_URL" | "REDISCLI_AUTH" | "VALKEYCLI_AUTH"),
     }
 }
