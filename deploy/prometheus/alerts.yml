@@ -10,6 +10,9 @@
 # Rates cover at least 5 minutes, so the rules work with scrape intervals of up to a minute, which is
 # Prometheus's default. A rolling restart that waits for `lh_ready` causes no page, and neither does
 # `leasehold members move`. Alerts are separate for each job, and combine all of its instances.
+#
+# An instance may have several series: one for each `client` of `Metrics::together`, and for each `process` of Python.
+# Shares count instances, and an instance is affected if any of its clients is.
 groups:
   - name: leasehold
     rules:
@@ -17,13 +20,13 @@ groups:
         # This requires more than a quarter of the clients, because fewer have a problem of their own. An
         # endpoint in quarantine votes again within 31 s, so it only counts as missing after two minutes.
         expr: |
-          count by (job) (
-              max by (job, instance) (leasehold_endpoints_answering)
-                < max by (job, instance) (leasehold_endpoints_needed)
+          count by (job) (group by (job, instance) (
+              max by (job, instance, client) (leasehold_endpoints_answering)
+                < max by (job, instance, client) (leasehold_endpoints_needed)
             or
-              max by (job, instance) (max_over_time(leasehold_endpoints_voting[2m]))
-                < max by (job, instance) (leasehold_endpoints_needed)
-          ) / count by (job) (leasehold_endpoints_needed) > 0.25
+              max by (job, instance, client) (max_over_time(leasehold_endpoints_voting[2m]))
+                < max by (job, instance, client) (leasehold_endpoints_needed)
+          )) / count by (job) (group by (job, instance) (leasehold_endpoints_needed)) > 0.25
         for: 15s
         labels: { severity: page }
         annotations:
@@ -58,7 +61,7 @@ groups:
       - alert: LeaseholdLeasesLost
         expr: |
           count by (job, reason) (instance_reason:leasehold_lost:recent)
-            / on (job) group_left count by (job) (leasehold_endpoints_needed) > 0.25
+            / on (job) group_left count by (job) (group by (job, instance) (leasehold_endpoints_needed)) > 0.25
           unless on (job) ALERTS{alertname="LeaseholdNoQuorum"}
         labels: { severity: page }
         annotations:
@@ -69,11 +72,11 @@ groups:
         # Only some of the clients are affected. The others work, and the endpoints are healthy.
         expr: |
           (
-            count by (job) (
-              max by (job, instance) (max_over_time(leasehold_endpoints_voting[2m]))
-                < max by (job, instance) (leasehold_endpoints_needed)
+            count by (job) (group by (job, instance) (
+              max by (job, instance, client) (max_over_time(leasehold_endpoints_voting[2m]))
+                < max by (job, instance, client) (leasehold_endpoints_needed)
               or sum by (job, instance) (instance_reason:leasehold_lost:recent)
-            )
+            ))
           ) unless on (job) ALERTS{alertname=~"LeaseholdNoQuorum|LeaseholdLeasesLost"}
         for: 15s
         labels: { severity: ticket }
@@ -91,10 +94,10 @@ groups:
             and sum by (job) (increase(leasehold_acquisitions_total{outcome=~"no_quorum|validity_exhausted|overloaded"}[5m])) > 5
           )
           unless on (job)
-            count by (job) (
-              max by (job, instance) (min_over_time(leasehold_endpoints_voting[5m]))
-                < max by (job, instance) (leasehold_endpoints_needed)
-            ) / count by (job) (leasehold_endpoints_needed) > 0.1
+            count by (job) (group by (job, instance) (
+              max by (job, instance, client) (min_over_time(leasehold_endpoints_voting[5m]))
+                < max by (job, instance, client) (leasehold_endpoints_needed)
+            )) / count by (job) (group by (job, instance) (leasehold_endpoints_needed)) > 0.1
         for: 15s
         labels: { severity: page }
         annotations:
@@ -176,7 +179,7 @@ groups:
       - alert: LeaseholdSetsLost
         # A client that reaches no majority knows no list either.
         expr: |
-          max by (job) (leasehold_sets) == 1 and max by (job) (max_over_time(leasehold_sets[1d])) > 1
+          max by (job, client) (leasehold_sets) == 1 and max by (job, client) (max_over_time(leasehold_sets[1d])) > 1
           unless on (job) ALERTS{alertname="LeaseholdNoQuorum"}
         for: 5m
         labels: { severity: ticket }

@@ -350,3 +350,51 @@ tests:
       - expr: count by (exported_endpoint) (ALERTS{alertname="LeaseholdEndpointUnstable", alertstate="firing"})
         eval_time: 13m
         exp_samples: [{ labels: '{exported_endpoint="r1"}', value: 1 }]
+
+  - name: one of the four clients of a process reaches no endpoint
+    interval: 5s
+    input_series:
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="b"}', values: "2x40" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="c"}', values: "2x40" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="d"}', values: "2x40" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="e"}', values: "2x40" }
+      - { series: 'leasehold_endpoints_answering{job="shop", instance="a", client="b"}', values: "3x3 0x36" }
+      - { series: 'leasehold_endpoints_answering{job="shop", instance="a", client="c"}', values: "3x40" }
+    alert_rule_test:
+      - eval_time: 60s
+        alertname: LeaseholdNoQuorum
+        exp_alerts:
+          - exp_labels: { job: shop, severity: page }
+            exp_annotations:
+              summary: "shop: too few endpoints vote for 100% of the clients, so these get no leases"
+              runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdnoquorum
+
+  - name: one of the four clients of a process loses leases
+    interval: 5s
+    input_series:
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="b"}', values: "2x40" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="c"}', values: "2x40" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="d"}', values: "2x40" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="e"}', values: "2x40" }
+      - { series: 'leasehold_lost_total{job="shop", instance="a", client="b", reason="expired"}', values: "0x5 7x34" }
+    alert_rule_test:
+      - eval_time: 60s
+        alertname: LeaseholdLeasesLost
+        exp_alerts:
+          - exp_labels: { job: shop, reason: expired, severity: page }
+            exp_annotations:
+              summary: "shop: 100% of the clients lost leases while they worked (expired)"
+              runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdleaseslost
+
+  - name: requests that fail while one of four clients has no majority are not told twice
+    interval: 5s
+    input_series:
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="b"}', values: "2x40" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="c"}', values: "2x40" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="d"}', values: "2x40" }
+      - { series: 'leasehold_endpoints_needed{job="shop", instance="a", client="e"}', values: "2x40" }
+      - { series: 'leasehold_endpoints_voting{job="shop", instance="a", client="b"}', values: "3x3 0x3 3x33" }
+      - { series: 'leasehold_endpoints_voting{job="shop", instance="a", client="c"}', values: "3x40" }
+      - { series: 'leasehold_acquisitions_total{job="shop", instance="a", client="b", outcome="no_quorum"}', values: "0x3 10+10x3 40x33" }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: LeaseholdGrantsFail, exp_alerts: [] }
