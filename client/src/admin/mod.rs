@@ -40,7 +40,7 @@ pub(crate) mod members;
 #[cfg(feature = "operators")]
 mod memory;
 #[cfg(feature = "operators")]
-mod moves;
+pub(crate) mod moves;
 #[cfg(feature = "operators")]
 mod neighbours;
 #[cfg(feature = "operators")]

@@ -190,6 +190,15 @@ impl Operator {
     }
 }
 
+/// Dissolves a set that only the caller has used, before it deletes the keys. Servers would otherwise go on naming that set to
+/// clients that find none. Unlike [`Operator::forget`], this makes no server save its data. No promise of stability.
+///
+/// # Errors
+/// [`AdminError::Endpoint`] if an endpoint does not answer. The others have left the set.
+pub async fn dissolve(builder: &ClientBuilder) -> Result<(), AdminError> {
+    Servers::connect(builder)?.tell_all(&JoinRequest::Forget).await.map(drop)
+}
+
 /// A slot or a service does not tell clusters apart. The old member would be taken for the new one, and keep voting.
 fn check_same_nodes(old: &Servers, new: &Servers) -> Result<(), AdminError> {
     // Either URL may name further nodes.

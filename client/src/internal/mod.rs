@@ -40,6 +40,7 @@ pub mod admin {
         leases::{LeaseReport, LeaseStanding, Status, status},
         lookout::Lookout,
         members::{EndpointReport, members},
+        moves::dissolve,
         revocation::{Revoked, revoke},
     };
 }

@@ -133,6 +133,8 @@ fn servers_without_a_set_get_none_and_keep_no_key_of_the_run() {
         );
         assert!(server.says("GET lh:member", " set=- "));
         assert_eq!(server.ask("KEYS *").unwrap(), "[lh:member]");
+        // A server that names another set hides the advice to create one.
+        assert!(!server.says("FCALL lh_join 0 lh@0 look", "loadgen-"));
     }
     assert_eq!(Run::with(&mut command(SHORT)).json["auto_create"], true);
 }

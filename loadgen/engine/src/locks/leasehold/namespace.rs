@@ -42,9 +42,18 @@ pub(crate) async fn make_own(setup: &Setup, is_shared: bool) -> Result<Option<St
     Ok(Some(namespace))
 }
 
-/// Deletes the keys of such a namespace, and warns of any that remain.
+/// Dissolves the set of such a namespace, deletes its keys, and warns of what remains.
 pub(crate) async fn remove(setup: &Setup, namespace: &str) {
     let (urls, pattern) = (setup.urls(), format!("{namespace}:*"));
+    // First, because this writes a key.
+    let dissolve = async {
+        admin::dissolve(&builder(setup, &urls)?.namespace(namespace)).await.map_err(ConnectError::of)
+    };
+    if let Err(error) = dissolve.await {
+        log!(
+            "warning: servers may name the set of namespace {namespace} until they restart, which needs no action: {error}"
+        );
+    }
     for (url, outcome) in urls.iter().zip(join_all(urls.iter().map(|url| delete(url, &pattern))).await) {
         if let Err(error) = outcome {
             log!(
