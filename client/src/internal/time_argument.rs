@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
-/// Parses a time such as `500ms`, `1m30s`, `1.5h`, `1d` or `-5s`. A day has 24 hours. The error says what to write.
+/// Parses a time such as `500ms`, `1m30s`, `1.5h`, `1.5d` or `-5s`. A day has 24 hours. The error says what to write.
 pub fn signed(text: &str) -> Result<SignedDuration, String> {
     // ISO 8601 has a decimal comma, so `1,000ms` would be one millisecond.
     let digits = |rest: &str| rest.bytes().take_while(u8::is_ascii_digit).count();
@@ -15,8 +15,24 @@ pub fn signed(text: &str) -> Result<SignedDuration, String> {
         let (whole, decimal) = (text.replace(',', ""), text.replace(',', "."));
         return Err(format!("a comma before three digits is ambiguous; write {whole} or {decimal}"));
     }
-    let time = text.parse().and_then(|span: Span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
-    time.map_err(|_| EXPECTED.to_owned())
+    of_span(text).or_else(|| with_part_of_a_day(text)).ok_or_else(|| EXPECTED.to_owned())
+}
+
+fn of_span(text: &str) -> Option<SignedDuration> {
+    text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()
+}
+
+/// jiff takes no fraction of a unit above hours, because the length of a day varies in a calendar.
+fn with_part_of_a_day(text: &str) -> Option<SignedDuration> {
+    let (whole, rest) = text.rsplit_once(['.', ','])?;
+    let (digits, unit) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
+    if !unit.trim_start().chars().all(|c| c.is_ascii_alphabetic()) {
+        return None;
+    }
+    let hours = i32::try_from(of_span(&format!("1{unit}"))?.as_hours()).ok().filter(|&hours| hours >= 24)?;
+    let part =
+        of_span(&format!("0.{digits}h"))?.checked_mul(if text.starts_with('-') { -hours } else { hours })?;
+    of_span(&format!("{whole}{unit}"))?.checked_add(part)
 }
 
 /// The same for a time that is not negative.
@@ -44,5 +60,15 @@ mod tests {
         );
         assert_eq!(["", "s", "-1", "1mo", "inf", "1,000ms", "99999999999999999999"].map(ms), [None; 7]);
         assert!(with_unit("30").is_err());
+    }
+
+    #[test]
+    fn days_and_weeks_may_have_a_fraction() {
+        let hours = |text| signed(text).map(|time| time.as_secs_f64() / 3_600.0).ok();
+        assert_eq!(
+            ["1.5d", "0,25d", "1.5 days", "-0.5d", "1.5w", "1w 0.5d"].map(hours),
+            [36.0, 6.0, 36.0, -12.0, 252.0, 180.0].map(Some)
+        );
+        assert_eq!(["1.d", ".5d", "1.5d2h", "1.5.5d", "1.5mo", "1.5d ago"].map(hours), [None; 6]);
     }
 }
