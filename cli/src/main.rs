@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use clap::{CommandFactory as _, Parser};
 use clap_complete::Shell;
-use leasehold::internal::terminal::{log, print};
+use leasehold::internal::terminal::{log, print, shortened};
 use nix::libc::SIGCHLD;
 
 /// Distributed leases over independent Redis servers
@@ -99,6 +99,7 @@ fn main() -> ExitCode {
 /// command that they run.
 fn parse() -> Command {
     Command::try_parse().unwrap_or_else(|error| {
+        let error = Command::try_parse_from(std::env::args_os().map(shortened)).err().unwrap_or(error);
         let runs_another = std::env::args_os().nth(1).is_some_and(|name| name == "run" || name == "elect");
         if runs_another && error.use_stderr() {
             // If the error cannot be printed, the status still reports it.

@@ -6,6 +6,7 @@ use std::process::Stdio;
 use leasehold_test_servers::{RedisServers, Server, isolated, wait_until};
 
 use crate::lists::succeed;
+use crate::support::{Shell, Told as _};
 use crate::{leasehold, text};
 
 const HOLDER: &str = "000000000000000a0000000000000001";
@@ -114,4 +115,20 @@ fn a_server_that_hangs_is_named_and_the_majority_answers() {
     let told = succeed("status job --exit-code", &urls);
     assert!(told.contains("job: held") && told.contains("does not vote: no answer in time"), "{told}");
     succeed("revoke job --reason test", &urls);
+}
+
+#[test]
+fn an_error_repeats_only_the_start_of_a_long_argument() {
+    let (shell, long) = (Shell::new("unix:///nowhere"), "x".repeat(50_000));
+    for (status, words) in [
+        (2, format!("doctor --wait {long}")),
+        (2, format!("doctor --wait=1,000{long}")),
+        (2, format!("doctor --{long}")),
+        (2, long.clone()),
+        (1, format!("doctor --namespace {long}")),
+        (1, format!("doctor --tls-ca {long}")),
+    ] {
+        shell.exits(status, &words).has("xxx…").lacks(&long[..300]);
+    }
+    Shell::new(["a"; 30_000].join(",")).fails("doctor").has("30000 endpoints cannot vote");
 }

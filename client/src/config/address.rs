@@ -7,7 +7,7 @@ use url::{Host, Url};
 use super::redaction::redact;
 use super::url_options::{KNOWN, UrlOptions};
 use super::{Credentials, Destination, Lookup};
-use crate::error::ConfigError;
+use crate::error::{ConfigError, excerpt};
 
 pub(super) const DEFAULT_PORT: u16 = 6379;
 const PASSWORD: &str = "password=";
@@ -232,7 +232,7 @@ pub(super) fn named(option: &str, url: &str) -> String {
     } else if query.contains(PASSWORD) && option != "password" {
         "an option (in a password, & is written %26)".to_owned()
     } else {
-        format!("the option {option:?}")
+        format!("the option {:?}", excerpt(option))
     }
 }
 

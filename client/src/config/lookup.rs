@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use leasehold_proto::membership::address::{SERVICE, SET, SLOT};
+use leasehold_proto::quorum::{ENDPOINTS_MAX, QuorumError};
 
 use super::Credentials;
 use super::address::{Address, DEFAULT_PORT, Location, decoded, login, named, tcp};
@@ -15,6 +16,8 @@ const SLOTS_LEN: u16 = 16_384;
 const SENTINEL_PORT: u16 = 26_379;
 /// The most servers that a URL names, and that a client remembers.
 pub(crate) const NODES_LEN_MAX: usize = 16;
+/// More than any host name with its port, and any path of a socket.
+const LABEL_LEN_MAX: usize = 300;
 
 /// How to find a member's primary.
 #[derive(Clone)]
@@ -52,6 +55,10 @@ impl Address {
 
     /// The endpoints of a list of URLs. A cluster's URL stands for three.
     pub(crate) fn parse_all(urls: &[String]) -> Result<Vec<Self>, ConfigError> {
+        // First, because each endpoint is compared with all others.
+        if urls.len() > ENDPOINTS_MAX {
+            return Err(QuorumError { endpoints: urls.len() }.into());
+        }
         let mut addresses = Vec::with_capacity(urls.len());
         for url in urls {
             let scheme =
@@ -66,6 +73,7 @@ impl Address {
                 }
                 _ => Ok(vec![Self::parse(url)?]),
             };
+            let found = found.and_then(|found| found.iter().try_for_each(Self::check_len).map(|()| found));
             addresses.extend(found.map_err(|reason| ConfigError::Url { endpoint: redact(url), reason })?);
         }
         // Separate Sentinels often use one name, such as `mymaster`.
@@ -77,6 +85,15 @@ impl Address {
             }
         }
         Ok(addresses)
+    }
+
+    /// Every error about an endpoint repeats its names.
+    fn check_len(&self) -> Result<(), String> {
+        let nodes = self.lookup.iter().flat_map(|lookup| &lookup.nodes).map(Location::label);
+        if nodes.chain([self.label()]).any(|label| label.len() > LABEL_LEN_MAX) {
+            return Err(format!("a host, path or service in it has over {LABEL_LEN_MAX} bytes"));
+        }
+        Ok(())
     }
 }
 

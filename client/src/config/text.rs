@@ -158,15 +158,16 @@ pub fn urls(list: &str) -> Vec<String> {
     let mut urls = Vec::new();
     let mut rest = list.trim_matches(is_between);
     while !rest.is_empty() {
-        let (mut url, mut next) = rest.split_at(next_url(rest));
+        let (url, next) = rest.split_at(next_url(rest));
         // After the host, a separator ends the URL, unless it may be part of a socket's path or of a password.
         let is_socket = url.split_once("://").is_some_and(|(scheme, _)| scheme.ends_with("unix"));
         let has_password = url.contains("?password=") || url.contains("&password=");
         let host = url.rfind('@').unwrap_or_default();
-        if let Some(end) = url[host..].find(is_between).filter(|_| !is_socket && !has_password) {
-            (url, next) = rest.split_at(host + end);
-        }
+        let end = url[host..].find(is_between).filter(|_| !is_socket && !has_password);
+        let (url, words) = url.split_at(end.map_or(url.len(), |end| host + end));
         urls.push(url.trim_matches(is_between).to_owned());
+        // These have no scheme, which is refused later.
+        urls.extend(words.split(is_between).filter(|word| !word.is_empty()).map(str::to_owned));
         rest = next.trim_matches(is_between);
     }
     urls
@@ -175,8 +176,9 @@ pub fn urls(list: &str) -> Vec<String> {
 /// Where the second URL begins.
 fn next_url(text: &str) -> usize {
     let begins_here = |at: usize| {
-        let scheme = text[at..].find("://").map_or("", |end| &text[at..at + end]);
-        !scheme.is_empty() && scheme.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '-'))
+        let rest =
+            text[at..].trim_start_matches(|c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-'));
+        rest.len() < text.len() - at && rest.starts_with("://")
     };
     let mut places = text.char_indices().filter(|&(_, c)| is_between(c)).map(|(at, c)| at + c.len_utf8());
     places.find(|&at| begins_here(at)).unwrap_or(text.len())

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use leasehold_proto::advice::quoted;
 
-use crate::error::ConfigError;
+use crate::error::{ConfigError, excerpt};
 
 /// Root certificates to trust, and a client certificate, for connections to `rediss://` endpoints.
 ///
@@ -54,7 +54,9 @@ impl Pem {
     fn read(path: PathBuf) -> Result<Self, ConfigError> {
         match super::file::read(&path, super::file::PEM_KIB_MAX) {
             Ok(text) => Ok(Self { text, path: Some(path) }),
-            Err(error) => Err(ConfigError::Tls { reason: format!("{}: {error}", path.display()) }),
+            Err(error) => {
+                Err(ConfigError::Tls { reason: format!("{}: {error}", excerpt(&path.to_string_lossy())) })
+            }
         }
     }
 

@@ -31,8 +31,9 @@ pub(crate) const HOLDERS_MAX: u16 = 1_000;
 pub enum ConfigError {
     /// A URL does not name a server.
     #[error(
-        "endpoint {endpoint:?}: {reason}; write redis://[[user]:password@]host[:port][/database], \
-         unix://[[user]:password@]/path[?db=database], redis-cluster://… or redis-sentinel://…, with rediss for TLS"
+        "endpoint {:?}: {reason}; write redis://[[user]:password@]host[:port][/database], \
+         unix://[[user]:password@]/path[?db=database], redis-cluster://… or redis-sentinel://…, with rediss for TLS",
+        excerpt(endpoint)
     )]
     Url {
         /// The URL, without user and password.
@@ -47,7 +48,7 @@ pub enum ConfigError {
     )]
     NoEndpoints,
     /// The settings file cannot be read.
-    #[error("settings in {}: {reason}", path.display())]
+    #[error("settings in {}: {reason}", excerpt(&path.to_string_lossy()))]
     File {
         /// The path of the file.
         path: PathBuf,
@@ -100,15 +101,19 @@ pub enum ConfigError {
     #[error("refresh_credentials needs credentials on the builder: those in a URL do not change")]
     NothingToRefresh,
     /// The namespace is not valid as the start of a key.
-    #[error("namespace {namespace:?}: use 1 to 100 of a-z, A-Z, 0-9, `_`, `-`, `.`, `:`, `{{`, `}}`")]
+    #[error(
+        "namespace {:?}: use 1 to 100 of a-z, A-Z, 0-9, `_`, `-`, `.`, `:`, `{{`, `}}`",
+        excerpt(namespace)
+    )]
     Namespace {
         /// The namespace.
         namespace: String,
     },
     /// The client names no namespace, while its environment names another one than the default.
     #[error(
-        "{named_in} names the namespace {namespace:?}, but this client does not read that. Give it a namespace, with --namespace \
-         or in code: \"lh\" keeps the locks that it has used so far. Change to another only while all its instances are stopped"
+        "{named_in} names the namespace {:?}, but this client does not read that. Give it a namespace, with --namespace \
+         or in code: \"lh\" keeps the locks that it has used so far. Change to another only while all its instances are stopped",
+        excerpt(namespace)
     )]
     UnreadNamespace {
         /// The variable, or the path of the settings file.
@@ -153,6 +158,15 @@ pub enum ConfigError {
         /// The largest valid value, in milliseconds.
         max_ms: u32,
     },
+}
+
+/// The start of a value, for an error that repeats it. It may be a whole file, pasted by mistake.
+pub(crate) fn excerpt(value: &str) -> String {
+    const CHARS_MAX: usize = 200;
+    value
+        .char_indices()
+        .nth(CHARS_MAX)
+        .map_or_else(|| value.to_owned(), |(end, _)| format!("{}…", &value[..end]))
 }
 
 /// Other locks need a TTL that outlasts the work.

@@ -3,11 +3,17 @@
 //!
 //! For the commands `leasehold` and `leasehold-once`. No promise of stability.
 
+use std::ffi::OsString;
 use std::fmt::{Arguments, Write as _};
 use std::io::{self, ErrorKind, Write as _};
 use std::sync::OnceLock;
 
 use comfy_table::{Table, presets};
+
+use crate::error::excerpt;
+
+/// A longer word in an error is no name of a lease, and no list of endpoints, but a bad value.
+const WORD_LEN_MAX: usize = 4_096;
 
 /// Prints a line. `println!` would panic if a pager has closed the pipe.
 #[doc(hidden)]
@@ -38,8 +44,10 @@ pub fn print_line(line: Arguments<'_>) {
 
 pub fn print_error(line: Arguments<'_>) {
     let program = PROGRAM.get().unwrap_or(&"leasehold");
+    let shorten = |word: &str| if word.len() > WORD_LEN_MAX { excerpt(word) } else { word.to_owned() };
+    let words = Vec::from_iter(line.to_string().split(' ').map(shorten));
     // If the line cannot be printed, the exit status still reports the failure.
-    let _ = writeln!(io::stderr(), "{}: {}", program, escaped(&line.to_string()));
+    let _ = writeln!(io::stderr(), "{}: {}", program, escaped(&words.join(" ")));
 }
 
 /// Prints lines of this program's own text. Ignores a closed pipe, because the reader has seen enough. Any
@@ -67,6 +75,12 @@ pub fn print_json(json: &str) {
         }
     }
     print(&text);
+}
+
+/// The start of an argument. A parser repeats a bad value in full, so let it word its error for these.
+#[must_use]
+pub fn shortened(argument: OsString) -> OsString {
+    argument.into_string().map_or_else(|bytes| bytes, |text| excerpt(&text).into())
 }
 
 /// Prints a table with a heading.

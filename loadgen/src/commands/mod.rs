@@ -79,7 +79,10 @@ impl Cli {
                 .filter(|argument| *argument == "--")
                 .for_each(|separator| *separator = "--against".into());
         }
-        Self::from_arg_matches(&help::arranged(Self::command()).try_get_matches_from(arguments)?)
+        let parse =
+            |arguments: Vec<OsString>| help::arranged(Self::command()).try_get_matches_from(arguments);
+        let short = arguments.iter().cloned().map(leasehold::internal::terminal::shortened).collect();
+        Self::from_arg_matches(&parse(arguments).map_err(|error| parse(short).err().unwrap_or(error))?)
     }
 }
 

@@ -142,7 +142,7 @@ class Client:
         if not 1 <= holders <= _HOLDERS_MAX:
             raise ConfigError(f"holders is {holders}; it must be 1 to {_HOLDERS_MAX}")
         if on_unknown not in ("run", "skip"):
-            raise ConfigError(f'on_unknown is {on_unknown!r}; it must be "run" or "skip"')
+            raise ConfigError(f'on_unknown is {on_unknown!r:.200}; it must be "run" or "skip"')
         terms = Terms(
             name=name,
             more_names=more_names,
@@ -181,7 +181,7 @@ class Client:
         """
         _check_names(name)
         if not callable(step):
-            raise ConfigError(f"step is {step!r}; it must be a function that takes the lease")
+            raise ConfigError(f"step is {step!r:.200}; it must be a function that takes the lease")
         ttl_ms, step_timeout_ms = to_optional_ms("ttl", ttl), to_optional_ms("step_timeout", step_timeout)
         return Leader(self._native.lead(name, ttl_ms, to_ms("pause", pause), step_timeout_ms), name, step)
 
@@ -265,7 +265,7 @@ class Client:
 def _check_names(*names: object) -> None:
     for name in names:
         if not isinstance(name, str):
-            raise ConfigError(f'a name is a text, such as "account:7", and not {name!r}')
+            raise ConfigError(f'a name is a text, such as "account:7", and not {name!r:.200}')
 
 
 def _urls(endpoints: object) -> str | list[object]:

@@ -13,7 +13,7 @@ _LONGEST_S = 1e9
 def to_ms(name: str, length: Seconds) -> int:
     seconds = length.total_seconds() if isinstance(length, timedelta) else length
     if not isinstance(seconds, int | float) or not seconds >= 0:
-        raise ConfigError(f"{name} is {length!r}; it must be a number of seconds or a timedelta, and not negative")
+        raise ConfigError(f"{name} is {length!r:.200}; it must be a number of seconds or a timedelta, and not negative")
     return round(min(seconds, _LONGEST_S) * 1e3)
 
 

@@ -141,6 +141,31 @@ async fn a_namespace_must_be_plain() {
 }
 
 #[tokio::test]
+async fn an_error_repeats_only_the_start_of_a_long_value() {
+    let long = "ä".repeat(50_000);
+    let host = "a".repeat(50_000);
+    let urls = [
+        long.clone(),
+        format!("redis://{host}"),
+        format!("redis://a?{host}=1"),
+        format!("unix:///{long}"),
+        format!("redis-cluster://a?node={host}"),
+        format!("redis-sentinel://a?sentinelServiceName={host}"),
+    ];
+    let builders = urls.map(|url| Client::builder().endpoints([url]));
+    for builder in builders.into_iter().chain([three().namespace(&long)]) {
+        let error = refused(builder).await.to_string();
+        assert!(error.len() < 1_000 && error.contains('…'), "{error:.1000}");
+    }
+}
+
+#[tokio::test]
+async fn a_long_list_is_refused_before_its_endpoints_are_compared() {
+    let error = refused(Client::builder().endpoints(vec!["redis://a"; 6_000])).await;
+    assert!(error.to_string().starts_with("6000 endpoints cannot vote"), "{error}");
+}
+
+#[tokio::test]
 async fn durations_out_of_range_name_the_setting_and_its_bounds() {
     let (zero, hour) = (Duration::ZERO, Duration::from_secs(3_600));
     for (builder, setting) in [
