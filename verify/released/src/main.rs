@@ -5,6 +5,8 @@
 //! The last release has three more folders. They change only by an upgrade step of the changelog.
 //!
 //! * `programs/`: programs as users wrote them, outside of the workspace. `scripts/released` runs them with today's crates.
+//!   It takes that release's examples from git history. Their upgrade steps go into `programs/examples.patch`: copy the folder
+//!   `examples` to `released`, edit `examples`, and append the output of `diff -ru released examples`.
 //! * `python/`: the same for the Python package. `scripts/python` runs them.
 //! * `interfaces/`: names that users wrote into scripts, dashboards and alerts.
 //!
@@ -28,7 +30,7 @@ use leasehold_test_servers::{Discovery, Fsync, Persistence, PostgresServer, Redi
 type Outcome = Result<(), Box<dyn Error>>;
 
 /// The access control list that old instances were set up with.
-const RULES: &str = include_str!("../5c1fb8ad/data/leasehold.acl");
+const RULES: &str = include_str!("../20041aed/data/leasehold.acl");
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

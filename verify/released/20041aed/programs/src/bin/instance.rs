@@ -8,7 +8,7 @@ use std::io::Read as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::{AcquireError, Client, Credentials, LossReport, Observer, admin};
+use leasehold::{AcquireError, Client, Credentials, LossReport, Observer, OnUnknown, admin};
 use leasehold_once::{
     Event, Key, Once, Outbox, Outcome, Relay, Resolved, RunError, StepId, Tx, Work, create_tables, fence,
 };
@@ -157,7 +157,7 @@ async fn main() -> Finished {
         match locks
             .lease("nightly")
             .min_interval(31 * 24 * 3_600 * SECOND)
-            .on_unknown(leasehold::OnUnknown::Run)
+            .on_unknown(OnUnknown::Run)
             .run(|_| async { println!("nightly") })
             .await
         {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use leasehold::internal::admin;
 use leasehold::{Client, FencingToken, LeaseState};
+use leasehold_once::admin::Admin;
 use leasehold_once::{
     DatabaseWork, Event, Failure, Key, Leases, Once, OnceDb, Outbox, OutboxSettings, Outcome, Relay,
     Resolved, RunError, Settings, StepId, Tx, Work, create_tables, fence,
@@ -129,6 +130,23 @@ macro_rules! orders {
 }
 orders!(Sqlite, Postgres);
 
+struct Invoices;
+
+macro_rules! invoices {
+    ($($database:ty),+) => {$(
+        impl DatabaseWork<$database> for Invoices {
+            const NAME: &'static str = "invoices";
+            type Request = String;
+            type Answer = u32;
+
+            async fn commit(&self, _: &mut Tx<'_, $database>, _: &String) -> Outcome<u32> {
+                Ok(8)
+            }
+        }
+    )+};
+}
+invoices!(Sqlite, Postgres);
+
 struct Broker;
 
 impl Relay for Broker {
@@ -145,6 +163,7 @@ async fn database<D: OnceDb>(pool: Pool<D>, cut_off: &'static str, repair: &'sta
 where
     Payments: Work<D, Request = String, Answer = String>,
     Orders: Work<D, Request = String, Answer = u32>,
+    Invoices: Work<D, Request = String, Answer = u32>,
     for<'c> &'c mut D::Connection: sqlx::Executor<'c, Database = D>,
 {
     create_tables(&pool).await?;
@@ -153,6 +172,11 @@ where
     (settings.keep, settings.reconcile_every) = (100 * 365 * 24 * 3_600 * SECOND, 3_600 * SECOND);
     let orders = Once::with_settings(pool.clone(), Leases::database(), Orders, settings.clone());
     orders.run(Key::scoped("alice", "order"), "tea".to_owned()).await?;
+
+    // Its answer expires, and only its key is remembered.
+    let invoices = Once::new(pool.clone(), Leases::database(), Invoices);
+    invoices.run(Key::scoped("bob", "invoice"), "tea".to_owned()).await?;
+    assert_eq!(Admin::new(pool.clone()).keep("invoices", Duration::ZERO).await?.remembered, 1);
 
     let payments = Once::with_settings(pool.clone(), Leases::database(), Payments, settings);
     sqlx::raw_sql(cut_off).execute(&mut *pool.acquire().await?).await?;

@@ -1,6 +1,6 @@
 //! The command `leasehold`.
 
-use released_5c1fb8ad::assert_fields;
+use released_20041aed::assert_fields;
 
 use crate::scene::Scene;
 
@@ -31,6 +31,8 @@ fn run(scene: &Scene) {
         ("grep -q '^leasehold_job_last_exit_status{.*} 0$' job.prom", 0),
         ("for _ in 1 2; do leasehold run nightly --min-interval 1h -- echo >>started; done; test $(wc -l <started) = 1", 0),
         ("leasehold run nightly --min-interval 1h --on-unknown skip -- false", 0),
+        ("leasehold run failing --min-interval 1.5h --on-unknown run -- false", 1),
+        ("leasehold run failing --min-interval 1h30m -- true", 122),
         ("leasehold run job --endpoints $LEASEHOLD_ENDPOINTS --namespace lh -- leasehold run job -n -- true", 122),
         ("echo LEASEHOLD_ENDPOINTS=$(cat urls) >file; unset LEASEHOLD_ENDPOINTS; LEASEHOLD_CONFIG=file leasehold run job -- true", 0),
         ("LEASEHOLD_USER=shop LEASEHOLD_PASSWORD=word leasehold run job -n -- true", 125),
@@ -58,13 +60,13 @@ fn operators(scene: &Scene) {
         ("leasehold status && leasehold status job && leasehold status --limit 1", 0),
         ("leasehold status other --exit-code", 3),
         ("leasehold run other -- leasehold status other --exit-code", 0),
-        ("leasehold doctor && leasehold doctor --wait && leasehold doctor --wait 1 && leasehold members show", 0),
+        ("leasehold doctor && leasehold doctor --wait && leasehold doctor --wait 1 && leasehold doctor --wait 1m30s && leasehold members show", 0),
         ("leasehold doctor --namespace shop", 1),
         ("leasehold members new --namespace shop --max-ttl 1 && leasehold members show --namespace shop", 0),
         ("leasehold members move --namespace shop --max-ttl 1 --to $LEASEHOLD_ENDPOINTS --gone 127.0.0.1:1", 0),
         ("leasehold members forget --namespace shop", 0),
         ("leasehold members new --namespace one --failovers --max-ttl 10 && leasehold members failovers off --namespace one", 0),
-        ("LEASEHOLD_AUTO_CREATE=off leasehold members create --namespace created --max-ttl 10", 0),
+        ("leasehold members create --namespace created --max-ttl 10", 0),
         // These servers are no cluster. A wrong option would be status 2.
         ("leasehold members spread --sets 2 --max-ttl 10", 1),
         ("leasehold members new --sets 2 --namespace several", 1),

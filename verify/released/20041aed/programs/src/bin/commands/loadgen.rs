@@ -4,12 +4,12 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Stdio;
 
-use released_5c1fb8ad::{assert_fields, assert_samples};
+use released_20041aed::{assert_fields, assert_samples};
 
 use crate::scene::Scene;
 
 /// Options that are accepted, with these values: those before `--help` are read first.
-const OPTIONS: [&str; 15] = [
+const OPTIONS: [&str; 16] = [
     "run --lock leasehold LOAD --seed 7 --endpoints redis://a,redis://b,redis://c --shard 1/2 --start-at 2026-11-25T12:00:00Z --max-p99 12ms",
     "run --lock redis-plain --memory --metrics 9100 --json --quiet --arrivals constant --skew uniform --profile step:300,4",
     "run --lock rslock --servers replicas --poll 1ms --skew zipf:1.1 --profile spike:300,2s,1s",
@@ -25,6 +25,7 @@ const OPTIONS: [&str; 15] = [
     "servers up --port 7001",
     "adapter leasehold",
     "demo --duration 20s",
+    "demo --rate 100 --keys 9 --skew hot:10% --hold 5ms",
 ];
 const LOAD: &str = "--scenario calm --nodes 4 --rate 100 --profile ramp:200 --duration 2s --warm-up 100ms --cool-down 100ms --keys 9 --skew hot:0.5 \
     --hold 5ms --ttl 3s --wait 1s --think 1ms --arrivals poisson --min-granted 1%";

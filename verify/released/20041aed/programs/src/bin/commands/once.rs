@@ -1,6 +1,6 @@
 //! The command `leasehold-once`.
 
-use released_5c1fb8ad::assert_fields;
+use released_20041aed::assert_fields;
 
 use crate::scene::Scene;
 
@@ -17,6 +17,8 @@ pub(crate) fn check(scene: &Scene) {
         ("leasehold-once refuse parcels accepted --reason 'given back' --reversed", 0),
         ("leasehold-once remove payments completed && leasehold-once remove-scope alice", 0),
         ("leasehold-once keep payments --days 30 --database sqlite:sqlite.db", 0),
+        ("leasehold-once show invoices invoice --scope bob --json | grep -q '\"remembered\": *true'", 0),
+        ("leasehold-once keep invoices --days 30 --remember-days 400", 0),
         ("leasehold-once events --after 0 --limit 9 && leasehold-once events --waiting", 0),
         ("leasehold-once settle --wait --help && leasehold-once refuse --wait --help", 0),
     ]);

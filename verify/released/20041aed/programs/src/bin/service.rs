@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold::memory::MemoryEndpoints;
-use leasehold::{Client, Metrics, Renewal};
+use leasehold::{AcquireError, Client, LeaseHandle, Metrics, Renewal};
 use leasehold_once::{
     CallError, HttpRelay, InSteps, Key, Leases, Once, Outbox, Outcome, StepId, Steps, Tx, create_tables,
 };
-use released_5c1fb8ad::{assert_fields, assert_samples};
+use released_20041aed::{assert_fields, assert_samples};
 use sqlx::sqlite::SqlitePoolOptions;
 use sqlx::{Sqlite, SqlitePool};
 
@@ -40,6 +40,8 @@ async fn main() -> Finished {
     assert_samples(&locks.metrics().to_string(), "leasehold.metrics");
     let together = Metrics::together([("ours", locks.metrics()), ("again", locks.metrics())]);
     assert_samples(&together, "leasehold-together.metrics");
+    lead(&locks).await?;
+    start_job(&locks).await?;
 
     let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
     create_tables(&pool).await?;
@@ -47,6 +49,28 @@ async fn main() -> Finished {
     assert_eq!(charges.run(Key::new("A7"), 7).await?, StepId::of("charges", &Key::new("A7")).as_str());
     assert_samples(&charges.status().await?.to_string(), "leasehold_once.metrics");
     cloud_event(pool).await
+}
+
+/// Keeps a leader running until its first step.
+async fn lead(locks: &Client) -> Finished {
+    let (sender, mut tokens) = tokio::sync::mpsc::unbounded_channel();
+    let step = move |lease: LeaseHandle| std::future::ready(sender.send(lease.fencing_token()));
+    let leader = locks.elect("relay").lead(step, Duration::from_secs(1), Some(Duration::from_secs(20)))?;
+    tokens.recv().await.ok_or("the leader made no step")?;
+    assert!(leader.is_leading());
+    leader.stop().await;
+    Ok(())
+}
+
+/// Reads the reasons of a refusal from its fields.
+async fn start_job(locks: &Client) -> Finished {
+    let job = || locks.lease("report").min_interval(Duration::from_secs(3_600));
+    job().acquire().await?.release().await?;
+    let Err(AcquireError::AlreadyStarted { name, left, .. }) = job().acquire().await else {
+        return Err("the job was not refused".into());
+    };
+    assert!(name == "report" && !left.is_zero());
+    Ok(())
 }
 
 /// Delivers the event of the first charge over HTTP.

@@ -13,7 +13,7 @@ impl Scene {
         let dir = std::env::temp_dir().join(format!("released-{}", std::process::id()));
         std::fs::create_dir(&dir).unwrap();
         let scene = Self(dir);
-        scene.run("cp -r $RELEASED/e3ac7e3/data/shard-? $RELEASED/56c2a7f/data/{run,sqlite.db} .", 0);
+        scene.run("cp -r $RELEASED/e3ac7e3/data/shard-? $RELEASED/20041aed/data/{run,sqlite.db} .", 0);
         scene.run("loadgen servers up >urls; test \"$(loadgen servers status)\" = \"$(cat urls)\"", 0);
         scene
     }

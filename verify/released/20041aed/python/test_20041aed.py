@@ -1,4 +1,4 @@
-"""A program as users wrote it against the Python package of commit 5c1fb8ad, version 0.1.10.
+"""A program as users wrote it against the Python package of commit 20041aed, version 0.2.0.
 
 Edit it only to apply an upgrade step of the changelog. `make python` runs it.
 """
@@ -6,6 +6,7 @@ Edit it only to apply an upgrade step of the changelog. `make python` runs it.
 import asyncio
 import math
 import os
+import queue
 import subprocess
 import time
 from collections.abc import Iterator
@@ -74,6 +75,15 @@ def test_asyncio(locks: leasehold.Client) -> None:
     asyncio.run(work())
 
 
+def test_leader(locks: leasehold.Client) -> None:
+    tokens: queue.Queue[int] = queue.Queue()
+    leader = locks.lead("relay", lambda lease: tokens.put(lease.token), pause=1, step_timeout=20, ttl=10)
+    assert isinstance(leader, leasehold.Leader)
+    assert tokens.get(timeout=60) > 0 and leader.is_leading()
+    leader.stop()
+    assert not leader.is_leading()
+
+
 def test_errors(locks: leasehold.Client) -> None:
     with locks.lease("report", min_interval=86_400), pytest.raises(leasehold.Held), locks.lease("report", wait=0):
         pass
@@ -85,6 +95,7 @@ def test_errors(locks: leasehold.Client) -> None:
         pass
     assert issubclass(leasehold.NoQuorum, leasehold.Error) and issubclass(leasehold.ConfigError, ValueError)
     assert issubclass(leasehold.AccessDenied, leasehold.NoQuorum)
+    assert not issubclass(leasehold.StartUnknown, leasehold.AlreadyStarted)
 
 
 def test_servers_in_memory() -> None:

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold_once::admin::{Admin, Decided};
 use leasehold_once::{
-    CallError, InSteps, Key, Leases, Once, OnceDb, Outcome, Settings, StepId, Steps, Tx, Work,
+    CallError, InSteps, Key, Leases, Once, OnceDb, Outcome, RunError, Settings, StepId, Steps, Tx, Work,
 };
 use sqlx::{Pool, Postgres, Sqlite};
 
@@ -68,15 +68,22 @@ where
     let parcels = Once::with_settings(pool.clone(), Leases::database(), InSteps(Parcels), settings);
     for (parcel, expected) in [
         ("sent", "Ok"),
-        ("declined", "Err(Refused"),
-        ("accepted", "Err(Pending"),
-        ("busy", "Err(NotDone"),
-        ("silent", "Err(Unresolved"),
-        ("undoing", "Err(Unresolved"),
-        ("reversed", "Err(Unresolved"),
+        ("declined", "Refused"),
+        ("accepted", "Pending"),
+        ("busy", "NotDone"),
+        ("silent", "Unresolved"),
+        ("undoing", "Unresolved"),
+        ("reversed", "Unresolved"),
     ] {
-        let outcome = format!("{:?}", parcels.run(Key::new(parcel), parcel.to_owned()).await);
-        assert!(outcome.starts_with(expected), "{parcel}: {outcome}");
+        let outcome = match parcels.run(Key::new(parcel), parcel.to_owned()).await {
+            Ok(_) => "Ok",
+            Err(RunError::Refused { .. }) => "Refused",
+            Err(RunError::Pending { .. }) => "Pending",
+            Err(RunError::NotDone { .. }) => "NotDone",
+            Err(RunError::Unresolved { .. }) => "Unresolved",
+            Err(error) => return Err(error.into()),
+        };
+        assert_eq!(outcome, expected, "{parcel}");
     }
     // Effects that are reported too late.
     for parcel in ["sent", "declined"] {
