@@ -8,10 +8,12 @@
 //! Two mutations exist only in the model: a token that is advanced in quarantine and counts, which does no
 //! harm; and one for a lock that was acquired again, which needs a rarer combination than a swarm reaches.
 
+use strum::VariantArray;
+
 use crate::plan::Bias;
 
 /// A deliberately broken rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
 pub enum SimMutation {
     /// A client counts the first yes as a yes from every endpoint.
     MajorityOfOne,
@@ -157,78 +159,7 @@ pub enum SimMutation {
 
 impl SimMutation {
     /// All mutations.
-    pub const ALL: [Self; 70] = [
-        Self::MajorityOfOne,
-        Self::NoRaise,
-        Self::RaiseUnowned,
-        Self::StripeUnwritten,
-        Self::ProposalUnclamped,
-        Self::NoQuarantine,
-        Self::ReturnedDataCounts,
-        Self::QuarantineBelowTtl,
-        Self::QuarantineBelowGrace,
-        Self::VotersUnchecked,
-        Self::RestoreCounts,
-        Self::ExtendCounts,
-        Self::GraceCounts,
-        Self::ExtendShortens,
-        Self::ExtendDeletesGrace,
-        Self::GraceIgnored,
-        Self::ReleaseUnowned,
-        Self::OwnerPerAcquisition,
-        Self::ForkedRandom,
-        Self::NoUndoForUnknown,
-        Self::NoUndo,
-        Self::VotesAfterDeadline,
-        Self::OldRoundCounts,
-        Self::DeadlineFromReply,
-        Self::NoDrift,
-        Self::NoHandOutCheck,
-        Self::RenewalAfterRelease,
-        Self::LimiterDrained,
-        Self::LongLeasesStarved,
-        Self::NoCatchingUp,
-        Self::MarginSpent,
-        Self::RenewalsBehindAcquisitions,
-        Self::NoticeAtTick,
-        Self::RenewalForgotten,
-        Self::TakenLeaseCancelled,
-        Self::NeverJoinedAgain,
-        Self::TwoGiven,
-        Self::NoPoll,
-        Self::HandOverForNewest,
-        Self::GivenInFull,
-        Self::RefreshKeepsExpiry,
-        Self::HandOverInQuarantine,
-        Self::RevocationIgnored,
-        Self::ProcessesUnknown,
-        Self::ConfirmedVotesAtOnce,
-        Self::VotesUnnamed,
-        Self::RosterUnannounced,
-        Self::VoteTakenBack,
-        Self::NoReset,
-        Self::ReturnIgnoresQuarantines,
-        Self::SuccessorTrustsRecord,
-        Self::OutdatedStays,
-        Self::SetTakenApart,
-        Self::OneAttemptWhenSlow,
-        Self::TiedWaiterStaysAway,
-        Self::RefusedReleaseForgotten,
-        Self::SmallSetTrusted,
-        Self::VotesUncopied,
-        Self::EarlierVotesIgnored,
-        Self::HistoryIgnored,
-        Self::PermitOfOtherList,
-        Self::PermitIgnored,
-        Self::PermitFromReply,
-        Self::NobodyFar,
-        Self::NotWithdrawn,
-        Self::PromotedDeclared,
-        Self::ClientsCreate,
-        Self::CreatedOnDeclared,
-        Self::MinorityRestores,
-        Self::EmptyMajorityMoved,
-    ];
+    pub const ALL: [Self; Self::VARIANTS.len()] = *Self::VARIANTS.first_chunk().expect("it has this length");
 
     /// The bias for this mutation's seeds, if it needs one.
     #[must_use]

@@ -43,7 +43,7 @@ fn two_unconfirmed_starts_do_not_look_like_a_confirmed_one() {
 
 #[test]
 fn each_broken_rule_is_found() {
-    for mutation in JobMutation::ALL {
+    for &mutation in <JobMutation as strum::VariantArray>::VARIANTS {
         let rule = match mutation {
             JobMutation::AlwaysInDoubt | JobMutation::NotCarried => JobRule::Forgotten,
             JobMutation::NotSpread => JobRule::NotSpread,

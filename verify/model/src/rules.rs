@@ -1,235 +1,235 @@
 //! The parameters of the protocol, in ticks, and its mutations.
 
+use strum::{EnumMessage, VariantArray};
+
 use crate::state::{CLIENTS, Op};
 
 /// A deliberately broken rule. Each one must be found; otherwise, the model proves nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each is told by `text`")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumMessage, VariantArray)]
 pub enum ModelMutation {
+    /// one of three is a majority
     MajorityOfOne,
+    /// no quarantine after a data loss
     NoQuarantine,
+    /// quarantine shorter than the TTL
     QuarantineShorterThanTtl,
+    /// quarantine shorter than a grace lock
     QuarantineShorterThanGrace,
+    /// votes count in quarantine
     VotesInQuarantine,
+    /// extend shortens the lock
     ExtendShortens,
+    /// one owner id for all attempts
     OwnerPerAcquisition,
+    /// votes count after the old deadline
     VotesAfterDeadline,
+    /// a reply to an older round counts for the latest
     AnswersOfOlderRounds,
+    /// the deadline counts from the reply
     DeadlineFromReply,
+    /// no margin for clock drift
     NoDrift,
+    /// acquire ignores grace locks
     GraceIgnored,
+    /// extend deletes the owner's grace lock
     ExtendDropsGrace,
+    /// release deletes any owner's lock
     ReleaseUnowned,
+    /// smaller tokens are not advanced
     TokenNotAdvanced,
+    /// advance token ignores the lock's owner
     AdvanceUnowned,
+    /// advance token ignores the lock's token
     AdvanceByOwnerAlone,
+    /// acquire does not store its token in the counter
     StripeAtHandOut,
+    /// quarantine shorter than the clock skew
     QuarantineShorterThanClocks,
+    /// endpoints accept any proposed token
     ProposalUnclamped,
+    /// the record in the data is proof enough
     RecordAlone,
+    /// the witness is kept after a data loss
     WitnessKept,
+    /// an endpoint with a record may be declared new
     NewDespiteRecord,
+    /// the data says that the endpoint is new
     DeclaredInData,
+    /// an upgrade keeps the old library's witness
     NonceKept,
+    /// an upgrade ends a quarantine
     QuarantineNotHandedOver,
+    /// quarantine never ends
     QuarantineWithoutEnd,
+    /// a hand-over counts from its notification
     HandOverFromNotification,
+    /// a hand-over counts for the latest request
     HandOverForNewest,
+    /// asking again does not extend the lock
     RefreshKeepsExpiry,
+    /// the lock is handed over in quarantine
     HandOverInQuarantine,
+    /// the second waiter is notified as well
     TwoGiven,
+    /// a release without a lock hands one over
     UndoGives,
+    /// waiters never expire
     WaiterWithoutEnd,
+    /// a lock handed over counts for a full TTL
     GivenInFull,
+    /// a restore replaces another owner's lock
     ClaimOverwrites,
+    /// claims never expire
     ClaimWithoutEnd,
+    /// clients count any endpoint in their list
     NoMembership,
+    /// a majority starts a first set
     FirstSetByMajority,
+    /// members accept a first set in any order
     AcceptInAnyOrder,
+    /// an endpoint with two addresses votes twice
     VotesByAddress,
+    /// two processes share an owner id
     OwnerAfterFork,
+    /// one address leads to two servers
     TwoServersAtOneAddress,
+    /// one member is enough to return an endpoint
     ReturnByOneMember,
+    /// a returned endpoint counts as new
     ReturnedAsNew,
+    /// requests do not contain the witness
     LateRequest,
+    /// a first set ignores a member's quarantine
     QuarantineOfEachMember,
+    /// quarantine counts from each endpoint's move
     QuarantineFromMove,
+    /// quarantine lasts for the new set's TTL only
     QuarantineOfNewTtl,
+    /// a restart shortens a quarantine
     RestartShortens,
+    /// a return after a move waits for the new TTL only
     ReturnShortens,
+    /// clients finish an operator's move
     ClientsFinishMoves,
+    /// a move ignores what an unstarted set replaced
     UnstartedSetAlone,
+    /// a move ends only one of the old sets
     MajorityOfOneSet,
+    /// a move takes endpoints from one set only
     OneSetPerMove,
+    /// a majority of the old set is enough for a move
     MajorityMoves,
+    /// a move counts endpoints that have left again
     NoSecondLook,
+    /// a move is not saved to disk
     MoveNotSaved,
+    /// two servers with one member's data both vote
     ProcessesUnknown,
+    /// one member decides which process counts
     OneWitness,
+    /// a new process replaces the old one at once
     SucceedsAtOnce,
+    /// clients do not learn of a new process
     NobodyToldOfSuccessor,
+    /// a round mixes votes for two processes
     RoundOfTwoProcesses,
+    /// clients trust older replies of other members
     OldRepliesOfOthers,
+    /// a vote that predates the copies is evicted unnoticed
     EvictionsUncounted,
+    /// a cache keeps no copy of a vote
     VotesUncopied,
+    /// a missing record is forgiven whatever the replication id says
     HistoryIgnored,
+    /// a promoted server keeps its memory
     PromotionUnnoticed,
+    /// a majority confirms a roster
     MajorityConfirms,
+    /// a confirmed process votes at once
     ConfirmedVotesAtOnce,
+    /// a process votes before it is confirmed
     UnconfirmedVotes,
+    /// a process accepts an earlier roster
     EpochsUnordered,
+    /// an entry that was given up returns
     GivenUpReturns,
+    /// a new entry needs no confirmation
     NewEntryConfirmed,
+    /// one of two voters' rosters decides
     OneRosterDecides,
+    /// a member's time leaves out its locks
     LocksUnnamed,
+    /// a member's time leaves out its quarantine
     QuarantineUnnamed,
+    /// an unconfirmed process names a time
     UnconfirmedNamesTime,
+    /// one member's time shortens the wait
     OneTimeSuffices,
+    /// a member names its time before it accepts
     TimeNamedEarly,
+    /// no first roster needs a quarantine
     AnyProcessFounds,
+    /// two members have two primaries each
     MajoritySplit,
+    /// a minority restores empty servers
     MinorityRestores,
+    /// a move trusts an empty majority
     EmptyMajorityMoved,
+    /// two addresses change one after the other
     RepointedInTurn,
+    /// a return to a first set waits for its TTL only
     ReturnIgnoresQuarantines,
+    /// a return without a time ends the long wait
     ReturnWithoutTimeShortens,
+    /// a minority shortens the wait of a return
     MinorityNamesTime,
+    /// a forgotten set stays on disk
     ForgetNotSaved,
+    /// a new primary waits for its record's TTL
     SuccessorTrustsRecord,
+    /// its record's TTL caps a new primary's wait
     NamedTimeCapped,
+    /// an unconfirmed process leaves after its TTL
     UnconfirmedRecordTrusted,
+    /// a promoted replica trusts an ordinary record
     PromotedTrustsRecord,
+    /// an interrupted move leaves the new TTL only
     PendingRecordTrusted,
+    /// a move without a majority waits less
     MoveTrustsMinority,
+    /// a process follows any majority
     FollowsAnyMajority,
+    /// a process follows only a confirmed majority
     FollowsOnlyConfirmed,
+    /// a process follows only a moved set
     FollowsOnlyMoves,
+    /// a list needs no permit
     NoPermit,
+    /// a permit counts from the reply
     PermitFromReply,
+    /// renewals need no permit
     RenewsWithoutPermit,
+    /// one vote gives a permit
     PermitByOneVote,
+    /// members in quarantine give a permit
     PermitInQuarantine,
+    /// a permit holds for an earlier list too
     PermitForAnyList,
+    /// listed sets grant the longest TTL
     ListedTtlLong,
+    /// a directory has the TTL of its sets
     DirectoryTtlShort,
+    /// a directory grants leases
     DirectoryGrants,
+    /// an emptied directory is declared new
     DirectoryDeclaredNew,
 }
 
 impl ModelMutation {
-    /// Describes the mutation.
+    /// Describes the mutation, by its doc comment.
     #[must_use]
-    pub const fn text(self) -> &'static str {
-        match self {
-            Self::MajorityOfOne => "one of three is a majority",
-            Self::NoQuarantine => "no quarantine after a data loss",
-            Self::QuarantineShorterThanTtl => "quarantine shorter than the TTL",
-            Self::QuarantineShorterThanGrace => "quarantine shorter than a grace lock",
-            Self::VotesInQuarantine => "votes count in quarantine",
-            Self::ExtendShortens => "extend shortens the lock",
-            Self::OwnerPerAcquisition => "one owner id for all attempts",
-            Self::VotesAfterDeadline => "votes count after the old deadline",
-            Self::AnswersOfOlderRounds => "a reply to an older round counts for the latest",
-            Self::DeadlineFromReply => "the deadline counts from the reply",
-            Self::NoDrift => "no margin for clock drift",
-            Self::GraceIgnored => "acquire ignores grace locks",
-            Self::ExtendDropsGrace => "extend deletes the owner's grace lock",
-            Self::ReleaseUnowned => "release deletes any owner's lock",
-            Self::TokenNotAdvanced => "smaller tokens are not advanced",
-            Self::AdvanceUnowned => "advance token ignores the lock's owner",
-            Self::AdvanceByOwnerAlone => "advance token ignores the lock's token",
-            Self::StripeAtHandOut => "acquire does not store its token in the counter",
-            Self::QuarantineShorterThanClocks => "quarantine shorter than the clock skew",
-            Self::ProposalUnclamped => "endpoints accept any proposed token",
-            Self::RecordAlone => "the record in the data is proof enough",
-            Self::WitnessKept => "the witness is kept after a data loss",
-            Self::NewDespiteRecord => "an endpoint with a record may be declared new",
-            Self::DeclaredInData => "the data says that the endpoint is new",
-            Self::NonceKept => "an upgrade keeps the old library's witness",
-            Self::QuarantineNotHandedOver => "an upgrade ends a quarantine",
-            Self::QuarantineWithoutEnd => "quarantine never ends",
-            Self::HandOverFromNotification => "a hand-over counts from its notification",
-            Self::HandOverForNewest => "a hand-over counts for the latest request",
-            Self::RefreshKeepsExpiry => "asking again does not extend the lock",
-            Self::HandOverInQuarantine => "the lock is handed over in quarantine",
-            Self::TwoGiven => "the second waiter is notified as well",
-            Self::UndoGives => "a release without a lock hands one over",
-            Self::WaiterWithoutEnd => "waiters never expire",
-            Self::GivenInFull => "a lock handed over counts for a full TTL",
-            Self::ClaimOverwrites => "a restore replaces another owner's lock",
-            Self::ClaimWithoutEnd => "claims never expire",
-            Self::NoMembership => "clients count any endpoint in their list",
-            Self::FirstSetByMajority => "a majority starts a first set",
-            Self::AcceptInAnyOrder => "members accept a first set in any order",
-            Self::VotesByAddress => "an endpoint with two addresses votes twice",
-            Self::OwnerAfterFork => "two processes share an owner id",
-            Self::TwoServersAtOneAddress => "one address leads to two servers",
-            Self::ReturnByOneMember => "one member is enough to return an endpoint",
-            Self::ReturnedAsNew => "a returned endpoint counts as new",
-            Self::LateRequest => "requests do not contain the witness",
-            Self::QuarantineOfEachMember => "a first set ignores a member's quarantine",
-            Self::QuarantineFromMove => "quarantine counts from each endpoint's move",
-            Self::QuarantineOfNewTtl => "quarantine lasts for the new set's TTL only",
-            Self::RestartShortens => "a restart shortens a quarantine",
-            Self::ReturnShortens => "a return after a move waits for the new TTL only",
-            Self::ClientsFinishMoves => "clients finish an operator's move",
-            Self::UnstartedSetAlone => "a move ignores what an unstarted set replaced",
-            Self::MajorityOfOneSet => "a move ends only one of the old sets",
-            Self::OneSetPerMove => "a move takes endpoints from one set only",
-            Self::MajorityMoves => "a majority of the old set is enough for a move",
-            Self::NoSecondLook => "a move counts endpoints that have left again",
-            Self::MoveNotSaved => "a move is not saved to disk",
-            Self::ProcessesUnknown => "two servers with one member's data both vote",
-            Self::OneWitness => "one member decides which process counts",
-            Self::SucceedsAtOnce => "a new process replaces the old one at once",
-            Self::NobodyToldOfSuccessor => "clients do not learn of a new process",
-            Self::OldRepliesOfOthers => "clients trust older replies of other members",
-            Self::EvictionsUncounted => "a vote that predates the copies is evicted unnoticed",
-            Self::VotesUncopied => "a cache keeps no copy of a vote",
-            Self::HistoryIgnored => "a missing record is forgiven whatever the replication id says",
-            Self::PromotionUnnoticed => "a promoted server keeps its memory",
-            Self::MajorityConfirms => "a majority confirms a roster",
-            Self::ConfirmedVotesAtOnce => "a confirmed process votes at once",
-            Self::UnconfirmedVotes => "a process votes before it is confirmed",
-            Self::EpochsUnordered => "a process accepts an earlier roster",
-            Self::GivenUpReturns => "an entry that was given up returns",
-            Self::NewEntryConfirmed => "a new entry needs no confirmation",
-            Self::OneRosterDecides => "one of two voters' rosters decides",
-            Self::LocksUnnamed => "a member's time leaves out its locks",
-            Self::QuarantineUnnamed => "a member's time leaves out its quarantine",
-            Self::UnconfirmedNamesTime => "an unconfirmed process names a time",
-            Self::OneTimeSuffices => "one member's time shortens the wait",
-            Self::TimeNamedEarly => "a member names its time before it accepts",
-            Self::AnyProcessFounds => "no first roster needs a quarantine",
-            Self::MinorityRestores => "a minority restores empty servers",
-            Self::EmptyMajorityMoved => "a move trusts an empty majority",
-            Self::RepointedInTurn => "two addresses change one after the other",
-            Self::MajoritySplit => "two members have two primaries each",
-            Self::ReturnIgnoresQuarantines => "a return to a first set waits for its TTL only",
-            Self::ReturnWithoutTimeShortens => "a return without a time ends the long wait",
-            Self::MinorityNamesTime => "a minority shortens the wait of a return",
-            Self::ForgetNotSaved => "a forgotten set stays on disk",
-            Self::SuccessorTrustsRecord => "a new primary waits for its record's TTL",
-            Self::NamedTimeCapped => "its record's TTL caps a new primary's wait",
-            Self::UnconfirmedRecordTrusted => "an unconfirmed process leaves after its TTL",
-            Self::PromotedTrustsRecord => "a promoted replica trusts an ordinary record",
-            Self::PendingRecordTrusted => "an interrupted move leaves the new TTL only",
-            Self::MoveTrustsMinority => "a move without a majority waits less",
-            Self::FollowsAnyMajority => "a process follows any majority",
-            Self::FollowsOnlyConfirmed => "a process follows only a confirmed majority",
-            Self::FollowsOnlyMoves => "a process follows only a moved set",
-            Self::NoPermit => "a list needs no permit",
-            Self::PermitFromReply => "a permit counts from the reply",
-            Self::RenewsWithoutPermit => "renewals need no permit",
-            Self::PermitByOneVote => "one vote gives a permit",
-            Self::PermitInQuarantine => "members in quarantine give a permit",
-            Self::PermitForAnyList => "a permit holds for an earlier list too",
-            Self::ListedTtlLong => "listed sets grant the longest TTL",
-            Self::DirectoryTtlShort => "a directory has the TTL of its sets",
-            Self::DirectoryGrants => "a directory grants leases",
-            Self::DirectoryDeclaredNew => "an emptied directory is declared new",
-            Self::RoundOfTwoProcesses => "a round mixes votes for two processes",
-        }
+    pub fn text(self) -> &'static str {
+        self.get_documentation().unwrap_or_default()
     }
 }
 

@@ -2,6 +2,8 @@
 //! all of them.
 
 use leasehold_model::configurations::{configurations, mutation_tests};
+use leasehold_model::rules::ModelMutation;
+use strum::VariantArray as _;
 
 const THREADS: usize = 2;
 
@@ -12,6 +14,13 @@ fn small_configurations_keep_all_properties() {
         assert!(outcome.failed.is_empty(), "{}: {:#?}", config.name, outcome.failed);
         assert!(outcome.unseen.is_empty(), "{}: never saw that {:?}", config.name, outcome.unseen);
     }
+}
+
+#[test]
+fn every_mutation_has_a_configuration_that_must_find_it() {
+    let tested = Vec::from_iter(mutation_tests().iter().map(|test| test.mutation));
+    let untested = Vec::from_iter(ModelMutation::VARIANTS.iter().filter(|one| !tested.contains(one)));
+    assert!(untested.is_empty(), "{untested:?}");
 }
 
 #[test]

@@ -17,7 +17,7 @@ mod world;
 pub use world::simulate;
 
 /// A deliberately broken rule, which the checker must find.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::VariantArray)]
 pub enum JobMutation {
     /// One server's record that allows a start ends all doubt.
     OneRecordSuffices,
@@ -43,22 +43,4 @@ pub enum JobMutation {
     AgeIgnored,
     /// A call asks for doubt only within half of it.
     DoubtCut,
-}
-
-impl JobMutation {
-    /// All of them.
-    pub const ALL: [Self; 12] = [
-        Self::OneRecordSuffices,
-        Self::AlwaysInDoubt,
-        Self::NotSpread,
-        Self::SpreadUnconfirmed,
-        Self::NotCarried,
-        Self::CarriedUnconfirmed,
-        Self::CarriedTooLong,
-        Self::IntervalCut,
-        Self::ConnectingIgnored,
-        Self::RefusalMovesStart,
-        Self::AgeIgnored,
-        Self::DoubtCut,
-    ];
 }
