@@ -5,7 +5,7 @@ use leasehold_proto::membership::MembershipError;
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::{JoinRequest, SetId};
 
-use crate::membership::{Client, Servers};
+use crate::replies::{Client, Servers};
 use crate::servers::Set;
 use crate::support::{at_ms, id};
 

@@ -22,6 +22,7 @@ mod processes;
 mod prolonged_starts;
 mod quorum;
 mod reconnect_delay;
+mod replies;
 mod rules;
 mod running_clients;
 mod servers;

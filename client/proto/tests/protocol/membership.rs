@@ -1,118 +1,22 @@
 //! Tests which endpoints vote: first sets, different lists, lost data, duplicates, clocks.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leasehold_proto::membership::address::is_same;
-use leasehold_proto::membership::join::{Introduction, Peer};
-use leasehold_proto::membership::join::{JoinReply, JoinRequest, MemberId, Quarantine, SetRecord};
-use leasehold_proto::membership::{Membership, MembershipError, NextStep};
+use leasehold_proto::membership::join::{JoinRequest, Quarantine};
+use leasehold_proto::membership::{MembershipError, NextStep};
 use leasehold_proto::validity::VOTE_MS_MAX;
 
+use crate::replies::{Client, Servers};
 use crate::support::{at_ms, id};
-
-/// Servers by address. They follow the library's rules for joining, but without quarantines.
-#[derive(Default)]
-pub(crate) struct Servers {
-    pub(crate) servers: BTreeMap<&'static str, JoinReply>,
-    blank: u64,
-}
-
-impl Servers {
-    pub(crate) fn start(addresses: &[&'static str]) -> Self {
-        let mut servers = Self::default();
-        for address in addresses {
-            servers.lose_data(address);
-        }
-        servers
-    }
-
-    pub(crate) fn lose_data(&mut self, address: &'static str) {
-        self.blank += 1;
-        let reply = JoinReply::blank(MemberId::new(self.blank));
-        self.servers.insert(address, reply);
-    }
-
-    pub(crate) fn join(&mut self, address: &str, request: &JoinRequest) -> JoinReply {
-        let server = self.servers.get_mut(address).expect("a server at this address");
-        let votes =
-            |server: &JoinReply, record: &SetRecord| Some(format!("{}:{}", record.set, server.id).into());
-        match request {
-            JoinRequest::Accept { id, record } if server.record.is_none() && server.id == *id => {
-                server.record = Some(record.clone());
-            }
-            JoinRequest::Return { now, id, record, .. } if server.record.is_none() && server.id == *now => {
-                server.id = *id;
-                server.record = Some(record.clone());
-                server.voter = votes(server, record);
-            }
-            JoinRequest::Start { set, .. } => {
-                if let Some(record) = server.record.clone().filter(|record| record.set == *set) {
-                    server.voter = votes(server, &record);
-                }
-            }
-            JoinRequest::Introduce { processes, .. } => {
-                for Introduction { id, process, address } in processes.iter().cloned() {
-                    server.peers.retain(|peer| peer.id != id);
-                    server.peers.push(Peer { id, process, next: None, addresses: Vec::from_iter(address) });
-                }
-            }
-            JoinRequest::Abandon { set }
-                if server.voter.is_none()
-                    && server.record.as_ref().is_some_and(|record| record.set == *set) =>
-            {
-                self.blank += 1;
-                server.id = MemberId::new(self.blank);
-                server.record = None;
-            }
-            _ => {}
-        }
-        server.clone()
-    }
-}
-
-/// A client with this list.
-pub(crate) struct Client {
-    pub(crate) membership: Membership,
-    list: Vec<&'static str>,
-}
-
-impl Client {
-    pub(crate) fn new(list: &[&'static str]) -> Self {
-        let addresses = list.iter().map(|&address| Arc::from(address)).collect();
-        Self { membership: Membership::new(addresses, 10_000), list: list.to_vec() }
-    }
-
-    /// Makes all calls that are due. Returns which endpoints vote, and why the others do not.
-    pub(crate) fn settle(&mut self, servers: &mut Servers, ms: u64) -> Vec<Result<(), MembershipError>> {
-        for _ in 0..20 {
-            for (place, address) in self.list.iter().enumerate() {
-                if let NextStep::Join(request) = self.membership.next_step(at_ms(ms), id(place)) {
-                    let reply = servers.join(address, &request);
-                    self.membership.handle_join(at_ms(ms), at_ms(ms), id(place), request, reply);
-                }
-            }
-        }
-        let outcome = |place| match self.membership.next_step(at_ms(ms), id(place)) {
-            NextStep::Votes(_) => Ok(()),
-            NextStep::Blocked(_, error) => Err(error),
-            NextStep::Join(request) => panic!("{request:?} is still due"),
-        };
-        (0..self.list.len()).map(outcome).collect()
-    }
-}
 
 #[test]
 fn blank_endpoints_become_one_set_whatever_the_order_of_the_list() {
     let mut servers = Servers::start(&["a", "b", "c"]);
     let (mut one, mut other) = (Client::new(&["a", "b", "c"]), Client::new(&["c", "a", "b"]));
     // Both clients look at all servers before either continues.
-    for client in [&mut one, &mut other] {
-        for place in 0..3 {
-            let reply = servers.join(client.list[place], &JoinRequest::Look);
-            client.membership.handle_join(at_ms(0), at_ms(0), id(place), JoinRequest::Look, reply);
-        }
-    }
+    one.look(&mut servers, 0..3);
+    other.look(&mut servers, 0..3);
     assert_eq!(one.settle(&mut servers, 1), [Ok(()), Ok(()), Ok(())]);
     assert_eq!(other.settle(&mut servers, 300), [Ok(()), Ok(()), Ok(())]);
     assert_eq!(one.membership.set(), other.membership.set());
@@ -148,9 +52,7 @@ fn a_first_set_waits_for_every_endpoint() {
     let mut client = Client::new(&["a", "b", "c"]);
     for place in 0..2 {
         for _ in 0..2 {
-            let request = JoinRequest::Look;
-            let reply = servers.join(client.list[place], &request);
-            client.membership.handle_join(at_ms(0), at_ms(0), id(place), request, reply);
+            client.look(&mut servers, place..place + 1);
         }
         let blocked = client.membership.next_step(at_ms(1), id(place));
         let NextStep::Blocked(_, error) = blocked else { panic!("{blocked:?}") };
@@ -163,10 +65,7 @@ fn a_first_set_waits_for_every_endpoint() {
 fn a_first_set_that_loses_a_member_before_it_starts_is_made_anew() {
     let mut servers = Servers::start(&["a", "b", "c"]);
     let mut client = Client::new(&["a", "b", "c"]);
-    for place in 0..3 {
-        let reply = servers.join(client.list[place], &JoinRequest::Look);
-        client.membership.handle_join(at_ms(0), at_ms(0), id(place), JoinRequest::Look, reply);
-    }
+    client.look(&mut servers, 0..3);
     let first = client.membership.next_step(at_ms(0), id(0));
     let NextStep::Join(accept) = first else { panic!("{first:?}") };
     assert!(servers.join("a", &accept).record.is_some());
@@ -331,14 +230,7 @@ fn a_first_set_waits_as_long_as_any_of_its_members() {
     servers.servers.get_mut("b").unwrap().quarantine =
         Some(Quarantine { left_ms: 20_000, reason, is_precaution: true });
     let mut client = Client::new(&["a", "b", "c"]);
-    for _ in 0..2 {
-        for place in 0..3 {
-            if let NextStep::Join(request) = client.membership.next_step(at_ms(0), id(place)) {
-                let reply = servers.join(client.list[place], &request);
-                client.membership.handle_join(at_ms(0), at_ms(0), id(place), request, reply);
-            }
-        }
-    }
+    (0..2).for_each(|_| client.call(&mut servers, 0));
     for place in 0..3 {
         let admission = client.membership.next_step(at_ms(0), id(place));
         assert!(

@@ -1,24 +1,12 @@
 //! Tests two servers with the same member's data: which one votes, and which addresses lead to which member.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leasehold_proto::membership::{Membership, MembershipError, NextStep};
-use leasehold_proto::server::store::Store;
-use leasehold_proto::wire::BatchReply;
-use leasehold_proto::{JoinReply, JoinRequest, Moment, Space};
+use leasehold_proto::{JoinRequest, Moment};
 
+use crate::servers::Set;
 use crate::support::{at_ms, id};
-
-/// The servers' time at the start.
-const BEGIN_US: u64 = 1_800_000_000_000_000;
-
-/// Servers by number.
-struct Servers {
-    stores: BTreeMap<usize, Store>,
-    started: u64,
-    now_ms: u64,
-}
 
 /// A client, and the servers to which its addresses lead.
 struct Client {
@@ -28,66 +16,19 @@ struct Client {
     joins: u32,
 }
 
-fn space() -> Space {
-    Space { namespace: "lh".to_owned(), database: 0 }
+/// Three members of a set, declared new, which have the addresses of [`Client::usual`].
+fn start() -> Set {
+    let mut servers = Set::declared_new(3, 3_000, false);
+    assert_eq!(Client::usual().settle(&mut servers), ALL_VOTE);
+    servers
 }
 
-impl Servers {
-    /// Three members of a set, declared new.
-    fn start() -> Self {
-        let mut servers = Self { stores: BTreeMap::new(), started: 0, now_ms: 0 };
-        for server in 0..3 {
-            let incarnation = servers.incarnation();
-            servers.stores.insert(server, Store::new(incarnation));
-            servers.ask(server, &JoinRequest::DeclareNew);
+/// Sends each server a batch with its own voter text.
+fn vote_for_older_clients(servers: &mut Set) {
+    for server in 0..3 {
+        if let Some(voter) = servers.join(server, &JoinRequest::Look).voter {
+            servers.admits(server, &voter);
         }
-        assert_eq!(Client::usual().settle(&mut servers), [Ok(()), Ok(()), Ok(())]);
-        servers
-    }
-
-    /// A unique number for each process, like a run id.
-    fn incarnation(&mut self) -> u64 {
-        self.started += 1;
-        self.started << 48
-    }
-
-    fn ask(&mut self, server: usize, request: &JoinRequest) -> JoinReply {
-        let store = self.stores.get_mut(&server).expect("a server of this number");
-        store.join(&space(), request, BEGIN_US + self.now_ms * 1_000).unwrap()
-    }
-
-    /// Sends a batch. Returns whether it ran.
-    fn run(&mut self, server: usize, voter: &str) -> bool {
-        let (space, now_us) = (space(), BEGIN_US + self.now_ms * 1_000);
-        let reply = self.stores.get_mut(&server).unwrap().run(&space, voter, &[], now_us).unwrap();
-        matches!(reply, BatchReply::Done { .. })
-    }
-
-    /// Starts another server with a copy of a server's data.
-    fn copy(&mut self, from: usize, to: usize) {
-        let incarnation = self.incarnation();
-        let mut copy = Store::new(incarnation);
-        copy.restart_from(&self.stores[&from], incarnation);
-        self.stores.insert(to, copy);
-    }
-
-    fn restart(&mut self, server: usize, keeps_data: bool) {
-        let incarnation = self.incarnation();
-        let store = self.stores.get_mut(&server).unwrap();
-        if keeps_data { store.restart(incarnation) } else { store.restart_empty(incarnation) }
-    }
-
-    /// Sends each server a batch with its own voter text.
-    fn vote_for_older_clients(&mut self) {
-        for server in 0..3 {
-            if let Some(voter) = self.ask(server, &JoinRequest::Look).voter {
-                self.run(server, &voter);
-            }
-        }
-    }
-
-    fn is_quarantined(&mut self, server: usize) -> bool {
-        self.ask(server, &JoinRequest::Look).quarantine.is_some()
     }
 }
 
@@ -108,29 +49,29 @@ impl Client {
     }
 
     /// Makes all calls that are due to the first endpoints of the list.
-    fn call(&mut self, servers: &mut Servers, endpoints: usize) {
+    fn call(&mut self, servers: &mut Set, endpoints: usize) {
         let now = at_ms(servers.now_ms);
         for place in 0..endpoints {
             // A batch with an old voter text is refused, and the endpoint must be admitted again.
             if let NextStep::Votes(voter) = self.membership.next_step(now, id(place))
-                && !servers.run(self.ways[place], &voter)
+                && !servers.admits(self.ways[place], &voter)
             {
                 self.membership.forget(now, id(place));
             }
             if let NextStep::Join(request) = self.membership.next_step(now, id(place)) {
                 self.joins += 1;
-                let reply = servers.ask(self.ways[place], &request);
+                let reply = servers.join(self.ways[place], &request);
                 self.membership.handle_join(now, now, id(place), request, reply);
             }
         }
     }
 
-    fn votes(&self, servers: &Servers, place: usize) -> bool {
+    fn votes(&self, servers: &Set, place: usize) -> bool {
         matches!(self.membership.next_step(at_ms(servers.now_ms), id(place)), NextStep::Votes(_))
     }
 
     /// Makes all calls within ten seconds. Returns which endpoints vote, and why the others do not.
-    fn settle(&mut self, servers: &mut Servers) -> Vec<Result<(), MembershipError>> {
+    fn settle(&mut self, servers: &mut Set) -> Vec<Result<(), MembershipError>> {
         for _ in 0..200 {
             servers.now_ms += 50;
             self.call(servers, 3);
@@ -149,11 +90,11 @@ const ALL_VOTE: [Result<(), MembershipError>; 3] = [Ok(()), Ok(()), Ok(())];
 #[test]
 fn after_a_restart_a_server_votes_when_its_quarantine_is_over() {
     for restarted in [&[1][..], &[0, 1, 2]] {
-        let mut servers = Servers::start();
+        let mut servers = start();
         let mut client = Client::usual();
         client.settle(&mut servers);
         for &server in restarted {
-            servers.restart(server, true);
+            servers.reboot(server);
             client.reconnect(at_ms(servers.now_ms), server, server);
         }
         // The quarantine lasts 5 s, even with a short TTL.
@@ -173,7 +114,7 @@ fn after_a_restart_a_server_votes_when_its_quarantine_is_over() {
 /// The address leads to an upgraded server, and older connections to the previous one.
 #[test]
 fn a_copy_waits_until_nobody_reaches_the_original() {
-    let mut servers = Servers::start();
+    let mut servers = start();
     let (mut old, mut new) = (Client::usual(), Client::new(["a:1", "b:1", "c:1"], [3, 1, 2]));
     old.settle(&mut servers);
     servers.copy(0, 3);
@@ -195,10 +136,10 @@ fn a_copy_waits_until_nobody_reaches_the_original() {
 /// The others have the set's record, but have not said so since.
 #[test]
 fn while_the_others_are_asked_nobody_is_told_to_forget_the_set() {
-    let mut servers = Servers::start();
+    let mut servers = start();
     let mut client = Client::usual();
     assert_eq!(client.settle(&mut servers), ALL_VOTE);
-    servers.restart(2, false);
+    servers.lose_data(2);
     servers.now_ms += 1;
     client.reconnect(at_ms(servers.now_ms), 2, 2);
     servers.now_ms += 1;
@@ -212,12 +153,12 @@ fn while_the_others_are_asked_nobody_is_told_to_forget_the_set() {
 /// Otherwise each change would make every client ask again, and nothing would be granted meanwhile.
 #[test]
 fn clients_that_reach_two_copies_do_not_replace_them_by_turns() {
-    let mut servers = Servers::start();
+    let mut servers = start();
     servers.copy(2, 3);
     servers.copy(2, 4);
     let mut clients = [3, 4].map(|copy| Client::new(["a:1", "b:1", "c:1"], [0, 1, copy]));
-    let view = |servers: &mut Servers| {
-        let voter = servers.ask(0, &JoinRequest::Look).voter.unwrap();
+    let view = |servers: &mut Set| {
+        let voter = servers.join(0, &JoinRequest::Look).voter.unwrap();
         voter.split(':').nth(2).map_or(0, |view| view.parse::<u32>().unwrap())
     };
     let before = view(&mut servers);
@@ -234,7 +175,7 @@ fn clients_that_reach_two_copies_do_not_replace_them_by_turns() {
 
 #[test]
 fn at_another_address_a_copy_takes_the_place_only_while_every_member_answers() {
-    let mut servers = Servers::start();
+    let mut servers = start();
     Client::usual().settle(&mut servers);
     servers.copy(0, 3);
     let mut client = Client::new(["d:1", "b:1", "c:1"], [3, 1, 2]);
@@ -253,11 +194,11 @@ fn at_another_address_a_copy_takes_the_place_only_while_every_member_answers() {
 #[test]
 fn while_a_member_is_missing_a_restarted_server_votes_only_at_an_address_that_was_known_before() {
     for was_known in [true, false] {
-        let mut servers = Servers::start();
+        let mut servers = start();
         let mut client = Client::new(["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"], [0, 1, 2]);
         for turn in 0..400 {
             if turn == if was_known { 10 } else { 0 } {
-                servers.restart(0, true);
+                servers.reboot(0);
                 client.reconnect(at_ms(servers.now_ms), 0, 0);
             }
             servers.now_ms += 50;
@@ -272,11 +213,11 @@ fn while_a_member_is_missing_a_restarted_server_votes_only_at_an_address_that_wa
 
 #[test]
 fn an_idle_client_does_not_bring_back_a_process_that_is_gone() {
-    let mut servers = Servers::start();
+    let mut servers = start();
     let (mut idle, mut busy) = (Client::usual(), Client::usual());
     idle.settle(&mut servers);
     // The idle client's connection survives, as with `DEBUG RELOAD`.
-    servers.restart(2, true);
+    servers.reboot(2);
     busy.settle(&mut servers);
     servers.now_ms += 60_000;
     for endpoints in [1, 1, 1, 3, 3, 3, 3] {
@@ -289,11 +230,11 @@ fn an_idle_client_does_not_bring_back_a_process_that_is_gone() {
 #[test]
 fn a_former_replica_and_its_master_get_their_own_places_back() {
     for master_loses_data in [false, true] {
-        let mut servers = Servers::start();
+        let mut servers = start();
         Client::usual().settle(&mut servers);
         servers.copy(1, 0);
         if master_loses_data {
-            servers.restart(1, false);
+            servers.lose_data(1);
         }
         let mut client = Client::usual();
         client.settle(&mut servers);
@@ -303,16 +244,16 @@ fn a_former_replica_and_its_master_get_their_own_places_back() {
 
 #[test]
 fn members_are_found_by_any_address_that_clients_have_used() {
-    let mut servers = Servers::start();
+    let mut servers = start();
     let other = || Client::new(["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"], [0, 1, 2]);
-    servers.restart(0, false);
+    servers.lose_data(0);
     let unheard_of = other().settle(&mut servers);
     assert!(matches!(unheard_of[0], Err(MembershipError::NotAMember { .. })), "{unheard_of:?}");
     Client::usual().settle(&mut servers);
     // All members answer, so the other addresses are recorded.
     assert_eq!(other().settle(&mut servers), ALL_VOTE);
     for server in 0..2 {
-        servers.restart(server, false);
+        servers.lose_data(server);
         assert_eq!(other().settle(&mut servers), ALL_VOTE, "{server}");
     }
 }
@@ -320,12 +261,12 @@ fn members_are_found_by_any_address_that_clients_have_used() {
 /// A server that restarts with old data knows only processes that are gone.
 #[test]
 fn a_server_with_old_data_does_not_keep_a_healthy_one_from_voting() {
-    let mut servers = Servers::start();
+    let mut servers = start();
     let mut client = Client::usual();
     client.settle(&mut servers);
     let snapshot = 9;
     servers.copy(0, snapshot);
-    servers.restart(1, true);
+    servers.reboot(1);
     client.reconnect(at_ms(servers.now_ms), 1, 1);
     assert_eq!(client.settle(&mut servers), ALL_VOTE);
 
@@ -342,19 +283,19 @@ fn a_server_with_old_data_does_not_keep_a_healthy_one_from_voting() {
 /// Clients of older versions introduce nobody.
 #[test]
 fn a_first_new_client_does_not_stop_servers_that_restarted_among_older_clients() {
-    let mut servers = Servers::start();
+    let mut servers = start();
     Client::usual().settle(&mut servers);
     for restarted in [1, 2] {
-        servers.restart(restarted, true);
+        servers.reboot(restarted);
         for _ in 0..100 {
             servers.now_ms += 100;
-            servers.vote_for_older_clients();
+            vote_for_older_clients(&mut servers);
         }
     }
     let mut client = Client::usual();
     for _ in 0..200 {
         servers.now_ms += 50;
-        servers.vote_for_older_clients();
+        vote_for_older_clients(&mut servers);
         client.call(&mut servers, 3);
         assert!(!(0..3).any(|server| servers.is_quarantined(server)), "{} ms", servers.now_ms);
     }

@@ -7,6 +7,7 @@ use leasehold_proto::membership::join::{SetId, SetRecord};
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
 use leasehold_proto::membership::{Membership, MembershipError, NextStep};
 use leasehold_proto::server::store::{Role, Store};
+use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{Action, JoinReply, JoinRequest, LeaseName, Operation, OwnerId, Space};
 
 use crate::support::{at_ms, id};
@@ -40,11 +41,17 @@ impl Set {
     }
 
     pub(crate) fn of(members: u64, ttl_ms: u32, failovers: bool) -> Self {
+        let mut set = Self::declared_new(members, ttl_ms, failovers);
+        set.settle();
+        set
+    }
+
+    /// Servers on which no client has created the set yet.
+    pub(crate) fn declared_new(members: u64, ttl_ms: u32, failovers: bool) -> Self {
         let stores: Vec<Store> = (1..=members).map(|number| Store::new(number << 48)).collect();
         let listed = (0..stores.len()).collect();
         let mut set = Self { stores, listed, ttl_ms, failovers, now_ms: 0, serial: 100 };
         (0..set.stores.len()).for_each(|place| drop(set.join(place, &JoinRequest::DeclareNew)));
-        set.settle();
         set
     }
 
@@ -59,6 +66,16 @@ impl Set {
 
     pub(crate) fn record(&mut self, place: usize) -> Option<SetRecord> {
         self.join(place, &JoinRequest::Look).record
+    }
+
+    pub(crate) fn is_quarantined(&mut self, place: usize) -> bool {
+        self.join(place, &JoinRequest::Look).quarantine.is_some()
+    }
+
+    /// Sends an empty batch. Returns whether it ran.
+    pub(crate) fn admits(&mut self, place: usize, voter: &str) -> bool {
+        let now_us = self.now_us();
+        matches!(self.stores[place].run(&space(), voter, &[], now_us).unwrap(), BatchReply::Done { .. })
     }
 
     pub(crate) fn client(&self) -> Membership {
@@ -114,6 +131,17 @@ impl Set {
     pub(crate) fn restart(&mut self, place: usize, data: &Store) {
         self.serial += 1;
         self.stores[place].restart_from(data, self.serial << 48);
+    }
+
+    /// Starts the server `to`, which may be a further one, with a copy of a server's data.
+    pub(crate) fn copy(&mut self, from: usize, to: usize) {
+        self.stores.resize(self.stores.len().max(to + 1), Store::new(0));
+        self.restart(to, &self.stores[from].clone());
+    }
+
+    /// Restarts a server with its own data.
+    pub(crate) fn reboot(&mut self, place: usize) {
+        self.copy(place, place);
     }
 
     /// Replaces a primary by a replica with this data.

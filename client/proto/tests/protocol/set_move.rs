@@ -1,6 +1,5 @@
 //! Tests the operator's command that moves a set to other endpoints, including interruptions.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leasehold_proto::membership::join::{
@@ -8,7 +7,7 @@ use leasehold_proto::membership::join::{
 };
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
 
-type Servers = BTreeMap<&'static str, JoinReply>;
+use crate::replies::Servers;
 
 fn record(set: u64, members: &[(&str, u64)], from: &[u64]) -> SetRecord {
     let member = |&(address, id): &(&str, u64)| Member { id: MemberId::new(id), address: address.into() };
@@ -24,32 +23,12 @@ fn record(set: u64, members: &[(&str, u64)], from: &[u64]) -> SetRecord {
 
 /// a, b and c belong to set 1. d and e are new.
 fn servers() -> Servers {
-    let old = record(1, &[("a", 1), ("b", 2), ("c", 3)], &[]);
-    let server = |(address, id): (&'static str, u64)| {
-        let record = (id <= 3).then(|| old.clone());
-        let voter = record.as_ref().map(|_| "voter".into());
-        let id = MemberId::new(id);
-        let reply = JoinReply { voter, record, ..JoinReply::blank(id) };
-        (address, reply)
-    };
-    [("a", 1), ("b", 2), ("c", 3), ("d", 4), ("e", 5)].into_iter().map(server).collect()
-}
-
-fn answer(server: &mut JoinReply, request: &JoinRequest) -> JoinReply {
-    match request {
-        JoinRequest::Accept { id, record } => {
-            let may_leave = server.record.as_ref().is_none_or(|old| record.from.contains(&old.set));
-            if server.id == *id && may_leave {
-                server.record = Some(record.clone());
-                server.voter = None;
-            }
-        }
-        JoinRequest::Start { set, .. } if server.record.as_ref().is_some_and(|record| record.set == *set) => {
-            server.voter = Some("voter".into());
-        }
-        _ => {}
+    let mut servers = Servers::start(&["a", "b", "c", "d", "e"]);
+    for server in servers.servers.values_mut().take(3) {
+        server.record = Some(record(1, &[("a", 1), ("b", 2), ("c", 3)], &[]));
+        server.voter = Some("voter".into());
     }
-    server.clone()
+    servers
 }
 
 fn command(set: u64, endpoints: &[(&str, bool)]) -> SetMove {
@@ -76,8 +55,7 @@ fn play(
                 let mut replies = vec![None; endpoints.len()];
                 for (place, request) in calls {
                     let address = endpoints[place].0;
-                    let server = servers.get_mut(address).filter(|_| !down.contains(&address));
-                    replies[place] = server.map(|server| answer(server, &request));
+                    replies[place] = (!down.contains(&address)).then(|| servers.join(address, &request));
                 }
                 command.handle_replies(replies)?;
             }
@@ -98,8 +76,14 @@ fn an_endpoint_is_replaced() {
         let record = play(&mut command, &REPLACE_C, &mut servers, down, 10).unwrap().unwrap();
         assert_eq!(record.members.iter().map(|member| &*member.address).collect::<Vec<_>>(), ["a", "b", "d"]);
         assert_eq!(command.quarantine_ms(), 20_000, "the old set's leases may last so long");
-        assert!(["a", "b", "d"].iter().all(|address| servers[address].record == Some(record.clone())));
-        assert_eq!(servers["c"].voter.is_some(), !down.is_empty(), "who answers does not vote any more");
+        assert!(
+            ["a", "b", "d"].iter().all(|address| servers.servers[address].record == Some(record.clone()))
+        );
+        assert_eq!(
+            servers.servers["c"].voter.is_some(),
+            !down.is_empty(),
+            "who answers does not vote any more"
+        );
     }
 }
 
@@ -116,7 +100,7 @@ fn a_command_that_died_is_run_again_whatever_its_new_target() {
             // Once the set in between has started, its members report how long they do not vote.
             let may_be_held = steps < 9;
             assert!(!may_be_held || command.quarantine_ms() >= 20_000, "the first set's leases last so long");
-            let voting = |address: &&str| servers[*address].voter.is_some();
+            let voting = |address: &&str| servers.servers[*address].voter.is_some();
             let members = next.iter().filter(|(_, is_member)| *is_member).map(|(address, _)| *address);
             assert!(members.clone().all(|address| voting(&address)), "after {steps} steps");
         }
@@ -151,7 +135,7 @@ fn a_member_that_returned_to_the_old_set_meanwhile_stops_the_command() {
     // After seven steps (look, try to save, look again, leave, save, accept, save), a loses its data, and a client
     // restores its place in the old set.
     play(&mut command, &REPLACE_C, &mut servers, &[], 7).unwrap();
-    servers.get_mut("a").unwrap().record = Some(record(1, &[("a", 1), ("b", 2), ("c", 3)], &[]));
+    servers.servers.get_mut("a").unwrap().record = Some(record(1, &[("a", 1), ("b", 2), ("c", 3)], &[]));
     let outcome = play(&mut command, &REPLACE_C, &mut servers, &[], 10);
     assert_eq!(outcome, Err(MoveError::Changed { endpoint: "a".into() }));
 }
@@ -160,8 +144,8 @@ fn a_member_that_returned_to_the_old_set_meanwhile_stops_the_command() {
 fn one_server_under_two_addresses_and_even_sets_are_refused() {
     let endpoints = [("a", true), ("b", true), ("a2", true)];
     let mut servers = servers();
-    let twin = servers["a"].clone();
-    servers.insert("a2", twin);
+    let twin = servers.servers["a"].clone();
+    servers.servers.insert("a2", twin);
     let outcome = play(&mut command(9, &endpoints), &endpoints, &mut servers, &[], 10);
     assert_eq!(outcome, Err(MoveError::Duplicate { endpoint: "a2".into(), other: "a".into() }));
     let even = SetMove::new(SetId::new(9), 10_000, vec![("a".into(), true), ("b".into(), true)], Vec::new());
@@ -182,7 +166,7 @@ fn a_dead_endpoint_can_be_replaced_again_and_again() {
 fn a_quarantine_that_a_member_reports_counts() {
     let mut servers = servers();
     let reason = Arc::from("an operator made it forget its set");
-    servers.get_mut("d").unwrap().quarantine =
+    servers.servers.get_mut("d").unwrap().quarantine =
         Some(Quarantine { left_ms: 29_000, reason, is_precaution: false });
     let mut command = command(9, &REPLACE_C);
     play(&mut command, &REPLACE_C, &mut servers, &[], 6).unwrap();
@@ -192,10 +176,7 @@ fn a_quarantine_that_a_member_reports_counts() {
 #[test]
 fn an_old_member_that_lost_its_data_has_left() {
     let mut servers = servers();
-    let c = servers.get_mut("c").unwrap();
-    c.id = MemberId::new(30);
-    c.record = None;
-    c.voter = None;
+    servers.lose_data("c");
     play(&mut command(9, &REPLACE_C), &REPLACE_C, &mut servers, &[], 10).unwrap().unwrap();
 }
 
@@ -206,7 +187,7 @@ fn the_set_of_the_new_servers_says_nothing_of_old_ones_that_are_silent() {
     let old = ["a", "b", "c"];
     for has_own_set in [false, true] {
         let mut servers = servers();
-        let new = servers.get_mut("d").unwrap();
+        let new = servers.servers.get_mut("d").unwrap();
         new.record = has_own_set.then(|| record(2, &[("d", 4)], &[]));
         new.voter = has_own_set.then(|| "voter".into());
         let refused = play(&mut command(9, &TO_D), &TO_D, &mut servers, &old, 10);
@@ -224,7 +205,7 @@ fn no_new_member_accepts_before_the_endpoints_that_leave() {
     play(&mut command, &TO_D, &mut servers, &[], 3).unwrap();
     let cut_off = play(&mut command, &TO_D, &mut servers, &["a", "b"], 10);
     assert_eq!(cut_off, Err(MoveError::Silent { endpoint: "a".into() }));
-    assert_eq!(servers["d"].record, None);
+    assert_eq!(servers.servers["d"].record, None);
 }
 
 #[test]
@@ -257,7 +238,7 @@ fn if_clients_create_no_set_an_empty_majority_must_be_named_as_gone() {
     let same = [("a", true), ("b", true), ("c", true)];
     let outcome = |empty: &[&'static str], gone: &[&str], doubts, failovers| {
         let mut servers = servers();
-        for (address, server) in &mut servers {
+        for (address, server) in &mut servers.servers {
             if empty.contains(address) {
                 *server = JoinReply::blank(MemberId::new(address.as_bytes()[0].into()));
             }
@@ -283,9 +264,9 @@ fn one_refusal_names_the_empty_majorities_of_all_old_sets() {
     // `a` came back with an earlier set. `c` has the latest one, and `b` is empty.
     let same = [("a", true), ("b", true), ("c", true)];
     let mut servers = servers();
-    servers.insert("b", JoinReply::blank(MemberId::new(12)));
+    servers.servers.insert("b", JoinReply::blank(MemberId::new(12)));
     let latest = Some(record(2, &[("a", 6), ("b", 7), ("c", 8)], &[]));
-    servers.insert("c", JoinReply { record: latest, ..JoinReply::blank(MemberId::new(8)) });
+    servers.servers.insert("c", JoinReply { record: latest, ..JoinReply::blank(MemberId::new(8)) });
     let mut outcome = |gone: &[&str]| {
         play(&mut command_without(9, &same, gone).doubting_empty(true), &same, &mut servers, &[], 10)
             .map(drop)
