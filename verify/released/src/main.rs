@@ -219,6 +219,7 @@ fn write_servers(mut writer: Command, kind: Discovery, to: &Path, library_file: 
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
     written.push(format!("at {}", now.as_millis()));
     fs::write(to.join("servers.txt"), written.join("\n") + "\n")?;
+    let mut grace_locks = 0;
     for (index, server) in servers.iter().enumerate() {
         let mut files = Vec::new();
         for entry in fs::read_dir(server.dir().join("data/appendonlydir"))? {
@@ -229,8 +230,12 @@ fn write_servers(mut writer: Command, kind: Discovery, to: &Path, library_file: 
         let parts: Vec<String> = files.iter().map(fs::read_to_string).collect::<Result<_, _>>()?;
         let text = parts.concat();
         let (library, data) = split_library(&text).ok_or("it has no function library")?;
+        grace_locks += usize::from(data.contains(":grace:degraded"));
         fs::write(to.join(format!("server-{index}.aof")), data)?;
         fs::write(library_file, library)?;
+    }
+    if grace_locks < 2 {
+        return Err("a renewal came before the grace locks: delete the files, and write them again".into());
     }
     Ok(())
 }
@@ -261,9 +266,9 @@ fn write(old: &Path, to: &Path) -> Outcome {
     let database = PostgresServer::start()?;
     let sqlite = format!("sqlite:{}", to.join("sqlite.db").display());
     for url in [database.url(), sqlite] {
-        let mut steps = writer(&url).output()?.stdout;
-        steps.extend(Command::new(old.join("write_steps")).arg(url).output()?.stdout);
-        fs::write(to.join("steps.txt"), steps)?;
+        let steps =
+            [until_abort(&mut writer(&url))?, until_abort(Command::new(old.join("write_steps")).arg(url))?];
+        fs::write(to.join("steps.txt"), steps.concat())?;
     }
     let dump = Command::new("pg_dump").args(["--inserts", "--no-owner", &database.url()]).output()?;
     // What begins like this is for psql alone.
@@ -274,6 +279,12 @@ fn write(old: &Path, to: &Path) -> Outcome {
         .join("\n");
     fs::write(to.join("postgres.sql"), sql)?;
     Ok(())
+}
+
+/// Returns what a writer has printed. It aborts in the middle of its work, so an exit status means that it has failed.
+fn until_abort(writer: &mut Command) -> Result<Vec<u8>, Box<dyn Error>> {
+    let output = writer.stderr(Stdio::inherit()).output()?;
+    if output.status.code().is_none() { Ok(output.stdout) } else { Err(format!("{writer:?} failed").into()) }
 }
 
 /// Takes the function library out of an append-only file, most of which it is. All servers have the same.

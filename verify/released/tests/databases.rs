@@ -74,6 +74,23 @@ macro_rules! orders {
 }
 orders!(Sqlite, Postgres);
 
+struct Invoices;
+
+macro_rules! invoices {
+    ($($database:ty),+) => {$(
+        impl DatabaseWork<$database> for Invoices {
+            const NAME: &'static str = "invoices";
+            type Request = String;
+            type Answer = u32;
+
+            async fn commit(&self, _: &mut Tx<'_, $database>, order: &String) -> Outcome<u32> {
+                panic!("{order} was billed before");
+            }
+        }
+    )+};
+}
+invoices!(Sqlite, Postgres);
+
 /// Today's version of work in steps. The released one had no `resolve`.
 struct Parcels(Arc<Mutex<Vec<String>>>);
 
@@ -168,6 +185,18 @@ where
     assert_eq!(found("declined").await.effect.as_deref(), Some("\"sent again\""));
 }
 
+/// A key without its answer, which came with tables of version 3.
+async fn open_remembered_key<D: OnceDb>(pool: Pool<D>)
+where
+    Invoices: Work<D, Request = String, Answer = u32>,
+{
+    let invoices = Once::new(pool, Leases::database(), Invoices);
+    let again = invoices.run(Key::scoped("bob", "invoice"), "tea".to_owned()).await;
+    assert!(matches!(again, Err(RunError::AnswerExpired { .. })), "{again:?}");
+    let other = invoices.run(Key::scoped("bob", "invoice"), "coffee".to_owned()).await;
+    assert!(matches!(other, Err(RunError::OtherRequest { .. })), "{other:?}");
+}
+
 /// Notes each event, and the key that receivers know it by.
 #[derive(Clone, Default)]
 struct Broker(Arc<Mutex<Vec<(String, String)>>>);
@@ -207,7 +236,8 @@ where
     assert!(matches!(&refused, Err(RunError::Refused { reason, .. }) if reason == "no money"), "{refused:?}");
     // The bank knows a payment by the id under which the released version made it.
     let mut expected = calls(release, &["begun", "unknown"]);
-    expected.push("pay pending".to_owned());
+    // Earlier releases were cut off before this call. 0.2.0 has made it, and has recorded its effect.
+    expected.extend(calls(release, &["pending"]).is_empty().then(|| "pay pending".to_owned()));
     let mut made = made.lock().unwrap().clone();
     made.sort();
     expected.sort();
@@ -302,6 +332,9 @@ async fn sqlite_files_of_released_versions_are_opened_whole() {
     open_sqlite("e3ac7e3").await;
     let (pool, _dir) = open_sqlite("56c2a7f").await;
     open_steps(pool, "56c2a7f").await;
+    let (pool, _dir) = open_sqlite("20041aed").await;
+    open_steps(pool.clone(), "20041aed").await;
+    open_remembered_key(pool).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -310,4 +343,7 @@ async fn postgresql_dumps_of_released_versions_are_opened_whole() {
     open_postgres("e3ac7e3").await;
     let (pool, _server) = open_postgres("56c2a7f").await;
     open_steps(pool, "56c2a7f").await;
+    let (pool, _server) = open_postgres("20041aed").await;
+    open_steps(pool.clone(), "20041aed").await;
+    open_remembered_key(pool).await;
 }

@@ -88,13 +88,13 @@ fn load_library(server: &Server) {
 #[tokio::test]
 async fn released_servers_keep_leases_tokens_starts_and_their_set() {
     let kept = |release| assert_kept(start(Discovery::Addresses), release, "", keep_library);
-    tokio::join!(kept("e3ac7e3"), kept("56c2a7f"), kept("5c1fb8ad"));
+    tokio::join!(kept("e3ac7e3"), kept("56c2a7f"), kept("5c1fb8ad"), kept("20041aed"));
 }
 
 #[tokio::test]
 async fn todays_library_reads_released_records() {
     let kept = |release| assert_kept(start(Discovery::Addresses), release, "", load_library);
-    tokio::join!(kept("e3ac7e3"), kept("56c2a7f"), kept("5c1fb8ad"));
+    tokio::join!(kept("e3ac7e3"), kept("56c2a7f"), kept("5c1fb8ad"), kept("20041aed"));
 }
 
 #[tokio::test]
@@ -159,8 +159,9 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
     }
     let held = lease(&builder, "held").await;
     let holder = held.holder.unwrap();
-    // In the data of 5c1fb8ad, the first server has a waiter's lock instead.
-    let votes = if release == "5c1fb8ad" { 2 } else { 3 };
+    // In the data of these releases, the first server has a waiter's lock instead.
+    let is_recent = ["5c1fb8ad", "20041aed"].contains(&release);
+    let votes = if is_recent { 2 } else { 3 };
     assert_eq!((held.standing, held.votes, &*holder.application), (LeaseStanding::Held, votes, "shop"));
     assert_eq!(held.fencing_token.unwrap().to_string(), value(&written, "held"));
     assert_eq!(lease(&builder, "degraded").await.standing, LeaseStanding::Degraded);
@@ -177,7 +178,7 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
     let month = Duration::from_secs(31 * 24 * 3_600);
     let refused = locks.lease("nightly").min_interval(month).acquire().await;
     assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "{refused:?}");
-    if release == "5c1fb8ad" {
+    if is_recent {
         let refused = locks.lease("monthly").min_interval(month / 2).acquire().await;
         assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "{refused:?}");
     }
@@ -244,4 +245,24 @@ async fn the_released_marks_of_a_job_tell_when_it_may_start_again() {
     let locks = builder.connect().await.unwrap();
     let refused = locks.lease("nightly").min_interval(Duration::from_secs(24 * 3_600)).acquire().await;
     assert!(matches!(refused, Err(AcquireError::AlreadyStarted { left, .. }) if hours(left) == 22));
+}
+
+/// Expiries move only to the present here, because a record that outlasts its mark's lifetime tells nothing by that mark.
+#[tokio::test]
+async fn the_released_record_of_a_job_names_its_run() {
+    let set = start(Discovery::Addresses);
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("20041aed/data");
+    let read = |file: &str| std::fs::read_to_string(data.join(file)).unwrap();
+    for (index, server) in set.nodes.iter().enumerate() {
+        replay(server, &read(&format!("server-{index}.aof")), later_ms(&read("servers.txt"), 0));
+    }
+    let builder = Client::builder().endpoints(&set.urls).max_ttl(Duration::from_secs(3));
+    let locks = builder.clone().connect().await.unwrap();
+    locks.wait_until_all_vote(Duration::from_secs(60)).await.unwrap();
+    let refused = locks.lease("nightly").min_interval(Duration::from_secs(3_600)).acquire().await;
+    let Err(AcquireError::AlreadyStarted { fencing_token: Some(token), .. }) = refused else {
+        panic!("{refused:?}")
+    };
+    let runner = lease(&builder, "nightly").await.last_run.unwrap().runner;
+    assert_eq!((token.get(), &*runner.application), (1_799_414_880_640_235, "shop"));
 }
