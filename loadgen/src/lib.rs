@@ -15,6 +15,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use commands::Cli;
+use leasehold::internal::terminal::without_long_words;
 use loadgen_engine::system::Interrupted;
 use loadgen_engine::system::output::{note_output, output_error};
 use loadgen_record::Exit;
@@ -23,7 +24,7 @@ use loadgen_record::Exit;
 pub fn execute(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let exit = match Cli::read(arguments) {
         Ok(cli) => cli.command.execute().unwrap_or_else(|error| {
-            log!("loadgen: {error}");
+            log!("loadgen: {}", without_long_words(&error.to_string()));
             if error.is::<Interrupted>() { Exit::Undecided } else { Exit::Usage }
         }),
         Err(error) => {

@@ -12,7 +12,7 @@ use comfy_table::{Table, presets};
 
 use crate::error::excerpt;
 
-/// A longer word in an error is no name of a lease, and no list of endpoints, but a bad value.
+/// More than the name of a lease, or a list of endpoints.
 const WORD_LEN_MAX: usize = 4_096;
 
 /// Prints a line. `println!` would panic if a pager has closed the pipe.
@@ -44,10 +44,8 @@ pub fn print_line(line: Arguments<'_>) {
 
 pub fn print_error(line: Arguments<'_>) {
     let program = PROGRAM.get().unwrap_or(&"leasehold");
-    let shorten = |word: &str| if word.len() > WORD_LEN_MAX { excerpt(word) } else { word.to_owned() };
-    let words = Vec::from_iter(line.to_string().split(' ').map(shorten));
     // If the line cannot be printed, the exit status still reports the failure.
-    let _ = writeln!(io::stderr(), "{}: {}", program, escaped(&words.join(" ")));
+    let _ = writeln!(io::stderr(), "{}: {}", program, escaped(&without_long_words(&line.to_string())));
 }
 
 /// Prints lines of this program's own text. Ignores a closed pipe, because the reader has seen enough. Any
@@ -75,6 +73,13 @@ pub fn print_json(json: &str) {
         }
     }
     print(&text);
+}
+
+/// An error with only the start of each word that is too long to be anything but a bad value.
+#[must_use]
+pub fn without_long_words(error: &str) -> String {
+    let shorten = |word: &str| if word.len() > WORD_LEN_MAX { excerpt(word) } else { word.to_owned() };
+    Vec::from_iter(error.split(' ').map(shorten)).join(" ")
 }
 
 /// The start of an argument. A parser repeats a bad value in full, so let it word its error for these.
@@ -123,5 +128,12 @@ mod tests {
         let hostile = escaped("a\u{1b}[2J\nb\r\u{202e}c\u{9b}");
         assert_eq!(hostile, r"a\u{1b}[2J\nb\r\u{202e}c\u{9b}");
         assert_eq!(escaped(&hostile), hostile);
+    }
+
+    #[test]
+    fn an_error_keeps_its_remedy_and_the_longest_name() {
+        let (name, value) = ("n".repeat(1_024), "v".repeat(50_000));
+        let error = without_long_words(&format!("{name}  {value} is bad;\nremove it"));
+        assert_eq!(error, format!("{name}  {}… is bad;\nremove it", &value[..200]));
     }
 }
