@@ -329,7 +329,7 @@ impl Servers {
 
     /// An endpoint's URL, or its label if it is in memory.
     fn url(&self, place: usize) -> String {
-        self.reader.urls.get(place).map_or(self.endpoints[place].label(), String::as_str).to_owned()
+        self.reader.urls.get(place).map_or_else(|| self.endpoints[place].label(), String::as_str).to_owned()
     }
 
     /// A primary of the cluster that accepts writes, and has none of these members.
