@@ -182,6 +182,13 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
         let refused = locks.lease("monthly").min_interval(month / 2).acquire().await;
         assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "{refused:?}");
     }
+    if release == "20041aed" {
+        // Only its marks have the token of their run.
+        assert!(
+            matches!(refused, Err(AcquireError::AlreadyStarted { fencing_token: Some(_), .. })),
+            "{refused:?}"
+        );
+    }
     locks.wait_until_all_vote(Duration::from_secs(15)).await.unwrap();
     // They end when their TTL is over.
     drop(locks.lease("held").wait(patience).acquire().await.unwrap());
