@@ -12,25 +12,24 @@
 --   lh_run_oom the same while the server is out of memory
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
 --   lh_batch   runs a batch, in less server time if it acquires, extends or releases locks (fast_batch.lua)
---   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
+--   lh_write   writes a revocation or a scheduled job's mark (write.lua)
 --   lh_carry   reads the records of scheduled jobs, and adds those of other members, for operators (carry.lua)
 --   lh_show, lh_copies, lh_spaces   show who holds which lock, and which spaces are in use, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)
 --
+-- Locks, grace locks, revocations and the counters of tokens are only in this library's memory. `leasehold status` shows them.
+--
 -- The first argument of each function names the space: namespace and database, lh@0 by default. Keys of the space lh@0, in database 0:
---   lh:lock:NAME      OWNER:TOKEN. Expires with the lease
---   lh:fence:STRIPE   the largest token drawn for any name in the stripe. Never expires
---   lh:grace:NAME     the owner. Keeps a lease alive while its renewals fail. Expires
---   lh:started:NAME   the owner that last started the scheduled job, and then that job's period. Expires when the job may start again
 --   lh:member         this server's admission record, see record.lua. Expires after 100,000 years
---   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock, or reaches the front of a queue
---   lh:revoked:OWNER  why an operator revoked this owner's lease, which can no longer be renewed. Expires
+--   lh:fence:max      the largest token, to within a second: see tokens.lua. Never expires
+--   lh:started:NAME   the owner that last started the scheduled job, and then that job's period. Expires when the job may start again
 --   lh:client:CLIENT  a client's host, process id and application, for operators. Expires
+--   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock, or reaches the front of a queue
 -- In a cluster, each member is a space of its own, whose namespace ends with a hash tag: lh:{42}@0.
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 16
+local LIBRARY_VERSION = 17
 
 -- Runs on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.
 local function make_library()
@@ -61,10 +60,16 @@ local function text_of(number, likely)
   return number == tonumber(likely) and likely or format('%.0f', number)
 end
 
--- Returns the string stored under a key, or nil if there is none.
+-- Returns the string stored under a key, or nil if there is none. A key that could not be read is not taken for missing.
 local function read_text(key)
   local value = pcall_redis('GET', key)
-  return type(value) == 'string' and value or nil
+  if type(value) ~= 'table' then return value or nil end
+  if sub(value.err, 1, 9) ~= 'WRONGTYPE' then error(value) end
+end
+
+-- Whether a command failed for lack of a permission. Redis 7.0 words this differently from later versions.
+local function is_forbidden(failure)
+  return find(failure.err, 'user executing the script', 1, true) or find(failure.err, 'ACL failure', 1, true)
 end
 
 local read_peers, peers_text, introduce
@@ -145,101 +150,218 @@ function introduce(id, process, address)
 end
 end
 
-local SHARDS, new_notes, note_name, note_on, add_note, drop_note, sweep_notes, weigh_notes
+local vote_tally, job_tally, new_notes, shard_of, note_on, left_ms_of, count_notes, set_note, drop_note, sweep_share, sweep_notes, page_of
 do -- notes.lua
--- A table of notes on keys, in this library's memory. A note is {end in us, value}, and expires like its key.
+-- luacheck: globals vote_tally job_tally new_notes note_on set_note drop_note left_ms_of sweep_share sweep_notes page_of
+-- luacheck: globals shard_of count_notes
+-- luacheck: read globals byte min now_us
+--
+-- Notes are texts by key, in this library's memory. Each has an end, in microseconds of this server's clock, and exists until that has passed.
 --
 -- Lua rebuilds a whole table when it runs out of slots, which just below a power of two is at nearly every insertion. So many notes are
--- spread over small tables.
+-- spread over small tables, the shards. A shard is also the step of a sweep or a listing, because `next` cannot resume in a table that has
+-- gained keys. Texts and ends have separate tables, because a table for each note would be one more object for the garbage collector.
 
-SHARDS = 256
-local UNSPREAD_MAX = 100 -- so few stay in the first shard, which saves the hash
-local SWEEP_US = 25000 -- each shard's part of a sweep, which takes 6.4 s
-local NOTE_BYTES = 280 -- what a note takes besides its name: its table, its slot, and a value such as OWNER:TOKEN
+local SHARDS = 256
+local UNSPREAD_MAX = 1500 -- so few stay in one shard, which saves the hash
+local NOTE_BYTES = 280    -- what a note takes besides its key: its slots, and a text such as OWNER:TOKEN
+local SWEEP_US = 25       -- a sweep reads one note for each such time that has passed
+local SWEEP_LEN_MAX = 10000 -- and at most about so many, which takes some milliseconds
 
-function new_notes()
-  return {len = 0, bytes = 0, shards = {}, is_spread = false, swept = 0}
+-- How many notes all spaces have, and what they take.
+vote_tally = {len = 0, bytes = 0} -- locks, grace locks and revocations
+job_tally = {len = 0, bytes = 0}
+
+function new_notes(tally)
+  return {
+    tally = tally, len = 0, key_bytes = 0,
+    until_us = 0, -- no note lasts longer
+    texts = {{}}, ends = {{}}, is_spread = false,
+    swept = 0, due = 0, -- the last shard that was swept, and how many are due
+    peak = 0, bloated = 0, -- the most notes since the shards were rebuilt, and how many shards are still to be rebuilt
+  }
 end
 
--- Returns the name of a key's note. Spaces in different databases have the same keys.
-function note_name(key)
-  return space.database == '0' and key or space.database .. ' ' .. key
-end
-
-local hashed_name, hash -- an operation asks for one key several times
-local function shard_of(notes, name)
-  if notes.is_spread and name ~= hashed_name then hashed_name, hash = name, sub(redis.sha1hex(name), 1, 2) end
-  local shards, number = notes.shards, notes.is_spread and hash or '00'
-  if not shards[number] then shards[number] = {} end
-  return shards[number], name
-end
-
--- Returns the note on a key, unless it has expired.
-function note_on(notes, key)
-  if notes.len == 0 then return nil end
-  local shard, name = shard_of(notes, note_name(key))
-  local note = shard[name]
-  return note and now_us <= note[1] and note or nil
-end
-
--- Notes a value for ttl ms. Never shortens a note: an earlier, longer promise still counts.
-function add_note(notes, key, value, ttl)
-  local shard, name = shard_of(notes, note_name(key))
-  local note, until_us = shard[name], now_us + ttl * 1000
-  if note then
-    note[1], note[2] = max(note[1], until_us), value
-  else
-    shard[name], notes.len, notes.bytes = {until_us, value}, notes.len + 1, notes.bytes + NOTE_BYTES + #name
+local sha1hex = redis.sha1hex
+local hashed_key, hash -- an operation asks for one key several times
+-- Returns the texts and the ends of the shard that a key belongs to.
+function shard_of(notes, key)
+  if not notes.is_spread then return notes.texts[1], notes.ends[1] end
+  if key ~= hashed_key then
+    local high, low = byte(sha1hex(key), 1, 2)
+    -- Modulo 39, the code of a hexadecimal digit is its value plus 9.
+    hashed_key, hash = key, (high % 39 - 9) * 16 + low % 39 - 8
   end
-  if notes.len <= UNSPREAD_MAX or notes.is_spread then return end
-  notes.shards, notes.is_spread = {}, true
-  for other, its_note in pairs(shard) do shard_of(notes, other)[other] = its_note end
+  return notes.texts[hash], notes.ends[hash]
 end
 
-local function remove_note(notes, shard, name)
-  shard[name], notes.len, notes.bytes = nil, notes.len - 1, notes.bytes - NOTE_BYTES - #name
+-- Returns the text and the end of a note, or nothing if there is none.
+function note_on(notes, key)
+  if notes.len == 0 then return end
+  local texts, ends = shard_of(notes, key)
+  local end_us = ends[key]
+  if end_us and now_us <= end_us then return texts[key], end_us end
+end
+
+function left_ms_of(end_us)
+  return (end_us - now_us) / 1000
+end
+
+local function spread(notes)
+  local all_texts, all_ends = notes.texts[1], notes.ends[1]
+  for shard = 1, SHARDS do notes.texts[shard], notes.ends[shard] = {}, {} end
+  notes.is_spread = true
+  for key, text in pairs(all_texts) do
+    local texts, ends = shard_of(notes, key)
+    texts[key], ends[key] = text, all_ends[key]
+  end
+end
+
+-- Call this after adding or removing notes. None of them lasts beyond end_us. It may replace the shards.
+function count_notes(notes, len, key_bytes, end_us)
+  local tally, total = notes.tally, notes.len + len
+  notes.len, notes.key_bytes = total, notes.key_bytes + key_bytes
+  tally.len, tally.bytes = tally.len + len, tally.bytes + key_bytes + len * NOTE_BYTES
+  if len < 0 then return end
+  if end_us > notes.until_us then notes.until_us = end_us end
+  if total <= notes.peak then return end
+  notes.peak = total
+  if total > UNSPREAD_MAX and not notes.is_spread then spread(notes) end
+end
+
+function set_note(notes, key, text, end_us)
+  local texts, ends = shard_of(notes, key)
+  local added = ends[key] and 0 or 1
+  texts[key], ends[key] = text, end_us
+  count_notes(notes, added, added * #key, end_us)
+end
+
+local function remove(notes, texts, ends, key)
+  texts[key], ends[key] = nil, nil
+  count_notes(notes, -1, -#key)
 end
 
 function drop_note(notes, key)
-  if notes.len == 0 then return end
-  local shard, name = shard_of(notes, note_name(key))
-  if shard[name] then remove_note(notes, shard, name) end
+  local texts, ends = shard_of(notes, key)
+  if ends[key] then remove(notes, texts, ends, key) end
 end
 
--- Frees the expired notes of as many shards as are due after this time.
-function sweep_notes(notes, elapsed_us)
-  if not next(notes.shards) then return end
-  if notes.len == 0 then notes.shards, notes.is_spread = {}, false end
-  for _ = 1, min(math.ceil(elapsed_us / SWEEP_US), SHARDS) do
-    notes.swept = (notes.swept + 1) % SHARDS
-    local number = format('%02x', notes.swept)
-    local shard = notes.shards[number] or {}
-    for name, note in pairs(shard) do
-      if note[1] < now_us then remove_note(notes, shard, name) end
+-- Returns the share of all notes that a sweep reads after this time.
+function sweep_share(elapsed_us)
+  return min(1, min(math.abs(elapsed_us) / SWEEP_US, SWEEP_LEN_MAX) / (vote_tally.len + job_tally.len + 1))
+end
+
+-- A table keeps the slots of the keys that it has lost.
+local function rebuild(notes, shard)
+  local texts, ends, old_texts = {}, {}, notes.texts[shard]
+  for key, end_us in pairs(notes.ends[shard]) do texts[key], ends[key] = old_texts[key], end_us end
+  notes.texts[shard], notes.ends[shard], notes.bloated = texts, ends, notes.bloated - 1
+end
+
+-- Frees the notes that have ended, in this share of the shards. Those that would last beyond latest_us end then.
+function sweep_notes(notes, share, latest_us)
+  if notes.peak == 0 then return end
+  if notes.len == 0 or notes.until_us < now_us then
+    count_notes(notes, -notes.len, -notes.key_bytes, 0)
+    notes.texts, notes.ends, notes.is_spread, notes.peak, notes.bloated = {{}}, {{}}, false, 0, 0
+    return
+  end
+  local shards = #notes.ends
+  if notes.len * 4 < notes.peak then notes.peak, notes.bloated = notes.len, shards end
+  notes.due = notes.due + share * shards
+  while notes.due >= 1 do
+    local shard = notes.swept % shards + 1
+    local ends = notes.ends[shard]
+    for key, end_us in pairs(ends) do
+      if end_us < now_us then
+        remove(notes, notes.texts[shard], ends, key)
+      elseif end_us > latest_us then
+        ends[key] = latest_us
+      end
     end
-    if not next(shard) then notes.shards[number] = nil end -- an empty table keeps its slots
+    if notes.bloated > 0 then rebuild(notes, shard) end
+    notes.swept, notes.due = shard, notes.due - 1
   end
 end
 
--- Completes notes that another version of this library has made.
-function weigh_notes(notes)
-  local bytes = notes.len * NOTE_BYTES
-  for _, shard in pairs(notes.shards) do
-    for name in pairs(shard) do bytes = bytes + #name end
+-- Returns the keys of the notes in whole shards, from the cursor until about len_max were read, and the next cursor. The first cursor is
+-- 0, and so is the one after the last page. A note that exists during all calls is on exactly one page.
+function page_of(notes, cursor, len_max)
+  local keys, read = {}, 0
+  while notes.ends[cursor + 1] and read < len_max do
+    cursor = cursor + 1
+    for key, end_us in pairs(notes.ends[cursor]) do
+      if now_us <= end_us then keys[#keys + 1] = key end
+      read = read + 1
+    end
   end
-  notes.bytes = bytes
-  return notes
+  return keys, notes.ends[cursor + 1] and cursor or 0
 end
 end
 
-local QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, FAILOVERS, is_for_failovers, spaces, callers, has_voted, promotion_id, new_space, read_record, random_id, clock_by_record, write_record, update_plain, hold_votes, outlasting_ms, start_quarantine, quarantine_left_ms
+local queue_bytes, set_budget, why_full, has_room_for_batch, has_room_for_queues, has_room_for_jobs
+do -- budget.lua
+-- luacheck: globals queue_bytes set_budget why_full has_room_for_batch has_room_for_queues has_room_for_jobs
+-- luacheck: read globals min floor vote_tally job_tally
+--
+-- Limits this library's memory, for all spaces together. Nothing evicts it. From 7.4 on, Redis counts it towards maxmemory, and so takes
+-- it away from the server's other users. Earlier versions and Valkey use it on top of maxmemory.
+--
+-- Jobs may use half of the budget, and wait queues a quarter. Only new leases are refused for it: a held one always gets its lock.
+
+local LIBRARY_BYTES = 300000 -- this library without any lock
+local LOCKS_MAX = 1000000
+local JOBS_MAX = 100000
+local BATCH_LEN, BATCH_BYTES = 64, 220000 -- the most locks that a client's batch takes, with the longest names
+local QUEUE_BYTES_MAX = 32000000 -- some 45,000 waiters
+local TOO_MANY = 'FULL it holds a million locks, which is its limit: hold fewer, or give some names to other servers'
+local TOO_LARGE = 'FULL its locks would take over a quarter of its maxmemory: hold fewer locks, give them shorter names, or raise maxmemory'
+
+queue_bytes = 0 -- what the wait queues of all spaces take: see waiters.lua
+local budget_bytes, queue_bytes_max = math.huge, QUEUE_BYTES_MAX
+
+-- Sets the budget, so that the library stays within a quarter of the server's memory.
+function set_budget(max_bytes)
+  budget_bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
+  queue_bytes_max = min(QUEUE_BYTES_MAX, floor(budget_bytes / 4))
+end
+
+-- Jobs and queues beyond their shares, from claims or from an earlier limit, crowd out no locks.
+local function is_budget_spent()
+  return vote_tally.bytes + min(job_tally.bytes, budget_bytes / 2) + min(queue_bytes, queue_bytes_max) >= budget_bytes
+end
+
+-- Returns why no new lease is granted, or false.
+function why_full()
+  return vote_tally.len >= LOCKS_MAX and TOO_MANY or is_budget_spent() and TOO_LARGE
+end
+
+function has_room_for_batch()
+  return vote_tally.len + BATCH_LEN <= LOCKS_MAX and vote_tally.bytes + job_tally.bytes + queue_bytes + BATCH_BYTES <= budget_bytes
+end
+
+function has_room_for_queues()
+  return queue_bytes < queue_bytes_max and not is_budget_spent()
+end
+
+function has_room_for_jobs()
+  return job_tally.len < JOBS_MAX and job_tally.bytes < budget_bytes / 2
+end
+end
+
+local QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, EVICTED, FAILOVERS, is_for_failovers, spaces, callers, has_voted, promotion_id, new_space, forget_spaces, read_record, random_id, clock_by_record, write_record, hold_votes, outlasting_ms, start_quarantine, handle_loss, quarantine_left_ms
 do -- record.lua
+-- luacheck: globals QUARANTINE_MS_MIN QUARANTINE_MS_MAX PROMOTED EVICTED FAILOVERS is_for_failovers promotion_id spaces callers has_voted
+-- luacheck: globals new_space forget_spaces read_record random_id clock_by_record write_record hold_votes outlasting_ms start_quarantine
+-- luacheck: globals handle_loss quarantine_left_ms space vote_tally job_tally
+-- luacheck: read globals call match find sub format min max floor now_us TTL_MS_MAX read_peers peers_text new_notes
+--
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
 --   promotion=P
 -- W is a random text, replaced whenever memory and data disagree. Memory is lost on a restart, and when another server's data replaces
--- this one's. So while both records are equal, this server has the data that it voted with. Otherwise it goes into quarantine: it does not
--- vote until every lease that it voted for has ended. State that is only in memory may be lost, because losing it starts a quarantine.
+-- this one's. So while both records are equal, this process has all of its member's votes. Otherwise it goes into quarantine: it does not
+-- vote until every lease that it voted for has ended. So locks may be only in memory: losing them starts a quarantine.
 -- US is the end of a running quarantine, which may outlast that new one. For `view` and `peers`, see peers.lua.
 -- P names the last promotion of the process that wrote the record, or is 0: see settle.lua.
 -- In a set that is made for failovers (roster.lua), the members begin with `failovers;`. Clients that do not know its rules cannot read that.
@@ -248,6 +370,8 @@ QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its 
 QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
 
 PROMOTED = 'it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases'
+
+EVICTED = 'keys were evicted, because its memory is full'
 
 FAILOVERS = 'failovers;'
 
@@ -259,17 +383,25 @@ promotion_id = '0' -- that of this process, as of the last inspection
 
 spaces = {}
 callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
-has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
+has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space
 
-function new_space(name)
+-- Returns a space without a record. It keeps the votes of `earlier`, if there is one.
+function new_space(name, earlier)
   local namespace, database = match(name, '^(.+)@(%d+)$')
   if not namespace then error({err = 'ERR the first argument must be a space, for example lh@0'}) end
+  earlier = earlier or {
+    locks = new_notes(vote_tally), graces = new_notes(vote_tally), revocations = new_notes(vote_tally), jobs = new_notes(job_tally),
+    tokens = {counters = {}, floor = 0, folded_us = 0, mark = 0},
+  }
   return {
     name = name, database = database,
     lock = namespace .. ':lock:', fence = namespace .. ':fence:', grace = namespace .. ':grace:',
     revoked = namespace .. ':revoked:', client = namespace .. ':client:', wake = namespace .. ':wake:',
     member = namespace .. ':member', handover = namespace .. ':handover',
-    last_start = namespace .. ':started:',
+    last_start = namespace .. ':started:', mark = namespace .. ':fence:max',
+    locks = earlier.locks, graces = earlier.graces, -- see locks.lua
+    revocations = earlier.revocations,              -- the reasons, by owner
+    jobs = earlier.jobs, tokens = earlier.tokens,   -- see jobs.lua and tokens.lua
     record = nil,             -- the record that the data must hold; nil until this process has written it
     expires_ms = 0,           -- when that record expires
     id = nil, set = '-', started = '0', ttl_ms = 0, members = '-', from = '-',
@@ -282,30 +414,29 @@ function new_space(name)
     is_recalled = false,      -- whether a client has known a set here, and it has not started in one since. It is not new either
     inherited_until_us = 0,   -- its record counts as its former primary's until a batch has run after this time
     noticed_us = 0,           -- when the record in the data last differed from the one in memory
-    plain_from_us = 0,        -- from this time on, there is no quarantine and no grace lock
-    grace_until_us = 0,       -- no grace lock exists after this time
+    plain_until_us = 0,       -- until then, batches may take the fast path without further checks
+    spans = {},               -- the TTLs of locks since the last inspection, in us by their texts: see fast_path.lua
     queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua
     process = nil,            -- a random id of this process; a server with a copy of the data has another
     voted_us = now_us,        -- when the last batch ran, or when this process started
     view = 0, peers = {},     -- which processes vote as the other members: see peers.lua
     failovers = false,        -- whether the set is made for failovers
     roster = nil,             -- in such a set, which processes vote together: see roster.lua
-    locks_until_us = 0,       -- in such a set, no lock of any kind that this process has written exists after this time
     loss = nil,               -- in a cluster, how it lost its record, if that has made it a new process
     is_founder = false,       -- whether this process accepted the set itself
-    expected = new_notes(),   -- in a cluster, until when each key must exist: see migration.lua
-    needs_notes = true,       -- false once a further lock would change nothing in this library's memory
-    counters = {},            -- in a cluster or with copies, the last token of each stripe that was written lately: see counters.lua
-    old_counter = nil,        -- the largest of the other stripes' tokens
-    folded_us = 0,            -- when tokens last moved from the first to the second
-    touch_us = math.huge,     -- with copies, when to use the record again, so that the server does not take it for unused
-    copied_from_us = 0,       -- with copies, every vote that counts after this time has one
-    uncopied_job_us = 0,      -- with copies, no record of a job was written without one after this time
+    settled_us = nil,         -- the inspection after which the record was last compared
+    history = nil,            -- the server's replication id at that time
+    uncopied_job_us = 0,      -- every record of a job that was written after this time is in memory
     uncopied_until_us = 0,    -- when the last of those that found no room ends
-    lost_job_us = 0,          -- the same, as of the last loss of keys
-    history = nil,            -- with copies, the server's replication id when the record was last compared
+    lost_job_us = 0,          -- the same as uncopied_job_us, as of the last loss of keys
+    keys_until_us = 0, expected = {}, may_have_counters = true, -- what library 16 may have left in keys: see old_keys.lua
     eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not counted since the last inspection
   }
+end
+
+-- Gives up all votes, so that the next call of each space starts a quarantine.
+function forget_spaces()
+  spaces, callers, vote_tally, job_tally = {}, {}, {len = 0, bytes = 0}, {len = 0, bytes = 0}
 end
 
 -- Reads a record from the data into `space`. A newer version may have added fields at its
@@ -342,7 +473,7 @@ end
 
 -- Writes the space's record to the data and to memory.
 function write_record()
-  callers, space.needs_notes = {}, true
+  callers, space.spans = {}, {}
   space.failovers = is_for_failovers(space.members)
   if space.started == '1' then space.is_declared, space.is_recalled = false, false end
   -- After a failover, a connection may stay open and lead to another process.
@@ -357,10 +488,6 @@ function write_record()
   space.record, space.expires_ms = record, expires_ms
 end
 
-function update_plain(of)
-  of.plain_from_us = max(of.quarantine_until_us, of.grace_until_us)
-end
-
 -- Starts or extends a quarantine. Never shortens it.
 function hold_votes(of, lasts_ms, reason, is_precaution)
   local until_us = now_us + lasts_ms * 1000
@@ -368,8 +495,7 @@ function hold_votes(of, lasts_ms, reason, is_precaution)
   if until_us > of.quarantine_until_us then
     of.quarantine_until_us, of.quarantine_reason, of.is_precaution = until_us, reason, is_precaution or false
   end
-  of.is_unknown = false
-  update_plain(of)
+  of.is_unknown, of.plain_until_us = false, 0
 end
 
 -- Returns a wait that outlasts a lease of ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
@@ -380,99 +506,16 @@ end
 -- Starts a quarantine that outlasts all leases granted for ttl_ms.
 function start_quarantine(of, ttl_ms, reason, is_precaution)
   hold_votes(of, max(outlasting_ms(ttl_ms), QUARANTINE_MS_MIN), reason, is_precaution)
-  of.expected = new_notes() -- the quarantine covers their loss too
+end
+
+-- Handles a loss of keys, which matters only for what is not in memory.
+function handle_loss(of, reason)
+  of.lost_job_us = of.uncopied_job_us
+  if now_us < of.keys_until_us then hold_votes(of, (of.keys_until_us - now_us) / 1000, reason) end
 end
 
 function quarantine_left_ms()
   return max(math.ceil((space.quarantine_until_us - now_us) / 1000), 0)
-end
-end
-
-local EVICTED, is_copying, copies, job_copies, budget_bytes, queue_bytes, set_budget, why_full, has_room_for_queues, copy_of, put_back_locks, begin_copies, handle_loss, forget_spaces
-do -- copies.lua
--- A server that may evict keys keeps a copy of each vote in this library's memory, which nothing evicts. An operation first puts back
--- the keys that it reads. So neither an eviction nor a flush makes the server forget a vote, and it need not tell them apart.
---
--- Votes from before the first copy have none. Until they have ended, any loss of keys starts a quarantine.
---
--- From 7.4 on, Redis counts this memory towards maxmemory, so copies take it away from the cache's owner. They have a budget, for all spaces
--- together. Jobs may use half of it, and wait queues a quarter.
--- Only new leases are refused for it: a vote always gets its copy. Valkey calls itself Redis 7.2.
---
--- A server that evicts nothing has no copies. Its wait queues get the same share if they count, because it refuses all writes when it is full.
-
-local IS_COUNTED = redis.REDIS_VERSION_NUM >= 0x070400
-local LIBRARY_BYTES = 300000 -- this library without any copy
-local COPIES_MAX = 150000 -- with this many copies, in all spaces together, the server grants no new lease
-local QUEUE_BYTES_MAX = 32000000 -- on any server; that is some 45,000 waiters
-local FULL = 'FULL it may evict keys, and so holds at most 150,000 locks: hold fewer, or restart it with maxmemory-policy noeviction'
-local SMALL = 'FULL it may evict keys, and its copies of locks would take over a quarter of its maxmemory: hold fewer locks, give them '
-  .. 'shorter names, or raise maxmemory'
-EVICTED = 'keys were evicted, because its memory is full'
-
-is_copying = false -- stays true whatever the policy becomes: a key that is gone exists only as its copy
-copies = new_notes()     -- of locks, grace locks and revocations
-job_copies = new_notes() -- of the starts and marks of scheduled jobs, which last for weeks: see schedule.lua
-budget_bytes = math.huge
-queue_bytes = 0 -- what the wait queues of all spaces take: see waiters.lua
-local queue_bytes_max = QUEUE_BYTES_MAX
-
--- Sets the budget, so that the library stays within a quarter of the server's memory.
-function set_budget(max_bytes)
-  local bytes = max_bytes > 0 and floor(max_bytes / 4) - LIBRARY_BYTES or math.huge
-  if is_copying then budget_bytes = bytes end
-  queue_bytes_max = (is_copying or IS_COUNTED) and min(QUEUE_BYTES_MAX, floor(bytes / 4)) or QUEUE_BYTES_MAX
-end
-
--- Jobs and queues beyond their shares, from claims or from an earlier library or limit, crowd out no locks.
-local function is_budget_spent()
-  return IS_COUNTED and copies.bytes + min(job_copies.bytes, budget_bytes / 2) + min(queue_bytes, queue_bytes_max) >= budget_bytes
-end
-
--- Returns why no new lease is granted, or false.
-function why_full()
-  return copies.len >= COPIES_MAX and FULL or is_budget_spent() and SMALL
-end
-
-function has_room_for_queues()
-  return queue_bytes < queue_bytes_max and not is_budget_spent()
-end
-
--- Returns the value of a key's copy, and how many ms it lasts. Returns nothing if there is none.
-function copy_of(key)
-  local copy = note_on(copies, key)
-  if copy then return copy[2], max((copy[1] - now_us) / 1000, 1) end
-end
-
--- The copy also wins over another value: old data may have returned without its record.
-local function put_back(key)
-  local value, left_ms = copy_of(key)
-  if value and pcall_redis('GET', key) ~= value then call('SET', key, value, 'PX', left_ms) end
-end
-
-function put_back_locks(name)
-  if now_us < space.grace_until_us then put_back(space.grace .. name) end
-  put_back(space.lock .. name)
-end
-
--- Call this for each space that has existed without copies.
-function begin_copies(of)
-  of.needs_notes, of.touch_us = true, 0
-  if not has_voted[of.name] then return end
-  of.uncopied_job_us = now_us
-  of.copied_from_us = now_us + max(outlasting_ms(of.ttl_ms), QUARANTINE_MS_MIN) * 1000
-end
-
--- Handles a loss of keys, which matters only for those without a copy.
-function handle_loss(of, reason)
-  of.lost_job_us = of.uncopied_job_us
-  if now_us < of.copied_from_us then hold_votes(of, (of.copied_from_us - now_us) / 1000, reason) end
-  if of.expected.len > 0 then of.expected = new_notes() end -- they predate the copies too
-end
-
--- Gives up all votes, so that the next call of each space starts a quarantine.
-function forget_spaces()
-  spaces, callers, copies, job_copies = {}, {}, new_notes(), new_notes()
 end
 end
 
@@ -594,44 +637,78 @@ function sweep_queues()
 end
 end
 
-local PROPOSAL_SLACK_US, counter_of, fold_counters
-do -- counters.lua
--- In a cluster, and on a server that evicts keys, a stripe's counter may vanish. So this library's memory has a copy of each.
+local PROPOSAL_SLACK_US, MARK_STEP_US, TOKEN_END, drawn_from, write_mark, raise_counter, compare_mark, fold_counters
+do -- tokens.lua
+-- luacheck: globals PROPOSAL_SLACK_US MARK_STEP_US TOKEN_END drawn_from write_mark raise_counter compare_mark fold_counters space
+-- luacheck: read globals call read_text match format max now_us
 --
--- A copy for each of 4,096 stripes would take half a megabyte in every space. But a token that is older than any acceptable proposal
--- matters only after the clock was set back. So all of those share one copy, the largest.
+-- The largest token of each stripe, in this library's memory. `space.tokens` has these fields:
+--   counters   the largest token of each stripe that was used lately, by its number: texts would burden the garbage collector
+--   floor      no token of any other stripe is larger
+--   folded_us  when tokens last moved from the first to the second
+--   mark       the token in the key lh:fence:max. No token is more than MARK_STEP_US larger
+--
+-- A counter for each of 4,096 stripes would take half a megabyte in every space. But a token that is older than any acceptable proposal
+-- matters only after the clock was set back. So all of those share the floor. The mark gives a new process its floor.
 
 PROPOSAL_SLACK_US = 1000000 -- how far a proposed token may be from this server's clock
-local FOLD_US = 1000000 -- how often a space looks for such tokens
+MARK_STEP_US = 1000000
+TOKEN_END = 9007199254740992 -- 2^53: Lua's integers are exact below it
+local FOLD_US = 1000000 -- how often a space looks for old tokens
 
--- Returns what a stripe's counter holds, given the reply to reading it. A key that holds no token stays an error.
-function counter_of(fence, found)
-  local copy = space.counters[fence] or space.old_counter
-  if not copy or copy == found then return found end
-  return (tonumber(found or 0) or math.huge) < tonumber(copy) and copy or found
+-- No token that was drawn from this stripe is larger.
+function drawn_from(stripe)
+  return max(space.tokens.counters[stripe] or 0, space.tokens.floor)
 end
 
-function fold_counters(of)
-  if not next(of.counters) or math.abs(now_us - of.folded_us) < FOLD_US then return end
-  local recent, largest = {}, tonumber(of.old_counter or 0) -- a new table, because an old one keeps its slots
-  for fence, text in pairs(of.counters) do
-    local token = text + 0
+function write_mark(token)
+  call('SET', space.mark, format('%.0f', token))
+  space.tokens.mark = token
+end
+
+-- Makes every later token of the stripe larger than this one. It may fail, so an operation calls it before any other change.
+function raise_counter(stripe, token)
+  if token <= drawn_from(stripe) then return end
+  if token > space.tokens.mark + MARK_STEP_US then write_mark(token) end
+  space.tokens.counters[stripe] = token
+end
+
+-- Call this when the data may have changed. A larger mark is another process's, and a smaller one is out of date.
+function compare_mark()
+  local tokens, found = space.tokens, tonumber(match(read_text(space.mark) or '', '^%d+$') or 0)
+  if found > tokens.mark and found < TOKEN_END then
+    tokens.mark, tokens.floor = found, max(tokens.floor, found + MARK_STEP_US)
+  elseif found ~= tokens.mark and tokens.mark > 0 then
+    write_mark(tokens.mark)
+  end
+end
+
+function fold_counters(tokens)
+  if not next(tokens.counters) or math.abs(now_us - tokens.folded_us) < FOLD_US then return end
+  local recent = {} -- a new table, because an old one keeps its slots
+  for stripe, token in pairs(tokens.counters) do
     if token >= now_us - PROPOSAL_SLACK_US then
-      recent[fence] = text
-    elseif token > largest then
-      largest, of.old_counter = token, text
+      recent[stripe] = token
+    elseif token > tokens.floor then
+      tokens.floor = token
     end
   end
-  of.counters, of.folded_us = recent, now_us
+  tokens.counters, tokens.folded_us = recent, now_us
 end
 end
 
-local inspected_us, replication, trouble, is_promoted, has_replicated, history, is_cluster, CLUSTER, counts_evictions, counts_only_writes, INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, is_forbidden, reason_of, inspect
+local inspected_us, replication, trouble, is_promoted, has_replicated, history, is_cluster, CLUSTER, counts_evictions, counts_only_writes, INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, reason_of, check_write, may_lock_all, inspect
 do -- inspection.lua
+-- luacheck: globals inspected_us replication trouble is_promoted has_replicated history is_cluster CLUSTER counts_evictions
+-- luacheck: globals counts_only_writes INSPECTION_US has_evicted is_inspection_due count_eavesdroppers reason_of check_write inspect
+-- luacheck: globals may_lock_all promotion_id
+-- luacheck: read globals call pcall_redis find match sub max now_us space spaces is_forbidden TTL_MS_MAX forget_spaces handle_loss EVICTED
+-- luacheck: read globals sweep_share sweep_notes sweep_queues fold_counters set_budget
+--
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
 -- change at any time, so INFO is read again once it is 0.1 s old.
 --
--- While it may evict a vote that has no copy, it also reads its count of evicted keys in every call. Nothing is evicted during a call.
+-- While it may evict a lock of library 16, it also reads its count of evicted keys in every call. Nothing is evicted during a call.
 
 inspected_us = -1
 replication = false -- why this server may vote only in a set that is made for failovers, and what to change
@@ -639,7 +716,7 @@ trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
 is_promoted = false -- whether its data came from a replica, or may have
 has_replicated = false -- whether this process has been a replica; one that has loaded a snapshot may only look promoted
-history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
+history = nil       -- changes with each promotion too, and unlike `promotion` never changes back
 is_cluster = false
 CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
 local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
@@ -679,21 +756,16 @@ function count_eavesdroppers(of)
   return type(heard) == 'number' and heard or 0
 end
 
--- Adjusts deadlines after the clock was set back, so that no wait gets longer. Lock keys do last longer.
+-- Adjusts deadlines after the clock was set back, so that no wait gets longer.
 local function set_back(of, step_us)
   of.quarantine_until_us = max(0, of.quarantine_until_us - step_us)
-  of.voted_us, of.copied_from_us, of.touch_us = of.voted_us - step_us, of.copied_from_us - step_us, of.touch_us - step_us
+  of.voted_us, of.keys_until_us = of.voted_us - step_us, max(0, of.keys_until_us - step_us)
   of.inherited_until_us = max(0, of.inherited_until_us - step_us)
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
     end
   end
-end
-
--- Whether a command failed for lack of a permission. Redis 7.0 words this differently from later versions.
-function is_forbidden(failure)
-  return find(failure.err, 'user executing the script', 1, true) or find(failure.err, 'ACL failure', 1, true)
 end
 
 -- Returns an error's message. Redis 7.0 does not say which command a user may not run, so this adds all that the user lacks.
@@ -706,6 +778,22 @@ function reason_of(failure, space_name)
     if not redis.acl_check_cmd(unpack(command)) then reason = reason .. ' +' .. command[1] end
   end
   return (string.gsub(reason, 'this command or subcommand %+', '+'))
+end
+
+-- A vote writes no key, so these two check what a write would. Redis itself refuses a function without the flag no-writes on a replica,
+-- with too few replicas, and with a full disk.
+local may_run = redis.acl_check_cmd
+
+function check_write(key)
+  if may_run('SET', key, '') then return end
+  error({err = 'NOPERM this user may not SET key ' .. key .. ': give it the rules of deploy/leasehold.acl'})
+end
+
+-- Returns whether this user may write any lock of the space, which is so if it may write the one without a name.
+function may_lock_all(of)
+  -- A primary that is cut off from its cluster may still allow reads. This write changes nothing, and fails there.
+  if is_cluster then call('PEXPIRE', of.member, '1', 'GT') end
+  return may_run('SET', of.lock, '')
 end
 
 -- Reads INFO. Some managed services do not offer it to functions, or leave out what a vote depends on.
@@ -725,24 +813,26 @@ local function read_info()
   error({err = 'NOTREADY ' .. problem .. ', so it cannot see whether it may vote: use another server, see "Managed services" in docs/hosted.md'})
 end
 
--- Begins to copy votes if the server may evict keys, or has evicted some.
 local function inspect_evictions(info, limit)
+  local evicted, policy = info_field(info, 'evicted_keys'), info_field(info, 'maxmemory_policy')
+  local may_evict = limit > 0 and policy ~= 'noeviction'
   -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
-  local evicted = info_field(info, 'evicted_keys')
-  local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or is_copying)
-  local policy = info_field(info, 'maxmemory_policy')
-  local may_evict = limit ~= '0' and policy ~= 'noeviction'
-  counts_only_writes = may_evict and sub(policy, -4) == '-lrm'
-  evicted_keys, counts_evictions = evicted, false
-  if not (is_copying or has_lost or may_evict) then return end
+  local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or may_evict)
+  evicted_keys, counts_evictions, counts_only_writes = evicted, false, may_evict and sub(policy, -4) == '-lrm'
   for _, of in pairs(spaces) do
-    if not is_copying then begin_copies(of) end
     if has_lost then handle_loss(of, EVICTED) end
-    counts_evictions = counts_evictions or now_us < of.copied_from_us
+    counts_evictions = counts_evictions or may_evict and now_us < of.keys_until_us
   end
-  is_copying, history = true, info_field(info, 'master_replid')
-  sweep_notes(copies, now_us - inspected_us)
-  sweep_notes(job_copies, now_us - inspected_us)
+end
+
+-- Frees a part of what has expired. A lock from before a step back of the clock ends after the longest TTL.
+local function sweep(of, share)
+  local latest_us = now_us + TTL_MS_MAX * 1000
+  sweep_notes(of.locks, share, latest_us)
+  sweep_notes(of.graces, share, latest_us)
+  sweep_notes(of.revocations, share, math.huge)
+  sweep_notes(of.jobs, share, math.huge)
+  fold_counters(of.tokens)
 end
 
 function inspect()
@@ -759,67 +849,158 @@ function inspect()
   if previous_id ~= promotion and is_promoted then forget_spaces() end
   promotion, promotion_id = previous_id, is_promoted and sub(previous_id, 1, 16) or '0'
   has_replicated = (info_field(info, 'total_net_repl_input_bytes') or '0') ~= '0'
+  history = info_field(info, 'master_replid')
+  local share = sweep_share(now_us - inspected_us)
   for _, of in pairs(spaces) do
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
-    of.eavesdroppers = nil
-    update_plain(of)
-    fold_counters(of)
-    sweep_notes(of.expected, now_us - inspected_us)
+    of.eavesdroppers, of.plain_until_us = nil, 0
+    if next(of.spans) then of.spans = {} end
+    sweep(of, share)
   end
   sweep_queues()
-  local limit = info_field(info, 'maxmemory')
+  local limit = tonumber(info_field(info, 'maxmemory') or 0) or 0
   inspect_evictions(info, limit)
-  set_budget(tonumber(limit or 0) or 0)
+  set_budget(limit)
   replication, inspected_us = find_replication(info), now_us
 end
 end
 
-local check_key, check_some_keys, check_slot
-do -- migration.lua
--- In a cluster, a slot may begin to migrate, lose some keys to the other node, and then stay here. The record may be among those that
--- remain, and no counter in INFO tells one slot from another. So a member of a cluster remembers until when each key that it has
--- written must exist. If one is missing earlier, the member has forgotten a vote, and goes into quarantine.
--- A key that has a copy is put back instead (copies.lua), and counters always have one here (counters.lua).
+local write_job, read_job
+do -- jobs.lua
+-- luacheck: globals write_job read_job space
+-- luacheck: read globals call read_text format max now_us is_cluster note_on set_note drop_note left_ms_of has_room_for_jobs
+--
+-- Stores the records of scheduled jobs twice. The note in memory outlasts a loss of keys, and the key a restart of all servers. Clients
+-- read a record's text from its key. A record for which the memory has no room has only its key.
 
-local CHECKS_MAX = 1000 -- how many keys a request about membership checks; a vote checks the keys that it depends on
-
--- While the slot migrates, EXISTS fails for a key that is missing.
-local function has_vanished(key)
-  local note = note_on(space.expected, key)
-  return note and now_us < note[1] and pcall_redis('EXISTS', key) ~= 1
+local function write_key(key, text, end_us)
+  call('SET', key, text, 'PXAT', format('%.0f', end_us / 1000))
 end
 
--- Starts a quarantine if the key has vanished. Returns whether it has.
-function check_key(key)
-  if not has_vanished(key) then return false end
-  start_quarantine(space, space.ttl_ms, 'keys have vanished, as when the migration of its slot is called off')
-  quarantine_ms = quarantine_left_ms()
-  return true
+-- Returns whether there was room.
+local function note_job(key, text, end_us)
+  drop_note(space.jobs, key)
+  local has_room = has_room_for_jobs()
+  if has_room then set_note(space.jobs, key, text, end_us) else space.uncopied_until_us = max(space.uncopied_until_us, end_us) end
+  return has_room
 end
 
--- Lets health checks and operators see a loss before the next vote on that name finds it.
-function check_some_keys()
-  local left = CHECKS_MAX
-  for _, shard in pairs(space.expected.shards) do
-    for name in pairs(shard) do
-      left = left - 1
-      if check_key(sub(name, #note_name('') + 1)) or left == 0 then return end
+-- Writes a record for ttl ms. Returns whether the memory had room for it.
+function write_job(key, text, ttl)
+  write_key(key, text, now_us + ttl * 1000)
+  if note_job(key, text, now_us + ttl * 1000) then return true end
+  space.uncopied_job_us = now_us
+  if is_cluster then space.lost_job_us = now_us end -- nothing counts the keys that a migration takes
+  return false
+end
+
+-- Returns a record's text and how many ms it lasts, or nothing. If key and note differ, the one that lasts longer replaces the other: no
+-- start ends before an earlier one. A key that finds no room adds no doubt, because its loss is accounted for already.
+function read_job(key)
+  local text, end_us = note_on(space.jobs, key)
+  local left_ms, found = text and left_ms_of(end_us) or 0, read_text(key)
+  local found_ms = found ~= text and found and call('PTTL', key) or 0
+  if found_ms > left_ms then
+    note_job(key, found, now_us + found_ms * 1000)
+    return found, found_ms
+  end
+  if left_ms == 0 then return end
+  if found ~= text then write_key(key, text, end_us) end
+  return text, left_ms
+end
+end
+
+local old_key, adopt_keys, adopt_expected, adopt_counters
+do -- old_keys.lua
+-- luacheck: globals adopt_keys adopt_expected adopt_counters old_key space
+-- luacheck: read globals call pcall_redis read_text match sub min max now_us note_on set_note
+-- luacheck: read globals TOKEN_END MARK_STEP_US write_mark read_job start_quarantine
+--
+-- Library 16 kept locks, grace locks, revocations and counters in keys. A service's user may not scan, so an upgrade cannot find them.
+-- Until `space.keys_until_us`, each operation therefore first moves the keys of its name into memory. By then, all others have expired.
+-- Meanwhile, a loss of keys is a loss of votes: see handle_loss.
+
+local STRIPES = 4096
+local COUNTERS_LEN = 512 -- how many counters one command asks for
+
+-- Returns the text and the end of such a key, or nothing.
+function old_key(key)
+  local text = now_us < space.keys_until_us and read_text(key)
+  local left_ms = text and call('PTTL', key)
+  if left_ms and left_ms >= 0 then return text, now_us + left_ms * 1000 end
+end
+
+-- Moves a key into a note, unless its text is not what that library wrote. Returns whether the note exists.
+local function adopt(key, pattern, notes, name)
+  local text, end_us = old_key(key)
+  if text and match(text, pattern) then
+    call('DEL', key)
+    if not note_on(notes, name) then set_note(notes, name, text, end_us) end
+  end
+  return note_on(notes, name) ~= nil
+end
+
+local function adopt_lock(name)
+  local lock = space.lock .. name
+  return adopt(lock, '^%x+:%d+$', space.locks, lock)
+end
+
+local function adopt_grace(name)
+  return adopt(space.grace .. name, '^%x+$', space.graces, space.lock .. name)
+end
+
+function adopt_keys(name, owner)
+  adopt_lock(name)
+  if now_us < space.graces.until_us then adopt_grace(name) end
+  adopt(space.revoked .. owner, '', space.revocations, owner)
+end
+
+local function name_after(key, prefix)
+  return sub(key, 1, #prefix) == prefix and sub(key, #prefix + 1)
+end
+
+-- In a cluster, a migration that is called off takes some keys away. So that library has noted until when each must exist.
+function adopt_expected()
+  for key, end_us in pairs(space.expected) do
+    local lock, grace = name_after(key, space.lock), name_after(key, space.grace)
+    -- The note may end a little later than its key.
+    local is_there = now_us + 1000 >= end_us or lock and adopt_lock(lock) or grace and adopt_grace(grace)
+      or name_after(key, space.last_start) and read_job(key)
+    if not is_there then start_quarantine(space, space.ttl_ms, 'keys have vanished, as when the migration of its slot is called off') end
+  end
+  space.expected = {}
+end
+
+-- Replaces the counters in keys by the mark. They never expire, so they may also come with old data.
+function adopt_counters()
+  local tokens, found = space.tokens, {}
+  for first = 0, STRIPES - 1, COUNTERS_LEN do
+    local keys = {}
+    for stripe = first, first + COUNTERS_LEN - 1 do keys[#keys + 1] = space.fence .. stripe end
+    for index, key in ipairs(pcall_redis('EXISTS', unpack(keys)) ~= 0 and keys or {}) do
+      local stripe, token = first + index - 1, tonumber(match(read_text(key) or '', '^%d+$') or '')
+      if token then tokens.counters[stripe], found[#found + 1] = max(tokens.counters[stripe] or 0, min(token, TOKEN_END - 1)), key end
     end
   end
-end
-
--- While its slot migrates, a member can write no new key, and so grants nothing. A quarantine tells that to clients and health checks.
-function check_slot()
-  if quarantine_left_ms() > 1000 or type(pcall_redis('EXISTS', space.handover)) ~= 'table' then return end
-  hold_votes(space, QUARANTINE_MS_MIN, 'its slot is migrating; if that was interrupted, run `redis-cli --cluster fix`')
+  local largest = tokens.floor
+  for _, token in pairs(tokens.counters) do largest = max(largest, token) end
+  if largest > tokens.mark + MARK_STEP_US then write_mark(largest) end
+  if found[1] then call('DEL', unpack(found)) end
 end
 end
 
-local touch_record, is_settled, settle
+local is_settled, settle
 do -- settle.lua
+-- luacheck: globals is_settled settle space spaces
+-- luacheck: read globals call pcall_redis find match sub read_clock is_forbidden now_us TTL_MS_MAX QUARANTINE_MS_MIN FAILOVERS
+-- luacheck: read globals is_for_failovers promotion_id new_space read_record random_id clock_by_record write_record hold_votes start_quarantine
+-- luacheck: read globals handle_loss quarantine_left_ms compare_mark inspected_us is_promoted has_replicated history is_cluster CLUSTER
+-- luacheck: read globals counts_only_writes check_write may_lock_all adopt_counters adopt_expected
+--
+-- Compares a space's memory with its data. The server must have been inspected first.
+
 -- Reads the record in the data. Returns false if there is none.
 local function read_member(name)
-  inspect()
   space = spaces[name] or new_space(name)
   -- Without a hash tag, the keys would be in different slots.
   if is_cluster and not find(name, '{', 1, true) then error({err = 'NOTREADY ' .. CLUSTER}) end
@@ -833,26 +1014,35 @@ local function read_member(name)
     if sub(found.err, 1, 9) ~= 'WRONGTYPE' then error(found) end -- for example, its slot has moved
     found = false
   end
-  -- A primary that is cut off from its cluster may still allow reads. This write changes nothing, and fails there.
-  if is_cluster then call('PEXPIRE', space.member, '1', 'GT') end
+  if is_cluster then may_lock_all(space) end -- fails if the cluster is down
   return found
 end
 
+-- Locks end by the record's clock, so it must be exact: a key that is copied with its remaining TTL expires a little later.
 local function has_expiry_of_record()
-  return math.abs(clock_by_record() - now_us) < INSPECTION_US
+  local before_us, by_record_us = now_us, clock_by_record()
+  return before_us <= by_record_us and by_record_us <= read_clock()
 end
 
--- Keeps the server from evicting the record as unused. `found` is the reply to reading it, which is use enough under most policies.
-function touch_record(found)
-  if counts_only_writes and found == space.record then pcall_redis('SET', space.member, found, 'XX', 'KEEPTTL') end
-  space.touch_us = now_us + INSPECTION_US
+-- While its slot migrates, a member can write no new key, and its record may be gone at any time. A quarantine tells that to clients and
+-- health checks. Returns whether it migrates, which shows as an error for a key that is missing.
+local function check_slot()
+  local reply = is_cluster and pcall_redis('EXISTS', space.handover)
+  if type(reply) ~= 'table' then return false end
+  if is_forbidden(reply) then
+    error({err = 'NOPERM this user may not run EXISTS, by which the server sees whether its slot migrates: allow +exists'})
+  end
+  if quarantine_left_ms() <= 1000 then
+    hold_votes(space, QUARANTINE_MS_MIN, 'its slot is migrating; if that was interrupted, run `redis-cli --cluster fix`')
+  end
+  return true
 end
 
--- Whether `settle` would find the data that the server voted with, and write no record.
+-- Whether `settle` would find the data that the server voted with, and write nothing.
 function is_settled(name)
   local found = read_member(name)
-  if not found or found ~= space.record or not has_expiry_of_record() then return false end
-  if is_cluster then check_slot() end
+  if not found or found ~= space.record or not has_expiry_of_record() or space.may_have_counters then return false end
+  check_slot()
   return true
 end
 
@@ -860,22 +1050,24 @@ end
 -- gets a new witness, and a quarantine starts. Returns the reason, or nil if this is the data that the server voted with.
 function settle(name)
   local found, reason = read_member(name), nil
-  -- Copies make up for missing keys, but not for another process's votes. The missing record may have been that process's, if this
+  -- A user who may not write the record must not make the server give it up.
+  if found ~= space.record then check_write(space.member) end
+  -- The memory makes up for missing keys, but not for another process's votes. The missing record may have been that process's, if this
   -- server was a replica meanwhile, or if its slot was elsewhere.
   if not found and space.record and history and history == space.history and not is_cluster then
     handle_loss(space, 'its data was deleted')
     space.witness = random_id()
     write_record()
   elseif not found or found ~= space.record then
-    local loss = not found and space.record and (is_copying and 'its record was evicted or deleted' or 'its data was deleted')
+    local loss = not found and space.record and 'its record was evicted or deleted'
     -- Nothing in INFO proves that a server with a new replication id was never a replica.
-    if loss and is_copying and space.history and not is_cluster then
+    if loss and space.history and not is_cluster then
       loss = loss .. ' while its replication id changed, as after a failover, or a backup by redis-cli --rdb'
     end
     -- While its slot was elsewhere, a member may have joined a set with a longer TTL. So it is like a replica with an old record.
     if loss and is_cluster and space.failovers then found = space.record end
     -- In a set for failovers, another process may have written the record, and knows better.
-    if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name) end
+    if found and (space.failovers or find(found, 'members=' .. FAILOVERS, 1, true)) then space = new_space(name, space) end
     local is_precaution, is_successor, is_doubtful = not (space.record or found), false, false
     if space.record then
       -- The record in memory wins.
@@ -900,184 +1092,68 @@ function settle(name)
     if written_after and written_after ~= promotion_id and space.started == '1' and not is_successor then
       space.inherited_until_us = space.quarantine_until_us
     end
-    update_plain(space)
-    space.is_unknown, space.is_declared, space.noticed_us = space.set == '-', false, now_us
+    space.is_unknown, space.is_declared, space.noticed_us, space.may_have_counters = space.set == '-', false, now_us, true
     space.witness = random_id()
     write_record()
     spaces[name] = space
   elseif not has_expiry_of_record() then
+    check_write(space.member)
     write_record() -- the text is right, but not its expiry: another library version wrote the record, or a person did
   end
   space.history = history
-  if is_copying then touch_record(found) end
-  if is_cluster then check_slot() end
+  -- Reading the record keeps the server from evicting it as unused, under most policies.
+  if counts_only_writes and found == space.record then pcall_redis('SET', space.member, found, 'XX', 'KEEPTTL') end
+  local is_migrating = check_slot()
+  if not is_migrating and (space.may_have_counters or found ~= space.record) then compare_mark() end
+  if not is_migrating and space.may_have_counters then
+    adopt_expected()
+    adopt_counters()
+    space.may_have_counters = false
+  end
+  space.settled_us = inspected_us
   return reason
 end
 end
 
-local GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING, judge, lock_of, token_of, grace_of, copy_lock, prolong, drop_notes, delete, take_as, take, yes, unless_revoked, extend, restore, advance_token, grace, validate
+local GRANTED, RELEASED, HELD, MISSING, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING, is_owned, token_of, hold, take, yes, unless_revoked, extend, restore, advance_token, grace, validate
 do -- locks.lua
--- Operations on a lock. Each returns a code and a value, and runs completely or not at
--- all: reads that may be refused come before the first write.
+-- luacheck: globals GRANTED RELEASED HELD MISSING SUPERSEDED QUARANTINED TTL_TOO_LONG REFUSED WAITING has_voted space
+-- luacheck: globals is_owned token_of hold take yes unless_revoked extend restore advance_token grace validate
+-- luacheck: read globals find sub byte format min max now_us quarantine_ms note_on set_note left_ms_of
+-- luacheck: read globals PROPOSAL_SLACK_US TOKEN_END drawn_from raise_counter
+--
+-- Operations on a lock. Each returns a code and a value, and runs completely or not at all. A lock is a note with the text OWNER:TOKEN,
+-- and a grace lock one with the text OWNER. Both have the key NAMESPACE:lock:NAME, which the fast path gets from its caller.
 
 -- Reply codes.
-GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED = 1, 2, 3, 4, 5, 6, 7, 8, 9
-WAITING = 10
+GRANTED, RELEASED, HELD, MISSING, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING = 1, 2, 3, 4, 6, 7, 8, 9, 10
 
-local TOKEN_END = 9007199254740992 -- 2^53: Lua's integers are exact below it
 local COLON = 58
-local NO_TOKEN = ' does not hold a token; restore or delete it'
 
--- Whether a lock's value is OWNER:TOKEN with this owner.
-local function is_owned(held, owner)
-  return held and not held.err and find(held, owner, 1, true) == 1 and byte(held, 33) == COLON
+function is_owned(held, owner)
+  return find(held, owner, 1, true) == 1 and byte(held, 33) == COLON
 end
 
--- Checks a lock's value. Returns true and the value if the owner holds the lock, otherwise false and the code and value of the reply.
-function judge(lock, held, owner)
-  if type(held) == 'table' then
-    if find(held.err, 'WRONGTYPE', 1, true) ~= 1 then error(held) end
-    return false, NOT_A_LOCK, 0
-  end
-  if is_owned(held, owner) then return true, held end
-  local left_ms = call('PTTL', lock)
-  if left_ms == -1 then return false, NOT_A_LOCK, 0 end
-  return false, HELD, left_ms
+function token_of(held)
+  return sub(held, 34) + 0
 end
 
--- Reads a lock. Returns nil if there is none, otherwise what judge returns.
-function lock_of(lock, owner)
-  local held = pcall_redis('GET', lock)
-  if held then return judge(lock, held, owner) end
-  check_key(lock)
-  return nil
+-- Writes a lock for ttl ms. If it exists until end_us, it lasts at least that long: an earlier, longer promise still counts.
+function hold(lock, holder, ttl, end_us)
+  local span_us = ttl * 1000
+  set_note(space.locks, lock, holder, max(now_us + span_us, end_us or 0))
+  space.spans[ttl] = span_us
+  has_voted[space.name] = true -- also in quarantine, where a restored lock shows that the set has voted
 end
 
-function token_of(lock, held)
-  return tonumber(sub(held, 34)) or error({err = 'key ' .. lock .. ' does not hold a token; delete it'})
-end
-
--- Reads a grace lock. Returns nil if there is none, true if it is the owner's, otherwise false and its remaining time in ms.
-function grace_of(name, owner)
-  if now_us >= space.grace_until_us then return nil end
-  local key = space.grace .. name
-  local found = call('GET', key)
-  if not found then
-    check_key(key)
-    return nil
-  end
-  if found == owner then return true end
-  local left_ms = call('PTTL', key)
-  return false, left_ms == -1 and space.ttl_ms or left_ms
-end
-
-local function raise_stripe(fence, token)
-  call('SET', fence, token)
-  if is_copying or is_cluster then space.counters[fence] = token end
-end
-
--- Returns the largest token drawn from a stripe.
-local function drawn_from(fence)
-  local found = call('GET', fence)
-  if not (found or space.counters[fence]) then check_key(fence) end
-  local text = counter_of(fence, found)
-  if text ~= found then raise_stripe(fence, text) end
-  return tonumber(text or 0) or error({err = 'key ' .. fence .. NO_TOKEN})
-end
-
--- Remembers a lock or a grace lock that was just written.
-local function note_lock(key, value, ttl)
-  -- In quarantine, a restored lock shows that the set has voted. A grace lock does not: `leasehold doctor` writes one as a trial.
-  if quarantine_ms == 0 or #value > 32 then
-    has_voted[space.name], space.needs_notes = true, space.failovers or is_copying or is_cluster
-  end
-  if space.failovers then
-    ttl = ttl + 0 -- reading a number costs more than all the rest
-    space.locks_until_us = max(space.locks_until_us, now_us + ttl * 1000)
-  end
-  if is_copying then
-    add_note(copies, key, value, ttl)
-  elseif is_cluster then
-    add_note(space.expected, key, nil, ttl)
-  end
-end
-
--- Call this for a yes that leaves the lock's expiry as it is. The lock may have come with a replica's data, and so without a copy.
-function copy_lock(lock, held)
-  if is_copying then add_note(copies, lock, held, call('PTTL', lock)) end
-end
-
--- Never shortens a lock: an earlier, longer promise still counts.
-function prolong(lock, held, ttl)
-  call('PEXPIRE', lock, ttl, 'GT')
-  if space.needs_notes then note_lock(lock, held, ttl) end
-end
-
-function drop_notes(key)
-  if is_copying then drop_note(copies, key) end
-  if is_cluster then drop_note(space.expected, key) end
-end
-
-function delete(key)
-  call('DEL', key)
-  if is_copying or is_cluster then drop_notes(key) end
-end
-
--- Undoes take_as, because no token follows what the counter held. Returns the reason.
-local function take_back(lock, fence, last)
-  delete(lock)
-  if last.err then return last.err end
-  call('SET', fence, last)
-  return 'key ' .. fence .. (tonumber(last) and ' has run out of tokens' or NO_TOKEN)
-end
-
--- Completes an acquisition that has written `holder` into the lock, and its token `text` into a counter that held `last`. Returns
--- what take_as returns.
-local function settle_token(lock, holder, fence, text, token, ttl, last)
-  local has_counters = is_copying or is_cluster
-  if has_counters then
-    -- Version 15 may have inherited the note on a counter without its value.
-    if not (last or space.counters[fence]) and check_key(fence) then return delete(lock) end
-    last = counter_of(fence, last)
-  end
-  if last and not (#last == #text and last < text) and (tonumber(last) or token) >= token then
-    token = (tonumber(last) or TOKEN_END) + 1
-    if token >= TOKEN_END then return nil, false, take_back(lock, fence, last) end
-    text = format('%.0f', token)
-    holder = sub(holder, 1, 33) .. text
-    call('SET', lock, holder, 'KEEPTTL')
-    call('SET', fence, text)
-  end
-  if has_counters then space.counters[fence] = text end
-  note_lock(lock, holder, ttl)
-  return token
-end
-
--- Acquires a lock, if it is free, for `holder`, which is OWNER:TOKEN. The token must be larger than all tokens drawn from
--- the fence before. It nearly always is, so both keys are written with it first, and corrected if necessary. Returns the
--- token in the lock; or nil and the lock's value if it is held; or nil, false and the reason if no token can be drawn; or
--- nothing if a quarantine has begun.
-function take_as(lock, holder, fence, text, token, ttl)
-  if is_cluster and check_key(lock) then return end
-  local held = pcall_redis('SET', lock, holder, 'NX', 'PX', ttl, 'GET')
-  if held then return nil, held end
-  local last = pcall_redis('SET', fence, text, 'GET')
-  -- Numbers with equally many digits compare correctly as strings.
-  if last and #last == #text and last < text and not space.needs_notes then return token end
-  return settle_token(lock, holder, fence, text, token, ttl, last)
-end
-
--- Acquires a lock, if it is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock. Returns what take_as returns,
--- or only nil in quarantine.
+-- Acquires a lock that is free. Moves the proposed token to within PROPOSAL_SLACK_US of this server's clock, and above all that were
+-- drawn from the stripe. Returns the token, or nil if none is left.
 function take(lock, owner, proposal, stripe, ttl)
-  local ahead_us, text, fence = proposal - now_us, proposal, space.fence .. stripe
-  -- Any check of a key may have started a quarantine since this call began.
-  if quarantine_ms > 0 then return nil end
-  if ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US then
-    ahead_us = ahead_us > 0 and PROPOSAL_SLACK_US or -PROPOSAL_SLACK_US
-    text = format('%.0f', now_us + ahead_us)
-  end
-  return take_as(lock, owner .. ':' .. text, fence, text, now_us + ahead_us, ttl)
+  local token = max(min(proposal + 0, now_us + PROPOSAL_SLACK_US), now_us - PROPOSAL_SLACK_US, drawn_from(tonumber(stripe)) + 1)
+  if token >= TOKEN_END then return nil end
+  raise_counter(tonumber(stripe), token)
+  hold(lock, owner .. ':' .. (token == proposal + 0 and proposal or format('%.0f', token)), ttl)
+  return token
 end
 
 -- Returns a positive reply. In quarantine, the operation has run, but the reply is not a vote.
@@ -1089,82 +1165,70 @@ end
 -- Refuses the operation if an operator has revoked the owner's lease. The lock stays until it expires or is released, so exclusion holds.
 function unless_revoked(operation)
   return function(name, owner, ...)
-    local reason = read_text(space.revoked .. owner) or is_copying and copy_of(space.revoked .. owner)
+    local reason = note_on(space.revocations, owner)
     if reason then return REFUSED, 'REVOKED ' .. reason end
     return operation(name, owner, ...)
   end
 end
 
--- fast_batch.lua has a shortcut for this: change both.
+-- fast_path.lua has a shortcut for this: change both.
 function extend(name, owner, token, stripe, ttl)
   if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
-  local lock, fence = space.lock .. name, space.fence .. stripe
-  local is_own, held, value = lock_of(lock, owner)
-  if is_own == nil then return MISSING, 0 end
-  if not is_own then return held, value end
-  -- A token in a lock was written to its stripe in the same step.
-  local is_behind = held ~= owner .. ':' .. token and drawn_from(fence) < tonumber(token)
-  prolong(lock, held, ttl)
-  if is_behind then raise_stripe(fence, token) end
+  local lock = space.lock .. name
+  local held, end_us = note_on(space.locks, lock)
+  if not held then return MISSING, 0 end
+  if not is_owned(held, owner) then return HELD, left_ms_of(end_us) end
+  raise_counter(tonumber(stripe), tonumber(token))
+  hold(lock, held, ttl, end_us)
   return yes(tonumber(token))
 end
 
 -- Sets the lock again if it is missing, and extends it otherwise.
 function restore(name, owner, token, stripe, ttl)
   if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
-  local is_own_grace, left_ms = grace_of(name, owner)
-  if is_own_grace == false then return HELD, left_ms end
-  local lock, fence, holder = space.lock .. name, space.fence .. stripe, owner .. ':' .. token
-  local drawn = drawn_from(fence)
-  check_key(lock)
-  if not call('SET', lock, holder, 'NX', 'PX', ttl) then
-    return extend(name, owner, token, stripe, ttl)
-  end
-  note_lock(lock, holder, ttl)
-  if drawn < tonumber(token) then raise_stripe(fence, token) end
+  local lock = space.lock .. name
+  local graced, grace_us = note_on(space.graces, lock)
+  if graced and graced ~= owner then return HELD, left_ms_of(grace_us) end
+  if note_on(space.locks, lock) then return extend(name, owner, token, stripe, ttl) end
+  raise_counter(tonumber(stripe), tonumber(token))
+  hold(lock, owner .. ':' .. token, ttl)
   return yes(tonumber(token))
 end
 
 -- Writes a larger token into the owner's lock.
 function advance_token(name, owner, token, stripe)
-  local lock, fence = space.lock .. name, space.fence .. stripe
-  local drawn = drawn_from(fence)
-  local is_own, held, value = lock_of(lock, owner)
-  if is_own == nil then return MISSING, 0 end
-  if not is_own then return held, value end
-  if token_of(lock, held) > tonumber(token) then return SUPERSEDED, 0 end -- the lock expired and was acquired again
-  call('SET', lock, owner .. ':' .. token, 'KEEPTTL')
-  copy_lock(lock, owner .. ':' .. token)
-  if drawn < tonumber(token) then raise_stripe(fence, token) end
+  local lock = space.lock .. name
+  local held, end_us = note_on(space.locks, lock)
+  if not held then return MISSING, 0 end
+  if not is_owned(held, owner) then return HELD, left_ms_of(end_us) end
+  if token_of(held) > tonumber(token) then return SUPERSEDED, 0 end -- the lock expired and was acquired again
+  raise_counter(tonumber(stripe), tonumber(token))
+  set_note(space.locks, lock, owner .. ':' .. token, end_us)
   return yes(tonumber(token))
 end
 
 -- Sets a grace lock, unless another owner has the lock or a grace lock.
 function grace(name, owner, ttl)
-  local ttl_ms = tonumber(ttl)
-  if ttl_ms > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
-  local is_own, code, value = lock_of(space.lock .. name, owner)
-  if is_own == false then return code, value end
-  local is_own_grace, left_ms = grace_of(name, owner)
-  if is_own_grace == false then return HELD, left_ms end
-  local key = space.grace .. name
-  ttl_ms = max(ttl_ms, call('PTTL', key))
-  call('SET', key, owner, 'PX', ttl_ms)
-  note_lock(key, owner, ttl_ms)
-  space.grace_until_us = max(space.grace_until_us, now_us + (ttl_ms + 1000) * 1000)
-  update_plain(space)
+  if tonumber(ttl) > space.ttl_ms then return TTL_TOO_LONG, space.ttl_ms end
+  local lock = space.lock .. name
+  local held, end_us = note_on(space.locks, lock)
+  if held and not is_owned(held, owner) then return HELD, left_ms_of(end_us) end
+  local graced, grace_us = note_on(space.graces, lock)
+  if graced and graced ~= owner then return HELD, left_ms_of(grace_us) end
+  set_note(space.graces, lock, owner, max(now_us + ttl * 1000, grace_us or 0))
+  -- In quarantine, a grace lock does not show that the set has voted: `leasehold doctor` writes one as a trial.
+  if quarantine_ms == 0 then has_voted[space.name] = true end
   return yes(0)
 end
 
 function validate(name, owner)
   local lock = space.lock .. name
-  local is_own, held, value = lock_of(lock, owner)
-  if is_own then return yes(token_of(lock, held)) end
-  if is_own == false then return held, value end
-  local is_own_grace, left_ms = grace_of(name, owner)
-  if is_own_grace == nil then return MISSING, 0 end
-  if is_own_grace then return yes(0) end
-  return HELD, left_ms
+  local held, end_us = note_on(space.locks, lock)
+  if held and is_owned(held, owner) then return yes(token_of(held)) end
+  if not held then held, end_us = note_on(space.graces, lock) end
+  if not held then return MISSING, 0 end
+  if held == owner then return yes(0) end
+  return HELD, left_ms_of(end_us)
 end
 end
 
@@ -1172,7 +1236,7 @@ local restore_or_claim, place_of, tend_queue, enqueue, keep_place, hand_over, le
 do -- queue.lua
 -- luacheck: globals restore_or_claim place_of enqueue keep_place hand_over leave_queue tend_queue space
 -- luacheck: read globals call pcall_redis min max floor text_of now_us quarantine_ms trouble is_cluster count_eavesdroppers
--- luacheck: read globals GRANTED HELD MISSING WAITING take restore has_room_for_queues
+-- luacheck: read globals GRANTED HELD MISSING WAITING take restore has_room_for_queues note_on left_ms_of
 -- luacheck: read globals client_of queue_of open_queue rank_of add_waiter remove_waiter close_queue
 --
 -- The wait queue of a lock. Whoever frees the lock grants it to the first waiter, in the same step. The queue is a hint, never a vote.
@@ -1187,7 +1251,7 @@ do -- queue.lua
 
 local QUEUE_LEN_MAX = 1024
 local FRONT_LEN = 2 -- a reminded waiter has the time of two hand-overs to ask again
-local FAR = 1048576 -- added to the number of waiters ahead. Clients up to 0.1.8 then ask as seldom as they ever do
+local FAR = 1048576 -- added to the number of waiters ahead.
 local TICKET_SLACK_US = 500000 -- how far a ticket may be from this server's clock, not counting the time waited
 local TICKET_AGE_US_MAX = 3600000000
 
@@ -1291,10 +1355,10 @@ function keep_place(name, owner)
   if not queue then return MISSING, 0 end
   tend_queue(name, queue)
   local waiter = queue.of[client_of(owner)]
-  local left_ms = waiter and waiter.is_far and waiter.owner == owner and call('PTTL', space.lock .. name)
-  if not left_ms or left_ms < 0 then return MISSING, 0 end
+  local held, end_us = note_on(space.locks, space.lock .. name)
+  if not (held and waiter and waiter.is_far and waiter.owner == owner) then return MISSING, 0 end
   waiter.until_us = now_us + 8 * pace_us(waiter)
-  return waiting(FAR + rank_of(queue, waiter.place, owner) - 1, left_ms)
+  return waiting(FAR + rank_of(queue, waiter.place, owner) - 1, left_ms_of(end_us))
 end
 
 -- Grants the free lock to a waiter if its client is listening. Returns whether it did.
@@ -1316,7 +1380,7 @@ end
 -- because any number of paused waiters could otherwise take turns at keeping it.
 function hand_over(name, queue, asker, place)
   if quarantine_ms > 0 or trouble then return nil end -- a grant would be a vote
-  if now_us < space.grace_until_us and call('EXISTS', space.grace .. name) == 1 then return nil end
+  if note_on(space.graces, space.lock .. name) then return nil end
   if not asker and grant_claim(name, queue) then return nil end
   local own, rank = asker and queue.of[asker], 1
   while queue[rank] do
@@ -1345,7 +1409,23 @@ end
 
 local acquire, release
 do -- acquire_release.lua
+-- luacheck: globals acquire release
+-- luacheck: read globals space quarantine_ms note_on drop_note left_ms_of why_full is_owned token_of hold take
+-- luacheck: read globals GRANTED RELEASED HELD MISSING QUARANTINED TTL_TOO_LONG REFUSED
+-- luacheck: read globals client_of queue_of place_of hand_over tend_queue enqueue leave_queue
+--
 -- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
+
+-- Returns for how many ms a grace lock or an earlier waiter keeps the owner from the lock, or nil.
+local function blocked_ms(name, lock, owner, proposal, ticket)
+  local graced, grace_us = note_on(space.graces, lock)
+  if graced and graced ~= owner then return left_ms_of(grace_us) end
+  local queue = queue_of(name)
+  if not queue or note_on(space.locks, lock) then return nil end
+  local left_ms = hand_over(name, queue, client_of(owner), place_of(proposal, ticket))
+  tend_queue(name, queue)
+  return left_ms
+end
 
 -- With a ticket, the caller joins the wait queue if it does not get the lock.
 function acquire(name, owner, proposal, stripe, ttl, ticket)
@@ -1353,35 +1433,21 @@ function acquire(name, owner, proposal, stripe, ttl, ticket)
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
 
   local lock = space.lock .. name
-  local is_own_grace, left_ms = grace_of(name, owner)
-  local found -- the lock's value
-  local queue = is_own_grace ~= false and queue_of(name)
-  if queue then
-    -- A lock with a queue is nearly always held, so this read usually decides.
-    found = pcall_redis('GET', lock)
-    if not found then
-      left_ms = hand_over(name, queue, client_of(owner), place_of(proposal, ticket))
-      tend_queue(name, queue)
-    end
-  end
-
+  local left_ms = blocked_ms(name, lock, owner, proposal, ticket)
   if not left_ms then
-    if not found then
-      if is_copying and why_full() and call('EXISTS', lock) == 0 then return REFUSED, why_full() end
-      local token, refusal
-      token, found, refusal = take(lock, owner, proposal, stripe, ttl)
+    local held, end_us = note_on(space.locks, lock)
+    if not held then
+      if why_full() then return REFUSED, why_full() end
+      local token = take(lock, owner, proposal, stripe, ttl)
       if token then return GRANTED, token end
-      if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
-      if refusal then return REFUSED, refusal end
+      return REFUSED, 'it has run out of tokens for this name'
     end
-    local is_own, held, value = judge(lock, found, owner)
-    if is_own then
+    if is_owned(held, owner) then
       -- A waiter counts its lease from this request, so the lock must last a full TTL from now.
-      if ticket then prolong(lock, held, ttl) else copy_lock(lock, held) end
-      return GRANTED, token_of(lock, held)
+      if ticket then hold(lock, held, ttl, end_us) end
+      return GRANTED, token_of(held)
     end
-    if held ~= HELD then return held, value end
-    left_ms = value
+    left_ms = left_ms_of(end_us)
   end
 
   if not ticket then return HELD, left_ms end
@@ -1390,106 +1456,63 @@ end
 
 -- Deletes the owner's lock and grace lock, and grants the lock to the first waiter.
 function release(name, owner)
-  local is_own_grace = grace_of(name, owner)
-  if is_own_grace then delete(space.grace .. name) end
   local lock = space.lock .. name
-  local is_own, code, value = lock_of(lock, owner)
-  if is_own then delete(lock) end
+  local is_own_grace = note_on(space.graces, lock) == owner
+  if is_own_grace then drop_note(space.graces, lock) end
+  local held, end_us = note_on(space.locks, lock)
+  local is_own = held and is_owned(held, owner)
+  if is_own then drop_note(space.locks, lock) end
   local queue = queue_of(name)
   if queue then
     leave_queue(queue, owner)
     -- A release that freed nothing must not grant the lock to a waiter.
-    if is_own or is_own_grace and is_own == nil then hand_over(name, queue) end
+    if is_own or is_own_grace and not held then hand_over(name, queue) end
     tend_queue(name, queue)
   end
   if is_own or is_own_grace then return RELEASED, 0 end
-  if is_own == nil then return MISSING, 0 end
-  return code, value
+  if not held then return MISSING, 0 end
+  return HELD, left_ms_of(end_us)
 end
 end
 
-local has_room_for_jobs, copy_job, job_left_ms, lost_jobs_us, last_start, last_start_before_set, record_start
+local lost_jobs_us, last_start, record_start
 do -- schedule.lua
--- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
+-- luacheck: globals lost_jobs_us last_start record_start
+-- luacheck: read globals max now_us space note_on left_ms_of has_evicted handle_loss EVICTED read_job write_job is_owned yes
+-- luacheck: read globals GRANTED HELD MISSING QUARANTINED
 --
--- After each start, a client of 0.1.10 with `once_per` writes the marks NAME@tick and NAME@open. It may also delete NAME@open after reading it. Clients before
--- 0.1.7 do both by SET, which this library does not see. So a mark's copy ends wherever such a write may follow.
+-- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
 
-local JOB_COPIES_MAX = 100000 -- in all spaces together; a job has three
-
--- They last for weeks, so the budget applies even where the server does not count them.
-function has_room_for_jobs()
-  return job_copies.len < JOB_COPIES_MAX and job_copies.bytes < budget_bytes / 2
-end
-
--- Copies the record of a start, or a mark. Without a value, it only notes that the key may exist. Returns whether there was room.
-function copy_job(key, value, ttl)
-  drop_note(job_copies, key)
-  if has_room_for_jobs() then
-    add_note(job_copies, key, value, ttl)
-    return true
-  end
-  space.uncopied_job_us, space.uncopied_until_us = now_us, max(space.uncopied_until_us, now_us + ttl * 1000)
-  if is_cluster then space.lost_job_us = now_us end -- nothing counts the keys that a migration takes
-  return false
-end
-
--- Puts an evicted record back. Returns its PTTL and its copy.
-function job_left_ms(key)
-  local left_ms, copy = call('PTTL', key), note_on(job_copies, key)
-  if copy and copy[2] and left_ms <= 0 and now_us < copy[1] then
-    left_ms = (copy[1] - now_us) / 1000
-    call('SET', key, copy[2], 'PX', format('%.0f', left_ms))
-  end
-  return left_ms, copy
-end
-
--- Returns the time after which this server has forgotten no record. With a key, it first checks whether a migration has taken that.
-function lost_jobs_us(key)
+-- Returns the time after which this server has forgotten no record.
+function lost_jobs_us()
   if space.lost_job_us < space.uncopied_job_us and has_evicted() then handle_loss(space, EVICTED) end
-  if key then check_key(key) end
   return max(space.quarantine_until_us, space.lost_job_us)
 end
 
 -- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
 function last_start(name, _, period)
-  local key = space.last_start .. name
-  local left_ms, copy = job_left_ms(key)
-  if left_ms > 0 then return HELD, left_ms end
-  local lost_us = lost_jobs_us(key)
-  if copy and not copy[2] or now_us - lost_us < tonumber(period) * 1000 then return QUARANTINED, 0 end
+  local text, left_ms = read_job(space.last_start .. name)
+  if text then return HELD, left_ms end
+  if now_us - lost_jobs_us() < tonumber(period) * 1000 then return QUARANTINED, 0 end
   return GRANTED, 0
 end
 
--- The same for a client that writes marks by SET.
-function last_start_before_set(name, owner, period)
-  local code, value = last_start(name, owner, period)
-  if find(name, '@open$') then drop_note(job_copies, space.last_start .. name) end
-  return code, value
-end
-
--- Records that the job starts now. Only the holder of the lock may do so. The value is 1 if the start needs a copy, and has none.
+-- Records that the job starts now. Only the holder of the lock may do so. The value is 1 if the memory had no room for the start.
 function record_start(name, owner, period)
-  local is_own, code, value = lock_of(space.lock .. name, owner)
-  if is_own == nil then return MISSING, 0 end
-  if not is_own then return code, value end
-  local key = space.last_start .. name
-  call('SET', key, owner, 'PX', period)
-  local lacks_copy = is_copying and not copy_job(key, owner, period)
-  if is_copying then
-    -- Without a tick, the next start would pass for the first, after which half a period is enough. A tick lasts 15 tenths of the
-    -- schedule's period, and a start 9.
-    copy_job(key .. '@tick', nil, floor(period * 15 / 9))
-    drop_note(job_copies, key .. '@open')
-  elseif is_cluster then
-    add_note(space.expected, key, nil, period)
-  end
-  return yes(lacks_copy and 1 or 0)
+  local held, end_us = note_on(space.locks, space.lock .. name)
+  if not held then return MISSING, 0 end
+  if not is_owned(held, owner) then return HELD, left_ms_of(end_us) end
+  return yes(write_job(space.last_start .. name, owner, period) and 0 or 1)
 end
 end
 
-local LENGTHS, run_operation, at, begin
+local LENGTHS, run_operation, at, is_plain, is_restricted, begin, begin_votes
 do -- batch.lua
+-- luacheck: globals functions LENGTHS run_operation at begin begin_votes is_plain is_restricted space now_us quarantine_ms trouble
+-- luacheck: read globals spaces read_clock clock_by_record quarantine_left_ms replication inspected_us is_inspection_due inspect settle
+-- luacheck: read globals check_write may_lock_all reason_of adopt_keys REFUSED unless_revoked acquire release extend restore_or_claim advance_token
+-- luacheck: read globals INSPECTION_US counts_evictions grace validate keep_place last_start record_start
+--
 -- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be.
 --   a NAME OWNER PROPOSAL STRIPE TTL          acquire
 --   w NAME OWNER PROPOSAL STRIPE TTL          acquire or wait; the proposal is the ticket
@@ -1501,8 +1524,7 @@ do -- batch.lua
 --   s NAME OWNER TTL                          grace
 --   v NAME OWNER                              validate
 --   x NAME OWNER                              release
---   l NAME OWNER PERIOD                       last start
---   m NAME OWNER PERIOD                       the same, from a client that writes marks with lh_write
+--   m NAME OWNER PERIOD                       last start
 --   t NAME OWNER PERIOD                       record start
 -- Returns {clock in us, code, value, code, value, ...}, or {-1, reason} if nothing ran: the caller must look at this server again with lh_join.
 
@@ -1510,16 +1532,20 @@ local operations = {
   a = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl) end,
   w = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl, proposal) end,
   q = acquire, k = keep_place, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
-  s = unless_revoked(grace), v = validate, x = release, l = last_start_before_set, m = last_start, t = record_start,
+  s = unless_revoked(grace), v = validate, x = release, m = last_start, t = record_start,
 }
 -- The number of arguments of each operation, including its letter.
-LENGTHS = {a = 6, w = 6, q = 7, k = 3, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
+LENGTHS = {a = 6, w = 6, q = 7, k = 3, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, m = 4, t = 4}
 -- Operations that may use more memory: refused while the server is out of memory.
 local GROWS = {a = true, w = true, q = true, h = true, s = true, t = true}
 
+is_plain = false      -- whether the current batch may take the fast path
+is_restricted = false -- whether its user may lack the right to write some locks
+
 function run_operation(letter, name, owner, third, fourth, fifth, sixth)
   if trouble and letter ~= 'x' then return REFUSED, trouble end
-  if is_copying then put_back_locks(name) end
+  if is_restricted then check_write(space.lock .. name) end
+  if now_us < space.keys_until_us then adopt_keys(name, owner) end
   return operations[letter](name, owner, third, fourth, fifth, sixth)
 end
 
@@ -1540,25 +1566,32 @@ local function run_on(arguments, reply, is_out_of_memory)
   end
 end
 
--- Prepares a batch on a space, for a caller that expects this voter. Returns the reason why nothing may run, or nil.
-function begin(name, voter)
+-- Prepares a call on a space. Returns the reason for a quarantine that has just begun, or nil.
+function begin(name)
   space = spaces[name]
   if space then now_us = clock_by_record() end
-  if not space or is_inspection_due() then
-    read_clock()
-    local reason = settle(name)
-    if reason then return reason end
-  elseif now_us >= space.touch_us then -- another space has had the inspection, and PTTL is no use of a key
-    touch_record(pcall_redis('GET', space.member))
-  end
+  local is_due = not space or is_inspection_due()
+  if not is_due and space.settled_us == inspected_us then return nil end
+  read_clock()
+  if is_due then inspect() end
+  return settle(name)
+end
+
+-- Prepares a batch, for a caller that expects this voter. Returns the reason why nothing may run, or nil.
+function begin_votes(name, voter)
+  local reason = begin(name)
+  if reason then return reason end
   if voter ~= space.voter then return 'it does not vote as this member of this set' end
-  quarantine_ms, space.voted_us = 0, now_us
+  is_restricted = not may_lock_all(space)
+  space.voted_us, quarantine_ms = now_us, quarantine_left_ms()
   trouble = replication and not space.failovers and replication
-  if now_us < space.quarantine_until_us then quarantine_ms = quarantine_left_ms() end
+  local is_calm = quarantine_ms == 0 and not trouble and now_us >= space.keys_until_us
+  is_plain = is_calm and not is_restricted
+  space.plain_until_us = is_calm and not counts_evictions and inspected_us + INSPECTION_US or 0
 end
 
 local function run(arguments, is_out_of_memory)
-  local refusal = begin(arguments[1], arguments[2])
+  local refusal = begin_votes(arguments[1], arguments[2])
   if refusal then return {-1, refusal} end
 
   local reply = arguments[3] and {now_us, 0, 0} or {now_us} -- allocated at once for a single operation
@@ -1577,53 +1610,99 @@ function functions.lh_run(arguments) return run(arguments, false) end
 function functions.lh_run_oom(arguments) return run(arguments, true) end
 end
 
-local space_of, begin_for, has_queue_or_copy, acquire_fast, acquire_by_keys, extend_by_keys, release_by_keys
+local space_of, begin_for, acquire_fast, extend_fast, release_fast, acquire_by_keys, extend_by_keys, release_by_keys
 do -- fast_path.lua
--- Most operations acquire a free lock, extend one, or release one that nobody waits for. Their callers pass complete keys and values, which saves a
--- third of the time. Whatever does not qualify takes the general path, so the result is always the same.
+-- luacheck: globals space_of begin_for acquire_fast extend_fast release_fast acquire_by_keys extend_by_keys release_by_keys
+-- luacheck: globals callers space now_us quarantine_ms trouble is_plain is_restricted
+-- luacheck: read globals call match find sub spaces inspected_us may_lock_all begin_votes
+-- luacheck: read globals byte note_on shard_of count_notes has_room_for_batch PROPOSAL_SLACK_US MARK_STEP_US run_operation
 --
--- CALLER is SPACE and VOTER, separated by a space character. LOCK and FENCE are keys. HOLDER is OWNER:PROPOSAL, and OWNER: ends with its colon.
+-- Most operations acquire a free lock, extend one, or release one that nobody waits for. Their callers pass complete keys and texts, so that
+-- Lua need not build them. Each shortcut runs adjacent operations of one kind, and returns how many it has done exactly as asked. The
+-- general path decides the next one, so the result is always the same. Every step of Lua counts, so they use the shards of notes.lua.
+--
+-- CALLER is SPACE and VOTER, separated by a space character. LOCK is NAMESPACE:lock:NAME, and FENCE is NAMESPACE:fence:STRIPE. HOLDER is
+-- OWNER:PROPOSAL, and OWNER: ends with its colon. The first operation's LOCK is arguments[at], and its letter is at `index` in `letters`.
+
+local ACQUIRE, WAIT, RELEASE, EXTEND = byte('AWXY', 1, 4)
 
 -- Returns the space that a caller names, or nil if this server is not the voter that the caller expects. Later calls find it in `callers`.
 function space_of(caller)
   local name, voter = match(caller, '^(%S+) (.*)$')
   local of = spaces[name]
   if not of or of.voter ~= voter then return nil end
-  callers[caller], of.fit_ttl = of, nil
+  callers[caller] = of
   return of
 end
 
--- The same as `begin`, in fewer steps while no inspection is due and the server votes.
+-- The same as `begin_votes`, in fewer steps while no inspection is due and the server votes.
 function begin_for(caller)
   local of = callers[caller] or space_of(caller)
-  if not of then return begin(match(caller, '^(%S+) (.*)$')) end
+  if not of then return begin_votes(match(caller, '^(%S+) (.*)$')) end
   local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
-  if time_us < inspected_us or time_us >= inspected_us + INSPECTION_US or time_us < of.quarantine_until_us or counts_evictions
-    or is_copying and time_us >= of.touch_us or replication and not of.failovers then return begin(of.name, of.voter) end
-  space, now_us, of.voted_us, quarantine_ms, trouble = of, time_us, time_us, 0, false
+  if time_us < inspected_us or time_us >= of.plain_until_us or not may_lock_all(of) then return begin_votes(of.name, of.voter) end
+  space, now_us, of.voted_us, quarantine_ms, trouble, is_plain, is_restricted = of, time_us, time_us, 0, false, true, false
 end
 
--- Whether a lock has a queue, or a copy of another value than `held`. Ask only while there are queues or copies: a call costs time.
-function has_queue_or_copy(lock, held)
-  if space.queued_len > 0 and space.queued[sub(lock, #space.lock + 1)] then return true end
-  local copy = note_on(copies, lock)
-  return copy and copy[2] ~= held
+local function has_queue_or_grace(of, lock)
+  return of.queued[sub(lock, #of.lock + 1)] or of.graces.len > 0 and note_on(of.graces, lock)
 end
 
--- Acquires a free lock, unless there is a quarantine or any grace lock. Returns true if its token is the proposal, otherwise that token,
--- or nothing if the general path must decide.
-function acquire_fast(lock, holder, fence, ttl)
-  local of, proposal = space, sub(holder, 34)
-  local ahead_us = proposal - now_us
-  if now_us < of.plain_from_us or trouble or ahead_us > PROPOSAL_SLACK_US or ahead_us < -PROPOSAL_SLACK_US
-    or (is_copying or of.queued_len > 0) and (why_full() or has_queue_or_copy(lock)) then return end
-  if ttl ~= of.fit_ttl then
-    if ttl - of.ttl_ms > 0 then return end
-    of.fit_ttl = ttl
-  end
-  local asked = now_us + ahead_us
-  local token = take_as(lock, holder, fence, proposal, asked, ttl)
-  return token == asked or token
+-- A TTL in `spans` has passed the general path: the set allows it, and the space is known to have voted.
+function acquire_fast(arguments, at, ttl, letters, index)
+  local of = space
+  local locks, tokens, span_us = of.locks, of.tokens, of.spans[ttl]
+  if not (span_us and is_plain and has_room_for_batch()) then return 0 end
+  local counters, above, up_to = tokens.counters, now_us - PROPOSAL_SLACK_US, now_us + PROPOSAL_SLACK_US
+  local floor, unmarked, stripe_at = tokens.floor, tokens.mark + MARK_STEP_US, #of.fence + 1
+  local is_spread, has_others, end_us, count, key_bytes = locks.is_spread, of.queued_len + of.graces.len > 0, now_us + span_us, 0, 0
+  local texts, ends = locks.texts[1], locks.ends[1]
+  repeat
+    local lock, holder = arguments[at], arguments[at + 1]
+    local token, stripe = sub(holder, 34) + 0, sub(arguments[at + 2], stripe_at) + 0
+    if is_spread then texts, ends = shard_of(locks, lock) end
+    if ends[lock] or token <= above or token > up_to or token <= floor or token > unmarked or token <= (counters[stripe] or 0)
+      or has_others and has_queue_or_grace(of, lock) then break end
+    counters[stripe], texts[lock], ends[lock] = token, holder, end_us
+    at, count, key_bytes = at + 3, count + 1, key_bytes + #lock
+    local letter = letters and byte(letters, index + count)
+  until letter ~= ACQUIRE and letter ~= WAIT
+  if count > 0 then count_notes(locks, count, key_bytes, end_us) end
+  return count
+end
+
+-- HOLDER has the lease's token, which was drawn from its stripe when the lock got it.
+function extend_fast(arguments, at, ttl, letters, index)
+  local locks, revocations, span_us = space.locks, space.revocations, space.spans[ttl]
+  if not (span_us and is_plain) then return 0 end
+  local is_spread, has_revocations, later_us, count = locks.is_spread, revocations.len > 0, now_us + span_us, 0
+  local texts, ends = locks.texts[1], locks.ends[1]
+  repeat
+    local lock, holder = arguments[at], arguments[at + 1]
+    if is_spread then texts, ends = shard_of(locks, lock) end
+    local end_us = ends[lock]
+    if texts[lock] ~= holder or end_us < now_us or has_revocations and note_on(revocations, sub(holder, 1, 32)) then break end
+    if later_us > end_us then ends[lock] = later_us end
+    at, count = at + 3, count + 1
+  until byte(letters, index + count) ~= EXTEND
+  if count > 0 then count_notes(locks, 0, 0, later_us) end
+  return count
+end
+
+function release_fast(of, arguments, at, letters, index)
+  if now_us < of.keys_until_us then return 0 end
+  local locks, has_others, count, key_bytes = of.locks, of.queued_len + of.graces.len > 0, 0, 0
+  local is_spread, texts, ends = locks.is_spread, locks.texts[1], locks.ends[1]
+  repeat
+    local lock = arguments[at]
+    if is_spread then texts, ends = shard_of(locks, lock) end
+    if (ends[lock] or 0) < now_us or find(texts[lock], arguments[at + 1], 1, true) ~= 1
+      or has_others and has_queue_or_grace(of, lock) then break end
+    texts[lock], ends[lock] = nil, nil
+    at, count, key_bytes = at + 2, count + 1, key_bytes + #lock
+  until not letters or byte(letters, index + count) ~= RELEASE
+  if count > 0 then count_notes(locks, -count, -key_bytes) end
+  return count
 end
 
 -- The general path, for the same arguments. TICKET defaults to the proposal, and 0 means acquire only.
@@ -1642,6 +1721,10 @@ end
 end
 
 do -- single.lua
+-- luacheck: globals functions now_us
+-- luacheck: read globals callers inspected_us may_lock_all reason_of GRANTED RELEASED REFUSED sub
+-- luacheck: read globals space_of begin_for acquire_fast release_fast acquire_by_keys release_by_keys
+--
 -- Calls with one operation, in the terms of fast_path.lua:
 --   lh_acquire CALLER LOCK HOLDER FENCE TTL [TICKET]   acquire or wait; TICKET defaults to the proposal, and 0 means acquire only
 --   lh_release CALLER LOCK OWNER:                      release
@@ -1655,36 +1738,35 @@ local function run_one(operation, ...)
   return {now_us, code, value}
 end
 
-local function acquire_one(arguments)
+function functions.lh_acquire(arguments)
   local refusal = begin_for(arguments[1])
   if refusal then return {-1, refusal} end
-  local token = acquire_fast(arguments[2], arguments[3], arguments[4], arguments[5])
-  if token then return token == true and now_us or {now_us, GRANTED, token} end
-  return run_one(acquire_by_keys, unpack(arguments, 2, 6))
+  if acquire_fast(arguments, 2, arguments[5]) == 1 then return now_us end
+  local reply = run_one(acquire_by_keys, unpack(arguments, 2, 6))
+  return reply[2] == GRANTED and reply[3] == sub(arguments[3], 34) + 0 and now_us or reply
 end
 
--- The fast path reads neither the clock nor the record: the owner's lock may be deleted whatever data the server has.
-local function release_one(arguments)
-  local caller, lock, owner = arguments[1], arguments[2], arguments[3]
+-- The fast path reads neither the clock nor the record: the owner's lock may be deleted whatever data the server has, and even if it has
+-- expired since the last inspection.
+function functions.lh_release(arguments)
+  local caller = arguments[1]
   local of = callers[caller] or space_of(caller)
-  local held = of and inspected_us >= of.plain_from_us and pcall_redis('GET', lock)
-  space, now_us = of, inspected_us
-  -- An error is a table, whose length is 0.
-  if held and #held > 32 and find(held, owner, 1, true) == 1 and not ((is_copying or of.queued_len > 0) and has_queue_or_copy(lock, held)) then
-    call('DEL', lock)
-    if is_copying or is_cluster then drop_notes(lock) end
-    return 0
+  if of and may_lock_all(of) then
+    now_us = inspected_us
+    if release_fast(of, arguments, 2) == 1 then return 0 end
   end
   local refusal = begin_for(caller)
   if refusal then return {-1, refusal} end
-  local reply = run_one(release_by_keys, lock, owner)
+  local reply = run_one(release_by_keys, arguments[2], arguments[3])
   return reply[2] == RELEASED and 0 or reply
 end
-
-functions.lh_acquire, functions.lh_release = acquire_one, release_one
 end
 
 do -- fast_batch.lua
+-- luacheck: globals functions at
+-- luacheck: read globals byte sub now_us space reason_of GRANTED RELEASED REFUSED LENGTHS run_operation begin_for
+-- luacheck: read globals acquire_fast extend_fast release_fast acquire_by_keys extend_by_keys release_by_keys
+--
 -- lh_batch CALLER LETTERS TTL ARGUMENT...: runs operations in order, like lh_run. Every argument costs time, so LETTERS has one letter
 -- for each operation, and most share the TTL. Besides the letters of batch.lua, there are these, in the terms of fast_path.lua:
 --   A LOCK HOLDER FENCE              acquire
@@ -1700,44 +1782,12 @@ for letter, length in pairs(LENGTHS) do WIDTHS[byte(letter)] = length - 1 end
 
 local index        -- the number of the next operation
 local reply        -- nil until an operation needs more than the clock; it has gaps for the others
-local deleted, revocations = {}, {} -- all calls use the same tables, because growing one is slow
 
 local function answer(number, code, value)
   reply = reply or {now_us}
   reply[2 * number], reply[2 * number + 1] = code, value
 end
 
--- Of several releases of one lock, only the first has found it.
-local function answer_repeated(count)
-  local is_released = {}
-  for number = 1, count do
-    if is_released[deleted[number]] then answer(index + number - 1, MISSING, 0) end
-    is_released[deleted[number]] = true
-  end
-end
-
--- Runs the next releases with one DEL, as far as they qualify. Returns whether any did.
-local function release_adjacent(arguments, letters)
-  if now_us < space.plain_from_us then return false end
-  local _, last = find(letters, '^X+', index)
-  local count, may_have_more = 0, is_copying or space.queued_len > 0
-  for from = at, at + 2 * (last - index), 2 do
-    local lock = arguments[from]
-    local held = pcall_redis('GET', lock)
-    if not held or #held <= 32 or find(held, arguments[from + 1], 1, true) ~= 1 or may_have_more and has_queue_or_copy(lock, held) then break end
-    count = count + 1
-    deleted[count] = lock
-  end
-  if count == 0 then return false end
-  if call('DEL', unpack(deleted, 1, count)) < count then answer_repeated(count) end
-  if is_copying or is_cluster then
-    for number = 1, count do drop_notes(deleted[number]) end
-  end
-  at, index = at + 2 * count, index + count
-  return true
-end
-
--- Runs the next operation on the general path. That may start a queue, a grace lock or a quarantine, so each fast one checks anew.
 local function run_general(arguments, letter)
   if letter == RELEASE then return release_by_keys(arguments[at], arguments[at + 1]) end
   if letter == WITH_TERMS then return acquire_by_keys(unpack(arguments, at, at + 4)) end
@@ -1746,51 +1796,27 @@ local function run_general(arguments, letter)
   return acquire_by_keys(arguments[at], arguments[at + 1], arguments[at + 2], arguments[3], letter == ACQUIRE and '0')
 end
 
--- Whether any owner of the next `count` renewals may be revoked. One EXISTS asks for all.
-local function may_be_revoked(arguments, count)
-  local prefix = space.revoked
-  for number = 1, count do
-    local key = prefix .. sub(arguments[at + 3 * number - 2], 1, 32)
-    if is_copying and note_on(copies, key) then return true end
-    revocations[number] = key
-  end
-  return pcall_redis('EXISTS', unpack(revocations, 1, count)) ~= 0
-end
-
--- Runs the next renewals.
-local function extend_adjacent(arguments, letters)
-  local _, last = find(letters, '^Y+', index)
-  local ttl = arguments[3]
-  local is_plain = now_us >= space.plain_from_us and not trouble and ttl - space.ttl_ms <= 0 and not may_be_revoked(arguments, last - index + 1)
-  while index <= last do
-    local lock, holder = arguments[at], arguments[at + 1]
-    if is_plain and pcall_redis('GET', lock) == holder and not (is_copying and has_queue_or_copy(lock, holder)) then
-      prolong(lock, holder, ttl)
-    else
-      answer(index, run_general(arguments, EXTEND))
-      is_plain = is_plain and now_us >= space.plain_from_us
-    end
-    at, index = at + 3, index + 1
-  end
-end
-
 -- Runs operations up to the last one, or until one raises an error.
 local function run_fast_on(arguments, letters)
-  local count = #letters
-  while index <= count do
-    local letter, from = byte(letters, index), at
+  local len, ttl = #letters, arguments[3]
+  while index <= len do
+    local letter, from, count = byte(letters, index), at, 0
     if letter == EXTEND then
-      extend_adjacent(arguments, letters)
-    elseif letter ~= RELEASE or not release_adjacent(arguments, letters) then
-      local token = letter < RELEASE
-        and acquire_fast(arguments[from], arguments[from + 1], arguments[from + 2], arguments[letter == WITH_TERMS and from + 3 or 3])
-      if not token then
-        answer(index, run_general(arguments, letter))
-      elseif token ~= true then
-        answer(index, GRANTED, token)
-      end
-      at, index = from + WIDTHS[letter], index + 1
+      count = extend_fast(arguments, from, ttl, letters, index)
+    elseif letter == RELEASE then
+      count = release_fast(space, arguments, from, letters, index)
+    elseif letter == WITH_TERMS then
+      count = acquire_fast(arguments, from, arguments[from + 3])
+    elseif letter < RELEASE then
+      count = acquire_fast(arguments, from, ttl, letters, index)
     end
+    if count == 0 then
+      local code, value = run_general(arguments, letter)
+      local is_as_asked = letter <= EXTEND and (code == RELEASED or code == GRANTED and value == sub(arguments[from + 1], 34) + 0)
+      if not is_as_asked then answer(index, code, value) end
+      count = 1
+    end
+    at, index = from + count * WIDTHS[letter], index + count
   end
 end
 
@@ -1822,37 +1848,42 @@ end
 end
 
 do -- write.lua
--- lh_write SPACE KEY VALUE MS: does the same as SET KEY VALUE PX MS. A revocation or a job's mark also gets a copy, if this server keeps any.
+-- luacheck: globals functions has_voted
+-- luacheck: read globals find sub now_us space begin check_write set_note write_job
+--
+-- lh_write SPACE KEY TEXT MS: writes a job's record NAMESPACE:started:NAME, or the revocation NAMESPACE:revoked:OWNER.
 
 function functions.lh_write(arguments)
-  local name, key, value, ttl = unpack(arguments)
+  local name, key, text, ttl = unpack(arguments)
   begin(name) -- it is no vote, so any member may run it
-  call('SET', key, value, 'PX', ttl)
-  has_voted[name] = true -- its set has, and this key may predate the copies
-  if not is_copying then return 0 end
-  if find(key, space.revoked, 1, true) == 1 then add_note(copies, key, value, ttl) end
-  if find(key, space.last_start, 1, true) == 1 then copy_job(key, value, ttl) end
+  check_write(key)
+  if find(key, space.revoked, 1, true) == 1 then
+    set_note(space.revocations, sub(key, #space.revoked + 1), text, now_us + ttl * 1000)
+  elseif find(key, space.last_start, 1, true) == 1 then
+    write_job(key, text, ttl)
+  else
+    error({err = 'ERR expected the key of a job or a revocation'})
+  end
+  has_voted[name] = true -- its set has
   return 0
 end
 end
 
 do -- carry.lua
--- luacheck: globals functions has_voted space
--- luacheck: read globals begin call read_text find max now_us is_copying job_copies note_on
--- luacheck: read globals copy_job has_room_for_jobs job_left_ms lost_jobs_us
+-- luacheck: globals functions has_voted
+-- luacheck: read globals begin call read_text find now_us space read_job lost_jobs_us
 --
 -- lh_carry SPACE, followed by KEY TEXT UNTIL_MS for some records of jobs. An operator's command copies them from other members.
 --
--- It writes each key that is missing, to expire at that time of this server's clock. So a time of 0 only reads the key. A server that keeps
--- copies also copies each record that it has loaded or inherited. Returns {clock in us, the time after which this server has forgotten no
--- record, ...} with the PTTL and the text of each key.
+-- It writes each key that is missing, to expire at that time of this server's clock. So a time of 0 only reads the key. Reading also
+-- brings a start from the data into memory. Returns {clock in us, the time after which this server has forgotten no record, ...} with
+-- the PTTL and the text of each key.
 
-local function copy_once(key, text, left_ms)
-  local copy = note_on(job_copies, key)
-  if copy and copy[2] then return end
-  if has_room_for_jobs() then return copy_job(key, text, left_ms) end
-  -- The quarantine already accounts for its loss, so this adds no doubt.
-  space.uncopied_until_us = max(space.uncopied_until_us, now_us + left_ms * 1000)
+-- A job's last run is only a key, because no start depends on it.
+local function read_record(key)
+  if find(key, space.last_start, 1, true) == 1 then return read_job(key) end
+  local left_ms = call('PTTL', key)
+  if left_ms > 0 then return read_text(key), left_ms end
 end
 
 function functions.lh_carry(arguments)
@@ -1860,15 +1891,14 @@ function functions.lh_carry(arguments)
   local reply = {now_us, lost_jobs_us()}
   for at = 2, #arguments - 2, 3 do
     local key, text, until_ms = unpack(arguments, at, at + 2)
-    if job_left_ms(key) <= 0 and until_ms * 1000 > now_us then
+    local found, left_ms = read_record(key)
+    if not found and until_ms * 1000 > now_us then
       call('SET', key, text, 'NX', 'PXAT', until_ms)
       has_voted[arguments[1]] = true -- as in lh_write
+      found, left_ms = read_record(key)
     end
-    local left_ms, found = call('PTTL', key), read_text(key)
-    if not found then left_ms = 0 end
-    if is_copying and left_ms > 0 and find(key, space.last_start, 1, true) == 1 then copy_once(key, found, left_ms) end
-    reply[#reply + 1] = max(left_ms, 0)
-    reply[#reply + 1] = left_ms > 0 and found or ''
+    reply[#reply + 1] = found and left_ms or 0
+    reply[#reply + 1] = found or ''
   end
   return reply
 end
@@ -1912,7 +1942,7 @@ end
 -- locks. Those of its predecessors end with its quarantine, but only once it is confirmed: until then, they may still vote.
 function votes_left_ms()
   if not (space.roster and space.roster.is_confirmed) then return -1 end
-  local locks_ms = min(math.ceil((space.locks_until_us - now_us) / 1000), space.ttl_ms)
+  local locks_ms = min(math.ceil((max(space.locks.until_us, space.graces.until_us) - now_us) / 1000), space.ttl_ms)
   return max(quarantine_left_ms(), locks_ms > 0 and outlasting_ms(locks_ms) or 0)
 end
 
@@ -1963,9 +1993,9 @@ do -- join.lua
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
--- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts,
+-- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room in memory lasts,
 -- 1 if a client has known a set here, 1 if it has inherited its record (settle.lua), a few other spaces with a set if this one has none,
--- why it may last have forgotten a job's start, ms since a request found its data changed}.
+-- why it may last have forgotten a job's start, ms since a request found its data changed, 1 if lh_copies lists every lock}.
 -- Flags are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
 
@@ -2069,7 +2099,6 @@ local requests = {
       hold_votes(space, min(wait_ms, QUARANTINE_MS_MAX), 'it lost its data')
     end
     space.is_unknown = false
-    update_plain(space)
     write_record()
   end,
 
@@ -2143,20 +2172,21 @@ local requests = {
 
 local function describe(exact_us)
   local left_ms = quarantine_left_ms()
-  -- Commands of 0.1.10 force a declaration unless the server says that it has voted.
   local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
-    other_sets(), space.lost_job_us > space.quarantine_until_us and EVICTED or space.quarantine_reason, max(now_us - space.noticed_us, 0) / 1000}
+    other_sets(), space.lost_job_us > space.quarantine_until_us and EVICTED or space.quarantine_reason, max(now_us - space.noticed_us, 0) / 1000,
+    now_us >= space.keys_until_us and 1 or 0}
 end
 
 local function join(arguments)
   local exact_us = read_clock()
+  inspect()
   settle(arguments[1])
-  check_some_keys()
   local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
+  if request ~= requests.look then check_write(space.member) end
   request(unpack(arguments, 3))
   return describe(exact_us)
 end
@@ -2164,8 +2194,8 @@ end
 -- lh_look SPACE PROTOCOL: returns the same as `lh_join SPACE look`, or 0 if this server has no set, or would have to write its record.
 function functions.lh_look(arguments)
   local exact_us = read_clock()
+  inspect()
   if not is_settled(arguments[1]) or space.set == '-' then return 0 end
-  check_some_keys()
   return describe(exact_us)
 end
 
@@ -2174,8 +2204,8 @@ end
 local function ready(arguments, is_new)
   local name = arguments[1] or 'lh@0'
   read_clock()
+  inspect()
   settle(name)
-  check_some_keys()
   if is_new then requests.new() end
   if is_new and space.is_promoted and not space.voter then
     return redis.error_reply('NOTREADY ' .. PROMOTED .. '; it is not new, and votes up to 32 s after a client has given it a set')
@@ -2211,38 +2241,49 @@ function functions.lh_new(arguments) return ready(arguments, true) end
 end
 
 do -- show.lua
--- lh_show SPACE NAME...: returns the state of each name, for operators, and changes nothing. The
--- reply is {clock in us, ...} with seven fields for each name: lock, its PTTL, grace lock, its
--- PTTL, number of waiters, why the lease was revoked, and who the client is. Strings may be empty.
+-- luacheck: globals functions space
+-- luacheck: read globals call read_clock read_text find sub now_us spaces new_space note_on left_ms_of page_of old_key client_of count_waiters
+--
+-- Functions that only read, for operators.
 
 local NAMES_MAX = 256
+local PAGE_LEN = 4096 -- a page ends with the shard in which it has read this many notes
 
--- Returns a key's text and PTTL as they will be once it is put back.
-local function read_lock(key, may_exist)
-  local left_ms = may_exist and call('PTTL', key) or -2
-  local text, copy, copy_ms = left_ms ~= -2 and read_text(key), copy_of(key)
-  if copy and copy ~= text then return copy, copy_ms end
-  return text or '', left_ms
+local function may_read(key)
+  return redis.acl_check_cmd('GET', key)
 end
 
-local function show(arguments)
+local function check_read(key)
+  if not may_read(key) then error({err = 'NOPERM this user may not read key ' .. key .. ': give it the rules of deploy/leasehold.acl'}) end
+end
+
+local function begin_reading(name)
   read_clock()
-  space = spaces[arguments[1]] or new_space(arguments[1])
+  space = spaces[name] or new_space(name)
   call('SELECT', space.database)
+  check_read(space.member)
+end
+
+-- Returns the text of a note and how many ms it lasts, or -2 like PTTL. `key` is where library 16 kept it.
+local function read(notes, name, key)
+  local text, end_us = note_on(notes, name)
+  if not text then text, end_us = old_key(key) end
+  return text or '', text and left_ms_of(end_us) or -2
+end
+
+-- lh_show SPACE NAME...: returns {clock in us, ...} with seven fields for each name: lock, its ms, grace lock, its ms, number of waiters,
+-- why the lease was revoked, and who the client is. Strings may be empty.
+function functions.lh_show(arguments)
+  begin_reading(arguments[1])
   if #arguments > NAMES_MAX + 1 then error({err = 'ERR too many names'}) end
-  local reply, keys = {now_us}, {}
-  for at = 2, #arguments do
-    keys[#keys + 1] = space.lock .. arguments[at]
-    keys[#keys + 1] = space.grace .. arguments[at]
-  end
-  -- Most slots of a name have no key, and one command tells that of all. Like PTTL, it fails for a user who may not read one of them.
-  local may_exist = #keys <= 2 or call('EXISTS', unpack(keys)) > 0
+  local reply, may_read_all = {now_us}, may_read(space.lock)
   for at = 2, #arguments do
     local name = arguments[at]
-    local lock, lock_ms = read_lock(space.lock .. name, may_exist)
-    local grace, grace_ms = read_lock(space.grace .. name, may_exist)
+    if not may_read_all then check_read(space.lock .. name) end
+    local lock, lock_ms = read(space.locks, space.lock .. name, space.lock .. name)
+    local grace, grace_ms = read(space.graces, space.lock .. name, space.grace .. name)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
-    local revocation = owner ~= '' and (read_text(space.revoked .. owner) or copy_of(space.revoked .. owner))
+    local revocation = owner ~= '' and read(space.revocations, owner, space.revoked .. owner)
     local client = owner ~= '' and read_text(space.client .. client_of(owner))
     local parts = {lock, lock_ms, grace, grace_ms, count_waiters(name), revocation or '', client or ''}
     for _, part in ipairs(parts) do reply[#reply + 1] = part end
@@ -2250,66 +2291,66 @@ local function show(arguments)
   return reply
 end
 
--- lh_copies SPACE CURSOR PREFIX: like SCAN, for the copies of this space's locks, grace locks or jobs. Their keys may have been evicted.
-
-local SCAN_LEN = 4096 -- a call ends with the shard in which it has read this many
-
-local function scan_copies(arguments)
-  read_clock()
-  space = spaces[arguments[1]] or new_space(arguments[1])
-  local cursor, prefix, keys, read = tonumber(arguments[2]), note_name(arguments[3]), {}, 0
-  local notes = arguments[3] == space.last_start and job_copies or copies
-  repeat
-    for name, copy in pairs(notes.shards[format('%02x', cursor)] or {}) do
-      local key = now_us <= copy[1] and find(name, prefix, 1, true) == 1 and sub(name, #note_name('') + 1)
-      if key and redis.acl_check_cmd('GET', key) then keys[#keys + 1] = key end
-      read = read + 1
+-- lh_copies SPACE CURSOR PREFIX: like SCAN, for this space's locks, grace locks or jobs in memory. PREFIX is NAMESPACE:lock:,
+-- NAMESPACE:grace: or NAMESPACE:started:, and may go on with the beginning of a name.
+function functions.lh_copies(arguments)
+  begin_reading(arguments[1])
+  local prefix, keys, may_read_all = arguments[3], {}, may_read(arguments[3])
+  for kind, notes in pairs({[space.lock] = space.locks, [space.grace] = space.graces, [space.last_start] = space.jobs}) do
+    if find(prefix, kind, 1, true) == 1 then
+      local page, cursor = page_of(notes, tonumber(arguments[2]), PAGE_LEN)
+      for _, stored in ipairs(page) do
+        local key = notes == space.graces and kind .. sub(stored, #space.lock + 1) or stored
+        if find(key, prefix, 1, true) == 1 and (may_read_all or may_read(key)) then keys[#keys + 1] = key end
+      end
+      return {tostring(cursor), keys}
     end
-    cursor = cursor + 1
-  until not (cursor > 0 and cursor < SHARDS and read < SCAN_LEN)
-  return {tostring(cursor < SHARDS and cursor or 0), keys}
+  end
+  return {'0', keys}
 end
 
--- lh_spaces PREFIX: returns the spaces with this prefix that clients have used since this process started.
-local function list_spaces(arguments)
+-- lh_spaces PREFIX: returns the spaces with this prefix in which this process has a set.
+function functions.lh_spaces(arguments)
   local names = {}
   for name, of in pairs(spaces) do
-    if find(name, arguments[1], 1, true) == 1 and redis.acl_check_cmd('GET', of.member) then names[#names + 1] = name end
+    if of.set ~= '-' and find(name, arguments[1], 1, true) == 1 and may_read(of.member) then names[#names + 1] = name end
   end
   return names
 end
-
-functions.lh_show, functions.lh_copies, functions.lh_spaces = show, scan_copies, list_spaces
 end
 
 do -- upgrade.lua
+-- luacheck: globals functions space spaces has_voted
+-- luacheck: read globals call read_clock read_text match gmatch sub max now_us LIBRARY_VERSION QUARANTINE_MS_MIN inspect new_space
+-- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes
+--
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
 --   MULTI; FCALL lh_depart 0 SPACE NONCE; FUNCTION LOAD REPLACE ...; FCALL lh_arrive 0 SPACE NONCE; EXEC
 -- NONCE is random. Both functions return the number of spaces handed over.
 
 local HANDOVER_MS = 10000
--- The memory of an older library is incomplete, and would lose votes without a quarantine. Its keys stay.
-local ARRIVING_VERSION_MIN = 15
 
--- The fields of a space that are handed over. Key names are not, because another version may use different ones. Nor are
--- wait queues: waiters ask again, and their tickets give them their places back.
+-- The fields of a space that are handed over, besides its notes. Key names are not, because another version may use different ones. Nor
+-- are wait queues: waiters ask again, and their tickets give them their places back.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
-  'quarantine_reason', 'is_unknown', 'grace_until_us', 'process', 'voted_us', 'view', 'peers',
-  'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
-  'lost_job_us', 'history', 'is_promoted', 'old_counter', 'uncopied_until_us', 'is_recalled', 'inherited_until_us',
-  'noticed_us'}
+  'quarantine_reason', 'is_unknown', 'process', 'voted_us', 'view', 'peers', 'roster', 'is_founder', 'is_precaution', 'is_declared',
+  'uncopied_job_us', 'lost_job_us', 'history', 'is_promoted', 'uncopied_until_us', 'is_recalled', 'inherited_until_us', 'noticed_us',
+  'tokens', 'keys_until_us', 'expected'}
+local NOTES = {'locks', 'graces', 'revocations', 'jobs'}
 
-local function depart(arguments)
+function functions.lh_depart(arguments)
   read_clock()
   inspect()
   local states, count = {}, 0
   -- This user may lack the right to read the keys of every space, so `settle` compares the records later.
   for name, of in pairs(spaces) do
-    states[name], count = {expected = is_cluster and of.expected or nil}, count + 1
-    for _, field in ipairs(HANDED_OVER) do states[name][field] = of[field] end
+    local state = {}
+    for _, field in ipairs(HANDED_OVER) do state[field] = of[field] end
+    for _, kind in ipairs(NOTES) do state[kind] = of[kind] end
+    states[name], count = state, count + 1
   end
-  local leaving = {version = LIBRARY_VERSION, nonce = arguments[2], spaces = states, has_voted = has_voted}
-  if is_copying then leaving.copies, leaving.job_copies = copies, job_copies end
+  -- Libraries up to 16 look for a field `nonce`. They would take the records without the locks, and vote at once.
+  local leaving = {version = LIBRARY_VERSION, proof = arguments[2], spaces = states, has_voted = has_voted}
   local to = new_space(arguments[1])
   call('SELECT', to.database)
   call('SET', to.handover, cmsgpack.pack(leaving), 'PX', HANDOVER_MS)
@@ -2317,38 +2358,77 @@ local function depart(arguments)
   return count
 end
 
-local function arrive(arguments)
+local function take_notes(notes, arriving)
+  notes.texts, notes.ends, notes.is_spread, notes.peak = arriving.texts, arriving.ends, arriving.is_spread, arriving.peak
+  count_notes(notes, arriving.len, arriving.key_bytes, arriving.until_us)
+end
+
+-- Calls `visit` with the database, the key, the end and the text of each note of library 16.
+local function each_old_note(notes, visit)
+  for _, shard in pairs(notes and notes.shards or {}) do
+    for name, note in pairs(shard) do
+      local database, key = match(name, '^(%d+) (.*)$')
+      visit(database or '0', key or name, note[1], note[2])
+    end
+  end
+end
+
+-- Takes a copy that library 16 has made on a cache. Namespaces and names both have colons, so any colon may end the namespace.
+local function take_copy(database, key, end_us, text)
+  for colon in gmatch(text and key or '', '():') do
+    local of, kind, name = spaces[sub(key, 1, colon - 1) .. '@' .. database], match(key, '^(%a+):(.*)$', colon + 1)
+    if of and kind == 'lock' then set_note(of.locks, key, text, end_us) end
+    if of and kind == 'grace' then set_note(of.graces, of.lock .. name, text, end_us) end
+    if of and kind == 'revoked' then set_note(of.revocations, name, text, end_us) end
+    if of and kind == 'started' then set_note(of.jobs, key, text, end_us) end
+  end
+end
+
+-- Completes a space of library 16. What that had no copy of is in keys: see old_keys.lua.
+local function take_old_space(state, has_copies)
+  space.expected = {}
+  each_old_note(state.expected, function(_, key, end_us) space.expected[key] = end_us end)
+  for fence, text in pairs(state.counters) do space.tokens.counters[tonumber(match(fence, '%d+$'))] = tonumber(text) end
+  space.tokens.floor = tonumber(state.old_counter or 0)
+  space.locks.until_us, space.graces.until_us = state.locks_until_us, state.grace_until_us
+  if has_copies then
+    space.keys_until_us = state.copied_from_us
+  else
+    space.keys_until_us, space.uncopied_job_us = now_us + max(outlasting_ms(space.ttl_ms), QUARANTINE_MS_MIN) * 1000, now_us
+  end
+end
+
+function functions.lh_arrive(arguments)
   read_clock()
   inspect()
   local from = new_space(arguments[1])
   call('SELECT', from.database)
   local packed = read_text(from.handover)
   call('DEL', from.handover)
-  local arriving = packed and cmsgpack.unpack(packed)
-  if not arriving or arriving.nonce ~= arguments[2] or (arriving.version or 0) < ARRIVING_VERSION_MIN then return 0 end
+  local arriving = packed and cmsgpack.unpack(packed) or {}
+  -- The memory of a library before 16 is incomplete, and would lose votes without a quarantine.
+  local is_old = arriving.version == 16
+  if not arguments[2] or arriving[is_old and 'nonce' or 'proof'] ~= arguments[2] then return 0 end
   for name in pairs(arriving.has_voted) do has_voted[name] = true end
-  if arriving.copies then
-    if next(spaces) then return 0 end -- outside a transaction, other calls may have made copies of their own
-    is_copying, copies, job_copies = true, weigh_notes(arriving.copies), weigh_notes(arriving.job_copies)
-  end
+  if next(spaces) then return 0 end -- outside a transaction, other calls may have voted meanwhile
   local count = 0
-  for name, state in pairs(arriving.noted_spaces or arriving.spaces) do -- version 15 uses both names
-    if not spaces[name] then
-      space = new_space(name)
-      for field, value in pairs(state) do space[field] = value end
-      space.failovers = is_for_failovers(space.members)
-      weigh_notes(space.expected)
-      if is_copying and not arriving.copies then begin_copies(space) end
-      if is_copying then space.touch_us = 0 end
-      update_plain(space)
-      spaces[name], count = space, count + 1
+  for name, state in pairs(arriving.spaces) do
+    space = new_space(name)
+    for _, field in ipairs(HANDED_OVER) do
+      if state[field] ~= nil then space[field] = state[field] end
     end
+    space.failovers = is_for_failovers(space.members)
+    if is_old then
+      take_old_space(state, arriving.copies)
+    else
+      for _, kind in ipairs(NOTES) do take_notes(space[kind], state[kind]) end
+    end
+    spaces[name], count = space, count + 1
   end
-  counts_evictions = is_copying
+  each_old_note(arriving.copies, take_copy)
+  each_old_note(arriving.job_copies, take_copy)
   return count
 end
-
-functions.lh_depart, functions.lh_arrive = depart, arrive
 end
 
 return functions
@@ -2368,8 +2448,11 @@ local function register(name, flags)
   end}
 end
 
+-- A function that votes must never get the flag no-writes. Without it, Redis refuses the call whenever it would refuse a write: on a
+-- replica, with too few replicas or a full disk, and during CLIENT PAUSE WRITE.
+--
 -- When Redis is out of memory, it refuses to run functions without the flag allow-oom. The first three lack it, so
--- that no vote is half written. The client then sends the batch with lh_run_oom, so that it can still renew and release.
+-- that a full server grants nothing. The client then sends the batch with lh_run_oom, so that it can still renew and release.
 register('lh_run', {})
 register('lh_batch', {})
 register('lh_acquire', {})

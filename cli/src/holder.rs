@@ -4,7 +4,7 @@ use leasehold::internal::admin::{Holder, LeaseReport, LeaseStanding};
 
 /// Whether somebody may be at work under the lease.
 pub(crate) const fn is_held(lease: &LeaseReport) -> bool {
-    !matches!(lease.standing, LeaseStanding::Free | LeaseStanding::Unknown | LeaseStanding::NotALock)
+    !matches!(lease.standing, LeaseStanding::Free | LeaseStanding::Unknown)
 }
 
 pub(crate) fn holder(lease: &LeaseReport) -> String {

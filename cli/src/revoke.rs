@@ -54,7 +54,7 @@ pub(crate) async fn run(args: RevokeArgs) -> Result<ExitCode, AdminError> {
     let lease = &revoked.lease;
     say!("revoked: {} can no longer be renewed by its holder, {}", lease.name, holder(lease));
     if !args.wait {
-        say!("it ends within {}; the next holder gets it then", about(lease.left.unwrap_or_default()));
+        say!("it ends within {}; the next holder gets it then", about(lease.left));
     } else if lookout.await_end(&revoked).await {
         say!("the lease has ended");
     } else {

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use leasehold::internal::admin::{
-    self, AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Status,
+    AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Lookout, NamePattern, Status,
 };
 use leasehold::internal::advice::Check;
 use leasehold::internal::durations::about;
@@ -25,7 +25,7 @@ const MANY: u32 = 10;
 /// Arguments of `leasehold status`.
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
-    /// The lease's name; without it, all held leases are shown, which needs the rights of the user leasehold-operator
+    /// A lease's name, or a pattern for held leases such as 'account:*' (\* is a plain star) [default: all held leases]
     name: Option<String>,
     #[command(flatten)]
     endpoints: Endpoints,
@@ -35,7 +35,7 @@ pub(crate) struct StatusArgs {
     /// Print JSON, for scripts
     #[arg(long)]
     json: bool,
-    /// Exit with 0 if the lease is held, with 3 if it is free, and with 1 if too few endpoints can tell
+    /// Exit with 0 if the lease, or any that matches, is held, with 3 if not, and with 1 if too few endpoints can tell
     #[arg(long, requires = "name")]
     exit_code: bool,
 }
@@ -43,8 +43,12 @@ pub(crate) struct StatusArgs {
 /// Shows leases and endpoints. Fails unless a majority of the endpoints votes.
 pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
     let builder = args.endpoints.builder()?;
-    let name = args.name.as_deref();
-    let status = admin::status(&builder, name, args.limit).await?;
+    let pattern = NamePattern::new(args.name.as_deref().unwrap_or("*"));
+    let (name, mut lookout) = (pattern.name(), Lookout::connect(&builder)?);
+    let status = match name {
+        Some(_) => lookout.status(name, args.limit).await?,
+        None => lookout.list(&pattern, args.limit).await?,
+    };
     // Otherwise the output is in doubt anyway.
     if status.is_cut && status.leases.first().is_some_and(|lease| lease.standing == LeaseStanding::Free) {
         tell_missed_slots();
@@ -63,7 +67,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
                     print_held(slots);
                 }
             }
-            _ => print_leases(&status),
+            _ => print_leases(&status, &args),
         }
         if status.leases.iter().any(|lease| lease.waiters >= MANY) {
             say!("many wait: `leasehold run --wait TIME` or `--nonblock` limits that");
@@ -71,10 +75,14 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
         say!("");
         print_endpoints(&status.endpoints, print_line);
     }
-    Ok(match status.leases.first().filter(|_| args.exit_code) {
-        Some(_) if status.leases.iter().any(is_held) => ExitCode::SUCCESS,
-        Some(LeaseReport { standing: LeaseStanding::Free, .. }) if !status.is_cut => FREE.into(),
-        None if has_majorities(&status.endpoints) => ExitCode::SUCCESS,
+    let is_free = match status.leases.first() {
+        Some(lease) => lease.standing == LeaseStanding::Free,
+        None => has_majorities(&status.endpoints),
+    };
+    Ok(match args.exit_code {
+        true if status.leases.iter().any(is_held) => ExitCode::SUCCESS,
+        true if is_free && !status.is_cut => FREE.into(),
+        false if has_majorities(&status.endpoints) => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
     })
 }
@@ -83,21 +91,26 @@ pub(crate) fn tell_missed_slots() {
     log!("slots of `--holders` may be held, because too few endpoints can tell");
 }
 
-fn print_leases(status: &Status) {
-    if status.leases.is_empty() {
-        let doubt = match (has_majorities(&status.endpoints), status.is_cut) {
-            (false, _) => "was found, but too few endpoints vote to be sure",
-            (true, true) => "was found, but the search was incomplete: name the lease",
-            (true, false) => "is held",
-        };
-        say!("no lease {doubt}");
-        return;
-    }
-    print_held(&status.leases);
-    if !has_majorities(&status.endpoints) {
-        say!("there may be more, because too few endpoints vote");
-    } else if status.is_cut {
-        say!("there may be more: raise --limit, or name the lease");
+fn print_leases(status: &Status, args: &StatusArgs) {
+    let doubt = match (has_majorities(&status.endpoints), status.is_cut) {
+        (false, _) => Some("too few endpoints vote".to_owned()),
+        (true, true) if status.leases.len() == args.limit => {
+            Some("raise --limit, or give a pattern".to_owned())
+        }
+        (true, true) => Some(format!(
+            "too few endpoints have listed all of their locks. Name the lease, or run {}, and try again 32 s later",
+            word(&Check::Doctor.into())
+        )),
+        (true, false) => None,
+    };
+    let such = if args.name.is_some() { "such " } else { "" };
+    match (&status.leases[..], doubt) {
+        ([], None) => say!("no {such}lease is held"),
+        ([], Some(doubt)) => say!("no {such}lease was found, but there may be some: {doubt}"),
+        (leases, doubt) => {
+            print_held(leases);
+            doubt.iter().for_each(|doubt| say!("there may be more: {doubt}"));
+        }
     }
 }
 
@@ -109,7 +122,7 @@ fn print_held(leases: &[LeaseReport]) {
             lease.since.map_or_else(|| "-".to_owned(), |since| about(age(since))),
             lease.fencing_token.map_or_else(|| "-".to_owned(), |token| token.to_string()),
             format!("{} of {}", lease.votes, lease.members),
-            free_within(lease),
+            about(lease.left),
             lease.waiters.to_string(),
             standing(lease),
         ]
@@ -133,7 +146,7 @@ fn print_lease(lease: &LeaseReport) {
     }
     say!("  votes        {} of {} endpoints", lease.votes, lease.members);
     let renewal = if lease.revocation.is_some() { "" } else { ", unless it is renewed" };
-    say!("  free within  {}{renewal}", free_within(lease));
+    say!("  free within  {}{renewal}", about(lease.left));
     say!("  waiting      {}", lease.waiters);
 }
 
@@ -212,10 +225,6 @@ fn standing(lease: &LeaseReport) -> String {
     match (lease.standing, &lease.revocation) {
         (LeaseStanding::Free, _) => "nobody holds it".to_owned(),
         (LeaseStanding::Unknown, _) => "unknown: too few endpoints can tell".to_owned(),
-        (LeaseStanding::NotALock, _) => {
-            "its key holds something other than a lease; unless that expires, see `leasehold doctor`"
-                .to_owned()
-        }
         (_, Some(reason)) => format!("revoked: {reason}"),
         (LeaseStanding::Held, None) => "held".to_owned(),
         (LeaseStanding::Degraded, None) => "held, but its renewals get no replies".to_owned(),
@@ -224,10 +233,6 @@ fn standing(lease: &LeaseReport) -> String {
                 .to_owned()
         }
     }
-}
-
-fn free_within(lease: &LeaseReport) -> String {
-    lease.left.map_or_else(|| "never".to_owned(), about)
 }
 
 fn age(since: SystemTime) -> Duration {
@@ -255,7 +260,6 @@ fn in_json(status: &Status) -> Value {
                 LeaseStanding::Unknown => "unknown",
                 LeaseStanding::Held => "held",
                 LeaseStanding::Degraded => "degraded",
-                LeaseStanding::NotALock => "not-a-lock",
                 _ => "unsettled",
             },
             "holder": lease.holder.as_ref().map(|holder| json!({
@@ -267,7 +271,7 @@ fn in_json(status: &Status) -> Value {
             "since": lease.since.map(timestamp),
             "votes": lease.votes,
             "members": lease.members,
-            "free_within_ms": lease.left.map(millis),
+            "free_within_ms": millis(lease.left),
             "waiting": lease.waiters,
             "revoked": lease.revocation,
             "next_start_in_ms": lease.next_start.map(millis),

@@ -165,7 +165,6 @@ impl Acquirer {
         if replies.iter().flatten().any(|reply| matches!(reply, Reply::NotSent(why) if **why == *NO_PERMIT)) {
             endpoints.0.extend(self.router.root.endpoints_where(|state| *state != EndpointState::Ready).0);
         }
-        let key = set.common.config.space.lock_key(name);
         let own = matches!(failure, AttemptFailure::Held { .. }).then(|| set.blocking(name)).flatten();
         let name = name.to_string();
         match failure {
@@ -188,7 +187,6 @@ impl Acquirer {
                 }
                 AcquireError::Held { name, left: Duration::from_millis(left_ms), by, endpoints }
             }
-            AttemptFailure::NotALock => AcquireError::NotALock { name, key, endpoints },
             AttemptFailure::TtlTooLong { max_ms } => {
                 let ttl = Duration::from_millis(ttl_ms.into());
                 AcquireError::TtlTooLong { name, ttl, max: Duration::from_millis(max_ms) }

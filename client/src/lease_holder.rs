@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use leasehold_proto::wire::lock_record::{Lock, LockRecord, possible_holders};
+use leasehold_proto::wire::lock_record::{LockRecord, possible_holders};
 use leasehold_proto::{FencingToken, LeaseName};
 use tokio::time::sleep;
 
@@ -109,13 +109,9 @@ impl LeaseHolder {
             _ => return Some(Self { client: None, fencing_token: None }),
         };
         let owned = || records.iter().flatten().filter(|record| record.owner() == Some(owner));
-        let token = |record: &LockRecord| match record.lock? {
-            Lock::Owned { fence, .. } => Some(fence),
-            Lock::Foreign { .. } => None,
-        };
         Some(Self {
             client: owned().find_map(|record| Holder::parse(record.client.as_ref()?)),
-            fencing_token: owned().filter_map(token).max(),
+            fencing_token: owned().filter_map(|record| Some(record.lock?.fence)).max(),
         })
     }
 }

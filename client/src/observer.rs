@@ -56,8 +56,6 @@ pub enum AcquisitionOutcome {
     Held,
     /// Too few endpoints voted.
     NoQuorum,
-    /// The key holds something other than a lock.
-    NotALock,
     /// A majority granted the lease too late.
     ValidityExhausted,
     /// The client sent no request within the wait.
@@ -80,7 +78,6 @@ impl AcquisitionOutcome {
             Self::Granted => "granted",
             Self::Held => "held",
             Self::NoQuorum => "no_quorum",
-            Self::NotALock => "not_a_lock",
             Self::ValidityExhausted => "validity_exhausted",
             Self::Overloaded => "overloaded",
             Self::Skipped => "skipped",
@@ -96,7 +93,6 @@ impl From<&AcquireError> for AcquisitionOutcome {
         match error {
             AcquireError::Held { .. } => Self::Held,
             AcquireError::NoQuorum { .. } => Self::NoQuorum,
-            AcquireError::NotALock { .. } => Self::NotALock,
             AcquireError::ValidityExhausted { .. } => Self::ValidityExhausted,
             AcquireError::Overloaded { .. } => Self::Overloaded,
             AcquireError::AlreadyStarted { .. } | AcquireError::StartUnknown { .. } => Self::Skipped,
@@ -133,8 +129,6 @@ pub enum AttemptOutcome {
     Held,
     /// Too few endpoints voted, or the TTL is longer than they allow.
     NoQuorum,
-    /// The key holds something other than a lock.
-    NotALock,
     /// A majority granted the lease too late.
     ValidityExhausted,
     /// The caller dropped the future.

@@ -21,8 +21,8 @@ pub(crate) fn cost_of_cache(policy: &str, label: &str) -> String {
     format!("it may evict keys (maxmemory-policy {policy}): {cost}")
 }
 
-/// What to do if the starts of jobs have no room for copies.
-pub(crate) const MORE_ROOM_FOR_JOBS: &str = "raise its maxmemory, or have fewer scheduled jobs with shorter names: all namespaces share an eighth of that memory";
+/// What to do if the starts of jobs find no room in a library's memory.
+pub(crate) const MORE_ROOM_FOR_JOBS: &str = "raise its maxmemory, or have fewer scheduled jobs with shorter names: all namespaces share an eighth of that memory, and 100,000 records";
 
 /// One endpoint as a client sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]

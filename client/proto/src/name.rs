@@ -135,7 +135,7 @@ impl LeaseName {
         &self.text
     }
 
-    /// The name as it stands in keys, after a prefix like `lh:lock:`. Each byte other than `A-Z`, `a-z`, `0-9`,
+    /// The name as servers see it, after a prefix like `lh:started:`. Each byte other than `A-Z`, `a-z`, `0-9`,
     /// `_`, `.`, `:` and `-` becomes `%` and two upper-case hexadecimal digits. This rule never changes.
     ///
     /// ```

@@ -33,13 +33,14 @@ const TRIALS_MAX: u32 = 4;
 const TRIAL_MS: u32 = 1_000;
 
 /// Looks for problems that keep these endpoints from voting, or soon may. Checks connections, permissions,
-/// versions, roles, memory, persistence, clocks, sets, quarantines, and keys that prevent locks.
+/// versions, roles, memory, persistence, clocks, sets and quarantines.
 ///
 /// Like any client, this loads the function library on servers that have none or an older one, and restores
 /// the membership of a server that lost its data. To see whether a lease can be granted, it
 /// takes and releases one. It changes nothing else, and never creates a set.
 ///
-/// It also gives each member the records of scheduled jobs that it lacks, for which it reads all keys of each server once.
+/// It also gives each member the records of scheduled jobs that it lacks, for which it reads all keys of each server once. It
+/// shortens those that a step of the clock has prolonged.
 ///
 /// # Errors
 /// [`AdminError::Config`]. Problems with endpoints are findings, not errors.

@@ -7,11 +7,11 @@ use std::time::{Duration, SystemTime};
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use leasehold_proto::membership::join::JoinReply;
-use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::lock_record::{Lock, LockRecord, possible_holders};
 use leasehold_proto::{LeaseName, OwnerId};
 
 use super::lookout::Lookout;
+use super::pattern::NamePattern;
 use super::servers::{Seen, Servers, Sets};
 use super::{AdminError, EndpointReport, Holder, JobRun};
 use crate::config::ClientBuilder;
@@ -20,8 +20,8 @@ use crate::endpoint::{AdminEndpoint, CallError, KeySource, NAMES_LEN_MAX};
 use crate::error::HOLDERS_MAX;
 use crate::recipes::slots;
 
-/// The most `SCAN` calls per endpoint. Each covers about a thousand keys, so this many take about a second.
-const SCANS_MAX: u32 = 2_000;
+/// The most pages of one listing. A library has at most 256.
+const PAGES_MAX: u32 = 1_000;
 /// How many calls for locks are sent at once: enough for all slots of a name. Together they delay a vote by some milliseconds.
 const SHOWS_MAX: usize = (HOLDERS_MAX as usize).div_ceil(NAMES_LEN_MAX);
 
@@ -33,8 +33,8 @@ pub struct Status {
     pub endpoints: Vec<EndpointReport>,
     /// Leases by name. A lease requested by name is listed even if nobody holds it, and its held slots follow.
     pub leases: Vec<LeaseReport>,
-    /// Whether the list is incomplete: there are more leases than requested, more keys than were read, or too few
-    /// endpoints have listed theirs, or can tell of a slot.
+    /// Whether the list is incomplete: there are more leases than requested, or too few endpoints have listed all of
+    /// theirs, or can tell of a slot.
     pub is_cut: bool,
 }
 
@@ -59,9 +59,8 @@ pub struct LeaseReport {
     pub votes: usize,
     /// How many members the set has.
     pub members: usize,
-    /// How long until others can acquire the lease, at the latest, if nobody renews it. `None` if somebody
-    /// must delete a key first.
-    pub left: Option<Duration>,
+    /// How long until others can acquire the lease, at the latest, if nobody renews it.
+    pub left: Duration,
     /// How many clients are waiting for the lease.
     pub waiters: u32,
     /// The reason an operator gave for revoking the lease, if one did.
@@ -88,8 +87,6 @@ pub enum LeaseStanding {
     /// Locks exist, but no majority names the same holder. The lease is being acquired or released, its
     /// holder has died, or endpoints do not answer.
     Unsettled,
-    /// The key holds something that leasehold did not write.
-    NotALock,
 }
 
 /// [`Lookout::status`], over connections of its own.
@@ -110,20 +107,29 @@ impl Lookout {
     /// # Errors
     /// [`AdminError::Name`]. An endpoint that does not answer is part of the report, with the reason.
     pub async fn status(&mut self, name: Option<&str>, len_max: usize) -> Result<Status, AdminError> {
-        let name = name.map(LeaseName::from_text).transpose()?;
+        let Some(name) = name else { return self.list(&NamePattern::new("*"), len_max).await };
+        let name = LeaseName::from_text(name)?;
+        let sets = self.look().await;
+        let (lease, slots) = tokio::join!(sets.route(&name).lease_with_run(&name), sets.slots(&name));
+        let is_cut = slots.iter().any(|slot| slot.standing == LeaseStanding::Unknown);
+        let exists =
+            |slot: &LeaseReport| !matches!(slot.standing, LeaseStanding::Free | LeaseStanding::Unknown);
+        let leases = lease.into_iter().chain(slots.into_iter().filter(exists)).collect();
+        Ok(Status { endpoints: sets.reports(), leases, is_cut })
+    }
+
+    /// Shows the held leases whose names match, but at most `len_max`.
+    ///
+    /// # Errors
+    /// [`AdminError::Endpoint`] if every endpoint that answers refuses to list its locks.
+    pub async fn list(&mut self, pattern: &NamePattern, len_max: usize) -> Result<Status, AdminError> {
         let sets = self.look().await;
         let mut status = Status { endpoints: sets.reports(), leases: Vec::new(), is_cut: false };
-        if let Some(name) = name {
-            let (lease, slots) = tokio::join!(sets.route(&name).lease_with_run(&name), sets.slots(&name));
-            status.is_cut = slots.iter().any(|slot| slot.standing == LeaseStanding::Unknown);
-            let exists =
-                |slot: &LeaseReport| !matches!(slot.standing, LeaseStanding::Free | LeaseStanding::Unknown);
-            status.leases.extend(lease.into_iter().chain(slots.into_iter().filter(exists)));
-            return Ok(status);
-        }
         for set in sets.granting() {
-            let (names, is_cut) = set.servers.held_names(&set.replies, len_max).await?;
-            status.leases.extend(set.leases(&names).await);
+            let (names, is_cut) = set.servers.held_names(&set.replies, pattern, len_max).await?;
+            // A lease may have ended since it was listed.
+            let leases = set.leases(&names).await.into_iter();
+            status.leases.extend(leases.filter(|lease| lease.standing != LeaseStanding::Free));
             status.is_cut |= is_cut || status.leases.len() > len_max;
         }
         status.leases.sort_by(|one, other| one.name.cmp(&other.name));
@@ -215,65 +221,61 @@ impl Servers {
         stream::iter(calls).buffered(SHOWS_MAX).try_concat().await
     }
 
-    /// The names of all locks, and whether there may be more. Only a majority's answers include every held lease.
+    /// The names of the locks that match, and whether there may be more. Only a majority's answers include every held lease.
     async fn held_names(
         &self,
         replies: &[Result<JoinReply, CallError>],
+        pattern: &NamePattern,
         len_max: usize,
     ) -> Result<(Vec<LeaseName>, bool), AdminError> {
-        let asked: Vec<_> = self
+        let asked = self
             .endpoints
             .iter()
             .zip(replies)
-            .filter_map(|(endpoint, reply)| reply.is_ok().then_some(endpoint))
-            .collect();
-        let locks = [self.space.lock_prefix(), self.space.grace_prefix()];
-        let found = join_all(asked.iter().map(|endpoint| self.names_on(endpoint, &locks, len_max))).await;
+            .filter_map(|(endpoint, reply)| Some((endpoint, reply.as_ref().ok()?)));
+        let asked = Vec::from_iter(asked);
+        let found =
+            join_all(asked.iter().map(|(endpoint, _)| self.names_on(&***endpoint, pattern, len_max))).await;
         if let (Some(Err(error)), true) = (found.first(), found.iter().all(Result::is_err)) {
-            let error = match error {
-                CallError::Forbidden(Trouble { problem, .. }) => CallError::Forbidden(Trouble::new(
-                    Arc::clone(problem),
-                    "name one lease, or use the operator's user of deploy/leasehold.acl",
-                )),
-                error => error.clone(),
-            };
-            return Err(self.failed(asked[0], &error));
+            return Err(self.failed(asked[0].0, error));
         }
-        let mut is_cut = found.iter().flatten().count() <= member_count(replies) / 2;
-        let mut names = BTreeSet::new();
-        for (of_one, has_more) in found.into_iter().flatten() {
-            names.extend(of_one);
-            is_cut |= has_more;
-        }
-        is_cut |= names.len() > len_max;
+        let complete =
+            found.iter().zip(&asked).filter(|(names, (_, reply))| names.is_ok() && reply.lists_locks).count();
+        let names = BTreeSet::from_iter(found.into_iter().flatten().flatten());
+        let is_cut = complete <= member_count(replies) / 2 || names.len() > len_max;
         Ok((names.into_iter().take(len_max).collect(), is_cut))
     }
 
-    /// The names of all keys with these prefixes on one endpoint, and whether there are more.
-    pub(super) async fn names_on(
+    /// The matching names of one endpoint's locks and grace locks. The search ends when it has found more than `len_max`.
+    async fn names_on(
         &self,
-        endpoint: &Arc<dyn AdminEndpoint>,
-        prefixes: &[String],
+        endpoint: &dyn AdminEndpoint,
+        pattern: &NamePattern,
         len_max: usize,
-    ) -> Result<(BTreeSet<LeaseName>, bool), CallError> {
-        let (mut names, all) = (BTreeSet::new(), format!("{}:", self.space.namespace));
-        // Copies first: a large cache has more keys than are read. One pass over those serves all prefixes.
-        let copies = prefixes.iter().map(|prefix| (KeySource::Copies, prefix));
-        for (source, prefix) in copies.chain([(KeySource::Data, &all)]) {
+    ) -> Result<BTreeSet<LeaseName>, CallError> {
+        let mut names = BTreeSet::new();
+        for prefix in [self.space.lock_prefix(), self.space.grace_prefix()] {
             let add = |key: &str| {
-                names.extend(
-                    prefixes.iter().find_map(|prefix| key.strip_prefix(prefix)).and_then(LeaseName::from_key),
-                );
+                let name = key.strip_prefix(&prefix).and_then(LeaseName::from_key);
+                names.extend(name.filter(|name| pattern.matches(name.as_str())));
                 go_on_if(names.len() <= len_max)
             };
-            match scan(SCANS_MAX, |cursor| endpoint.scan(source, prefix, cursor, self.timeout_ms), add).await
+            match scan(
+                PAGES_MAX,
+                |cursor| endpoint.scan(KeySource::Memory, &prefix, cursor, self.timeout_ms),
+                add,
+            )
+            .await
             {
                 Ok(()) => {}
+                Err(Incomplete::Stopped) => break,
                 Err(Incomplete::Failed(error)) => return Err(error),
-                Err(Incomplete::Stopped | Incomplete::TooManyKeys(_)) => return Ok((names, true)),
+                Err(Incomplete::TooManyKeys(_)) => {
+                    return Err(CallError::Unknown("its list of locks does not end".into()));
+                }
             }
         }
-        Ok((names, false))
+        Ok(names)
     }
 }
 
@@ -294,16 +296,14 @@ impl LeaseReport {
         let mut fence = None;
         let mut has_lock = 0;
         for record in answers().filter(owned) {
-            if let Some(Lock::Owned { fence: own, .. }) = record.lock {
+            if let Some(Lock { fence: own, .. }) = record.lock {
                 fence = fence.max(Some(own.get()));
                 has_lock += 1;
             }
         }
         let votes = possible.first().map_or(0, |(_, places)| places.len());
-        let is_foreign = |record: &&LockRecord| matches!(record.lock, Some(Lock::Foreign { .. }));
         let is_anywhere = answers().any(LockRecord::exists);
         let standing = match () {
-            () if answers().filter(is_foreign).count() >= majority => LeaseStanding::NotALock,
             () if votes >= majority && has_lock < majority => LeaseStanding::Degraded,
             () if votes >= majority => LeaseStanding::Held,
             () if is_anywhere => LeaseStanding::Unsettled,
@@ -311,7 +311,7 @@ impl LeaseReport {
             () => LeaseStanding::Free,
         };
         // Others can acquire the lease once a majority of endpoints is free.
-        let mut left_ms: Vec<u64> = answers().map(|record| record.left_ms().unwrap_or(u64::MAX)).collect();
+        let mut left_ms: Vec<u64> = answers().map(LockRecord::left_ms).collect();
         left_ms.sort_unstable();
         let left_ms = left_ms.get(majority - 1).or_else(|| left_ms.last()).copied().unwrap_or_default();
         Self {
@@ -324,7 +324,7 @@ impl LeaseReport {
             since: fence.map(|token| SystemTime::UNIX_EPOCH + Duration::from_micros(token)),
             votes,
             members,
-            left: (left_ms != u64::MAX).then(|| Duration::from_millis(left_ms)),
+            left: Duration::from_millis(left_ms),
             waiters: answers().map(|record| record.waiters).max().unwrap_or_default(),
             revocation,
             last_run: None,

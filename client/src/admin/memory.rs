@@ -1,7 +1,7 @@
 //! The part of a diagnosis that is about a server's memory: evictions, the function library's share, and shortage.
 //!
 //! The library's share includes Lua's garbage, and about 5 KB for each namespace until the server restarts. The library
-//! frees the copies of expired locks only while clients call it.
+//! frees expired locks only while clients call it.
 
 use leasehold_proto::advice::Action;
 use leasehold_proto::remedy;
@@ -38,7 +38,7 @@ pub(super) fn check_memory(checkup: &Checkup, info: &str, findings: &mut Vec<Fin
     }
     if let Ok(left_ms @ 1..) = checkup.reply.as_ref().map(|reply| reply.uncopied_start_ms) {
         let finding = format!(
-            "it had no room to copy the start of a job, so for up to {} more minutes an eviction may repeat or skip jobs",
+            "its memory had no room for the start of a job, so for up to {} more minutes a loss of keys may repeat or skip jobs",
             left_ms.div_ceil(60_000)
         );
         findings.push(Finding::advice(checkup, finding, MORE_ROOM_FOR_JOBS));
@@ -49,8 +49,7 @@ pub(super) fn check_memory(checkup: &Checkup, info: &str, findings: &mut Vec<Fin
         let setting = format!("maxmemory {}mb", (most.max(used) >> 20).max(1) * 2);
         let raise = Action::Configure(redis_cli(checkup, ""), setting.into());
         let remedy = if is_counted && library >= most / 4 {
-            let kept = if policy.is_some() { "copies of locks and jobs" } else { "wait queues" };
-            remedy![holds, format!(", such as leasehold's {kept}; raise the limit: "), raise]
+            remedy![holds, ", such as leasehold's locks, jobs and wait queues; raise the limit: ", raise]
         } else {
             remedy!["find out what else is kept there, or raise it: ", raise]
         };

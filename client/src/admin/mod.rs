@@ -44,6 +44,8 @@ pub(crate) mod moves;
 #[cfg(feature = "operators")]
 mod neighbours;
 #[cfg(feature = "operators")]
+pub(crate) mod pattern;
+#[cfg(feature = "operators")]
 pub(crate) mod revocation;
 #[cfg(feature = "operators")]
 mod scan;
@@ -60,9 +62,7 @@ pub use self::creation::create_set;
 pub use self::declaration::declare_new;
 use self::operator::{Failure, Operator};
 #[cfg(feature = "operators")]
-use self::{
-    finding::Finding, leases::LeaseReport, leases::LeaseStanding, members::EndpointReport, runs::JobRun,
-};
+use self::{finding::Finding, leases::LeaseReport, members::EndpointReport, runs::JobRun};
 use crate::error::{ConfigError, ConnectError, EndpointReasons};
 pub use crate::system::identity::Holder;
 
@@ -106,12 +106,6 @@ pub enum AdminError {
     /// The lease's name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// The lock's key holds something that leasehold did not write.
-    #[error("{}", self.message())]
-    NotALock {
-        /// The key.
-        key: String,
-    },
     /// Nobody holds a lease on the name.
     #[error("nobody is known to hold a lease on {name:?}")]
     NotHeld {
@@ -161,11 +155,6 @@ impl AdminError {
                 format!("endpoint {endpoint} is not new: {trace}. "),
                 Check::Doctor,
                 " says how to give it a set again"
-            ],
-            Self::NotALock { key } => remedy![
-                format!("key {key} holds something that is not a lease; "),
-                Check::Doctor,
-                " says how to move it away"
             ],
             Self::NoMajority { endpoints } => remedy![
                 format!(

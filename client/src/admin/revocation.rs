@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
-use leasehold_proto::wire::lock_record::{Lock, LockRecord, REVOCATION_MS, possible_holders};
+use leasehold_proto::wire::lock_record::{LockRecord, REVOCATION_MS, possible_holders};
 use leasehold_proto::{LeaseName, OwnerId};
 use tokio::time::{Instant, sleep};
 
 use super::leases::{member_count, records_at};
 use super::lookout::Lookout;
 use super::servers::{Seen, Servers};
-use super::{AdminError, LeaseReport, LeaseStanding};
+use super::{AdminError, LeaseReport};
 use crate::config::ClientBuilder;
 use crate::endpoint::CallError;
 use crate::error::{EndpointReason, EndpointReasons, ReasonKind};
@@ -74,13 +74,9 @@ impl Lookout {
         // other's attempt is about to fail.
         let owners: Vec<OwnerId> =
             possible_holders(&records, majority).into_iter().map(|(owner, _)| owner).collect();
-        match report.standing {
-            LeaseStanding::NotALock => {
-                return Err(AdminError::NotALock { key: servers.space.lock_key(&name) });
-            }
-            // If endpoints may have forgotten locks, an unknown holder may keep its lease until its deadline.
-            _ if owners.is_empty() => return Err(AdminError::NotHeld { name: name.to_string() }),
-            _ => {}
+        // If endpoints may have forgotten locks, an unknown holder may keep its lease until its deadline.
+        if owners.is_empty() {
+            return Err(AdminError::NotHeld { name: name.to_string() });
         }
         for &owner in &owners {
             let key = servers.space.revoked_key(owner);
@@ -134,8 +130,7 @@ impl Lookout {
 /// Whether a record has a lock or a grace lock of this owner. `None` stands for any.
 fn blocks_for(record: &LockRecord, owner: Option<OwnerId>) -> bool {
     let Some(owner) = owner else { return record.exists() };
-    matches!(record.lock, Some(Lock::Owned { owner: its, .. }) if its == owner)
-        || record.grace.is_some_and(|(its, _)| its == owner)
+    record.lock.is_some_and(|lock| lock.owner == owner) || record.grace.is_some_and(|(its, _)| its == owner)
 }
 
 impl Servers {

@@ -3,6 +3,7 @@
 //!
 //! Replaced sets leave their counters for fencing tokens behind, up to 1 MB each time.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -18,10 +19,13 @@ use super::saves::Change;
 use super::servers::Servers;
 use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;
-use crate::endpoint::ClusterNode;
+use crate::endpoint::search::{go_on_if, scan};
+use crate::endpoint::{AdminEndpoint, ClusterNode, KeySource};
 
 /// About the most records that [`Servers::forget_runs`] removes. Each takes a round trip.
 const FORGOTTEN_MAX: usize = 10_000;
+/// The most `SCAN` calls for them. Each covers about a thousand keys, so this many take about a second.
+const SCANS_MAX: u32 = 2_000;
 
 impl Operator {
     /// Spreads the names over this many sets in a Redis Cluster, each on three primaries of its own. Clients need no setting
@@ -72,14 +76,23 @@ impl Operator {
 impl Servers {
     /// Lets the records of all jobs' last runs expire, as far as this user may. No start depends on them.
     async fn forget_runs(&self) {
-        let forget = async |endpoint| {
-            let found = self.names_on(endpoint, &[self.space.run_prefix()], FORGOTTEN_MAX).await;
-            for name in found.unwrap_or_default().0 {
-                if endpoint
-                    .write(self.space.run_key(&name), "-".to_owned(), 1, self.timeout_ms)
-                    .await
-                    .is_err()
-                {
+        let prefix = &self.space.run_prefix();
+        let forget = async |endpoint: &Arc<dyn AdminEndpoint>| {
+            let mut keys = Vec::new();
+            let add = |key: &str| {
+                keys.push(key.to_owned());
+                go_on_if(keys.len() < FORGOTTEN_MAX)
+            };
+            drop(
+                scan(
+                    SCANS_MAX,
+                    |cursor| endpoint.scan(KeySource::Data, prefix, cursor, self.timeout_ms),
+                    add,
+                )
+                .await,
+            );
+            for key in keys {
+                if endpoint.write(key, "-".to_owned(), 1, self.timeout_ms).await.is_err() {
                     break;
                 }
             }

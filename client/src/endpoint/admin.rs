@@ -51,7 +51,7 @@ pub(crate) trait AdminEndpoint: Endpoint {
     fn save(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Saved, CallError>>;
 }
 
-/// The spaces in which a server is a member, each with its set's record. That is `None` if the server has evicted it, or does not
+/// The spaces in which a server is a member, each with its set's record. That is `None` if the server has lost its key, or does not
 /// show it.
 pub(crate) type Spaces = Search<Vec<(Space, Option<SetRecord>)>>;
 
@@ -95,8 +95,8 @@ pub(crate) enum KeySource {
     Data,
     /// The same, whatever the prefix is: the keys of any namespace that a diagnosis needs, as they are stored, and some others.
     AllSpaces,
-    /// The function library's copies of locks, grace locks and the records of jobs, whose keys may have been evicted.
-    Copies,
+    /// The locks, grace locks or records of jobs in the function library's memory.
+    Memory,
 }
 
 /// What a server reports about itself.

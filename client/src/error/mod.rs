@@ -288,20 +288,6 @@ pub enum AcquireError {
         /// The longest TTL that the endpoints grant.
         max: Duration,
     },
-    /// The lease's key holds something other than a lock, on so many endpoints that no majority is left. See
-    /// `LeaseholdNotALock` in `docs/runbooks.md`.
-    #[error(
-        "key {key:?} of lease {name:?} holds something that is not a lock and is not overwritten; {endpoints}"
-    )]
-    #[non_exhaustive]
-    NotALock {
-        /// The name.
-        name: String,
-        /// The key on the endpoints.
-        key: String,
-        /// Each endpoint's reply.
-        endpoints: EndpointReasons,
-    },
     /// Too few endpoints voted, so nobody knows whether the lock is free. See each endpoint's reason.
     #[error("{}", no_quorum(name, endpoints, *start_may_count))]
     #[non_exhaustive]

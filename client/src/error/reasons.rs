@@ -174,7 +174,6 @@ pub(crate) fn describe(reply: &Reply) -> (ReasonKind, String) {
         Reply::Released => (Works, "released".to_owned()),
         Reply::Held { .. } | Reply::Waiting { .. } => (Works, "held by another client".to_owned()),
         Reply::Missing => (Refused, "no lock there".to_owned()),
-        Reply::NotALock => (Refused, "the key holds something that is not a lock".to_owned()),
         Reply::Superseded => (Refused, "the lock expired and was acquired again".to_owned()),
         Reply::Quarantined { left_ms } => {
             (Quarantined, format!("in quarantine for {left_ms} ms, because it may have forgotten votes"))

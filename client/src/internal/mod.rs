@@ -41,6 +41,7 @@ pub mod admin {
         lookout::Lookout,
         members::{EndpointReport, members},
         moves::dissolve,
+        pattern::NamePattern,
         revocation::{Revoked, revoke},
     };
 }

@@ -223,18 +223,16 @@ impl AdminEndpoint for MemoryEndpoint {
         _: u64,
         timeout_ms: u32,
     ) -> BoxFuture<'_, Result<(u64, Vec<String>), CallError>> {
-        let prefix = prefix.to_owned();
+        let (space, prefix) = (self.space.clone(), prefix.to_owned());
         self.call(timeout_ms, move |process| {
-            let keys: Vec<&str> = match source {
+            let mut keys = match source {
                 KeySource::Data | KeySource::AllSpaces => {
-                    process.store.iter(process.now_us()).map(|(key, _, _)| key).collect()
+                    process.store.iter(process.now_us()).map(|(key, _, _)| key.to_owned()).collect()
                 }
-                KeySource::Copies => {
-                    let (store, now_us) = (&process.store, process.now_us());
-                    store.copied_keys(now_us).chain(store.copied_jobs(now_us)).collect()
-                }
+                KeySource::Memory => process.store.list(&space, process.now_us()),
             };
-            Ok((0, keys.into_iter().filter(|key| key.starts_with(&prefix)).map(str::to_owned).collect()))
+            keys.retain(|key| key.starts_with(&prefix));
+            Ok((0, keys))
         })
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use leasehold_proto::engine::Notification;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::server::store::{Data, Role, Store, Value};
-use leasehold_proto::{ClientId, Moment, Space};
+use leasehold_proto::{ClientId, LeaseName, Moment, OwnerId, Space};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -288,10 +288,44 @@ impl MemoryServer {
         }
     }
 
+    /// Whether the server has a lock for this name, in any namespace.
+    #[must_use]
+    pub fn has_lock(&self, name: &str) -> bool {
+        let process = lock(&self.process);
+        let (store, now_us) = (&process.store, process.now_us());
+        LeaseName::from_text(name).is_ok_and(|name| {
+            store
+                .spaces()
+                .any(|space| store.show(space, std::slice::from_ref(&name), now_us)[0].lock.is_some())
+        })
+    }
+
+    /// Gives each lock for this name to another owner, until `ttl` has passed. Its holder loses the lease at its next renewal, if
+    /// that happens on a majority. A `ttl` of zero frees the name, which a holder's renewal undoes.
+    pub fn take_over(&self, name: &str, ttl: Duration) {
+        let (mut process, Ok(name)) = (lock(&self.process), LeaseName::from_text(name)) else { return };
+        let (now_us, ttl_us) = (process.now_us() / 1_000 * 1_000, ttl.as_millis().saturating_mul(1_000));
+        for space in Vec::from_iter(process.store.spaces().cloned()) {
+            let (key, Some(votes)) = (space.lock_key(&name), process.store.votes_mut(&space)) else {
+                continue;
+            };
+            match votes.locks.get(&key, now_us) {
+                Some((&(_, fence), _)) if ttl_us > 0 => {
+                    votes.locks.set(
+                        &key,
+                        (OwnerId::new(0), fence),
+                        now_us.saturating_add(ttl_us.try_into().unwrap_or(u64::MAX)),
+                    );
+                }
+                _ => votes.locks.remove(&key),
+            }
+        }
+    }
+
     // Changes by other programs.
 
     /// `SET key value NX PX ttl`, as a program without leases takes a lock. Returns whether the key was set.
-    /// `key` is the full key, by default `lh:lock:name`.
+    /// No key is a lease's lock: see [`has_lock`](Self::has_lock).
     #[must_use]
     pub fn set_nx_px(&self, key: &str, value: &str, ttl: Duration) -> bool {
         let free = self.get(key).is_none();
@@ -415,8 +449,7 @@ impl MemoryServer {
         Snapshot(lock(&self.process).store.clone())
     }
 
-    /// `FLUSHALL`. The server forgets all votes and goes into quarantine before it votes again, unless it
-    /// [may evict keys](Self::set_may_evict).
+    /// `FLUSHALL`. Like a real server, this one keeps its locks and its jobs' starts in memory, and goes on voting.
     pub fn flush(&self) {
         let mut process = lock(&self.process);
         process.store.flush();
@@ -424,7 +457,7 @@ impl MemoryServer {
     }
 
     /// Replaces the data of the running server by that of a snapshot, like `SWAPDB` or a restored backup. The
-    /// server forgets all later votes and goes into quarantine before it votes again.
+    /// server goes into quarantine if it has changed its membership key since.
     pub fn replace_data(&self, earlier: &Snapshot) {
         let mut process = lock(&self.process);
         process.store.swap_data(&mut Data::of(&earlier.0));
@@ -437,16 +470,7 @@ impl MemoryServer {
         lock(&self.process).store.set_role(role);
     }
 
-    /// Sets whether the server may evict keys when its memory is full. Like a real cache, it then keeps a copy of each vote,
-    /// so that [`evict`](Self::evict) and [`flush`](Self::flush) cost no quarantine.
-    ///
-    /// Call it before the first lease. Otherwise they still do, until the votes without a copy have ended.
-    pub fn set_may_evict(&self, may_evict: bool) {
-        lock(&self.process).store.set_may_evict(may_evict);
-    }
-
-    /// Evicts a key, as a server with full memory does. The server then keeps copies of its votes, as one that
-    /// [may evict keys](Self::set_may_evict) does. It goes into quarantine if it has voted without them.
+    /// Evicts a key, as a server with full memory does. That frees no lock.
     pub fn evict(&self, key: &str) {
         let mut process = lock(&self.process);
         let now_us = process.now_us();
@@ -476,7 +500,7 @@ impl MemoryServer {
 
     // Clock faults.
 
-    /// Steps the clock forwards, or backwards if negative. Keys expire correspondingly earlier or later.
+    /// Steps the clock forwards, or backwards if negative. Locks and keys expire correspondingly earlier or later.
     pub fn step_clock(&self, step_ms: i64) {
         let mut process = lock(&self.process);
         let now_us = process.now_us();

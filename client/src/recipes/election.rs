@@ -51,7 +51,7 @@ impl Election {
     /// TTL has passed, also in a shutdown.
     ///
     /// # Errors
-    /// Only an [`AcquireError`] that waiting cannot fix: a bad name or TTL, a key that is not a lock, or a
+    /// Only an [`AcquireError`] that waiting cannot fix: a bad name or TTL, or a
     /// client that is shut down.
     pub async fn run<T, F>(self, mut work: impl FnMut(LeaseHandle) -> F) -> Result<T, AcquireError>
     where

@@ -35,7 +35,7 @@ impl AdminEndpoint for RedisEndpoint {
             let words = match source {
                 KeySource::Data => ["SCAN", &cursor, "MATCH", &pattern, "COUNT", SCAN_LEN],
                 KeySource::AllSpaces => ["SCAN", &cursor, "MATCH", ANY_SPACE, "COUNT", SCAN_LEN],
-                KeySource::Copies => ["FCALL", "lh_copies", NO_KEYS, &self.space_text, &cursor, &prefix],
+                KeySource::Memory => ["FCALL", "lh_copies", NO_KEYS, &self.space_text, &cursor, &prefix],
             };
             let (cursor, keys) = scan::page(&self.call(&words, timeout_ms).await?)?;
             if matches!(source, KeySource::AllSpaces) {

@@ -172,7 +172,7 @@ impl RedisEndpoint {
         decode(&reply, |fields| wire::decode_lock_records(fields, names.len()))
     }
 
-    /// Sets a stored key that expires. The library writes those that must outlast an eviction.
+    /// Sets a stored key that expires. The library writes those that it keeps in memory.
     pub(super) async fn write_key(
         &self,
         key: &str,
@@ -186,8 +186,8 @@ impl RedisEndpoint {
                 .call(&["FCALL", "lh_write", NO_KEYS, &self.space_text, key, text, &ttl_ms], timeout_ms)
                 .await
             {
-                // The server has restarted, and so has no copies either.
-                Err(CallError::NoLibrary) => {}
+                // The next library reads a job's key.
+                Err(CallError::NoLibrary) if key.starts_with(&self.space.started_prefix()) => {}
                 reply => return reply.map(drop),
             }
         }

@@ -10,9 +10,9 @@ use crate::endpoint::search::Page;
 /// The number of keys that a server checks in one step of a scan. A step takes less than a millisecond.
 pub(super) const SCAN_LEN: &str = "1000";
 
-/// Matches the keys with `:fence`, `:grace`, `:lock`, `:member`, `:run:` or `:started`, by their first four characters. A pattern has no
-/// alternatives, and a scan without one would transfer every key of the server.
-pub(super) const ANY_SPACE: &str = "*:[fglmrs][eortu][acmn][:bckr]*";
+/// Matches the keys with `:member`, `:run:` or `:started`, by their first four characters. A pattern has no alternatives, and a
+/// scan without one would transfer every key of the server.
+pub(super) const ANY_SPACE: &str = "*:[mrs][etu][amn][:br]*";
 
 /// Decodes a reply. It leaves out the keys that are not UTF-8, because leasehold writes no such key.
 pub(super) fn page(reply: &Value) -> Result<Page, CallError> {
@@ -31,7 +31,7 @@ impl SideConnection {
         page(&self.call("SCAN", &words).await.map_err(|error| call_error(&error))?)
     }
 
-    /// The spaces with this prefix that clients have used since the server started, each as `NAMESPACE@DATABASE`.
+    /// The spaces with this prefix in which the server has a set and that clients have used since it started, each as `NAMESPACE@DATABASE`.
     pub(super) async fn spaces_in_use(&self, prefix: &str) -> Result<Vec<String>, CallError> {
         let names =
             self.call("FCALL", &["lh_spaces", "0", prefix]).await.map_err(|error| call_error(&error))?;

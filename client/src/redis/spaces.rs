@@ -10,7 +10,7 @@ use super::failure::Failure;
 use super::reply::trouble;
 use super::side_connection::SideConnection;
 use crate::endpoint::search::{go_on_if, scan};
-use crate::endpoint::{Candidates, Spaces, eviction_policy};
+use crate::endpoint::{CallError, Candidates, Spaces};
 
 /// The most calls to `SCAN` in one database, each for about a thousand keys.
 const SCANS_MAX: u32 = 2_000;
@@ -28,12 +28,11 @@ pub(super) async fn find(dialer: &Dialer, scanned: Option<&Candidates>) -> Space
 async fn add_all(dialer: &Dialer, scanned: Option<&Candidates>, spaces: &mut Spaces) -> Result<(), Trouble> {
     // A connection of its own, because it selects other databases.
     let server = SideConnection::open(dialer).await?;
-    let info = server.call("INFO", &["keyspace", "memory"]).await.map_err(|error| trouble(&error))?;
+    let info = server.call("INFO", &["keyspace"]).await.map_err(|error| trouble(&error))?;
     let info = info.into_string().ok_or("unexpected reply to INFO")?;
-    let may_evict = eviction_policy(&info).is_some();
     let in_use = server.spaces_in_use("").await.unwrap_or_else(|error| {
-        // Elsewhere, the keys tell all.
-        if may_evict {
+        // Without a library, the keys tell all.
+        if error != CallError::NoLibrary {
             spaces.miss(error.trouble());
         }
         Vec::new()
@@ -70,7 +69,7 @@ async fn add_all(dialer: &Dialer, scanned: Option<&Candidates>, spaces: &mut Spa
             let is_in_use = in_use.contains(&(database, namespace.as_str()));
             let space = Space { namespace, database };
             match server.call("GET", &[&space.member_key()]).await {
-                Ok(value) if value.is_null() && is_in_use && may_evict => spaces.found.push((space, None)),
+                Ok(value) if value.is_null() && is_in_use => spaces.found.push((space, None)),
                 Ok(value) => {
                     let record = value.as_str().and_then(|text| SetRecord::of_member(&text));
                     spaces.found.extend(record.map(|record| (space, Some(record))));

@@ -57,7 +57,7 @@ pub(super) async fn check(
     Some(())
 }
 
-/// Warns once of a job's start that this endpoint could not copy, and keeps the text in `warning`.
+/// Warns once of a job's start for which this endpoint's memory had no room, and keeps the text in `warning`.
 pub(super) fn check_starts(
     server: &dyn Endpoint,
     operations: &[Operation],
@@ -71,7 +71,7 @@ pub(super) fn check_starts(
     };
     if let Some((Operation { name, .. }, _)) = operations.iter().zip(replies).find(is_uncopied) {
         let text = format!(
-            "{}: it has no room to copy the start of job {:?}, so an eviction may repeat or skip that job, and others; {MORE_ROOM_FOR_JOBS}",
+            "{}: its memory has no room for the start of job {:?}, so a loss of keys may repeat or skip that job, and others; {MORE_ROOM_FOR_JOBS}",
             server.label(),
             name.as_str()
         );

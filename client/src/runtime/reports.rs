@@ -277,7 +277,6 @@ impl From<&AttemptSummary> for AttemptReport {
             outcome: match summary.failure {
                 None => AttemptOutcome::Won,
                 Some(AttemptFailure::Held { .. }) => AttemptOutcome::Held,
-                Some(AttemptFailure::NotALock) => AttemptOutcome::NotALock,
                 Some(AttemptFailure::NoQuorum | AttemptFailure::TtlTooLong { .. }) => {
                     AttemptOutcome::NoQuorum
                 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold::internal::spare_runtime;
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
-use leasehold::{Client, ClientBuilder, EndpointState, LeaseHandle, LeaseName};
+use leasehold::{Client, ClientBuilder, EndpointState, LeaseHandle};
 use pyo3::prelude::*;
 use tokio::time::{sleep, timeout};
 
@@ -77,11 +77,9 @@ impl Memory {
         if holders.is_empty() {
             return Err(Error::new_err(format!("nobody holds lease {name:?}; call lose() inside its block")));
         }
-        let key_end = format!(":lock:{}", LeaseName::from_text(&name).map_err(wrong_setting)?.key());
-        let keys: Vec<String> = server.keys().into_iter().filter(|key| key.ends_with(&key_end)).collect();
         Ok(Pending::new(async move {
             // A holder would restore a lock that is merely missing.
-            let intruder = Intruder::take(server, keys);
+            let intruder = Intruder::take(server, name);
             for holder in holders {
                 if !holder.renew().await.is_err_and(|error| error.is_lost()) {
                     return Err(Error::new_err(
@@ -117,18 +115,18 @@ impl Memory {
     }
 }
 
-/// Another program that has overwritten locks, until this is dropped.
-struct Intruder(MemoryServer, Vec<String>);
+/// Another owner that has taken a lock over, until this is dropped.
+struct Intruder(MemoryServer, String);
 
 impl Intruder {
-    fn take(server: MemoryServer, keys: Vec<String>) -> Self {
-        keys.iter().for_each(|key| server.set(key, "another program", Some(NOTICE_MAX)));
-        Self(server, keys)
+    fn take(server: MemoryServer, name: String) -> Self {
+        server.take_over(&name, NOTICE_MAX);
+        Self(server, name)
     }
 }
 
 impl Drop for Intruder {
     fn drop(&mut self) {
-        self.1.iter().for_each(|key| drop(self.0.del(key)));
+        self.0.take_over(&self.1, Duration::ZERO);
     }
 }

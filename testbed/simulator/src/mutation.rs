@@ -129,10 +129,8 @@ pub enum SimMutation {
     RefusedReleaseForgotten,
     /// A client trusts a small set without waiting for the rest of its list.
     SmallSetTrusted,
-    /// A server that evicts keys has no copies of its votes.
-    VotesUncopied,
-    /// A server that has just begun to copy keeps voting after an eviction.
-    EarlierVotesIgnored,
+    /// A server's locks are keys, which it may evict.
+    LocksInKeys,
     /// A server that was a replica meanwhile takes its missing record for evicted, whatever its replication id says.
     HistoryIgnored,
     /// The sets of a replaced list get the permits of the new one.
@@ -182,7 +180,7 @@ impl SimMutation {
             | Self::RosterUnannounced
             | Self::VoteTakenBack => Bias::NetworkSplits,
             Self::SmallSetTrusted => Bias::SetUpApart,
-            Self::VotesUncopied | Self::EarlierVotesIgnored => Bias::CachesFill,
+            Self::LocksInKeys => Bias::CachesFill,
             Self::HistoryIgnored => Bias::CacheFailsBack,
             Self::PermitOfOtherList | Self::PermitIgnored | Self::PermitFromReply => Bias::NamesSpread,
             Self::NotWithdrawn | Self::PromotedDeclared => Bias::Declared,

@@ -73,9 +73,7 @@ fn a_small_set_that_is_trusted_at_once_gives_two_holders() {
 
 #[test]
 fn each_rule_of_a_cache_prevents_two_holders() {
-    for mutation in
-        [SimMutation::VotesUncopied, SimMutation::EarlierVotesIgnored, SimMutation::HistoryIgnored]
-    {
+    for mutation in [SimMutation::LocksInKeys, SimMutation::HistoryIgnored] {
         assert_two_holders_only_with(mutation);
     }
 }

@@ -16,23 +16,12 @@ const NONCE: u8 = u8::MAX;
 pub struct Data {
     /// The witness in the record. 0 if there is no record.
     witness: u8,
-    /// Ticks until the lock expires that the endpoint voted for.
-    pub lock: u8,
+    /// Ticks until the lock key expires that library 16 has written.
+    lock: u8,
     /// Whether the record contains a set. The endpoint may then have voted.
     has_set: bool,
     /// Whether the data says that the endpoint was declared new. Only a mutation writes this.
     declared_new: bool,
-}
-
-/// What the library of a server that may evict keeps in its memory.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Copies {
-    /// Ticks until the copy of the lock expires.
-    lock: u8,
-    /// Ticks until the votes from before the first copy have ended.
-    uncopied: u8,
-    /// Whether the replication id is the one with which the record was last compared.
-    has_same_history: bool,
 }
 
 /// The endpoint, and the votes it has forgotten.
@@ -46,16 +35,18 @@ pub struct ContinuityState {
     quarantine: u8,
     /// Whether the server's count of evicted keys differs from the one in the library's memory.
     has_evicted: bool,
-    /// Whether the server's policy lets it evict keys.
-    may_evict: bool,
-    /// `None` until the library has seen that policy.
-    copies: Option<Copies>,
-    /// Whether the library remembers that it has voted.
-    remembers_votes: bool,
+    /// Ticks until the lock in the library's memory expires.
+    pub lock: u8,
+    /// Whether the server has library 16, on a server without a policy of eviction. It keeps its locks in keys.
+    is_old: bool,
+    /// Ticks for which the library still honours those keys.
+    old_keys: u8,
+    /// Whether the replication id is the one with which the record was last compared.
+    has_same_history: bool,
     /// Whether the server was promoted since the library last looked.
     is_promoted: bool,
     /// The content of the endpoint's database.
-    pub data: Data,
+    data: Data,
     /// The server's second database.
     other: Data,
     /// An older copy: on disk, or on a replica.
@@ -83,17 +74,16 @@ pub enum ContinuityStep {
     Flush,
     SwapDatabases,
     RestoreRecord,
-    /// The server evicts the lock, and keeps the record.
+    /// The server evicts a lock key, and keeps the record.
     Evict,
-    AllowEvictions,
-    /// `CONFIG RESETSTAT` hides an eviction.
-    ResetStatistics,
     /// As `FailBack`, but the other server's record is evicted, and only the replication id tells of the promotion.
     FailBackUnseen,
     /// The server is a replica that gets nothing, while another server votes in its place. Then it is promoted.
     FailBack,
     LoadLibrary,
     Upgrade,
+    /// Library 16 replaces this one, in the transaction of an upgrade.
+    Downgrade,
     ArriveLate,
     DeclareNew,
 }
@@ -106,11 +96,11 @@ const FAULTS: [ContinuityStep; 14] = [
     ContinuityStep::SwapDatabases,
     ContinuityStep::RestoreRecord,
     ContinuityStep::Evict,
-    ContinuityStep::ResetStatistics,
     ContinuityStep::FailBackUnseen,
     ContinuityStep::FailBack,
     ContinuityStep::LoadLibrary,
     ContinuityStep::Upgrade,
+    ContinuityStep::Downgrade,
     ContinuityStep::ArriveLate,
     ContinuityStep::DeclareNew,
 ];
@@ -144,9 +134,10 @@ impl Continuity {
     /// Handles a difference between memory and data: the endpoint may have forgotten votes.
     fn settle(&self, state: &mut ContinuityState) {
         let is_new = state.data.declared_new && !state.data.has_set && !state.has_set;
-        if let Some(copies) = state.copies.filter(|copies| copies.has_same_history && state.data.witness == 0)
-        {
-            state.quarantine = state.quarantine.max(copies.uncopied);
+        if !state.is_old && state.has_same_history && state.data.witness == 0 {
+            if !self.breaks(ModelMutation::OldKeysFlushed) {
+                state.quarantine = state.quarantine.max(state.old_keys);
+            }
         } else if !is_new && !self.breaks(ModelMutation::NoQuarantine) {
             state.quarantine = self.ttl;
         }
@@ -164,17 +155,10 @@ impl Continuity {
     /// Reads what the server reports about itself, as every call does first.
     fn look(&self, state: &mut ContinuityState) {
         if std::mem::take(&mut state.is_promoted) && !self.breaks(ModelMutation::PromotionUnnoticed) {
-            let remembers_votes = state.remembers_votes;
             Self::load(state);
-            state.remembers_votes = remembers_votes;
         }
-        if !state.may_evict {
-            return;
-        }
-        let uncopied = if state.memory != 0 && state.remembers_votes { self.ttl } else { 0 };
-        let copies = state.copies.get_or_insert_with(|| Copies { uncopied, ..Copies::default() });
         if std::mem::take(&mut state.has_evicted) && !self.breaks(ModelMutation::EvictionsUncounted) {
-            state.quarantine = state.quarantine.max(copies.uncopied);
+            state.quarantine = state.quarantine.max(if state.is_old { self.ttl } else { state.old_keys });
         }
     }
 
@@ -184,22 +168,14 @@ impl Continuity {
         if !self.continuous(state) {
             self.settle(state);
         }
-        let votes = state.quarantine == 0
-            && state.data.lock == 0
-            && state.copies.is_none_or(|copies| copies.lock == 0);
-        if let Some(copies) = &mut state.copies {
-            copies.has_same_history = true;
-            if votes && !self.breaks(ModelMutation::VotesUncopied) {
-                copies.lock = self.ttl;
-            }
-        }
-        if votes {
-            state.remembers_votes = true;
-            state.data.lock = self.ttl;
+        state.has_same_history = true;
+        let has_key = state.data.lock > 0 && (state.is_old || state.old_keys > 0);
+        if state.quarantine == 0 && state.lock == 0 && !has_key {
+            *(if state.is_old { &mut state.data.lock } else { &mut state.lock }) = self.ttl;
             state.has_set = true;
             state.data.has_set = true;
             state.has_voted = true;
-            state.voted_twice |= state.forgotten > 0;
+            state.voted_twice |= state.forgotten > 0 || !state.is_old && state.data.lock > 0;
         }
     }
 
@@ -217,8 +193,9 @@ impl Continuity {
         state.has_set = false;
         state.quarantine = 0;
         state.has_evicted = false;
-        state.copies = None;
-        state.remembers_votes = false;
+        state.forgotten = state.forgotten.max(std::mem::take(&mut state.lock));
+        state.old_keys = 0;
+        state.has_same_history = false;
         state.is_promoted = false;
     }
 
@@ -234,9 +211,24 @@ impl Continuity {
             if self.breaks(ModelMutation::QuarantineNotHandedOver) {
                 state.quarantine = 0;
             }
+            if state.is_old && !self.breaks(ModelMutation::OldKeysIgnored) {
+                state.old_keys = self.ttl;
+            }
         } else {
             Self::load(state);
         }
+        state.is_old = false;
+    }
+
+    /// Library 16 rejects the format of the hand-over, and so starts without memory.
+    fn downgrade(&self, state: &mut ContinuityState) {
+        let earlier = *state;
+        Self::load(state);
+        if self.breaks(ModelMutation::DowngradeAccepted) {
+            (state.memory, state.has_set, state.quarantine) =
+                (earlier.memory, earlier.has_set, earlier.quarantine);
+        }
+        state.is_old = true;
     }
 
     /// A person declares that the endpoint has never voted. This may be a mistake, which the record then
@@ -284,7 +276,7 @@ impl Continuity {
             ContinuityStep::RestoreRecord if state.copy?.witness != state.memory => {
                 state.data.witness = state.copy?.witness;
             }
-            ContinuityStep::Evict if state.may_evict && state.data.lock > 0 => {
+            ContinuityStep::Evict if state.data.lock > 0 => {
                 Self::replace(state, Data { lock: 0, ..state.data });
                 state.has_evicted = true;
             }
@@ -292,16 +284,13 @@ impl Continuity {
                 state.forgotten = self.ttl;
                 state.is_promoted = true;
             }
-            // While a vote has no copy, this is a documented cause of two holders.
-            ContinuityStep::ResetStatistics if state.has_evicted && state.copies?.uncopied == 0 => {
-                state.has_evicted = false;
-            }
             ContinuityStep::FailBackUnseen if state.has_voted && state.other.witness != state.memory => {
-                state.copies.as_mut()?.has_same_history &= self.breaks(ModelMutation::HistoryIgnored);
+                state.has_same_history &= self.breaks(ModelMutation::HistoryIgnored);
                 state.data = Data::default();
                 state.forgotten = self.ttl;
             }
             ContinuityStep::Upgrade => self.upgrade(state),
+            ContinuityStep::Downgrade if !state.is_old => self.downgrade(state),
             // A duplicated request. Without the key of the hand-over, it does nothing.
             ContinuityStep::ArriveLate if state.memory == 0 && state.data.witness == NONCE => {
                 state.memory = NONCE;
@@ -317,9 +306,7 @@ impl Continuity {
         for data in [&mut state.data, &mut state.other].into_iter().chain(&mut state.copy) {
             data.lock = data.lock.saturating_sub(1);
         }
-        if let Some(Copies { lock, uncopied, .. }) = &mut state.copies {
-            (*lock, *uncopied) = (lock.saturating_sub(1), uncopied.saturating_sub(1));
-        }
+        (state.lock, state.old_keys) = (state.lock.saturating_sub(1), state.old_keys.saturating_sub(1));
         state.quarantine = state.quarantine.saturating_sub(1);
         state.forgotten = state.forgotten.saturating_sub(1);
     }
@@ -330,7 +317,7 @@ impl Continuity {
         self.vote(&mut calm);
         (0..self.ttl).for_each(|_| Self::tick(&mut calm));
         self.vote(&mut calm);
-        calm.data.lock == self.ttl
+        calm.lock.max(calm.data.lock) == self.ttl
     }
 }
 
@@ -339,16 +326,11 @@ impl Model for Continuity {
     type Action = ContinuityStep;
 
     fn init_states(&self) -> Vec<ContinuityState> {
-        vec![ContinuityState::default()]
+        vec![ContinuityState::default(), ContinuityState { is_old: true, ..ContinuityState::default() }]
     }
 
     fn actions(&self, state: &ContinuityState, steps: &mut Vec<ContinuityStep>) {
-        steps.extend([
-            ContinuityStep::Vote,
-            ContinuityStep::Tick,
-            ContinuityStep::Copy,
-            ContinuityStep::AllowEvictions,
-        ]);
+        steps.extend([ContinuityStep::Vote, ContinuityStep::Tick, ContinuityStep::Copy]);
         if state.faults < self.faults {
             steps.extend(FAULTS);
         }
@@ -360,7 +342,6 @@ impl Model for Continuity {
             ContinuityStep::Vote => self.vote(&mut next),
             ContinuityStep::Tick => Self::tick(&mut next),
             ContinuityStep::Copy => next.copy = Some(next.data),
-            ContinuityStep::AllowEvictions => next.may_evict = true,
             fault => self.fault(&mut next, fault)?,
         }
         Some(next)
@@ -373,7 +354,7 @@ impl Model for Continuity {
             Property::sometimes(
                 "an endpoint that forgot a vote votes again",
                 |model: &Self, state: &ContinuityState| {
-                    state.faults == model.faults && state.data.lock == model.ttl && state.drawn > 1
+                    state.faults == model.faults && state.lock == model.ttl && state.drawn > 1
                 },
             ),
         ]

@@ -135,10 +135,14 @@ pub enum ModelMutation {
     RoundOfTwoProcesses,
     /// clients trust older replies of other members
     OldRepliesOfOthers,
-    /// a vote that predates the copies is evicted unnoticed
+    /// a lock key of library 16 is evicted unnoticed
     EvictionsUncounted,
-    /// a cache keeps no copy of a vote
-    VotesUncopied,
+    /// an upgrade ignores the lock keys of library 16
+    OldKeysIgnored,
+    /// a flush just after that upgrade starts no quarantine
+    OldKeysFlushed,
+    /// library 16 accepts the hand-over of its successor
+    DowngradeAccepted,
     /// a missing record is forgiven whatever the replication id says
     HistoryIgnored,
     /// a promoted server keeps its memory

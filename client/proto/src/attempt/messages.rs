@@ -56,8 +56,6 @@ pub enum AttemptFailure {
         /// The shortest remaining time of a lock in the way, in milliseconds.
         left_ms: u64,
     },
-    /// The key holds something other than a lock on so many endpoints that no majority is left.
-    NotALock,
     /// The set does not grant a TTL this long.
     TtlTooLong {
         /// The longest TTL that the set grants, in milliseconds.

@@ -446,7 +446,7 @@ impl Attempt {
                 }
                 _ if !newest => {}
                 Reply::Waiting { .. } if self.heard.contains(endpoint) => votes.places += 1,
-                Reply::Waiting { .. } | Reply::Held { .. } | Reply::NotALock => votes.held += 1,
+                Reply::Waiting { .. } | Reply::Held { .. } => votes.held += 1,
                 _ => votes.unable += 1,
             }
         }
@@ -547,7 +547,6 @@ impl Attempt {
     #[must_use]
     pub fn classify(&self) -> AttemptFailure {
         let quorum = self.params.quorum;
-        let not_a_lock = self.count(|reply| matches!(reply, Reply::NotALock));
         let left_ms = self.replies.iter().flatten().filter_map(|reply| match reply {
             Reply::Held { left_ms } | Reply::Waiting { left_ms, .. } => Some(*left_ms),
             _ => None,
@@ -557,7 +556,6 @@ impl Attempt {
             _ => None,
         });
         match left_ms.min() {
-            _ if not_a_lock > quorum.spare() => AttemptFailure::NotALock,
             _ if self.count(|reply| matches!(reply, Reply::TtlTooLong { .. })) > quorum.spare() => {
                 AttemptFailure::TtlTooLong { max_ms: too_long.min().unwrap_or_default() }
             }

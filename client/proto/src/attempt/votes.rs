@@ -63,7 +63,7 @@ impl Votes {
 
 /// Whether a reply tells the state of the lock.
 pub(super) const fn is_report(reply: &Reply) -> bool {
-    matches!(reply, Reply::Granted { .. } | Reply::Held { .. } | Reply::Waiting { .. } | Reply::NotALock)
+    matches!(reply, Reply::Granted { .. } | Reply::Held { .. } | Reply::Waiting { .. })
 }
 
 impl VoteAnswer {

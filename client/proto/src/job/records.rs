@@ -97,14 +97,11 @@ impl Entry {
         Some(Mark { period, lifetime_ms, is_first, token: field("token=").map(FencingToken::new) })
     }
 
-    /// Whether a start lasts longer than any client can have meant, because it was written while the endpoint's clock was ahead.
+    /// The TTL that a client has meant, if the start lasts longer because it was written while the endpoint's clock was ahead.
     #[must_use]
-    pub fn is_prolonged(&self) -> bool {
-        self.left_ms
-            > self
-                .mark()
-                .map_or_else(|| u32::MAX.into(), |mark| mark.lifetime_ms)
-                .saturating_add(VOTE_MS_MAX.into())
+    pub fn exceeded_lifetime_ms(&self) -> Option<u64> {
+        let lifetime_ms = self.mark().map_or_else(|| u32::MAX.into(), |mark| mark.lifetime_ms);
+        (self.left_ms > lifetime_ms.saturating_add(VOTE_MS_MAX.into())).then_some(lifetime_ms)
     }
 
     /// Its age by its mark. `None` without a mark, or if the endpoint's clock was set back.

@@ -65,7 +65,7 @@ pub struct LeaseParams {
 pub enum LossReason {
     /// No majority confirmed a renewal before the deadline.
     Expired,
-    /// So many endpoints hold another lock, or a key that is not a lock, that no majority is left.
+    /// So many endpoints hold another lock that no majority is left.
     Taken,
     /// The lease reached its maximum hold time.
     HeldTooLong,
@@ -86,7 +86,7 @@ impl fmt::Display for LossReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Expired => "no majority confirmed a renewal before the deadline",
-            Self::Taken => "too many endpoints hold another lock, or a key that is not a lock",
+            Self::Taken => "too many endpoints hold another lock",
             Self::HeldTooLong => "it reached its maximum hold time",
             Self::ClockSuspect => {
                 "this machine's clock stopped or jumped, or the servers' clocks jumped together"

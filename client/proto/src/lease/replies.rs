@@ -128,7 +128,7 @@ impl HeldLease {
 /// Whether this reply to a release proves that the owner no longer has the lock.
 fn release_vote(reply: &Reply) -> Vote {
     match reply {
-        Reply::Released | Reply::Missing | Reply::Held { .. } | Reply::NotALock => Vote::Yes,
+        Reply::Released | Reply::Missing | Reply::Held { .. } => Vote::Yes,
         Reply::Unknown(_) => Vote::Unknown,
         _ => Vote::No,
     }

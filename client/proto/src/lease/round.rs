@@ -128,7 +128,7 @@ impl ActiveRound {
             return Progress::Open;
         }
         self.has_met_quarantine |= matches!(reply, Reply::Quarantined { .. });
-        if matches!(reply, Reply::Held { .. } | Reply::NotALock) {
+        if matches!(reply, Reply::Held { .. }) {
             self.against.insert(endpoint);
         }
         if self.against.len() > self.tally.quorum().spare() {

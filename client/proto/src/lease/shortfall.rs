@@ -4,7 +4,7 @@ use crate::quorum::{EndpointId, EndpointSet};
 use crate::time::Moment;
 use crate::wire::operation::Reply;
 
-/// The endpoints that answer a lease's renewals with another owner's lock, or with a key that is not a lock.
+/// The endpoints that answer a lease's renewals with another owner's lock.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Shortfall {
     /// The endpoints that refused the last renewal, and when the first of these renewals began.
@@ -18,7 +18,7 @@ impl Shortfall {
     /// Handles the reply to a renewal that began at `t0`. A single refusal is normal after an outage: it leaves a claim,
     /// and the next renewal finds the lock.
     pub(super) fn handle_reply(&mut self, endpoint: EndpointId, reply: &Reply, t0: Moment, ttl_ms: u32) {
-        if !matches!(reply, Reply::Held { .. } | Reply::NotALock) {
+        if !matches!(reply, Reply::Held { .. }) {
             self.refusing.remove(endpoint);
             self.lasting.remove(endpoint);
         } else if !self.refusing.contains(endpoint) {

@@ -215,8 +215,10 @@ pub struct JoinReply {
     pub is_inherited: bool,
     /// If it has no set: a few other spaces in which it has one, of those that were used since it started.
     pub other_sets: Vec<Space>,
-    /// When it may last have forgotten the start of a job. Library 15 does not tell.
+    /// When it may last have forgotten the start of a job.
     pub last_loss: Option<Loss>,
+    /// Whether it can list all of its locks. Those of library 16 are keys, also for a while after an upgrade.
+    pub lists_locks: bool,
     /// `false` if the client reached the server without the word of its Sentinels, which may have replaced it. The
     /// connection adds this to the reply. Such a server keeps a place that it has, and gets none.
     pub is_named: bool,
@@ -247,6 +249,7 @@ impl JoinReply {
             is_inherited: false,
             other_sets: Vec::new(),
             last_loss: None,
+            lists_locks: true,
             is_named: true,
             early_ns: 0,
         }

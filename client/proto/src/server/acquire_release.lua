@@ -1,4 +1,20 @@
+-- luacheck: globals acquire release
+-- luacheck: read globals space quarantine_ms note_on drop_note left_ms_of why_full is_owned token_of hold take
+-- luacheck: read globals GRANTED RELEASED HELD MISSING QUARANTINED TTL_TOO_LONG REFUSED
+-- luacheck: read globals client_of queue_of place_of hand_over tend_queue enqueue leave_queue
+--
 -- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
+
+-- Returns for how many ms a grace lock or an earlier waiter keeps the owner from the lock, or nil.
+local function blocked_ms(name, lock, owner, proposal, ticket)
+  local graced, grace_us = note_on(space.graces, lock)
+  if graced and graced ~= owner then return left_ms_of(grace_us) end
+  local queue = queue_of(name)
+  if not queue or note_on(space.locks, lock) then return nil end
+  local left_ms = hand_over(name, queue, client_of(owner), place_of(proposal, ticket))
+  tend_queue(name, queue)
+  return left_ms
+end
 
 -- With a ticket, the caller joins the wait queue if it does not get the lock.
 function acquire(name, owner, proposal, stripe, ttl, ticket)
@@ -6,35 +22,21 @@ function acquire(name, owner, proposal, stripe, ttl, ticket)
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
 
   local lock = space.lock .. name
-  local is_own_grace, left_ms = grace_of(name, owner)
-  local found -- the lock's value
-  local queue = is_own_grace ~= false and queue_of(name)
-  if queue then
-    -- A lock with a queue is nearly always held, so this read usually decides.
-    found = pcall_redis('GET', lock)
-    if not found then
-      left_ms = hand_over(name, queue, client_of(owner), place_of(proposal, ticket))
-      tend_queue(name, queue)
-    end
-  end
-
+  local left_ms = blocked_ms(name, lock, owner, proposal, ticket)
   if not left_ms then
-    if not found then
-      if is_copying and why_full() and call('EXISTS', lock) == 0 then return REFUSED, why_full() end
-      local token, refusal
-      token, found, refusal = take(lock, owner, proposal, stripe, ttl)
+    local held, end_us = note_on(space.locks, lock)
+    if not held then
+      if why_full() then return REFUSED, why_full() end
+      local token = take(lock, owner, proposal, stripe, ttl)
       if token then return GRANTED, token end
-      if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
-      if refusal then return REFUSED, refusal end
+      return REFUSED, 'it has run out of tokens for this name'
     end
-    local is_own, held, value = judge(lock, found, owner)
-    if is_own then
+    if is_owned(held, owner) then
       -- A waiter counts its lease from this request, so the lock must last a full TTL from now.
-      if ticket then prolong(lock, held, ttl) else copy_lock(lock, held) end
-      return GRANTED, token_of(lock, held)
+      if ticket then hold(lock, held, ttl, end_us) end
+      return GRANTED, token_of(held)
     end
-    if held ~= HELD then return held, value end
-    left_ms = value
+    left_ms = left_ms_of(end_us)
   end
 
   if not ticket then return HELD, left_ms end
@@ -43,19 +45,20 @@ end
 
 -- Deletes the owner's lock and grace lock, and grants the lock to the first waiter.
 function release(name, owner)
-  local is_own_grace = grace_of(name, owner)
-  if is_own_grace then delete(space.grace .. name) end
   local lock = space.lock .. name
-  local is_own, code, value = lock_of(lock, owner)
-  if is_own then delete(lock) end
+  local is_own_grace = note_on(space.graces, lock) == owner
+  if is_own_grace then drop_note(space.graces, lock) end
+  local held, end_us = note_on(space.locks, lock)
+  local is_own = held and is_owned(held, owner)
+  if is_own then drop_note(space.locks, lock) end
   local queue = queue_of(name)
   if queue then
     leave_queue(queue, owner)
     -- A release that freed nothing must not grant the lock to a waiter.
-    if is_own or is_own_grace and is_own == nil then hand_over(name, queue) end
+    if is_own or is_own_grace and not held then hand_over(name, queue) end
     tend_queue(name, queue)
   end
   if is_own or is_own_grace then return RELEASED, 0 end
-  if is_own == nil then return MISSING, 0 end
-  return code, value
+  if not held then return MISSING, 0 end
+  return HELD, left_ms_of(end_us)
 end

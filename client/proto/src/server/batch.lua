@@ -1,3 +1,8 @@
+-- luacheck: globals functions LENGTHS run_operation at begin begin_votes is_plain is_restricted space now_us quarantine_ms trouble
+-- luacheck: read globals spaces read_clock clock_by_record quarantine_left_ms replication inspected_us is_inspection_due inspect settle
+-- luacheck: read globals check_write may_lock_all reason_of adopt_keys REFUSED unless_revoked acquire release extend restore_or_claim advance_token
+-- luacheck: read globals INSPECTION_US counts_evictions grace validate keep_place last_start record_start
+--
 -- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be.
 --   a NAME OWNER PROPOSAL STRIPE TTL          acquire
 --   w NAME OWNER PROPOSAL STRIPE TTL          acquire or wait; the proposal is the ticket
@@ -9,8 +14,7 @@
 --   s NAME OWNER TTL                          grace
 --   v NAME OWNER                              validate
 --   x NAME OWNER                              release
---   l NAME OWNER PERIOD                       last start
---   m NAME OWNER PERIOD                       the same, from a client that writes marks with lh_write
+--   m NAME OWNER PERIOD                       last start
 --   t NAME OWNER PERIOD                       record start
 -- Returns {clock in us, code, value, code, value, ...}, or {-1, reason} if nothing ran: the caller must look at this server again with lh_join.
 
@@ -18,16 +22,20 @@ local operations = {
   a = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl) end,
   w = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl, proposal) end,
   q = acquire, k = keep_place, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
-  s = unless_revoked(grace), v = validate, x = release, l = last_start_before_set, m = last_start, t = record_start,
+  s = unless_revoked(grace), v = validate, x = release, m = last_start, t = record_start,
 }
 -- The number of arguments of each operation, including its letter.
-LENGTHS = {a = 6, w = 6, q = 7, k = 3, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, l = 4, m = 4, t = 4}
+LENGTHS = {a = 6, w = 6, q = 7, k = 3, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, m = 4, t = 4}
 -- Operations that may use more memory: refused while the server is out of memory.
 local GROWS = {a = true, w = true, q = true, h = true, s = true, t = true}
 
+is_plain = false      -- whether the current batch may take the fast path
+is_restricted = false -- whether its user may lack the right to write some locks
+
 function run_operation(letter, name, owner, third, fourth, fifth, sixth)
   if trouble and letter ~= 'x' then return REFUSED, trouble end
-  if is_copying then put_back_locks(name) end
+  if is_restricted then check_write(space.lock .. name) end
+  if now_us < space.keys_until_us then adopt_keys(name, owner) end
   return operations[letter](name, owner, third, fourth, fifth, sixth)
 end
 
@@ -48,25 +56,32 @@ local function run_on(arguments, reply, is_out_of_memory)
   end
 end
 
--- Prepares a batch on a space, for a caller that expects this voter. Returns the reason why nothing may run, or nil.
-function begin(name, voter)
+-- Prepares a call on a space. Returns the reason for a quarantine that has just begun, or nil.
+function begin(name)
   space = spaces[name]
   if space then now_us = clock_by_record() end
-  if not space or is_inspection_due() then
-    read_clock()
-    local reason = settle(name)
-    if reason then return reason end
-  elseif now_us >= space.touch_us then -- another space has had the inspection, and PTTL is no use of a key
-    touch_record(pcall_redis('GET', space.member))
-  end
+  local is_due = not space or is_inspection_due()
+  if not is_due and space.settled_us == inspected_us then return nil end
+  read_clock()
+  if is_due then inspect() end
+  return settle(name)
+end
+
+-- Prepares a batch, for a caller that expects this voter. Returns the reason why nothing may run, or nil.
+function begin_votes(name, voter)
+  local reason = begin(name)
+  if reason then return reason end
   if voter ~= space.voter then return 'it does not vote as this member of this set' end
-  quarantine_ms, space.voted_us = 0, now_us
+  is_restricted = not may_lock_all(space)
+  space.voted_us, quarantine_ms = now_us, quarantine_left_ms()
   trouble = replication and not space.failovers and replication
-  if now_us < space.quarantine_until_us then quarantine_ms = quarantine_left_ms() end
+  local is_calm = quarantine_ms == 0 and not trouble and now_us >= space.keys_until_us
+  is_plain = is_calm and not is_restricted
+  space.plain_until_us = is_calm and not counts_evictions and inspected_us + INSPECTION_US or 0
 end
 
 local function run(arguments, is_out_of_memory)
-  local refusal = begin(arguments[1], arguments[2])
+  local refusal = begin_votes(arguments[1], arguments[2])
   if refusal then return {-1, refusal} end
 
   local reply = arguments[3] and {now_us, 0, 0} or {now_us} -- allocated at once for a single operation

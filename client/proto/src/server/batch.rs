@@ -2,11 +2,10 @@
 //! returns, and reads and writes in the same order.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
 
-use super::copies::{Copies, queue_bytes_max};
+use super::budget::Usage;
 use super::inspection::{LibraryMemory, Server};
-use super::keyspace::{Keyspace, WrongType};
+use super::keyspace::Keyspace;
 use super::record::AdmissionRecord;
 use crate::wire::operation::{Action, Notification, Operation, Reply};
 use crate::{ClientId, LeaseName, OwnerId, Space};
@@ -17,30 +16,24 @@ pub(super) struct Batch<'a> {
     pub(super) notifications: &'a mut Notifications,
     pub(super) space: &'a Space,
     pub(super) admission: &'a mut AdmissionRecord,
-    pub(super) copies: Option<&'a mut Copies>,
-    /// What the wait queues of other spaces take.
-    pub(super) other_queue_bytes: usize,
-    /// What the wait queues of all spaces may take.
-    pub(super) queue_bytes_max: usize,
+    /// What the other spaces use of the memory.
+    others: Usage,
     /// The spaces in which this process has written a lock.
-    pub(super) voted: &'a mut BTreeSet<Space>,
+    voted: &'a mut BTreeSet<Space>,
     /// Whether keys were evicted since the last inspection.
     pub(super) has_evicted: bool,
     /// Why the server may not vote. Releases still run.
     pub(super) trouble: Option<&'static str>,
-    pub(super) server_time_us: u64,
-    pub(super) now_ms: u64,
+    /// The server's clock, in whole milliseconds.
+    pub(super) now_us: u64,
     pub(super) quarantine_ms: u64,
-    pub(super) ttl_ms_max: u32,
 }
 
-/// The keys of one operation.
+/// The lock and the caller of one operation.
 #[derive(Clone)]
 pub(super) struct Target {
     pub(super) name: LeaseName,
     pub(super) lock: String,
-    pub(super) grace: String,
-    pub(super) fence: String,
     pub(super) owner: OwnerId,
 }
 
@@ -51,19 +44,6 @@ pub(super) struct Notifications {
     pub(super) unsent: VecDeque<(ClientId, Notification)>,
 }
 
-/// The reason why an operation was refused. It has written nothing.
-pub(super) struct OperationError(pub(super) Arc<str>);
-
-pub(super) fn refuse<T>(reason: impl Into<Arc<str>>) -> Result<T, OperationError> {
-    Err(OperationError(reason.into()))
-}
-
-impl From<WrongType> for OperationError {
-    fn from(WrongType: WrongType) -> Self {
-        Self("WRONGTYPE Operation against a key holding the wrong kind of value".into())
-    }
-}
-
 impl<'a> Batch<'a> {
     pub(super) fn new(
         keys: &'a mut Keyspace,
@@ -71,53 +51,60 @@ impl<'a> Batch<'a> {
         space: &'a Space,
         library: &'a mut LibraryMemory,
         server: Server,
-        server_time_us: u64,
+        now_us: u64,
     ) -> Self {
-        let (trouble, queue_bytes) = (library.trouble(space), library.queue_bytes());
+        let trouble = library.trouble(space);
+        let others = library.spaces.iter().filter(|(other, _)| *other != space);
+        let unused = Usage { max_bytes: library.seen.max_bytes, ..Usage::default() };
+        let others = others.fold(unused, |usage, (_, admission)| admission.added_to(usage));
         let admission = library.spaces.get_mut(space).expect("a settled space has an admission");
-        let quarantine_ms = admission.quarantine_left_ms(server_time_us);
-        let ttl_ms_max = admission.ttl_ms();
-        let now_ms = server_time_us / 1_000;
         Self {
             keys,
             notifications,
             space,
-            other_queue_bytes: queue_bytes - admission.queues.bytes(),
-            queue_bytes_max: queue_bytes_max(library.seen.limit, library.copies.is_some()),
+            others,
+            quarantine_ms: admission.quarantine_left_ms(now_us),
             admission,
-            copies: library.copies.as_mut(),
             voted: &mut library.voted,
             has_evicted: server.evicted_keys != library.seen.evicted_keys,
             trouble,
-            server_time_us,
-            now_ms,
-            quarantine_ms,
-            ttl_ms_max,
+            now_us,
         }
     }
 
-    pub(super) fn run(&mut self, operation: &Operation) -> Result<Reply, OperationError> {
-        let Operation { name, owner, action } = operation;
-        let target = Target {
-            name: name.clone(),
-            lock: self.space.lock_key(name),
-            grace: self.space.grace_key(name),
-            fence: self.space.fence_key(name.stripe()),
-            owner: *owner,
-        };
-        if let Some(copies) = &self.copies {
-            if self.server_time_us < self.admission.grace_until_us {
-                copies.put_back(self.keys, &target.grace, self.now_ms);
-            }
-            copies.put_back(self.keys, &target.lock, self.now_ms);
+    /// What all spaces use of the memory, except a queue that is taken out.
+    pub(super) fn usage(&self) -> Usage {
+        self.admission.added_to(self.others)
+    }
+
+    /// When a note ends that is written now.
+    pub(super) fn end_us(&self, ttl_ms: impl Into<u64>) -> u64 {
+        self.now_us + ttl_ms.into() * 1_000
+    }
+
+    pub(super) const fn left_ms(&self, end_us: u64) -> u64 {
+        (end_us - self.now_us) / 1_000
+    }
+
+    /// Notes that the space's set has voted.
+    pub(super) fn note_vote(&mut self) {
+        if !self.voted.contains(self.space) {
+            self.voted.insert(self.space.clone());
+        }
+    }
+
+    pub(super) fn run(&mut self, Operation { name, owner, action }: &Operation) -> Reply {
+        let target = Target { name: name.clone(), lock: self.space.lock_key(name), owner: *owner };
+        if let Some(trouble) = self.trouble.filter(|_| *action != Action::Release) {
+            return Reply::Refused(trouble.into());
         }
         if matches!(action, Action::Extend { .. } | Action::Restore { .. } | Action::Grace { .. })
-            && let Some(reason) = self.revocation_of(*owner)
+            && let Some((reason, _)) = self.admission.votes.revocations.get(&owner.to_string(), self.now_us)
         {
-            return Ok(Reply::Revoked(reason.into()));
+            return Reply::Revoked(reason.clone());
         }
-        let ttl_ms_max = self.ttl_ms_max;
-        match *action {
+        let ttl_ms_max = self.admission.ttl_ms();
+        let outcome = match *action {
             Action::Acquire { ttl_ms, .. }
             | Action::AcquireOrWait { ttl_ms, .. }
             | Action::Extend { ttl_ms, .. }
@@ -125,27 +112,24 @@ impl<'a> Batch<'a> {
             | Action::Grace { ttl_ms }
                 if ttl_ms > ttl_ms_max =>
             {
-                Ok(Reply::TtlTooLong { max_ms: ttl_ms_max.into() })
+                Err(Reply::TtlTooLong { max_ms: ttl_ms_max.into() })
             }
-            Action::Acquire { ttl_ms, proposal } => self.acquire(&target, ttl_ms, proposal, None),
+            Action::Acquire { ttl_ms, proposal } => Ok(self.acquire(&target, ttl_ms, proposal, None)),
             Action::AcquireOrWait { ttl_ms, proposal, ticket } => {
-                self.acquire(&target, ttl_ms, proposal, Some(ticket))
+                Ok(self.acquire(&target, ttl_ms, proposal, Some(ticket)))
             }
             Action::KeepPlace => Ok(self.keep_place(&target)),
             Action::Extend { ttl_ms, fence } => self.extend(&target, ttl_ms, fence),
             Action::Restore { ttl_ms, fence } => {
-                let reply = self.restore(&target, ttl_ms, fence)?;
-                if matches!(reply, Reply::Held { .. }) {
-                    self.claim(&target, ttl_ms, fence);
-                }
-                Ok(reply)
+                self.restore(&target, ttl_ms, fence).inspect_err(|_| self.claim(&target, ttl_ms, fence))
             }
             Action::AdvanceToken { fence } => self.advance_token(&target, fence),
             Action::Grace { ttl_ms } => self.grace(&target, ttl_ms),
             Action::Validate => self.validate(&target),
             Action::LastStart { period_ms } => Ok(self.last_start(&target, period_ms)),
-            Action::RecordStart { period_ms } => Ok(self.record_start(&target, period_ms)),
-            Action::Release => self.release(&target),
-        }
+            Action::RecordStart { period_ms } => self.record_start(&target, period_ms),
+            Action::Release => Ok(self.release(&target)),
+        };
+        outcome.unwrap_or_else(|refusal| refusal)
     }
 }

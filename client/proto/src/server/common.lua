@@ -25,8 +25,14 @@ local function text_of(number, likely)
   return number == tonumber(likely) and likely or format('%.0f', number)
 end
 
--- Returns the string stored under a key, or nil if there is none.
+-- Returns the string stored under a key, or nil if there is none. A key that could not be read is not taken for missing.
 local function read_text(key)
   local value = pcall_redis('GET', key)
-  return type(value) == 'string' and value or nil
+  if type(value) ~= 'table' then return value or nil end
+  if sub(value.err, 1, 9) ~= 'WRONGTYPE' then error(value) end
+end
+
+-- Whether a command failed for lack of a permission. Redis 7.0 words this differently from later versions.
+local function is_forbidden(failure)
+  return find(failure.err, 'user executing the script', 1, true) or find(failure.err, 'ACL failure', 1, true)
 end

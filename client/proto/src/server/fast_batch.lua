@@ -1,3 +1,7 @@
+-- luacheck: globals functions at
+-- luacheck: read globals byte sub now_us space reason_of GRANTED RELEASED REFUSED LENGTHS run_operation begin_for
+-- luacheck: read globals acquire_fast extend_fast release_fast acquire_by_keys extend_by_keys release_by_keys
+--
 -- lh_batch CALLER LETTERS TTL ARGUMENT...: runs operations in order, like lh_run. Every argument costs time, so LETTERS has one letter
 -- for each operation, and most share the TTL. Besides the letters of batch.lua, there are these, in the terms of fast_path.lua:
 --   A LOCK HOLDER FENCE              acquire
@@ -13,44 +17,12 @@ for letter, length in pairs(LENGTHS) do WIDTHS[byte(letter)] = length - 1 end
 
 local index        -- the number of the next operation
 local reply        -- nil until an operation needs more than the clock; it has gaps for the others
-local deleted, revocations = {}, {} -- all calls use the same tables, because growing one is slow
 
 local function answer(number, code, value)
   reply = reply or {now_us}
   reply[2 * number], reply[2 * number + 1] = code, value
 end
 
--- Of several releases of one lock, only the first has found it.
-local function answer_repeated(count)
-  local is_released = {}
-  for number = 1, count do
-    if is_released[deleted[number]] then answer(index + number - 1, MISSING, 0) end
-    is_released[deleted[number]] = true
-  end
-end
-
--- Runs the next releases with one DEL, as far as they qualify. Returns whether any did.
-local function release_adjacent(arguments, letters)
-  if now_us < space.plain_from_us then return false end
-  local _, last = find(letters, '^X+', index)
-  local count, may_have_more = 0, is_copying or space.queued_len > 0
-  for from = at, at + 2 * (last - index), 2 do
-    local lock = arguments[from]
-    local held = pcall_redis('GET', lock)
-    if not held or #held <= 32 or find(held, arguments[from + 1], 1, true) ~= 1 or may_have_more and has_queue_or_copy(lock, held) then break end
-    count = count + 1
-    deleted[count] = lock
-  end
-  if count == 0 then return false end
-  if call('DEL', unpack(deleted, 1, count)) < count then answer_repeated(count) end
-  if is_copying or is_cluster then
-    for number = 1, count do drop_notes(deleted[number]) end
-  end
-  at, index = at + 2 * count, index + count
-  return true
-end
-
--- Runs the next operation on the general path. That may start a queue, a grace lock or a quarantine, so each fast one checks anew.
 local function run_general(arguments, letter)
   if letter == RELEASE then return release_by_keys(arguments[at], arguments[at + 1]) end
   if letter == WITH_TERMS then return acquire_by_keys(unpack(arguments, at, at + 4)) end
@@ -59,51 +31,27 @@ local function run_general(arguments, letter)
   return acquire_by_keys(arguments[at], arguments[at + 1], arguments[at + 2], arguments[3], letter == ACQUIRE and '0')
 end
 
--- Whether any owner of the next `count` renewals may be revoked. One EXISTS asks for all.
-local function may_be_revoked(arguments, count)
-  local prefix = space.revoked
-  for number = 1, count do
-    local key = prefix .. sub(arguments[at + 3 * number - 2], 1, 32)
-    if is_copying and note_on(copies, key) then return true end
-    revocations[number] = key
-  end
-  return pcall_redis('EXISTS', unpack(revocations, 1, count)) ~= 0
-end
-
--- Runs the next renewals.
-local function extend_adjacent(arguments, letters)
-  local _, last = find(letters, '^Y+', index)
-  local ttl = arguments[3]
-  local is_plain = now_us >= space.plain_from_us and not trouble and ttl - space.ttl_ms <= 0 and not may_be_revoked(arguments, last - index + 1)
-  while index <= last do
-    local lock, holder = arguments[at], arguments[at + 1]
-    if is_plain and pcall_redis('GET', lock) == holder and not (is_copying and has_queue_or_copy(lock, holder)) then
-      prolong(lock, holder, ttl)
-    else
-      answer(index, run_general(arguments, EXTEND))
-      is_plain = is_plain and now_us >= space.plain_from_us
-    end
-    at, index = at + 3, index + 1
-  end
-end
-
 -- Runs operations up to the last one, or until one raises an error.
 local function run_fast_on(arguments, letters)
-  local count = #letters
-  while index <= count do
-    local letter, from = byte(letters, index), at
+  local len, ttl = #letters, arguments[3]
+  while index <= len do
+    local letter, from, count = byte(letters, index), at, 0
     if letter == EXTEND then
-      extend_adjacent(arguments, letters)
-    elseif letter ~= RELEASE or not release_adjacent(arguments, letters) then
-      local token = letter < RELEASE
-        and acquire_fast(arguments[from], arguments[from + 1], arguments[from + 2], arguments[letter == WITH_TERMS and from + 3 or 3])
-      if not token then
-        answer(index, run_general(arguments, letter))
-      elseif token ~= true then
-        answer(index, GRANTED, token)
-      end
-      at, index = from + WIDTHS[letter], index + 1
+      count = extend_fast(arguments, from, ttl, letters, index)
+    elseif letter == RELEASE then
+      count = release_fast(space, arguments, from, letters, index)
+    elseif letter == WITH_TERMS then
+      count = acquire_fast(arguments, from, arguments[from + 3])
+    elseif letter < RELEASE then
+      count = acquire_fast(arguments, from, ttl, letters, index)
     end
+    if count == 0 then
+      local code, value = run_general(arguments, letter)
+      local is_as_asked = letter <= EXTEND and (code == RELEASED or code == GRANTED and value == sub(arguments[from + 1], 34) + 0)
+      if not is_as_asked then answer(index, code, value) end
+      count = 1
+    end
+    at, index = from + count * WIDTHS[letter], index + count
   end
 end
 

@@ -12,22 +12,21 @@
 --   lh_run_oom the same while the server is out of memory
 --   lh_acquire, lh_release   run one operation, in less server time (single.lua)
 --   lh_batch   runs a batch, in less server time if it acquires, extends or releases locks (fast_batch.lua)
---   lh_write   writes a revocation or a scheduled job's mark, so that it outlasts an eviction (write.lua)
+--   lh_write   writes a revocation or a scheduled job's mark (write.lua)
 --   lh_carry   reads the records of scheduled jobs, and adds those of other members, for operators (carry.lua)
 --   lh_show, lh_copies, lh_spaces   show who holds which lock, and which spaces are in use, for operators (show.lua)
 --   lh_depart, lh_arrive   hand the memory over to another version of this library (upgrade.lua)
 --
+-- Locks, grace locks, revocations and the counters of tokens are only in this library's memory. `leasehold status` shows them.
+--
 -- The first argument of each function names the space: namespace and database, lh@0 by default. Keys of the space lh@0, in database 0:
---   lh:lock:NAME      OWNER:TOKEN. Expires with the lease
---   lh:fence:STRIPE   the largest token drawn for any name in the stripe. Never expires
---   lh:grace:NAME     the owner. Keeps a lease alive while its renewals fail. Expires
---   lh:started:NAME   the owner that last started the scheduled job, and then that job's period. Expires when the job may start again
 --   lh:member         this server's admission record, see record.lua. Expires after 100,000 years
---   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock, or reaches the front of a queue
---   lh:revoked:OWNER  why an operator revoked this owner's lease, which can no longer be renewed. Expires
+--   lh:fence:max      the largest token, to within a second: see tokens.lua. Never expires
+--   lh:started:NAME   the owner that last started the scheduled job, and then that job's period. Expires when the job may start again
 --   lh:client:CLIENT  a client's host, process id and application, for operators. Expires
+--   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock, or reaches the front of a queue
 -- In a cluster, each member is a space of its own, whose namespace ends with a hash tag: lh:{42}@0.
 --
 -- Clients of this version and the next share a server, so a new version may only add:
 --   functions, operations, arguments and codes keep their meaning; new fields go at the end of replies and of the record.
-local LIBRARY_VERSION = 16
+local LIBRARY_VERSION = 17

@@ -1,7 +1,13 @@
+-- luacheck: globals inspected_us replication trouble is_promoted has_replicated history is_cluster CLUSTER counts_evictions
+-- luacheck: globals counts_only_writes INSPECTION_US has_evicted is_inspection_due count_eavesdroppers reason_of check_write inspect
+-- luacheck: globals may_lock_all promotion_id
+-- luacheck: read globals call pcall_redis find match sub max now_us space spaces is_forbidden TTL_MS_MAX forget_spaces handle_loss EVICTED
+-- luacheck: read globals sweep_share sweep_notes sweep_queues fold_counters set_budget
+--
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
 -- change at any time, so INFO is read again once it is 0.1 s old.
 --
--- While it may evict a vote that has no copy, it also reads its count of evicted keys in every call. Nothing is evicted during a call.
+-- While it may evict a lock of library 16, it also reads its count of evicted keys in every call. Nothing is evicted during a call.
 
 inspected_us = -1
 replication = false -- why this server may vote only in a set that is made for failovers, and what to change
@@ -9,7 +15,7 @@ trouble = false     -- the same, if it applies to the space of the current batch
 local promotion = nil     -- changes whenever this server is promoted from replica to primary
 is_promoted = false -- whether its data came from a replica, or may have
 has_replicated = false -- whether this process has been a replica; one that has loaded a snapshot may only look promoted
-history = nil       -- with copies: changes with each promotion too, and unlike `promotion` never changes back
+history = nil       -- changes with each promotion too, and unlike `promotion` never changes back
 is_cluster = false
 CLUSTER = 'cluster mode is on: name the whole cluster with the single URL redis-cluster://HOST:PORT'
 local REPLICA = 'it has a replica, which would vote a second time if it were promoted: detach it (REPLICAOF NO ONE on the replica), '
@@ -49,21 +55,16 @@ function count_eavesdroppers(of)
   return type(heard) == 'number' and heard or 0
 end
 
--- Adjusts deadlines after the clock was set back, so that no wait gets longer. Lock keys do last longer.
+-- Adjusts deadlines after the clock was set back, so that no wait gets longer.
 local function set_back(of, step_us)
   of.quarantine_until_us = max(0, of.quarantine_until_us - step_us)
-  of.voted_us, of.copied_from_us, of.touch_us = of.voted_us - step_us, of.copied_from_us - step_us, of.touch_us - step_us
+  of.voted_us, of.keys_until_us = of.voted_us - step_us, max(0, of.keys_until_us - step_us)
   of.inherited_until_us = max(0, of.inherited_until_us - step_us)
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
     end
   end
-end
-
--- Whether a command failed for lack of a permission. Redis 7.0 words this differently from later versions.
-function is_forbidden(failure)
-  return find(failure.err, 'user executing the script', 1, true) or find(failure.err, 'ACL failure', 1, true)
 end
 
 -- Returns an error's message. Redis 7.0 does not say which command a user may not run, so this adds all that the user lacks.
@@ -76,6 +77,22 @@ function reason_of(failure, space_name)
     if not redis.acl_check_cmd(unpack(command)) then reason = reason .. ' +' .. command[1] end
   end
   return (string.gsub(reason, 'this command or subcommand %+', '+'))
+end
+
+-- A vote writes no key, so these two check what a write would. Redis itself refuses a function without the flag no-writes on a replica,
+-- with too few replicas, and with a full disk.
+local may_run = redis.acl_check_cmd
+
+function check_write(key)
+  if may_run('SET', key, '') then return end
+  error({err = 'NOPERM this user may not SET key ' .. key .. ': give it the rules of deploy/leasehold.acl'})
+end
+
+-- Returns whether this user may write any lock of the space, which is so if it may write the one without a name.
+function may_lock_all(of)
+  -- A primary that is cut off from its cluster may still allow reads. This write changes nothing, and fails there.
+  if is_cluster then call('PEXPIRE', of.member, '1', 'GT') end
+  return may_run('SET', of.lock, '')
 end
 
 -- Reads INFO. Some managed services do not offer it to functions, or leave out what a vote depends on.
@@ -95,24 +112,26 @@ local function read_info()
   error({err = 'NOTREADY ' .. problem .. ', so it cannot see whether it may vote: use another server, see "Managed services" in docs/hosted.md'})
 end
 
--- Begins to copy votes if the server may evict keys, or has evicted some.
 local function inspect_evictions(info, limit)
+  local evicted, policy = info_field(info, 'evicted_keys'), info_field(info, 'maxmemory_policy')
+  local may_evict = limit > 0 and policy ~= 'noeviction'
   -- CONFIG RESETSTAT sets the count to zero, which may hide an eviction.
-  local evicted = info_field(info, 'evicted_keys')
-  local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or is_copying)
-  local policy = info_field(info, 'maxmemory_policy')
-  local may_evict = limit ~= '0' and policy ~= 'noeviction'
-  counts_only_writes = may_evict and sub(policy, -4) == '-lrm'
-  evicted_keys, counts_evictions = evicted, false
-  if not (is_copying or has_lost or may_evict) then return end
+  local has_lost = evicted ~= evicted_keys and inspected_us >= 0 and (evicted ~= '0' or may_evict)
+  evicted_keys, counts_evictions, counts_only_writes = evicted, false, may_evict and sub(policy, -4) == '-lrm'
   for _, of in pairs(spaces) do
-    if not is_copying then begin_copies(of) end
     if has_lost then handle_loss(of, EVICTED) end
-    counts_evictions = counts_evictions or now_us < of.copied_from_us
+    counts_evictions = counts_evictions or may_evict and now_us < of.keys_until_us
   end
-  is_copying, history = true, info_field(info, 'master_replid')
-  sweep_notes(copies, now_us - inspected_us)
-  sweep_notes(job_copies, now_us - inspected_us)
+end
+
+-- Frees a part of what has expired. A lock from before a step back of the clock ends after the longest TTL.
+local function sweep(of, share)
+  local latest_us = now_us + TTL_MS_MAX * 1000
+  sweep_notes(of.locks, share, latest_us)
+  sweep_notes(of.graces, share, latest_us)
+  sweep_notes(of.revocations, share, math.huge)
+  sweep_notes(of.jobs, share, math.huge)
+  fold_counters(of.tokens)
 end
 
 function inspect()
@@ -129,16 +148,17 @@ function inspect()
   if previous_id ~= promotion and is_promoted then forget_spaces() end
   promotion, promotion_id = previous_id, is_promoted and sub(previous_id, 1, 16) or '0'
   has_replicated = (info_field(info, 'total_net_repl_input_bytes') or '0') ~= '0'
+  history = info_field(info, 'master_replid')
+  local share = sweep_share(now_us - inspected_us)
   for _, of in pairs(spaces) do
     if now_us < inspected_us then set_back(of, inspected_us - now_us) end
-    of.eavesdroppers = nil
-    update_plain(of)
-    fold_counters(of)
-    sweep_notes(of.expected, now_us - inspected_us)
+    of.eavesdroppers, of.plain_until_us = nil, 0
+    if next(of.spans) then of.spans = {} end
+    sweep(of, share)
   end
   sweep_queues()
-  local limit = info_field(info, 'maxmemory')
+  local limit = tonumber(info_field(info, 'maxmemory') or 0) or 0
   inspect_evictions(info, limit)
-  set_budget(tonumber(limit or 0) or 0)
+  set_budget(limit)
   replication, inspected_us = find_replication(info), now_us
 end

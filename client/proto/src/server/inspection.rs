@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::copies::{Copies, EVICTED, MemoryLimit};
 use super::record::AdmissionRecord;
 use crate::Space;
 use crate::membership::join::MemberId;
@@ -32,10 +31,8 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Server {
     pub(super) role: Role,
-    /// Whether the server evicts keys when its memory is full.
-    pub(super) may_evict: bool,
-    /// `None` if the limit is too large to matter.
-    pub(super) limit: Option<MemoryLimit>,
+    /// Its `maxmemory`, if it has one.
+    pub(super) max_bytes: Option<usize>,
     /// The number of keys evicted since the server started.
     pub(super) evicted_keys: u64,
     /// How often the server was promoted from replica to master.
@@ -53,10 +50,6 @@ pub(super) struct LibraryMemory {
     pub(super) trouble: Option<&'static str>,
     /// The server as of the last inspection.
     pub(super) seen: Server,
-    /// `None` until the server may evict keys, or has evicted some.
-    pub(super) copies: Option<Copies>,
-    /// Whether every call reads the count of evicted keys, because a vote may have no copy.
-    pub(super) counts_evictions: bool,
     /// The spaces in which this process has written a lock.
     pub(super) voted: BTreeSet<Space>,
     /// When the wait queues were last swept.
@@ -73,8 +66,6 @@ impl LibraryMemory {
             inspected_us: None,
             trouble: None,
             seen: Server::default(),
-            copies: None,
-            counts_evictions: false,
             voted: BTreeSet::new(),
             swept_us: 0,
             incarnation,
@@ -104,7 +95,6 @@ impl LibraryMemory {
     pub(super) fn inspect(&mut self, server: Server, now_us: u64) {
         if server.promotions != self.seen.promotions {
             self.spaces.clear();
-            self.drop_copies();
         }
         if let Some(at_us) = self.inspected_us
             && now_us < at_us
@@ -112,18 +102,21 @@ impl LibraryMemory {
             self.spaces.values_mut().for_each(|admission| admission.set_back(at_us - now_us));
         }
         self.sweep_queues(now_us);
-        self.inspect_evictions(server, now_us);
+        let has_lost = server.evicted_keys != self.seen.evicted_keys;
         self.seen = server;
         self.trouble = (server.role == Role::MasterWithReplicas).then_some(REPLICA);
         for admission in self.spaces.values_mut() {
-            admission.update_plain();
-            admission.counters.fold(now_us);
+            if has_lost {
+                admission.handle_loss();
+            }
+            admission.votes.sweep(now_us);
+            admission.votes.tokens.fold(now_us);
         }
         self.inspected_us = Some(now_us);
     }
 
     /// What the wait queues of all spaces take.
-    pub(super) fn queue_bytes(&self) -> usize {
+    fn queue_bytes(&self) -> usize {
         self.spaces.values().map(|admission| admission.queues.bytes()).sum()
     }
 
@@ -134,35 +127,9 @@ impl LibraryMemory {
         }
     }
 
-    /// Begins to copy votes if the server may evict keys, or has evicted some.
-    fn inspect_evictions(&mut self, server: Server, now_us: u64) {
-        let has_lost = server.evicted_keys != self.seen.evicted_keys && self.inspected_us.is_some();
-        if self.copies.is_some() || has_lost || server.may_evict {
-            self.counts_evictions = false;
-            for (space, admission) in &mut self.spaces {
-                if self.copies.is_none() && self.voted.contains(space) {
-                    admission.begin_copies(now_us);
-                }
-                if has_lost {
-                    admission.handle_loss(now_us, EVICTED);
-                }
-                self.counts_evictions |= now_us < admission.uncopied.votes_until_us;
-            }
-            let copies = self.copies.get_or_insert_default();
-            copies.limit = server.limit;
-            copies.remove_expired(now_us / 1_000);
-        }
-    }
-
     /// Names the last promotion of this process. Zero if there was none.
     pub(super) const fn promotion_id(&self, server: Server) -> u64 {
         if server.promotions == 0 { 0 } else { self.incarnation.wrapping_add(server.promotions << 24) }
-    }
-
-    pub(super) fn drop_copies(&mut self) {
-        if let Some(copies) = &mut self.copies {
-            *copies = Copies::default();
-        }
     }
 
     /// An id that is unique among the servers of a set, including their earlier processes.

@@ -23,9 +23,9 @@
 -- nothing. A request that does not apply to this server changes nothing. Every request is safe to repeat.
 -- Returns {clock in us, library version, voter, id, set, ttl, members, from, ms of quarantine left, its reason, trouble, process, peers,
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
--- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room for a copy lasts,
+-- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room in memory lasts,
 -- 1 if a client has known a set here, 1 if it has inherited its record (settle.lua), a few other spaces with a set if this one has none,
--- why it may last have forgotten a job's start, ms since a request found its data changed}.
+-- why it may last have forgotten a job's start, ms since a request found its data changed, 1 if lh_copies lists every lock}.
 -- Flags are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
 
@@ -129,7 +129,6 @@ local requests = {
       hold_votes(space, min(wait_ms, QUARANTINE_MS_MAX), 'it lost its data')
     end
     space.is_unknown = false
-    update_plain(space)
     write_record()
   end,
 
@@ -203,20 +202,21 @@ local requests = {
 
 local function describe(exact_us)
   local left_ms = quarantine_left_ms()
-  -- Commands of 0.1.10 force a declaration unless the server says that it has voted.
   local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
-    other_sets(), space.lost_job_us > space.quarantine_until_us and EVICTED or space.quarantine_reason, max(now_us - space.noticed_us, 0) / 1000}
+    other_sets(), space.lost_job_us > space.quarantine_until_us and EVICTED or space.quarantine_reason, max(now_us - space.noticed_us, 0) / 1000,
+    now_us >= space.keys_until_us and 1 or 0}
 end
 
 local function join(arguments)
   local exact_us = read_clock()
+  inspect()
   settle(arguments[1])
-  check_some_keys()
   local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
+  if request ~= requests.look then check_write(space.member) end
   request(unpack(arguments, 3))
   return describe(exact_us)
 end
@@ -224,8 +224,8 @@ end
 -- lh_look SPACE PROTOCOL: returns the same as `lh_join SPACE look`, or 0 if this server has no set, or would have to write its record.
 function functions.lh_look(arguments)
   local exact_us = read_clock()
+  inspect()
   if not is_settled(arguments[1]) or space.set == '-' then return 0 end
-  check_some_keys()
   return describe(exact_us)
 end
 
@@ -234,8 +234,8 @@ end
 local function ready(arguments, is_new)
   local name = arguments[1] or 'lh@0'
   read_clock()
+  inspect()
   settle(name)
-  check_some_keys()
   if is_new then requests.new() end
   if is_new and space.is_promoted and not space.voter then
     return redis.error_reply('NOTREADY ' .. PROMOTED .. '; it is not new, and votes up to 32 s after a client has given it a set')

@@ -1,6 +1,5 @@
 //! Requests about membership: `join.lua` in Rust.
 
-use super::copies::EVICTED;
 use super::inspection::LibraryMemory;
 use super::keyspace::Keyspace;
 use super::library::LIBRARY_VERSION;
@@ -12,6 +11,8 @@ use crate::membership::join::{
 use crate::membership::roster::AcceptedRoster;
 use crate::validity::TTL_MS_MAX;
 use crate::wire::library_texts;
+
+const EVICTED: &str = "keys were evicted, because its memory is full";
 
 impl AdmissionRecord {
     /// Starts the longest quarantine if a server gives up a record whose TTL may not limit its earlier votes.
@@ -111,7 +112,6 @@ impl LibraryMemory {
                     admission.hold_votes(now_us, wait_ms.min(QUARANTINE_MS_MAX), reason);
                 }
                 admission.is_unknown = false;
-                admission.update_plain();
                 admission.start(keys, space, now_us);
             }
             JoinRequest::Start { set: started, quarantine_ms }
@@ -215,12 +215,12 @@ impl LibraryMemory {
             has_voted: has_voted || admission.is_promoted || admission.is_recalled,
             is_declared: admission.is_declared,
             is_promoted: admission.is_promoted,
-            uncopied_start_ms: admission.uncopied.job_until_ms.saturating_sub(now_us / 1_000),
+            uncopied_start_ms: admission.uncopied_until_us.saturating_sub(now_us) / 1_000,
             is_recalled: admission.is_recalled,
             is_inherited: admission.voted_us < admission.inherited_until_us,
             other_sets: if admission.set.is_none() { other_sets } else { Vec::new() },
             last_loss: Some(Loss {
-                reason: if admission.uncopied.lost_job_us > admission.quarantine_until_us {
+                reason: if admission.lost_job_us > admission.quarantine_until_us {
                     EVICTED
                 } else {
                     admission.quarantine_reason
@@ -228,6 +228,7 @@ impl LibraryMemory {
                 .into(),
                 noticed_ms: now_us.saturating_sub(admission.noticed_us) / 1_000,
             }),
+            lists_locks: true,
             is_named: true,
             early_ns: 0,
         }

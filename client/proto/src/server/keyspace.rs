@@ -15,8 +15,6 @@ pub enum Value {
 /// The remaining TTL of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Left {
-    /// The key does not exist.
-    Nothing,
     /// The key does not expire.
     Forever,
     /// The remaining milliseconds. At 0, the key still exists.
@@ -37,9 +35,6 @@ struct Entry {
     /// `None` if the key does not expire.
     expires_ms: Option<u64>,
 }
-
-/// The key holds another type than a string.
-pub(super) struct WrongType;
 
 /// Expired entries are not removed below this number of entries.
 const SWEEP_LEN_MIN: usize = 64;
@@ -70,23 +65,12 @@ impl Keyspace {
         self.entry(key, now_ms).map(|entry| (&entry.value, entry.left(now_ms)))
     }
 
-    /// `GET`.
-    pub(super) fn text(&self, key: &str, now_ms: u64) -> Result<Option<&str>, WrongType> {
-        match self.entry(key, now_ms).map(|entry| &entry.value) {
-            None => Ok(None),
-            Some(Value::Text(text)) => Ok(Some(text)),
-            Some(Value::OtherType) => Err(WrongType),
+    /// The string in a key.
+    pub(super) fn text(&self, key: &str, now_ms: u64) -> Option<&str> {
+        match &self.entry(key, now_ms)?.value {
+            Value::Text(text) => Some(text),
+            Value::OtherType => None,
         }
-    }
-
-    /// `PTTL`.
-    pub(super) fn left(&self, key: &str, now_ms: u64) -> Left {
-        self.entry(key, now_ms).map_or(Left::Nothing, |entry| entry.left(now_ms))
-    }
-
-    /// `EXISTS`.
-    pub(super) fn exists(&self, key: &str, now_ms: u64) -> bool {
-        self.entry(key, now_ms).is_some()
     }
 
     /// `SET`, with `PX` if a TTL is given. Replaces any value.
@@ -94,29 +78,6 @@ impl Keyspace {
         self.sweep(now_ms);
         let expires_ms = ttl_ms.map(|ttl_ms| now_ms.saturating_add(ttl_ms));
         self.entries.insert(key.to_owned(), Entry { value, expires_ms });
-    }
-
-    /// `SET NX PX`. Returns whether the key was set.
-    pub(super) fn set_if_free(&mut self, key: &str, text: String, ttl_ms: u64, now_ms: u64) -> bool {
-        let free = !self.exists(key, now_ms);
-        if free {
-            self.set(key, Value::Text(text), Some(ttl_ms), now_ms);
-        }
-        free
-    }
-
-    /// `SET KEEPTTL` for an existing key.
-    pub(super) fn replace(&mut self, key: &str, text: String) {
-        if let Some(entry) = self.entries.get_mut(key) {
-            entry.value = Value::Text(text);
-        }
-    }
-
-    /// `PEXPIRE GT`: never shortens the TTL. A key without expiry keeps none.
-    pub(super) fn prolong(&mut self, key: &str, ttl_ms: u64, now_ms: u64) {
-        if let Some(expires_ms) = self.entries.get_mut(key).and_then(|entry| entry.expires_ms.as_mut()) {
-            *expires_ms = now_ms.saturating_add(ttl_ms).max(*expires_ms);
-        }
     }
 
     /// `DEL`. Returns the deleted value.

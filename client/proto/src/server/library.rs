@@ -3,7 +3,7 @@
 //! A client with a newer library replaces the server's in one transaction, in which the old library passes its memory
 //! on. No client downgrades the library, so a new version must keep all operations that the last release calls.
 //!
-//! A client that may not load libraries uses the one on the server, if that has version 15 or later. The memory of an
+//! A client that may not load libraries uses the one on the server, if that has version 16 or later. The memory of an
 //! older library is incomplete, so its successor takes none of it, and begins with a quarantine. A client tells its
 //! own library's version when it joins, so that a later library can refuse older clients.
 
@@ -29,36 +29,37 @@ pub const LIBRARY: &str = concat!(
     include_str!("common.lua"),
     block!("peers.lua": read_peers, peers_text, introduce),
     block!("notes.lua":
-        SHARDS, new_notes, note_name, note_on, add_note, drop_note, sweep_notes, weigh_notes),
+        vote_tally, job_tally, new_notes, shard_of, note_on, left_ms_of, count_notes, set_note, drop_note, sweep_share,
+        sweep_notes, page_of),
+    block!("budget.lua": queue_bytes, set_budget, why_full, has_room_for_batch, has_room_for_queues,
+        has_room_for_jobs),
     block!("record.lua":
-        QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, FAILOVERS, is_for_failovers, spaces, callers,
-        has_voted, promotion_id, new_space, read_record, random_id, clock_by_record, write_record, update_plain,
-        hold_votes, outlasting_ms, start_quarantine, quarantine_left_ms),
-    block!("copies.lua":
-        EVICTED, is_copying, copies, job_copies, budget_bytes, queue_bytes, set_budget, why_full,
-        has_room_for_queues, copy_of, put_back_locks, begin_copies, handle_loss, forget_spaces),
+        QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, EVICTED, FAILOVERS, is_for_failovers, spaces, callers,
+        has_voted, promotion_id, new_space, forget_spaces, read_record, random_id, clock_by_record, write_record,
+        hold_votes, outlasting_ms, start_quarantine, handle_loss, quarantine_left_ms),
     block!("waiters.lua":
         client_of, close_queue, queue_of, open_queue, count_waiters, rank_of, add_waiter, remove_waiter,
         sweep_queues),
-    block!("counters.lua": PROPOSAL_SLACK_US, counter_of, fold_counters),
+    block!("tokens.lua":
+        PROPOSAL_SLACK_US, MARK_STEP_US, TOKEN_END, drawn_from, write_mark, raise_counter, compare_mark,
+        fold_counters),
     block!("inspection.lua":
         inspected_us, replication, trouble, is_promoted, has_replicated, history, is_cluster, CLUSTER, counts_evictions,
-        counts_only_writes, INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, is_forbidden,
-        reason_of, inspect),
-    block!("migration.lua": check_key, check_some_keys, check_slot),
-    block!("settle.lua": touch_record, is_settled, settle),
+        counts_only_writes, INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, reason_of, check_write,
+        may_lock_all, inspect),
+    block!("jobs.lua": write_job, read_job),
+    block!("old_keys.lua": old_key, adopt_keys, adopt_expected, adopt_counters),
+    block!("settle.lua": is_settled, settle),
     block!("locks.lua":
-        GRANTED, RELEASED, HELD, MISSING, NOT_A_LOCK, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED,
-        WAITING, judge, lock_of, token_of, grace_of, copy_lock, prolong, drop_notes, delete, take_as, take,
-        yes, unless_revoked, extend, restore, advance_token, grace, validate),
+        GRANTED, RELEASED, HELD, MISSING, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING, is_owned,
+        token_of, hold, take, yes, unless_revoked, extend, restore, advance_token, grace, validate),
     block!("queue.lua":
         restore_or_claim, place_of, tend_queue, enqueue, keep_place, hand_over, leave_queue),
     block!("acquire_release.lua": acquire, release),
-    block!("schedule.lua":
-        has_room_for_jobs, copy_job, job_left_ms, lost_jobs_us, last_start, last_start_before_set, record_start),
-    block!("batch.lua": LENGTHS, run_operation, at, begin),
+    block!("schedule.lua": lost_jobs_us, last_start, record_start),
+    block!("batch.lua": LENGTHS, run_operation, at, is_plain, is_restricted, begin, begin_votes),
     block!("fast_path.lua":
-        space_of, begin_for, has_queue_or_copy, acquire_fast, acquire_by_keys, extend_by_keys,
+        space_of, begin_for, acquire_fast, extend_fast, release_fast, acquire_by_keys, extend_by_keys,
         release_by_keys),
     block!("single.lua"),
     block!("fast_batch.lua"),
@@ -76,10 +77,10 @@ pub const LIBRARY: &str = concat!(
 ///
 /// Clients of one version and the next share a set, so a new version only adds (`head.lua`). A client tells this number
 /// when it joins, so that a later library can refuse clients that are too old.
-pub const LIBRARY_VERSION: u32 = 16;
+pub const LIBRARY_VERSION: u32 = 17;
 
 /// The oldest version with which a client votes, if it may not replace it. `upgrade.lua` has the same number.
-pub const LIBRARY_VERSION_MIN: u32 = 15;
+pub const LIBRARY_VERSION_MIN: u32 = 16;
 
 /// A function library, as a client loads it. Tests of upgrades have others than the current one.
 #[derive(Clone, Copy, Debug)]

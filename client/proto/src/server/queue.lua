@@ -1,6 +1,6 @@
 -- luacheck: globals restore_or_claim place_of enqueue keep_place hand_over leave_queue tend_queue space
 -- luacheck: read globals call pcall_redis min max floor text_of now_us quarantine_ms trouble is_cluster count_eavesdroppers
--- luacheck: read globals GRANTED HELD MISSING WAITING take restore has_room_for_queues
+-- luacheck: read globals GRANTED HELD MISSING WAITING take restore has_room_for_queues note_on left_ms_of
 -- luacheck: read globals client_of queue_of open_queue rank_of add_waiter remove_waiter close_queue
 --
 -- The wait queue of a lock. Whoever frees the lock grants it to the first waiter, in the same step. The queue is a hint, never a vote.
@@ -15,7 +15,7 @@
 
 local QUEUE_LEN_MAX = 1024
 local FRONT_LEN = 2 -- a reminded waiter has the time of two hand-overs to ask again
-local FAR = 1048576 -- added to the number of waiters ahead. Clients up to 0.1.8 then ask as seldom as they ever do
+local FAR = 1048576 -- added to the number of waiters ahead.
 local TICKET_SLACK_US = 500000 -- how far a ticket may be from this server's clock, not counting the time waited
 local TICKET_AGE_US_MAX = 3600000000
 
@@ -119,10 +119,10 @@ function keep_place(name, owner)
   if not queue then return MISSING, 0 end
   tend_queue(name, queue)
   local waiter = queue.of[client_of(owner)]
-  local left_ms = waiter and waiter.is_far and waiter.owner == owner and call('PTTL', space.lock .. name)
-  if not left_ms or left_ms < 0 then return MISSING, 0 end
+  local held, end_us = note_on(space.locks, space.lock .. name)
+  if not (held and waiter and waiter.is_far and waiter.owner == owner) then return MISSING, 0 end
   waiter.until_us = now_us + 8 * pace_us(waiter)
-  return waiting(FAR + rank_of(queue, waiter.place, owner) - 1, left_ms)
+  return waiting(FAR + rank_of(queue, waiter.place, owner) - 1, left_ms_of(end_us))
 end
 
 -- Grants the free lock to a waiter if its client is listening. Returns whether it did.
@@ -144,7 +144,7 @@ end
 -- because any number of paused waiters could otherwise take turns at keeping it.
 function hand_over(name, queue, asker, place)
   if quarantine_ms > 0 or trouble then return nil end -- a grant would be a vote
-  if now_us < space.grace_until_us and call('EXISTS', space.grace .. name) == 1 then return nil end
+  if note_on(space.graces, space.lock .. name) then return nil end
   if not asker and grant_claim(name, queue) then return nil end
   local own, rank = asker and queue.of[asker], 1
   while queue[rank] do

@@ -2,7 +2,7 @@
 //! which waiter is granted it.
 
 use super::batch::{Batch, Target};
-use super::keyspace::{Left, Value};
+use super::budget::Usage;
 use super::waiters::{Claim, Queue, Waiter};
 use crate::attempt::waiting::{FRONT_LEN, QUEUE_LEN_MAX, TICKET_AGE_US_MAX, TICKET_SLACK_US};
 use crate::validity::provisional_ttl_ms;
@@ -18,7 +18,7 @@ impl Batch<'_> {
     /// A client's position in the queue, from how long it has waited. If the client's clock is wrong, the
     /// position is corrected.
     pub(super) fn place_of(&self, proposal: u64, ticket: u64) -> u64 {
-        let time_us = i128::from(self.server_time_us);
+        let time_us = i128::from(self.now_us);
         let slack = i128::from(TICKET_SLACK_US);
         let proposed = i128::from(proposal);
         let clamped = proposed.clamp(time_us - slack, time_us + slack);
@@ -27,20 +27,14 @@ impl Batch<'_> {
         u64::try_from(place.clamp(earliest, time_us + slack)).unwrap_or_default()
     }
 
-    /// What the queues of all spaces take, except one that is taken out.
-    pub(super) const fn queue_bytes(&self) -> usize {
-        self.other_queue_bytes + self.admission.queues.bytes()
-    }
-
     /// Whether queues may grow, beside one that is taken out and takes `own_bytes`.
     fn has_room_for_queues(&self, own_bytes: usize) -> bool {
-        let bytes = self.queue_bytes() + own_bytes;
-        bytes < self.queue_bytes_max
-            && self.copies.as_deref().is_none_or(|copies| !copies.is_budget_spent(bytes))
+        let usage = self.usage();
+        Usage { queue_bytes: usage.queue_bytes + own_bytes, ..usage }.has_room_for_queues()
     }
 
     pub(super) fn take_queue(&mut self, target: &Target) -> Option<Queue> {
-        self.admission.queues.take(&target.name, self.server_time_us)
+        self.admission.queues.take(&target.name, self.now_us)
     }
 
     /// Reminds the far waiters that have reached the front, removes those whose client is gone, and puts the queue back.
@@ -54,8 +48,8 @@ impl Batch<'_> {
             }
             if std::mem::take(&mut waiter.is_far) {
                 self.notifications.unsent.push_back((client, Notification::Reminder(target.name.clone())));
-                waiter.until_us = waiter.fresh_until_us.max(self.server_time_us + pace_us(waiter.given_ms));
-                queue.reminded_us = self.server_time_us;
+                waiter.until_us = waiter.fresh_until_us.max(self.now_us + pace_us(waiter.given_ms));
+                queue.reminded_us = self.now_us;
             }
             index += 1;
         }
@@ -71,7 +65,7 @@ impl Batch<'_> {
         place: u64,
         left_ms: u64,
     ) -> Reply {
-        let (owner, now_us, left_ms) = (target.owner, self.server_time_us, left_ms.min(u32::MAX.into()));
+        let (owner, now_us, left_ms) = (target.owner, self.now_us, left_ms.min(u32::MAX.into()));
         let queue = self.take_queue(target).or_else(|| self.has_room_for_queues(0).then(Queue::default));
         let Some(mut queue) = queue else {
             return Reply::Waiting { left_ms, ahead: 0, is_far: false };
@@ -106,9 +100,10 @@ impl Batch<'_> {
         let Some(mut queue) = self.take_queue(target) else { return Reply::Missing };
         let waiter =
             (0..).zip(&mut queue.waiters).find(|(_, waiter)| waiter.owner == target.owner && waiter.is_far);
-        let reply = match (waiter, self.keys.left(&target.lock, self.now_ms)) {
-            (Some((ahead, waiter)), Left::Ms(left_ms)) => {
-                waiter.until_us = self.server_time_us + 8 * pace_us(waiter.given_ms);
+        let reply = match (waiter, self.admission.votes.locks.get(&target.lock, self.now_us)) {
+            (Some((ahead, waiter)), Some((_, end_us))) => {
+                let left_ms = self.left_ms(end_us);
+                waiter.until_us = self.now_us + 8 * pace_us(waiter.given_ms);
                 Reply::Waiting { left_ms: left_ms.min(u32::MAX.into()), ahead, is_far: true }
             }
             _ => Reply::Missing,
@@ -121,7 +116,7 @@ impl Batch<'_> {
     pub(super) fn claim(&mut self, target: &Target, ttl_ms: u32, fence: FencingToken) {
         let mut queue = self.take_queue(target).unwrap_or_default();
         if queue.claim.is_none_or(|other| other.fence <= fence) {
-            let until_us = self.server_time_us + u64::from(ttl_ms) * 1_000;
+            let until_us = self.now_us + u64::from(ttl_ms) * 1_000;
             queue.claim = Some(Claim { owner: target.owner, fence, until_us });
         }
         self.admission.queues.put_back(&target.name, queue);
@@ -130,7 +125,7 @@ impl Batch<'_> {
     /// Grants the free lock to the holder that has claimed it. Returns whether it got the lock.
     fn grant_claim(&mut self, target: &Target, queue: &mut Queue) -> bool {
         let Some(Claim { owner, fence, until_us }) = queue.claim.take() else { return false };
-        let left_ms = u32::try_from((until_us - self.server_time_us) / 1_000).unwrap_or(u32::MAX);
+        let left_ms = u32::try_from((until_us - self.now_us) / 1_000).unwrap_or(u32::MAX);
         let left_ms = left_ms.min(self.admission.ttl_ms());
         let restored = self.restore(&Target { owner, ..target.clone() }, left_ms, fence);
         matches!(restored, Ok(Reply::Granted { .. }))
@@ -145,8 +140,7 @@ impl Batch<'_> {
         queue: &mut Queue,
         asker: Option<(ClientId, u64)>,
     ) -> Option<u64> {
-        let any_grace = self.server_time_us < self.admission.grace_until_us;
-        let has_grace = any_grace && self.keys.exists(&target.grace, self.now_ms);
+        let has_grace = self.admission.votes.graces.get(&target.lock, self.now_us).is_some();
         if self.quarantine_ms > 0 || self.trouble.is_some() || has_grace {
             return None;
         }
@@ -162,13 +156,13 @@ impl Batch<'_> {
             if asker.is_some_and(|(_, place)| place <= waiter.place) {
                 return None;
             }
-            if self.server_time_us >= waiter.fresh_until_us {
+            if self.now_us >= waiter.fresh_until_us {
                 if asker.is_none() {
-                    let reminded_us = if waiter.is_far { self.server_time_us } else { queue.reminded_us };
+                    let reminded_us = if waiter.is_far { self.now_us } else { queue.reminded_us };
                     queue.kept_until_us = reminded_us + u64::from(waiter.given_ms / 8) * 1_000;
                 }
-                if self.server_time_us < queue.kept_until_us {
-                    return Some((queue.kept_until_us - self.server_time_us) / 1_000);
+                if self.now_us < queue.kept_until_us {
+                    return Some((queue.kept_until_us - self.now_us) / 1_000);
                 }
                 index += 1;
             } else if let Some(given_ms) = self.grant_to(target, queue.waiters.remove(index)) {
@@ -183,11 +177,7 @@ impl Batch<'_> {
         if !self.notifications.listeners.contains(&owner.client()) {
             return None;
         }
-        let fence = self.next_token(&target.fence, proposal).ok()?;
-        self.write_stripe(&target.fence, fence);
-        let lock = Value::Text(format!("{owner}:{fence}"));
-        self.keys.set(&target.lock, lock, Some(given_ms.into()), self.now_ms);
-        self.note_lock(&target.lock, given_ms.into());
+        let fence = self.take(&Target { owner, ..target.clone() }, proposal, given_ms)?;
         let name = target.name.clone();
         let member = self.admission.voter().unwrap_or_default().into();
         let hand_over = HandOver { name, owner, proposal, fence, member };

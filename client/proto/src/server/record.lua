@@ -1,9 +1,14 @@
+-- luacheck: globals QUARANTINE_MS_MIN QUARANTINE_MS_MAX PROMOTED EVICTED FAILOVERS is_for_failovers promotion_id spaces callers has_voted
+-- luacheck: globals new_space forget_spaces read_record random_id clock_by_record write_record hold_votes outlasting_ms start_quarantine
+-- luacheck: globals handle_loss quarantine_left_ms space vote_tally job_tally
+-- luacheck: read globals call match find sub format min max floor now_us TTL_MS_MAX read_peers peers_text new_notes
+--
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
 --   promotion=P
 -- W is a random text, replaced whenever memory and data disagree. Memory is lost on a restart, and when another server's data replaces
--- this one's. So while both records are equal, this server has the data that it voted with. Otherwise it goes into quarantine: it does not
--- vote until every lease that it voted for has ended. State that is only in memory may be lost, because losing it starts a quarantine.
+-- this one's. So while both records are equal, this process has all of its member's votes. Otherwise it goes into quarantine: it does not
+-- vote until every lease that it voted for has ended. So locks may be only in memory: losing them starts a quarantine.
 -- US is the end of a running quarantine, which may outlast that new one. For `view` and `peers`, see peers.lua.
 -- P names the last promotion of the process that wrote the record, or is 0: see settle.lua.
 -- In a set that is made for failovers (roster.lua), the members begin with `failovers;`. Clients that do not know its rules cannot read that.
@@ -12,6 +17,8 @@ QUARANTINE_MS_MIN = 5000 -- so that tokens still grow after a server forgot its 
 QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
 
 PROMOTED = 'it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases'
+
+EVICTED = 'keys were evicted, because its memory is full'
 
 FAILOVERS = 'failovers;'
 
@@ -23,17 +30,25 @@ promotion_id = '0' -- that of this process, as of the last inspection
 
 spaces = {}
 callers = {} -- the same spaces, by the CALLER argument of fast_path.lua
-has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space, and every key
+has_voted = {} -- by the name of a space, whether this process has written a lock there. It outlasts the space
 
-function new_space(name)
+-- Returns a space without a record. It keeps the votes of `earlier`, if there is one.
+function new_space(name, earlier)
   local namespace, database = match(name, '^(.+)@(%d+)$')
   if not namespace then error({err = 'ERR the first argument must be a space, for example lh@0'}) end
+  earlier = earlier or {
+    locks = new_notes(vote_tally), graces = new_notes(vote_tally), revocations = new_notes(vote_tally), jobs = new_notes(job_tally),
+    tokens = {counters = {}, floor = 0, folded_us = 0, mark = 0},
+  }
   return {
     name = name, database = database,
     lock = namespace .. ':lock:', fence = namespace .. ':fence:', grace = namespace .. ':grace:',
     revoked = namespace .. ':revoked:', client = namespace .. ':client:', wake = namespace .. ':wake:',
     member = namespace .. ':member', handover = namespace .. ':handover',
-    last_start = namespace .. ':started:',
+    last_start = namespace .. ':started:', mark = namespace .. ':fence:max',
+    locks = earlier.locks, graces = earlier.graces, -- see locks.lua
+    revocations = earlier.revocations,              -- the reasons, by owner
+    jobs = earlier.jobs, tokens = earlier.tokens,   -- see jobs.lua and tokens.lua
     record = nil,             -- the record that the data must hold; nil until this process has written it
     expires_ms = 0,           -- when that record expires
     id = nil, set = '-', started = '0', ttl_ms = 0, members = '-', from = '-',
@@ -46,30 +61,29 @@ function new_space(name)
     is_recalled = false,      -- whether a client has known a set here, and it has not started in one since. It is not new either
     inherited_until_us = 0,   -- its record counts as its former primary's until a batch has run after this time
     noticed_us = 0,           -- when the record in the data last differed from the one in memory
-    plain_from_us = 0,        -- from this time on, there is no quarantine and no grace lock
-    grace_until_us = 0,       -- no grace lock exists after this time
+    plain_until_us = 0,       -- until then, batches may take the fast path without further checks
+    spans = {},               -- the TTLs of locks since the last inspection, in us by their texts: see fast_path.lua
     queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua
     process = nil,            -- a random id of this process; a server with a copy of the data has another
     voted_us = now_us,        -- when the last batch ran, or when this process started
     view = 0, peers = {},     -- which processes vote as the other members: see peers.lua
     failovers = false,        -- whether the set is made for failovers
     roster = nil,             -- in such a set, which processes vote together: see roster.lua
-    locks_until_us = 0,       -- in such a set, no lock of any kind that this process has written exists after this time
     loss = nil,               -- in a cluster, how it lost its record, if that has made it a new process
     is_founder = false,       -- whether this process accepted the set itself
-    expected = new_notes(),   -- in a cluster, until when each key must exist: see migration.lua
-    needs_notes = true,       -- false once a further lock would change nothing in this library's memory
-    counters = {},            -- in a cluster or with copies, the last token of each stripe that was written lately: see counters.lua
-    old_counter = nil,        -- the largest of the other stripes' tokens
-    folded_us = 0,            -- when tokens last moved from the first to the second
-    touch_us = math.huge,     -- with copies, when to use the record again, so that the server does not take it for unused
-    copied_from_us = 0,       -- with copies, every vote that counts after this time has one
-    uncopied_job_us = 0,      -- with copies, no record of a job was written without one after this time
+    settled_us = nil,         -- the inspection after which the record was last compared
+    history = nil,            -- the server's replication id at that time
+    uncopied_job_us = 0,      -- every record of a job that was written after this time is in memory
     uncopied_until_us = 0,    -- when the last of those that found no room ends
-    lost_job_us = 0,          -- the same, as of the last loss of keys
-    history = nil,            -- with copies, the server's replication id when the record was last compared
+    lost_job_us = 0,          -- the same as uncopied_job_us, as of the last loss of keys
+    keys_until_us = 0, expected = {}, may_have_counters = true, -- what library 16 may have left in keys: see old_keys.lua
     eavesdroppers = nil,      -- how many clients are subscribed to every channel; nil if not counted since the last inspection
   }
+end
+
+-- Gives up all votes, so that the next call of each space starts a quarantine.
+function forget_spaces()
+  spaces, callers, vote_tally, job_tally = {}, {}, {len = 0, bytes = 0}, {len = 0, bytes = 0}
 end
 
 -- Reads a record from the data into `space`. A newer version may have added fields at its
@@ -106,7 +120,7 @@ end
 
 -- Writes the space's record to the data and to memory.
 function write_record()
-  callers, space.needs_notes = {}, true
+  callers, space.spans = {}, {}
   space.failovers = is_for_failovers(space.members)
   if space.started == '1' then space.is_declared, space.is_recalled = false, false end
   -- After a failover, a connection may stay open and lead to another process.
@@ -121,10 +135,6 @@ function write_record()
   space.record, space.expires_ms = record, expires_ms
 end
 
-function update_plain(of)
-  of.plain_from_us = max(of.quarantine_until_us, of.grace_until_us)
-end
-
 -- Starts or extends a quarantine. Never shortens it.
 function hold_votes(of, lasts_ms, reason, is_precaution)
   local until_us = now_us + lasts_ms * 1000
@@ -132,8 +142,7 @@ function hold_votes(of, lasts_ms, reason, is_precaution)
   if until_us > of.quarantine_until_us then
     of.quarantine_until_us, of.quarantine_reason, of.is_precaution = until_us, reason, is_precaution or false
   end
-  of.is_unknown = false
-  update_plain(of)
+  of.is_unknown, of.plain_until_us = false, 0
 end
 
 -- Returns a wait that outlasts a lease of ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
@@ -144,7 +153,12 @@ end
 -- Starts a quarantine that outlasts all leases granted for ttl_ms.
 function start_quarantine(of, ttl_ms, reason, is_precaution)
   hold_votes(of, max(outlasting_ms(ttl_ms), QUARANTINE_MS_MIN), reason, is_precaution)
-  of.expected = new_notes() -- the quarantine covers their loss too
+end
+
+-- Handles a loss of keys, which matters only for what is not in memory.
+function handle_loss(of, reason)
+  of.lost_job_us = of.uncopied_job_us
+  if now_us < of.keys_until_us then hold_votes(of, (of.keys_until_us - now_us) / 1000, reason) end
 end
 
 function quarantine_left_ms()

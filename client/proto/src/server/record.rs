@@ -1,9 +1,9 @@
 //! The admission record of one space, and the state that belongs to it: `record.lua` in Rust.
 
-use super::copies::Uncopied;
-use super::counters::Counters;
+use super::budget::Usage;
 use super::keyspace::{Keyspace, Value};
 use super::peers::Peers;
+use super::votes::Votes;
 use super::waiters::Queues;
 use crate::Space;
 use crate::membership::join::{MemberId, ProcessId, SetId, SetRecord};
@@ -53,11 +53,7 @@ pub(super) struct AdmissionRecord {
     pub(super) inherited_until_us: u64,
     /// When the record in the data last differed from the one in memory.
     pub(super) noticed_us: u64,
-    /// No grace lock exists after this time.
-    pub(super) grace_until_us: u64,
     pub(super) queues: Queues,
-    /// After this time there is no quarantine and no grace lock.
-    pub(super) plain_from_us: u64,
     /// The id of this server process. A copy of its data runs in a process with another id.
     pub(super) process: ProcessId,
     /// When the last batch ran, or when this process started.
@@ -65,14 +61,16 @@ pub(super) struct AdmissionRecord {
     pub(super) peers: Peers,
     /// In a set for failovers: the last roster that this process accepted, and when.
     pub(super) roster: Option<(AcceptedRoster, u64)>,
-    /// In such a set, no lock of any kind that this process has written exists after this time.
-    pub(super) locks_until_us: u64,
     /// Whether this process accepted the set itself.
     pub(super) is_founder: bool,
-    /// Empty without copies.
-    pub(super) counters: Counters,
-    pub(super) uncopied: Uncopied,
-    /// With copies, the server's history when the record was last compared.
+    pub(super) votes: Votes,
+    /// Every record of a job that was written after this time is in memory.
+    pub(super) uncopied_job_us: u64,
+    /// When the last of those that found no room ends.
+    pub(super) uncopied_until_us: u64,
+    /// The same as `uncopied_job_us`, as of the last loss of keys.
+    pub(super) lost_job_us: u64,
+    /// The server's history when the record was last compared.
     pub(super) history: Option<u64>,
 }
 
@@ -81,7 +79,6 @@ impl AdmissionRecord {
     pub(super) fn set_back(&mut self, step_us: u64) {
         self.quarantine_until_us = self.quarantine_until_us.saturating_sub(step_us);
         self.voted_us = self.voted_us.saturating_sub(step_us);
-        self.uncopied.votes_until_us = self.uncopied.votes_until_us.saturating_sub(step_us);
         self.inherited_until_us = self.inherited_until_us.saturating_sub(step_us);
         self.peers.set_back(step_us);
     }
@@ -110,17 +107,16 @@ impl AdmissionRecord {
             promotion: None,
             inherited_until_us: 0,
             noticed_us: 0,
-            grace_until_us: 0,
             queues: Queues::default(),
-            plain_from_us: 0,
             process: ProcessId::new(0),
             voted_us: 0,
             peers: Peers::default(),
             roster: None,
-            locks_until_us: 0,
             is_founder: false,
-            counters: Counters::default(),
-            uncopied: Uncopied::default(),
+            votes: Votes::default(),
+            uncopied_job_us: 0,
+            uncopied_until_us: 0,
+            lost_job_us: 0,
             history: None,
         }
     }
@@ -182,14 +178,19 @@ impl AdmissionRecord {
         self.set.as_ref().map_or(0, |record| record.ttl_ms)
     }
 
-    /// Whether data may have been lost within the last `period_ms`.
-    pub(super) fn may_have_forgotten(&self, now_us: u64, period_ms: u32) -> bool {
-        now_us < self.lost_jobs_us().saturating_add(u64::from(period_ms) * 1_000)
+    /// Handles a loss of keys, which matters only for the records of jobs that are not in memory.
+    pub(super) const fn handle_loss(&mut self) {
+        self.lost_job_us = self.uncopied_job_us;
     }
 
-    /// The time after which the server has forgotten no record of a job.
-    pub(super) fn lost_jobs_us(&self) -> u64 {
-        self.quarantine_until_us.max(self.uncopied.lost_job_us)
+    /// Adds what this space uses of the memory.
+    pub(super) fn added_to(&self, usage: Usage) -> Usage {
+        Usage {
+            votes: usage.votes.plus(self.votes.tally()),
+            jobs: usage.jobs.plus(self.votes.jobs.tally()),
+            queue_bytes: usage.queue_bytes + self.queues.bytes(),
+            ..usage
+        }
     }
 
     pub(super) const fn quarantine_left_ms(&self, now_us: u64) -> u64 {
@@ -212,7 +213,6 @@ impl AdmissionRecord {
             self.is_precaution = false;
         }
         self.is_unknown = false;
-        self.update_plain();
         is_later
     }
 
@@ -222,10 +222,6 @@ impl AdmissionRecord {
         if self.is_promoted {
             self.quarantine_reason = PROMOTED;
         }
-    }
-
-    pub(super) fn update_plain(&mut self) {
-        self.plain_from_us = self.quarantine_until_us.max(self.grace_until_us);
     }
 
     pub(super) fn start(&mut self, keys: &mut Keyspace, space: &Space, now_us: u64) {

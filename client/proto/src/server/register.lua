@@ -12,8 +12,11 @@ local function register(name, flags)
   end}
 end
 
+-- A function that votes must never get the flag no-writes. Without it, Redis refuses the call whenever it would refuse a write: on a
+-- replica, with too few replicas or a full disk, and during CLIENT PAUSE WRITE.
+--
 -- When Redis is out of memory, it refuses to run functions without the flag allow-oom. The first three lack it, so
--- that no vote is half written. The client then sends the batch with lh_run_oom, so that it can still renew and release.
+-- that a full server grants nothing. The client then sends the batch with lh_run_oom, so that it can still renew and release.
 register('lh_run', {})
 register('lh_batch', {})
 register('lh_acquire', {})

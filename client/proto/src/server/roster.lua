@@ -34,7 +34,7 @@ end
 -- locks. Those of its predecessors end with its quarantine, but only once it is confirmed: until then, they may still vote.
 function votes_left_ms()
   if not (space.roster and space.roster.is_confirmed) then return -1 end
-  local locks_ms = min(math.ceil((space.locks_until_us - now_us) / 1000), space.ttl_ms)
+  local locks_ms = min(math.ceil((max(space.locks.until_us, space.graces.until_us) - now_us) / 1000), space.ttl_ms)
   return max(quarantine_left_ms(), locks_ms > 0 and outlasting_ms(locks_ms) or 0)
 end
 

@@ -20,7 +20,8 @@ impl AdmissionRecord {
 
     /// How long a lease may last that has a vote of this member, if this process is confirmed.
     pub(super) fn votes_left_ms(&self, now_us: u64) -> u64 {
-        let locks_ms = self.locks_until_us.saturating_sub(now_us).div_ceil(1_000).min(self.ttl_ms().into());
+        let locks_until_us = self.votes.locks.until_us.max(self.votes.graces.until_us);
+        let locks_ms = locks_until_us.saturating_sub(now_us).div_ceil(1_000).min(self.ttl_ms().into());
         self.quarantine_left_ms(now_us).max(if locks_ms > 0 { outlasting_ms(locks_ms) } else { 0 })
     }
 

@@ -8,11 +8,8 @@ use crate::membership::join::{MemberId, ProcessId};
 use crate::validity::TTL_MS_MAX;
 
 impl LibraryMemory {
-    /// Whether the record in memory equals the one in the data, the server was checked recently, and it has evicted nothing since.
-    pub(super) fn is_settled(&self, keys: &Keyspace, server: Server, space: &Space, now_us: u64) -> bool {
-        if self.counts_evictions && server.evicted_keys != self.seen.evicted_keys {
-            return false;
-        }
+    /// Whether the record in memory equals the one in the data, and the server was checked recently.
+    pub(super) fn is_settled(&self, keys: &Keyspace, space: &Space, now_us: u64) -> bool {
         let is_recent =
             self.inspected_us.is_some_and(|at_us| at_us <= now_us && now_us - at_us < INSPECTION_US);
         let found = record_in(keys, space, now_us);
@@ -32,14 +29,15 @@ impl LibraryMemory {
         let found = record_in(keys, space, now_us).map(str::to_owned);
         let known = self.spaces.get(space);
         let mut reason = None;
-        let history = self.copies.as_ref().map(|_| server.history);
-        // Copies make up for missing keys, but not for the votes of a process that was the primary meanwhile.
-        if found.is_none() && history.is_some() && known.is_some_and(|known| known.history == history) {
+        let history = Some(server.history);
+        // The memory makes up for missing keys, but not for the votes of a process that was the primary meanwhile.
+        if found.is_none() && known.is_some_and(|known| known.history == history) {
             let witness = self.random_id();
             let admission = self.admission(space);
-            admission.handle_loss(now_us, "its data was deleted");
+            admission.handle_loss();
             admission.witness = witness;
             admission.write(keys, space, now_us);
+            admission.votes.tokens.compare_mark(keys, space, now_us);
         } else if found.is_none() || found.as_ref() != known.map(|admission| &admission.record) {
             // In a set for failovers, another process may have written the record, and knows better.
             let yields = |known: &AdmissionRecord| {
@@ -47,15 +45,14 @@ impl LibraryMemory {
                     .as_ref()
                     .is_some_and(|found| known.is_for_failovers() || found.contains("members=failovers;"))
             };
+            let votes = known.map(|known| known.votes.clone()).unwrap_or_default();
             let known = known.filter(|known| !yields(known));
             let why = match (known, &found) {
                 (Some(_), Some(_)) => "older data returned",
-                (Some(known), None) if known.history.is_some() => {
+                (Some(_), None) => {
                     "its record was evicted or deleted while its replication id changed, as after a failover, or a backup by \
                      redis-cli --rdb"
                 }
-                (Some(_), None) if history.is_some() => "its record was evicted or deleted",
-                (Some(_), None) => "its data was deleted",
                 (None, Some(_)) => "it restarted, or its data was replaced",
                 (None, None) => "it has no record of earlier votes",
             };
@@ -67,7 +64,7 @@ impl LibraryMemory {
                     let read = found.as_deref().and_then(|text| AdmissionRecord::parse(text, now_us));
                     let mut read = read.unwrap_or_else(|| AdmissionRecord::blank(MemberId::new(0)));
                     read.process = ProcessId::new(self.random_bits());
-                    read.voted_us = now_us;
+                    (read.voted_us, read.votes) = (now_us, votes);
                     read.is_promoted = server.promotions > 0;
                     // Without a set, the server gets a new identity. Requests meant for the endpoint that its
                     // data came from must not reach it.
@@ -92,12 +89,12 @@ impl LibraryMemory {
             if is_inherited && is_new && server.promotions > 0 && admission.voter.is_some() && !is_successor {
                 admission.inherited_until_us = admission.quarantine_until_us;
             }
-            admission.update_plain();
             admission.is_unknown = admission.set.is_none();
             admission.is_declared = false;
             admission.noticed_us = now_us;
             admission.witness = self.random_id();
             admission.write(keys, space, now_us);
+            admission.votes.tokens.compare_mark(keys, space, now_us);
             self.spaces.insert(space.clone(), admission);
             reason = Some(why);
         }
@@ -108,5 +105,5 @@ impl LibraryMemory {
 
 /// The record in the data, if the key holds a string.
 fn record_in<'a>(keys: &'a Keyspace, space: &Space, now_us: u64) -> Option<&'a str> {
-    keys.text(&space.member_key(), now_us / 1_000).ok().flatten()
+    keys.text(&space.member_key(), now_us / 1_000)
 }

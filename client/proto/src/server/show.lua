@@ -1,35 +1,46 @@
--- lh_show SPACE NAME...: returns the state of each name, for operators, and changes nothing. The
--- reply is {clock in us, ...} with seven fields for each name: lock, its PTTL, grace lock, its
--- PTTL, number of waiters, why the lease was revoked, and who the client is. Strings may be empty.
+-- luacheck: globals functions space
+-- luacheck: read globals call read_clock read_text find sub now_us spaces new_space note_on left_ms_of page_of old_key client_of count_waiters
+--
+-- Functions that only read, for operators.
 
 local NAMES_MAX = 256
+local PAGE_LEN = 4096 -- a page ends with the shard in which it has read this many notes
 
--- Returns a key's text and PTTL as they will be once it is put back.
-local function read_lock(key, may_exist)
-  local left_ms = may_exist and call('PTTL', key) or -2
-  local text, copy, copy_ms = left_ms ~= -2 and read_text(key), copy_of(key)
-  if copy and copy ~= text then return copy, copy_ms end
-  return text or '', left_ms
+local function may_read(key)
+  return redis.acl_check_cmd('GET', key)
 end
 
-local function show(arguments)
+local function check_read(key)
+  if not may_read(key) then error({err = 'NOPERM this user may not read key ' .. key .. ': give it the rules of deploy/leasehold.acl'}) end
+end
+
+local function begin_reading(name)
   read_clock()
-  space = spaces[arguments[1]] or new_space(arguments[1])
+  space = spaces[name] or new_space(name)
   call('SELECT', space.database)
+  check_read(space.member)
+end
+
+-- Returns the text of a note and how many ms it lasts, or -2 like PTTL. `key` is where library 16 kept it.
+local function read(notes, name, key)
+  local text, end_us = note_on(notes, name)
+  if not text then text, end_us = old_key(key) end
+  return text or '', text and left_ms_of(end_us) or -2
+end
+
+-- lh_show SPACE NAME...: returns {clock in us, ...} with seven fields for each name: lock, its ms, grace lock, its ms, number of waiters,
+-- why the lease was revoked, and who the client is. Strings may be empty.
+function functions.lh_show(arguments)
+  begin_reading(arguments[1])
   if #arguments > NAMES_MAX + 1 then error({err = 'ERR too many names'}) end
-  local reply, keys = {now_us}, {}
-  for at = 2, #arguments do
-    keys[#keys + 1] = space.lock .. arguments[at]
-    keys[#keys + 1] = space.grace .. arguments[at]
-  end
-  -- Most slots of a name have no key, and one command tells that of all. Like PTTL, it fails for a user who may not read one of them.
-  local may_exist = #keys <= 2 or call('EXISTS', unpack(keys)) > 0
+  local reply, may_read_all = {now_us}, may_read(space.lock)
   for at = 2, #arguments do
     local name = arguments[at]
-    local lock, lock_ms = read_lock(space.lock .. name, may_exist)
-    local grace, grace_ms = read_lock(space.grace .. name, may_exist)
+    if not may_read_all then check_read(space.lock .. name) end
+    local lock, lock_ms = read(space.locks, space.lock .. name, space.lock .. name)
+    local grace, grace_ms = read(space.graces, space.lock .. name, space.grace .. name)
     local owner = sub(lock ~= '' and lock or grace, 1, 32)
-    local revocation = owner ~= '' and (read_text(space.revoked .. owner) or copy_of(space.revoked .. owner))
+    local revocation = owner ~= '' and read(space.revocations, owner, space.revoked .. owner)
     local client = owner ~= '' and read_text(space.client .. client_of(owner))
     local parts = {lock, lock_ms, grace, grace_ms, count_waiters(name), revocation or '', client or ''}
     for _, part in ipairs(parts) do reply[#reply + 1] = part end
@@ -37,33 +48,29 @@ local function show(arguments)
   return reply
 end
 
--- lh_copies SPACE CURSOR PREFIX: like SCAN, for the copies of this space's locks, grace locks or jobs. Their keys may have been evicted.
-
-local SCAN_LEN = 4096 -- a call ends with the shard in which it has read this many
-
-local function scan_copies(arguments)
-  read_clock()
-  space = spaces[arguments[1]] or new_space(arguments[1])
-  local cursor, prefix, keys, read = tonumber(arguments[2]), note_name(arguments[3]), {}, 0
-  local notes = arguments[3] == space.last_start and job_copies or copies
-  repeat
-    for name, copy in pairs(notes.shards[format('%02x', cursor)] or {}) do
-      local key = now_us <= copy[1] and find(name, prefix, 1, true) == 1 and sub(name, #note_name('') + 1)
-      if key and redis.acl_check_cmd('GET', key) then keys[#keys + 1] = key end
-      read = read + 1
+-- lh_copies SPACE CURSOR PREFIX: like SCAN, for this space's locks, grace locks or jobs in memory. PREFIX is NAMESPACE:lock:,
+-- NAMESPACE:grace: or NAMESPACE:started:, and may go on with the beginning of a name.
+function functions.lh_copies(arguments)
+  begin_reading(arguments[1])
+  local prefix, keys, may_read_all = arguments[3], {}, may_read(arguments[3])
+  for kind, notes in pairs({[space.lock] = space.locks, [space.grace] = space.graces, [space.last_start] = space.jobs}) do
+    if find(prefix, kind, 1, true) == 1 then
+      local page, cursor = page_of(notes, tonumber(arguments[2]), PAGE_LEN)
+      for _, stored in ipairs(page) do
+        local key = notes == space.graces and kind .. sub(stored, #space.lock + 1) or stored
+        if find(key, prefix, 1, true) == 1 and (may_read_all or may_read(key)) then keys[#keys + 1] = key end
+      end
+      return {tostring(cursor), keys}
     end
-    cursor = cursor + 1
-  until not (cursor > 0 and cursor < SHARDS and read < SCAN_LEN)
-  return {tostring(cursor < SHARDS and cursor or 0), keys}
+  end
+  return {'0', keys}
 end
 
--- lh_spaces PREFIX: returns the spaces with this prefix that clients have used since this process started.
-local function list_spaces(arguments)
+-- lh_spaces PREFIX: returns the spaces with this prefix in which this process has a set.
+function functions.lh_spaces(arguments)
   local names = {}
   for name, of in pairs(spaces) do
-    if find(name, arguments[1], 1, true) == 1 and redis.acl_check_cmd('GET', of.member) then names[#names + 1] = name end
+    if of.set ~= '-' and find(name, arguments[1], 1, true) == 1 and may_read(of.member) then names[#names + 1] = name end
   end
   return names
 end
-
-functions.lh_show, functions.lh_copies, functions.lh_spaces = show, scan_copies, list_spaces

@@ -1,47 +1,43 @@
 //! The state of locks, for operators: `show.lua` in Rust.
 
-use super::keyspace::Left;
 use super::store::Store;
 use crate::wire::lock_record::{Lock, LockRecord};
-use crate::{LeaseName, OwnerId, Space};
+use crate::{LeaseName, Space};
 
 impl Store {
-    /// The keys of the locks, grace locks and revocations that have copies.
-    pub fn copied_keys(&self, server_time_us: u64) -> impl Iterator<Item = &str> {
-        self.library.copies.iter().flat_map(move |copies| copies.keys(server_time_us / 1_000))
+    /// The keys of a space's locks, grace locks and jobs in memory, as `lh_copies` lists them.
+    #[must_use]
+    pub fn list(&self, space: &Space, server_time_us: u64) -> Vec<String> {
+        let (Some(votes), now_us) = (self.votes(space), Self::whole_ms(server_time_us)) else {
+            return Vec::new();
+        };
+        let graces =
+            votes.graces.keys(now_us).map(|key| key.replacen(&space.lock_prefix(), &space.grace_prefix(), 1));
+        votes.locks.keys(now_us).chain(votes.jobs.keys(now_us)).map(str::to_owned).chain(graces).collect()
     }
 
     /// The locks with these names, for people to read.
     #[must_use]
     pub fn show(&self, space: &Space, names: &[LeaseName], server_time_us: u64) -> Vec<LockRecord> {
-        let now_ms = server_time_us / 1_000;
-        let lost = |key: &str| self.library.copies.as_ref()?.lost(&self.keys, key, now_ms);
-        let copy = |key: &str| lost(key).map(|(text, _)| text);
-        let stored = |key: &str| self.keys.text(key, now_ms).ok().flatten();
-        let text = |key: &str| copy(key).or_else(|| stored(key));
-        let left = |key: &str| lost(key).map_or_else(|| self.keys.left(key, now_ms), |(_, ms)| Left::Ms(ms));
-        let pttl_ms = |key: &str| match left(key) {
-            Left::Nothing => -2,
-            Left::Forever => -1,
-            Left::Ms(left_ms) => i64::try_from(left_ms).unwrap_or(i64::MAX),
-        };
+        let now_us = Self::whole_ms(server_time_us);
+        let left_ms = |end_us: u64| (end_us - now_us) / 1_000;
         let record = |name: &LeaseName| {
-            let lock = space.lock_key(name);
-            let grace = space.grace_key(name);
-            let waiters = u32::try_from(self.waiters(space, name, server_time_us).len()).unwrap_or(u32::MAX);
+            let (votes, key) = (self.votes(space)?, space.lock_key(name));
+            let lock = votes.locks.get(&key, now_us);
             let mut record = LockRecord {
-                lock: Lock::parse(text(&lock).unwrap_or_default(), pttl_ms(&lock)),
-                grace: text(&grace).and_then(OwnerId::from_hex).zip(u64::try_from(pttl_ms(&grace)).ok()),
-                waiters,
+                lock: lock.map(|(&(owner, fence), end_us)| Lock { owner, fence, left_ms: left_ms(end_us) }),
+                grace: votes.graces.get(&key, now_us).map(|(&owner, end_us)| (owner, left_ms(end_us))),
+                waiters: u32::try_from(self.waiters(space, name, server_time_us).len()).unwrap_or(u32::MAX),
                 ..LockRecord::default()
             };
             if let Some(owner) = record.owner() {
-                let revoked = space.revoked_key(owner);
-                record.revocation = stored(&revoked).or_else(|| copy(&revoked)).map(Into::into);
-                record.client = text(&space.client_key(owner.client())).map(Into::into);
+                record.revocation =
+                    votes.revocations.get(&owner.to_string(), now_us).map(|(why, _)| why.clone());
+                record.client =
+                    self.keys.text(&space.client_key(owner.client()), now_us / 1_000).map(Into::into);
             }
-            record
+            Some(record)
         };
-        names.iter().map(record).collect()
+        names.iter().map(|name| record(name).unwrap_or_default()).collect()
     }
 }

@@ -1,3 +1,7 @@
+-- luacheck: globals functions now_us
+-- luacheck: read globals callers inspected_us may_lock_all reason_of GRANTED RELEASED REFUSED sub
+-- luacheck: read globals space_of begin_for acquire_fast release_fast acquire_by_keys release_by_keys
+--
 -- Calls with one operation, in the terms of fast_path.lua:
 --   lh_acquire CALLER LOCK HOLDER FENCE TTL [TICKET]   acquire or wait; TICKET defaults to the proposal, and 0 means acquire only
 --   lh_release CALLER LOCK OWNER:                      release
@@ -11,30 +15,25 @@ local function run_one(operation, ...)
   return {now_us, code, value}
 end
 
-local function acquire_one(arguments)
+function functions.lh_acquire(arguments)
   local refusal = begin_for(arguments[1])
   if refusal then return {-1, refusal} end
-  local token = acquire_fast(arguments[2], arguments[3], arguments[4], arguments[5])
-  if token then return token == true and now_us or {now_us, GRANTED, token} end
-  return run_one(acquire_by_keys, unpack(arguments, 2, 6))
+  if acquire_fast(arguments, 2, arguments[5]) == 1 then return now_us end
+  local reply = run_one(acquire_by_keys, unpack(arguments, 2, 6))
+  return reply[2] == GRANTED and reply[3] == sub(arguments[3], 34) + 0 and now_us or reply
 end
 
--- The fast path reads neither the clock nor the record: the owner's lock may be deleted whatever data the server has.
-local function release_one(arguments)
-  local caller, lock, owner = arguments[1], arguments[2], arguments[3]
+-- The fast path reads neither the clock nor the record: the owner's lock may be deleted whatever data the server has, and even if it has
+-- expired since the last inspection.
+function functions.lh_release(arguments)
+  local caller = arguments[1]
   local of = callers[caller] or space_of(caller)
-  local held = of and inspected_us >= of.plain_from_us and pcall_redis('GET', lock)
-  space, now_us = of, inspected_us
-  -- An error is a table, whose length is 0.
-  if held and #held > 32 and find(held, owner, 1, true) == 1 and not ((is_copying or of.queued_len > 0) and has_queue_or_copy(lock, held)) then
-    call('DEL', lock)
-    if is_copying or is_cluster then drop_notes(lock) end
-    return 0
+  if of and may_lock_all(of) then
+    now_us = inspected_us
+    if release_fast(of, arguments, 2) == 1 then return 0 end
   end
   local refusal = begin_for(caller)
   if refusal then return {-1, refusal} end
-  local reply = run_one(release_by_keys, lock, owner)
+  local reply = run_one(release_by_keys, arguments[2], arguments[3])
   return reply[2] == RELEASED and 0 or reply
 end
-
-functions.lh_acquire, functions.lh_release = acquire_one, release_one

@@ -7,18 +7,20 @@
 
 use std::sync::Arc;
 
-use super::batch::{Batch, Notifications, OperationError};
-pub use super::copies::MemoryLimit;
+use super::batch::{Batch, Notifications};
 pub use super::inspection::Role;
 use super::inspection::{LibraryMemory, Server};
 use super::keyspace::Keyspace;
 pub use super::keyspace::{Left, Value};
+pub use super::notes::Notes;
 use super::record::AdmissionRecord;
+pub use super::tokens::Tokens;
+pub use super::votes::Votes;
 pub use super::waiters::Waiter;
 use crate::job::carry::{Inventory, Item};
 use crate::membership::join::{JoinReply, JoinRequest, SetRecord};
 use crate::wire::BatchReply;
-use crate::wire::operation::{Action, Notification, Operation, Reply};
+use crate::wire::operation::{Notification, Operation};
 use crate::{ClientId, FencingToken, LeaseName, OwnerId, Space};
 
 /// The data of a server, detached from it.
@@ -68,34 +70,24 @@ impl Store {
         server_time_us: u64,
     ) -> Result<BatchReply, Arc<str>> {
         self.check_role()?;
-        let server_time_us = whole_ms(server_time_us);
+        let server_time_us = Self::whole_ms(server_time_us);
         if let [operation] = operations
-            && let Some(reply) =
-                self.library.release_at_once(&mut self.keys, space, voter, operation, server_time_us)
+            && let Some(reply) = self.library.release_at_once(space, voter, operation)
         {
             return Ok(BatchReply::Done { server_time_us: None, replies: vec![reply] });
         }
-        if !self.library.is_settled(&self.keys, self.server, space, server_time_us)
+        if !self.library.is_settled(&self.keys, space, server_time_us)
             && let Some(reason) = self.library.settle(&mut self.keys, self.server, space, server_time_us)
         {
             return Ok(BatchReply::NotAdmitted(reason.into()));
         }
-        let trouble = self.library.trouble(space);
         let admission = self.library.admission(space);
         if admission.voter().is_none_or(|own| own != voter) {
             return Ok(BatchReply::NotAdmitted("it does not vote as this member of this set".into()));
         }
         admission.voted_us = server_time_us;
-        let keys = &mut self.keys;
-        let notifications = &mut self.notifications;
-        let mut batch =
-            Batch::new(keys, notifications, space, &mut self.library, self.server, server_time_us);
-        // An operation that fails does not undo the others.
-        let run = |operation: &Operation| match trouble {
-            Some(trouble) if operation.action != Action::Release => Reply::Refused(trouble.into()),
-            _ => batch.run(operation).unwrap_or_else(|OperationError(reason)| Reply::Refused(reason)),
-        };
-        let replies = operations.iter().map(run).collect();
+        let mut batch = self.batch(space, server_time_us);
+        let replies = operations.iter().map(|operation| batch.run(operation)).collect();
         Ok(BatchReply::Done { server_time_us: Some(server_time_us), replies })
     }
 
@@ -111,14 +103,14 @@ impl Store {
         server_time_us: u64,
     ) -> Result<JoinReply, Arc<str>> {
         self.check_role()?;
-        let now_us = whole_ms(server_time_us);
+        let now_us = Self::whole_ms(server_time_us);
         self.library.settle(&mut self.keys, self.server, space, now_us);
         let reply = self.library.join(&mut self.keys, space, request, now_us);
         // Clients compare the clocks of endpoints by this time, so it is not rounded.
         Ok(JoinReply { server_time_us, ..reply })
     }
 
-    /// Sets a key that expires, like `SET PX`. A revocation or a job's mark also gets a copy, if the server keeps any.
+    /// Writes a revocation or a job's record, as `lh_write` does.
     ///
     /// # Errors
     /// Returns the server's error if it refuses the whole call.
@@ -130,8 +122,7 @@ impl Store {
         ttl_ms: u64,
         server_time_us: u64,
     ) -> Result<(), Arc<str>> {
-        let now_us = self.begin(space, server_time_us)?;
-        self.library.write(&mut self.keys, space, key, text, ttl_ms, now_us / 1_000);
+        self.begin(space, server_time_us)?.write(key, text, ttl_ms);
         Ok(())
     }
 
@@ -145,23 +136,26 @@ impl Store {
         items: &[Item],
         server_time_us: u64,
     ) -> Result<Inventory, Arc<str>> {
-        let now_us = self.begin(space, server_time_us)?;
-        Ok(self.library.carry(&mut self.keys, self.server, space, items, now_us))
+        Ok(self.begin(space, server_time_us)?.carry(items))
     }
 
-    /// The keys of the jobs' records that have a copy.
-    pub fn copied_jobs(&self, server_time_us: u64) -> impl Iterator<Item = &str> {
-        self.library.copies.iter().flat_map(move |copies| copies.job_keys(server_time_us / 1_000))
-    }
-
-    /// Prepares a call that is no vote. Returns the time that the library reads.
-    fn begin(&mut self, space: &Space, server_time_us: u64) -> Result<u64, Arc<str>> {
+    /// Prepares a call that is no vote.
+    fn begin<'a>(&'a mut self, space: &'a Space, server_time_us: u64) -> Result<Batch<'a>, Arc<str>> {
         self.check_role()?;
-        let now_us = whole_ms(server_time_us);
-        if !self.library.is_settled(&self.keys, self.server, space, now_us) {
+        let now_us = Self::whole_ms(server_time_us);
+        if !self.library.is_settled(&self.keys, space, now_us) {
             self.library.settle(&mut self.keys, self.server, space, now_us);
         }
-        Ok(now_us)
+        Ok(self.batch(space, now_us))
+    }
+
+    fn batch<'a>(&'a mut self, space: &'a Space, now_us: u64) -> Batch<'a> {
+        Batch::new(&mut self.keys, &mut self.notifications, space, &mut self.library, self.server, now_us)
+    }
+
+    /// The library reads the clock in milliseconds.
+    pub(super) const fn whole_ms(time_us: u64) -> u64 {
+        time_us - time_us % 1_000
     }
 
     /// A replica refuses all functions that write.
@@ -229,9 +223,9 @@ impl Store {
 
     /// Restarts the server with all its data.
     pub fn restart(&mut self, incarnation: u64) {
-        let Self { server: Server { role, may_evict, limit, .. }, .. } = *self;
+        let Self { server: Server { role, max_bytes, .. }, .. } = *self;
         let keys = std::mem::take(&mut self.keys);
-        let server = Server { role, may_evict, limit, ..Server::default() };
+        let server = Server { role, max_bytes, ..Server::default() };
         *self = Self { keys, server, ..Self::new(incarnation) };
     }
 
@@ -257,13 +251,14 @@ impl Store {
         std::mem::swap(&mut self.keys, &mut data.0);
     }
 
-    /// Removes expired keys, as a real server soon does by itself. Call this before setting the clock back,
-    /// because expired keys would otherwise exist again.
+    /// Removes expired keys and locks, as a real server soon does. Call this before setting the clock back,
+    /// because they would otherwise exist again.
     pub fn expire(&mut self, server_time_us: u64) {
         self.keys.remove_expired(server_time_us / 1_000);
-        if let Some(copies) = &mut self.library.copies {
-            copies.remove_expired(server_time_us / 1_000);
-        }
+        self.library
+            .spaces
+            .values_mut()
+            .for_each(|admission| admission.votes.sweep(Self::whole_ms(server_time_us)));
     }
 
     /// Changes the server's role.
@@ -275,28 +270,20 @@ impl Store {
         self.server.role = role;
     }
 
-    /// Sets whether the server may evict keys when its memory is full. By default, it may not.
-    pub const fn set_may_evict(&mut self, may_evict: bool) {
-        self.server.may_evict = may_evict;
+    /// Sets `maxmemory`, which bounds the library's memory. The server evicts nothing by itself.
+    pub const fn set_max_memory(&mut self, bytes: usize) {
+        self.server.max_bytes = Some(bytes);
     }
 
-    /// Sets `maxmemory`, which bounds the copies of a server that may evict keys. It evicts nothing by itself.
-    pub const fn set_memory_limit(&mut self, limit: MemoryLimit) {
-        self.server.limit = Some(limit);
+    /// The spaces that have been settled since the server started.
+    pub fn spaces(&self) -> impl Iterator<Item = &Space> {
+        self.library.spaces.keys()
     }
 
-    /// Whether the library has noticed that the server may evict keys.
+    /// A space's locks and other promises, if it has been settled since the server started.
     #[must_use]
-    pub const fn is_copying(&self) -> bool {
-        self.library.copies.is_some()
-    }
-
-    /// The text of a lock or a grace lock, even if only its copy is left.
-    #[must_use]
-    pub fn lock_text(&self, key: &str, server_time_us: u64) -> Option<&str> {
-        let now_ms = server_time_us / 1_000;
-        let copy = self.library.copies.as_ref().and_then(|copies| copies.get(key, now_ms));
-        copy.map(|(text, _)| text).or_else(|| self.keys.text(key, now_ms).ok()?)
+    pub fn votes(&self, space: &Space) -> Option<&Votes> {
+        self.library.peek(space).map(|admission| &admission.votes)
     }
 
     /// Changes the replication id. That is all that remains of a promotion once the backlog has expired.
@@ -304,9 +291,9 @@ impl Store {
         self.server.history += 1;
     }
 
-    /// Drops the copies of votes. Real servers do not allow this; simulations use it to break the rule on purpose.
-    pub fn drop_copies(&mut self) {
-        self.library.drop_copies();
+    /// A space's votes, to change them. Real servers do not allow this; simulations use it to break rules on purpose.
+    pub fn votes_mut(&mut self, space: &Space) -> Option<&mut Votes> {
+        self.library.peek_mut(space).map(|admission| &mut admission.votes)
     }
 
     /// Evicts a key, as a server with full memory does. Returns the deleted value.
@@ -336,9 +323,4 @@ impl Store {
     pub fn iter(&self, server_time_us: u64) -> impl Iterator<Item = (&str, &Value, Left)> {
         self.keys.iter(server_time_us / 1_000)
     }
-}
-
-/// The library reads the clock in milliseconds.
-const fn whole_ms(time_us: u64) -> u64 {
-    time_us - time_us % 1_000
 }

@@ -1,30 +1,34 @@
+-- luacheck: globals functions space spaces has_voted
+-- luacheck: read globals call read_clock read_text match gmatch sub max now_us LIBRARY_VERSION QUARANTINE_MS_MIN inspect new_space
+-- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes
+--
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
 --   MULTI; FCALL lh_depart 0 SPACE NONCE; FUNCTION LOAD REPLACE ...; FCALL lh_arrive 0 SPACE NONCE; EXEC
 -- NONCE is random. Both functions return the number of spaces handed over.
 
 local HANDOVER_MS = 10000
--- The memory of an older library is incomplete, and would lose votes without a quarantine. Its keys stay.
-local ARRIVING_VERSION_MIN = 15
 
--- The fields of a space that are handed over. Key names are not, because another version may use different ones. Nor are
--- wait queues: waiters ask again, and their tickets give them their places back.
+-- The fields of a space that are handed over, besides its notes. Key names are not, because another version may use different ones. Nor
+-- are wait queues: waiters ask again, and their tickets give them their places back.
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
-  'quarantine_reason', 'is_unknown', 'grace_until_us', 'process', 'voted_us', 'view', 'peers',
-  'roster', 'is_founder', 'is_precaution', 'locks_until_us', 'is_declared', 'counters', 'copied_from_us', 'uncopied_job_us',
-  'lost_job_us', 'history', 'is_promoted', 'old_counter', 'uncopied_until_us', 'is_recalled', 'inherited_until_us',
-  'noticed_us'}
+  'quarantine_reason', 'is_unknown', 'process', 'voted_us', 'view', 'peers', 'roster', 'is_founder', 'is_precaution', 'is_declared',
+  'uncopied_job_us', 'lost_job_us', 'history', 'is_promoted', 'uncopied_until_us', 'is_recalled', 'inherited_until_us', 'noticed_us',
+  'tokens', 'keys_until_us', 'expected'}
+local NOTES = {'locks', 'graces', 'revocations', 'jobs'}
 
-local function depart(arguments)
+function functions.lh_depart(arguments)
   read_clock()
   inspect()
   local states, count = {}, 0
   -- This user may lack the right to read the keys of every space, so `settle` compares the records later.
   for name, of in pairs(spaces) do
-    states[name], count = {expected = is_cluster and of.expected or nil}, count + 1
-    for _, field in ipairs(HANDED_OVER) do states[name][field] = of[field] end
+    local state = {}
+    for _, field in ipairs(HANDED_OVER) do state[field] = of[field] end
+    for _, kind in ipairs(NOTES) do state[kind] = of[kind] end
+    states[name], count = state, count + 1
   end
-  local leaving = {version = LIBRARY_VERSION, nonce = arguments[2], spaces = states, has_voted = has_voted}
-  if is_copying then leaving.copies, leaving.job_copies = copies, job_copies end
+  -- Libraries up to 16 look for a field `nonce`. They would take the records without the locks, and vote at once.
+  local leaving = {version = LIBRARY_VERSION, proof = arguments[2], spaces = states, has_voted = has_voted}
   local to = new_space(arguments[1])
   call('SELECT', to.database)
   call('SET', to.handover, cmsgpack.pack(leaving), 'PX', HANDOVER_MS)
@@ -32,35 +36,74 @@ local function depart(arguments)
   return count
 end
 
-local function arrive(arguments)
+local function take_notes(notes, arriving)
+  notes.texts, notes.ends, notes.is_spread, notes.peak = arriving.texts, arriving.ends, arriving.is_spread, arriving.peak
+  count_notes(notes, arriving.len, arriving.key_bytes, arriving.until_us)
+end
+
+-- Calls `visit` with the database, the key, the end and the text of each note of library 16.
+local function each_old_note(notes, visit)
+  for _, shard in pairs(notes and notes.shards or {}) do
+    for name, note in pairs(shard) do
+      local database, key = match(name, '^(%d+) (.*)$')
+      visit(database or '0', key or name, note[1], note[2])
+    end
+  end
+end
+
+-- Takes a copy that library 16 has made on a cache. Namespaces and names both have colons, so any colon may end the namespace.
+local function take_copy(database, key, end_us, text)
+  for colon in gmatch(text and key or '', '():') do
+    local of, kind, name = spaces[sub(key, 1, colon - 1) .. '@' .. database], match(key, '^(%a+):(.*)$', colon + 1)
+    if of and kind == 'lock' then set_note(of.locks, key, text, end_us) end
+    if of and kind == 'grace' then set_note(of.graces, of.lock .. name, text, end_us) end
+    if of and kind == 'revoked' then set_note(of.revocations, name, text, end_us) end
+    if of and kind == 'started' then set_note(of.jobs, key, text, end_us) end
+  end
+end
+
+-- Completes a space of library 16. What that had no copy of is in keys: see old_keys.lua.
+local function take_old_space(state, has_copies)
+  space.expected = {}
+  each_old_note(state.expected, function(_, key, end_us) space.expected[key] = end_us end)
+  for fence, text in pairs(state.counters) do space.tokens.counters[tonumber(match(fence, '%d+$'))] = tonumber(text) end
+  space.tokens.floor = tonumber(state.old_counter or 0)
+  space.locks.until_us, space.graces.until_us = state.locks_until_us, state.grace_until_us
+  if has_copies then
+    space.keys_until_us = state.copied_from_us
+  else
+    space.keys_until_us, space.uncopied_job_us = now_us + max(outlasting_ms(space.ttl_ms), QUARANTINE_MS_MIN) * 1000, now_us
+  end
+end
+
+function functions.lh_arrive(arguments)
   read_clock()
   inspect()
   local from = new_space(arguments[1])
   call('SELECT', from.database)
   local packed = read_text(from.handover)
   call('DEL', from.handover)
-  local arriving = packed and cmsgpack.unpack(packed)
-  if not arriving or arriving.nonce ~= arguments[2] or (arriving.version or 0) < ARRIVING_VERSION_MIN then return 0 end
+  local arriving = packed and cmsgpack.unpack(packed) or {}
+  -- The memory of a library before 16 is incomplete, and would lose votes without a quarantine.
+  local is_old = arriving.version == 16
+  if not arguments[2] or arriving[is_old and 'nonce' or 'proof'] ~= arguments[2] then return 0 end
   for name in pairs(arriving.has_voted) do has_voted[name] = true end
-  if arriving.copies then
-    if next(spaces) then return 0 end -- outside a transaction, other calls may have made copies of their own
-    is_copying, copies, job_copies = true, weigh_notes(arriving.copies), weigh_notes(arriving.job_copies)
-  end
+  if next(spaces) then return 0 end -- outside a transaction, other calls may have voted meanwhile
   local count = 0
-  for name, state in pairs(arriving.noted_spaces or arriving.spaces) do -- version 15 uses both names
-    if not spaces[name] then
-      space = new_space(name)
-      for field, value in pairs(state) do space[field] = value end
-      space.failovers = is_for_failovers(space.members)
-      weigh_notes(space.expected)
-      if is_copying and not arriving.copies then begin_copies(space) end
-      if is_copying then space.touch_us = 0 end
-      update_plain(space)
-      spaces[name], count = space, count + 1
+  for name, state in pairs(arriving.spaces) do
+    space = new_space(name)
+    for _, field in ipairs(HANDED_OVER) do
+      if state[field] ~= nil then space[field] = state[field] end
     end
+    space.failovers = is_for_failovers(space.members)
+    if is_old then
+      take_old_space(state, arriving.copies)
+    else
+      for _, kind in ipairs(NOTES) do take_notes(space[kind], state[kind]) end
+    end
+    spaces[name], count = space, count + 1
   end
-  counts_evictions = is_copying
+  each_old_note(arriving.copies, take_copy)
+  each_old_note(arriving.job_copies, take_copy)
   return count
 end
-
-functions.lh_depart, functions.lh_arrive = depart, arrive

@@ -1,12 +1,19 @@
--- lh_write SPACE KEY VALUE MS: does the same as SET KEY VALUE PX MS. A revocation or a job's mark also gets a copy, if this server keeps any.
+-- luacheck: globals functions has_voted
+-- luacheck: read globals find sub now_us space begin check_write set_note write_job
+--
+-- lh_write SPACE KEY TEXT MS: writes a job's record NAMESPACE:started:NAME, or the revocation NAMESPACE:revoked:OWNER.
 
 function functions.lh_write(arguments)
-  local name, key, value, ttl = unpack(arguments)
+  local name, key, text, ttl = unpack(arguments)
   begin(name) -- it is no vote, so any member may run it
-  call('SET', key, value, 'PX', ttl)
-  has_voted[name] = true -- its set has, and this key may predate the copies
-  if not is_copying then return 0 end
-  if find(key, space.revoked, 1, true) == 1 then add_note(copies, key, value, ttl) end
-  if find(key, space.last_start, 1, true) == 1 then copy_job(key, value, ttl) end
+  check_write(key)
+  if find(key, space.revoked, 1, true) == 1 then
+    set_note(space.revocations, sub(key, #space.revoked + 1), text, now_us + ttl * 1000)
+  elseif find(key, space.last_start, 1, true) == 1 then
+    write_job(key, text, ttl)
+  else
+    error({err = 'ERR expected the key of a job or a revocation'})
+  end
+  has_voted[name] = true -- its set has
   return 0
 end

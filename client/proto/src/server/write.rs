@@ -1,27 +1,16 @@
 //! Writes revocations and the marks of jobs: `write.lua` in Rust.
 
-use super::inspection::LibraryMemory;
-use super::keyspace::{Keyspace, Value};
-use crate::Space;
+use super::batch::Batch;
 
-impl LibraryMemory {
-    /// Sets a key of a settled space, and copies it if the server keeps copies of its kind.
-    pub(super) fn write(
-        &mut self,
-        keys: &mut Keyspace,
-        space: &Space,
-        key: &str,
-        text: &str,
-        ttl_ms: u64,
-        now_ms: u64,
-    ) {
-        keys.set(key, Value::Text(text.to_owned()), Some(ttl_ms), now_ms);
-        self.voted.insert(space.clone());
-        let (Some(copies), Some(admission)) = (&mut self.copies, self.spaces.get_mut(space)) else { return };
-        if key.starts_with(&space.started_prefix()) {
-            copies.add_job(&mut admission.uncopied, key.to_owned(), Some(text.to_owned()), ttl_ms, now_ms);
-        } else if space.is_copied(key) {
-            copies.add(keys, key, ttl_ms, now_ms);
+impl Batch<'_> {
+    /// Writes a revocation, or else a job's record.
+    pub(super) fn write(&mut self, key: &str, text: &str, ttl_ms: u64) {
+        if let Some(owner) = key.strip_prefix(&self.space.revoked_prefix()) {
+            let end_us = self.end_us(ttl_ms);
+            self.admission.votes.revocations.set(owner, text.into(), end_us);
+        } else {
+            self.write_job(key, text, ttl_ms);
         }
+        self.note_vote();
     }
 }

@@ -24,38 +24,24 @@ pub struct LockRecord {
     pub client: Option<Arc<str>>,
 }
 
-/// The content of a lock's key.
+/// A lease's lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lock {
-    /// A lock held by a lease.
-    Owned {
-        /// The owner.
-        owner: OwnerId,
-        /// The token stored in the lock.
-        fence: FencingToken,
-        /// The remaining milliseconds.
-        left_ms: u64,
-    },
-    /// Something that leasehold did not write.
-    Foreign {
-        /// The remaining milliseconds. `None` if the key has no expiry.
-        left_ms: Option<u64>,
-    },
+pub struct Lock {
+    /// The owner.
+    pub owner: OwnerId,
+    /// The token stored in the lock.
+    pub fence: FencingToken,
+    /// The remaining milliseconds.
+    pub left_ms: u64,
 }
 
 impl Lock {
-    /// Parses a lock's value and its `PTTL`. `None` if the key does not exist.
+    /// Parses `OWNER:TOKEN`, and the remaining milliseconds. `None` if either is invalid.
     #[must_use]
-    pub fn parse(value: &str, pttl_ms: i64) -> Option<Self> {
-        let left_ms = match pttl_ms {
-            -2 => return None,
-            other => u64::try_from(other).ok(),
-        };
-        let owned = value.split_once(':').and_then(|(owner, token)| {
-            let fence = FencingToken::new(token.parse().ok()?);
-            Some(Self::Owned { owner: OwnerId::from_hex(owner)?, fence, left_ms: left_ms? })
-        });
-        Some(owned.unwrap_or(Self::Foreign { left_ms }))
+    pub fn parse(text: &str, left_ms: i64) -> Option<Self> {
+        let (owner, token) = text.split_once(':')?;
+        let (owner, fence) = (OwnerId::from_hex(owner)?, FencingToken::new(token.parse().ok()?));
+        Some(Self { owner, fence, left_ms: left_ms.try_into().ok()? })
     }
 }
 
@@ -70,21 +56,15 @@ impl LockRecord {
     #[must_use]
     pub const fn owner(&self) -> Option<OwnerId> {
         match (self.lock, self.grace) {
-            (Some(Lock::Owned { owner, .. }), _) | (None, Some((owner, _))) => Some(owner),
+            (Some(Lock { owner, .. }), _) | (None, Some((owner, _))) => Some(owner),
             _ => None,
         }
     }
 
-    /// The remaining milliseconds of the lock or the grace lock, whichever is longer. `None` if a key must be
-    /// deleted first.
+    /// The remaining milliseconds of the lock or the grace lock, whichever is longer.
     #[must_use]
-    pub fn left_ms(&self) -> Option<u64> {
-        let lock_ms = match self.lock {
-            Some(Lock::Foreign { left_ms }) => left_ms?,
-            Some(Lock::Owned { left_ms, .. }) => left_ms,
-            None => 0,
-        };
-        Some(lock_ms.max(self.grace.map_or(0, |(_, left_ms)| left_ms)))
+    pub fn left_ms(&self) -> u64 {
+        self.lock.map_or(0, |lock| lock.left_ms).max(self.grace.map_or(0, |(_, left_ms)| left_ms))
     }
 }
 

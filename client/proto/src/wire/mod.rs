@@ -157,15 +157,11 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     let is_declared = flag(fields.next())?;
     let is_promoted = flag(fields.next())?;
     let uncopied_start_ms = unsigned(fields.next())?;
-    // Library 15 ends its reply here.
-    let mut later_flag = || fields.next().map_or(Ok(false), |field| flag(Some(field)));
-    let (is_recalled, is_inherited) = (later_flag()?, later_flag()?);
-    let other_sets = fields.next().map(|field| text(Some(field))).transpose()?.unwrap_or_default();
-    let other_sets = other_sets.split(' ').filter_map(Space::parse).collect();
-    let last_loss = match fields.next() {
-        Some(reason) => Some(Loss { reason: text(Some(reason))?, noticed_ms: unsigned(fields.next())? }),
-        None => None,
-    };
+    let (is_recalled, is_inherited) = (flag(fields.next())?, flag(fields.next())?);
+    let other_sets = text(fields.next())?.split(' ').filter_map(Space::parse).collect();
+    let last_loss = Some(Loss { reason: text(fields.next())?, noticed_ms: unsigned(fields.next())? });
+    // Library 16 ends its reply here.
+    let lists_locks = fields.next() == Some(Field::Int(1));
     let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
     Ok(JoinReply {
         server_time_us,
@@ -186,6 +182,7 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         is_inherited,
         other_sets,
         last_loss,
+        lists_locks,
         is_named: true,
         early_ns: 0,
     })
@@ -202,15 +199,16 @@ pub fn decode_lock_records<'a>(
     // The endpoint's clock.
     unsigned(fields.next())?;
     let mut record = || {
-        let lock = text(fields.next())?;
+        let lock = text_or_none(fields.next())?;
         let lock_ms = integer(fields.next())?;
+        let lock = lock.map(|text| Lock::parse(&text, lock_ms).ok_or(WireError)).transpose()?;
         let grace = text(fields.next())?;
         let grace_ms = integer(fields.next())?;
         let waiters = narrow(fields.next())?;
         let revocation = text_or_none(fields.next())?;
         let client = text_or_none(fields.next())?;
         let grace = OwnerId::from_hex(&grace).zip(u64::try_from(grace_ms).ok());
-        let record = LockRecord { lock: Lock::parse(&lock, lock_ms), grace, waiters, revocation, client };
+        let record = LockRecord { lock, grace, waiters, revocation, client };
         let is_owned = record.owner().is_some();
         Ok(if is_owned { record } else { LockRecord { revocation: None, client: None, ..record } })
     };
@@ -252,7 +250,8 @@ fn decode_reply(code: i64, value: Option<Field<'_>>) -> Result<Reply, WireError>
         2 => Reply::Released,
         3 => Reply::Held { left_ms: unsigned(value)? },
         4 => Reply::Missing,
-        5 => Reply::NotALock,
+        // Only library 16 says this.
+        5 => Reply::Refused("the lease's key holds other data".into()),
         6 => Reply::Superseded,
         7 => Reply::Quarantined { left_ms: unsigned(value)? },
         8 => Reply::TtlTooLong { max_ms: unsigned(value)? },

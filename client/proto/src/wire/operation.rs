@@ -6,7 +6,7 @@ use crate::fence::{FencingToken, OwnerId};
 use crate::name::LeaseName;
 use crate::quorum::EndpointSet;
 
-/// Stands for the token in the yes to [`Action::RecordStart`], if the server may evict the start, and has no room for a copy.
+/// Stands for the token in the yes to [`Action::RecordStart`], if the server's memory has no room for the start, so that only its key has it.
 pub const UNCOPIED_START: FencingToken = FencingToken::new(1);
 
 /// One operation on one name. The endpoint executes it atomically.
@@ -147,8 +147,6 @@ pub enum Reply {
     },
     /// There is no lock.
     Missing,
-    /// The key has another type, or is a string without expiry. It is never overwritten.
-    NotALock,
     /// The owner's lock has a larger token: it expired and was acquired again.
     Superseded,
     /// The endpoint may have forgotten votes, and does not vote yet.
@@ -233,7 +231,6 @@ impl Reply {
             | Self::Held { .. }
             | Self::Waiting { .. }
             | Self::Missing
-            | Self::NotALock
             | Self::Superseded
             | Self::Quarantined { .. }
             | Self::TtlTooLong { .. }

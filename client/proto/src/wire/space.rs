@@ -44,7 +44,7 @@ impl Space {
         directory.is_none().then(|| Self { namespace: namespace.to_owned(), database: self.database })
     }
 
-    /// The key of a lock.
+    /// What a lock is called in the library's memory.
     #[must_use]
     pub fn lock_key(&self, name: &LeaseName) -> String {
         self.key("lock", name.key())
@@ -62,16 +62,16 @@ impl Space {
         self.key("grace", "")
     }
 
-    /// The key of a token counter: the largest token drawn for any name that shares it.
+    /// The key that holds the largest token, to within a second.
     #[must_use]
-    pub fn fence_key(&self, stripe: u32) -> String {
-        self.key("fence", &stripe.to_string())
+    pub fn mark_key(&self) -> String {
+        self.key("fence", "max")
     }
 
-    /// The prefix of all token counters.
+    /// The prefix of all revocations.
     #[must_use]
-    pub fn fence_prefix(&self) -> String {
-        self.key("fence", "")
+    pub fn revoked_prefix(&self) -> String {
+        self.key("revoked", "")
     }
 
     /// The prefix of all records of jobs' starts.
@@ -86,12 +86,6 @@ impl Space {
         self.key("run", "")
     }
 
-    /// The key of a grace lock.
-    #[must_use]
-    pub fn grace_key(&self, name: &LeaseName) -> String {
-        self.key("grace", name.key())
-    }
-
     /// The key of the last start of a scheduled job.
     #[must_use]
     pub fn started_key(&self, name: &LeaseName) -> String {
@@ -104,7 +98,7 @@ impl Space {
         self.key("run", name.key())
     }
 
-    /// The key that forbids an owner to renew its lease.
+    /// What the revocation of an owner's lease is called in a call of the library.
     #[must_use]
     pub fn revoked_key(&self, owner: OwnerId) -> String {
         self.key("revoked", &owner.to_string())
@@ -128,10 +122,10 @@ impl Space {
         self.key("wake", &client.to_string())
     }
 
-    /// Whether a client writes this key, and a server that may evict keeps a copy: a revocation, or a job's mark.
+    /// Whether a client writes this through the library, which keeps it in memory: a revocation, or a job's mark.
     #[must_use]
     pub fn is_copied(&self, key: &str) -> bool {
-        key.starts_with(&self.key("revoked", "")) || key.starts_with(&self.started_prefix())
+        key.starts_with(&self.revoked_prefix()) || key.starts_with(&self.started_prefix())
     }
 
     fn key(&self, kind: &str, of: &str) -> String {

@@ -131,9 +131,7 @@ fn a_single_endpoint_is_its_own_majority() {
 
 #[test]
 fn a_raise_is_confirmed_only_by_the_owner() {
-    for refusal in
-        [held(10), Reply::Missing, Reply::Superseded, Reply::NotALock, quarantined(), not_sent(), unknown()]
-    {
+    for refusal in [held(10), Reply::Missing, Reply::Superseded, quarantined(), not_sent(), unknown()] {
         let mut played = Played::start(three());
         played.vote(0, granted(100));
         played.vote(1, granted(108));

@@ -149,7 +149,7 @@ fn verdict(world: &World, run: &Run) -> Option<Result<(FencingToken, usize), Att
     let mut voters: Vec<(usize, u64)> = Vec::new();
     let mut confirmed = BTreeSet::new();
     let mut refused_to_raise = false;
-    let (mut answered, mut against, mut not_locks, mut out) = (0, 0, 0, 0);
+    let (mut answered, mut against, mut out) = (0, 0, 0);
     let mut left_ms: Option<u64> = None;
     for Step { request, reply, .. } in &run.steps {
         let index = request.endpoint.index();
@@ -165,10 +165,6 @@ fn verdict(world: &World, run: &Run) -> Option<Result<(FencingToken, usize), Att
                     Reply::Held { left_ms: left } => {
                         answered += 1;
                         left_ms = Some(left_ms.map_or(*left, |least| least.min(*left)));
-                    }
-                    Reply::NotALock => {
-                        answered += 1;
-                        not_locks += 1;
                     }
                     _ => out += 1,
                 }
@@ -194,7 +190,6 @@ fn verdict(world: &World, run: &Run) -> Option<Result<(FencingToken, usize), Att
         // A majority is impossible, and the missing replies can no longer turn "no quorum" into "held".
         if against > spare && (answered >= majority || out > spare) {
             return Some(Err(match left_ms {
-                _ if not_locks > spare => AttemptFailure::NotALock,
                 Some(left_ms) if answered >= majority => AttemptFailure::Held { left_ms },
                 _ => AttemptFailure::NoQuorum,
             }));
@@ -235,8 +230,8 @@ fn check(world: &World, run: &Run) {
     }
 }
 
-fn votes() -> [Reply; 7] {
-    [granted(TOKEN), granted(TOKEN + 9), held(800), Reply::Missing, Reply::NotALock, unknown(), not_sent()]
+fn votes() -> [Reply; 6] {
+    [granted(TOKEN), granted(TOKEN + 9), held(800), Reply::Missing, unknown(), not_sent()]
 }
 
 fn confirmations() -> [Reply; 4] {

@@ -38,7 +38,7 @@ fn replies() -> impl Strategy<Value = Reply> {
     prop_oneof![
         8 => prop::sample::select(vec![granted(TOKEN)]),
         4 => prop::sample::select(vec![Reply::Missing, Reply::Released]),
-        2 => prop::sample::select(vec![held(50), Reply::NotALock]),
+        2 => prop::strategy::Just(held(50)),
         3 => prop::sample::select(vec![unknown(), not_sent(), quarantined(), Reply::Superseded]),
     ]
 }
@@ -138,7 +138,7 @@ impl Watched {
             let ballots = self.ballots.entry(request.round).or_default();
             match reply {
                 Reply::Granted { .. } => drop(ballots.yes.insert(index)),
-                Reply::Held { .. } | Reply::NotALock => drop(ballots.against.insert(index)),
+                Reply::Held { .. } => drop(ballots.against.insert(index)),
                 _ => {}
             }
         }

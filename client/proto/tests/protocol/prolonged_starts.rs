@@ -5,7 +5,7 @@ use leasehold_proto::job::records::Entry;
 const HOUR_MS: u64 = 3_600_000;
 
 fn is_prolonged(text: &str, left_ms: u64) -> bool {
-    Entry { left_ms, text: text.to_owned() }.is_prolonged()
+    Entry { left_ms, text: text.to_owned() }.exceeded_lifetime_ms().is_some()
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! but it cannot see a mistake that both share. So the replies here are written from the rules, not from either code.
 
 use leasehold_proto::Reply::{
-    Held, Missing, NotALock, Quarantined, Released, Revoked, Superseded, TtlTooLong, Waiting,
+    Held, Missing, Quarantined, Released, Revoked, Superseded, TtlTooLong, Waiting,
 };
 use leasehold_proto::server::store::{Store, Value};
 use leasehold_proto::wire::BatchReply;
@@ -14,7 +14,7 @@ use leasehold_proto::{
     SetRecord, Space,
 };
 
-use self::Step::{Ask, Deaf, Delete, Notified, Pass, Quarantine, Revoke, Silence, Write};
+use self::Step::{Ask, Deaf, Delete, Flush, Notified, Pass, Quarantine, Revoke, SetBack, Silence, Write};
 
 /// The endpoint's clock when a case begins. Tokens are times in microseconds, so the first is usually this.
 const T: u64 = 1_800_000_000_000_000;
@@ -40,9 +40,13 @@ enum Step {
     Silence,
     /// This owner's client loses its connection for notifications.
     Deaf(OwnerId),
-    /// Somebody writes the lock key by hand, with or without a TTL in milliseconds.
+    /// Somebody writes a key with the lock's name, with or without a TTL in milliseconds.
     Write(&'static str, Option<u64>),
-    /// Somebody deletes the lock key by hand.
+    /// `FLUSHALL`.
+    Flush,
+    /// The clock is set back by so many milliseconds.
+    SetBack(u64),
+    /// The lock ends without a release.
     Delete,
     /// An operator revokes this owner's lease.
     Revoke(OwnerId),
@@ -80,15 +84,19 @@ rules! {
         Ask(B, extend(TTL_MAX_MS + 1, T), too_long()),
         Ask(A, Action::Validate, Held { left_ms: 5_000 }),
     ]
-    a_foreign_key_is_never_overwritten: [
-        Write("somebody's", Some(700)),
-        Ask(A, acquire(5_000, T), Held { left_ms: 700 }),
-        Ask(A, restore(5_000, T), Held { left_ms: 700 }),
+    keys_neither_block_nor_free_a_lock: [
         Write("somebody's", None),
-        Ask(A, acquire(5_000, T), NotALock),
-        Ask(A, restore(5_000, T), NotALock),
-        Ask(A, Action::Release, NotALock),
-        Ask(A, Action::Validate, NotALock),
+        Ask(A, acquire(5_000, T), granted(T)),
+        Flush,
+        Ask(B, acquire(5_000, T + 1), Held { left_ms: 5_000 }),
+        Ask(A, extend(5_000, T), granted(T)),
+        Ask(A, Action::Release, Released),
+        Ask(B, acquire(5_000, T), granted(T + 1)),
+    ]
+    a_lock_from_before_a_step_back_of_the_clock_ends_after_the_longest_ttl: [
+        Ask(A, acquire(5_000, T), granted(T)),
+        SetBack(3_600_000),
+        Ask(B, Action::Validate, Held { left_ms: 30_000 }),
     ]
 
     // Tokens
@@ -480,10 +488,10 @@ fn play(steps: impl IntoIterator<Item = Step>) {
             Write(text, ttl_ms) => {
                 store.set(&space.lock_key(&name), Value::Text(text.into()), ttl_ms, now_us);
             }
-            Delete => assert!(store.del(&space.lock_key(&name), now_us).is_some(), "step {number}"),
-            Revoke(owner) => {
-                store.set(&space.revoked_key(owner), Value::Text("stuck".into()), Some(60_000), now_us);
-            }
+            Flush => store.flush(),
+            SetBack(ms) => now_us -= ms * 1_000,
+            Delete => store.votes_mut(&space).unwrap().locks.remove(&space.lock_key(&name)),
+            Revoke(owner) => store.write(&space, &space.revoked_key(owner), "stuck", 60_000, now_us).unwrap(),
             Quarantine => drop(store.join(&space, &JoinRequest::Distrust { set: SET }, now_us).unwrap()),
         }
     }

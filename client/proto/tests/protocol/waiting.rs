@@ -212,7 +212,6 @@ fn replies() -> impl Strategy<Value = Option<Reply>> {
         any::<u64>().prop_map(|left_ms| Some(held(left_ms))),
         Just(Some(granted(9))),
         Just(Some(unknown())),
-        Just(Some(Reply::NotALock)),
         Just(None),
     ]
 }

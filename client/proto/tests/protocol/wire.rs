@@ -47,7 +47,6 @@ fn library_fields(reply: &Reply) -> [Owned; 2] {
             [Owned::Int(10), number(u64::from(*is_far) << 52 | u64::from(*ahead) << 32 | left_ms)]
         }
         Reply::Missing => [Owned::Int(4), Owned::Int(0)],
-        Reply::NotALock => [Owned::Int(5), Owned::Int(0)],
         Reply::Superseded => [Owned::Int(6), Owned::Int(0)],
         Reply::Quarantined { left_ms } => [Owned::Int(7), number(*left_ms)],
         Reply::TtlTooLong { max_ms } => [Owned::Int(8), number(*max_ms)],
@@ -74,7 +73,6 @@ fn replies() -> impl Strategy<Value = Reply> {
             is_far: left_ms % 2 == 1
         }),
         Just(Reply::Missing),
-        Just(Reply::NotALock),
         Just(Reply::Superseded),
         positive().prop_map(|left_ms| Reply::Quarantined { left_ms }),
         positive().prop_map(|max_ms| Reply::TtlTooLong { max_ms }),

@@ -38,7 +38,6 @@ label! {
         Granted = "granted",
         Held = "held",
         NoQuorum = "no_quorum",
-        NotALock = "not_a_lock",
         ValidityExhausted = "validity_exhausted",
         Cancelled = "cancelled",
         Overloaded = "overloaded",
@@ -248,7 +247,6 @@ impl From<AttemptFailure> for Outcome {
     fn from(failure: AttemptFailure) -> Self {
         match failure {
             AttemptFailure::Held { .. } => Self::Held,
-            AttemptFailure::NotALock => Self::NotALock,
             AttemptFailure::NoQuorum | AttemptFailure::TtlTooLong { .. } => Self::NoQuorum,
             AttemptFailure::ValidityExhausted => Self::ValidityExhausted,
             AttemptFailure::Cancelled => Self::Cancelled,

@@ -170,7 +170,7 @@ impl World<'_> {
         for server in self.servers.iter().filter(|server| server.up_since.is_some_and(|up| up < since)) {
             let time_us = server.time_us(self.now);
             let has_it = server.store.get(&key, time_us).is_some()
-                || server.store.copied_jobs(time_us).any(|own| own == key);
+                || server.store.list(&self.space, time_us).contains(&key);
             self.checker.demand(has_it, JobRule::NotSpread, self.now);
         }
     }

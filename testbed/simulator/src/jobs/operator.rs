@@ -44,7 +44,7 @@ impl World<'_> {
     }
 
     fn evict(&mut self) {
-        for server in self.servers.iter_mut().filter(|server| server.store.is_copying()) {
+        for server in self.servers.iter_mut().filter(|_| self.plan.has_caches) {
             let time_us = server.time_us(self.now);
             keys_of(&self.space, &self.job).iter().for_each(|key| drop(server.store.evict(key, time_us)));
         }

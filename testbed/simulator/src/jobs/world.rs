@@ -147,7 +147,6 @@ impl<'a> World<'a> {
         let servers = std::array::from_fn(|index| {
             let begin_us = BEGIN_US + dice.below(50_000);
             let mut store = Store::new(index as u64);
-            store.set_may_evict(plan.has_caches);
             drop(store.join(&space, &JoinRequest::DeclareNew, begin_us));
             let clock = Clock::new(begin_us * 1_000, dice.pick(&[-10, 0, 10]));
             Server { store, clock, snapshot: None, up_since: Some(At(0)), epoch: 1 }

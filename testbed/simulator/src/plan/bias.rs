@@ -87,7 +87,7 @@ pub enum Bias {
     SharedServerEmptied,
     /// The servers begin as any partition into sets and blanks, and the hosts' list may omit members.
     SetUpApart,
-    /// Servers evict keys under long leases. Some have been caches from the start.
+    /// Servers evict keys under long leases.
     CachesFill,
     /// The only server is a cache. It fails over, and back under a lease that its successor has granted.
     CacheFailsBack,

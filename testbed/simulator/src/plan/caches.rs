@@ -11,15 +11,13 @@ impl Plan {
     pub(super) fn draw_caches(&mut self) {
         let mut dice = Dice::new(self.seed, Stream::Caches, 0);
         if dice.percent(20) {
-            let is_timed = self.keeps_leases || !self.crowds.is_empty() || self.callers_per_s > 0;
-            self.add_evictions(&mut dice, is_timed);
+            self.add_evictions(&mut dice);
         }
     }
 
     pub(super) fn draw_caches_fill(&mut self, dice: &mut Dice) {
         self.hold_for_seconds(dice);
-        let are_caches = dice.percent(50);
-        self.add_evictions(dice, are_caches);
+        self.add_evictions(dice);
     }
 
     /// One host starts after the return, and so has never seen the successor.
@@ -28,7 +26,6 @@ impl Plan {
         self.endpoints = 1;
         self.servers.truncate(1);
         self.hosts.iter_mut().for_each(|host| host.endpoints = 1);
-        self.add_fault(FaultKind::Evict { endpoint: 0, keys: 0 }, 0, 0);
         let (from_us, lasts_us) = (dice.between(S, 5 * S), dice.between(10 * S, 25 * S));
         self.add_fault(FaultKind::FailBack { endpoint: 0 }, from_us, lasts_us);
         self.add_fault(FaultKind::CrashHost { host: 0 }, from_us, lasts_us + 1_000);
@@ -43,13 +40,7 @@ impl Plan {
         self.set_work(S / 5, dice.between(S, 4 * S));
     }
 
-    /// Unless the servers `are_caches` from the start, the first evictions meet votes without copies.
-    fn add_evictions(&mut self, dice: &mut Dice, are_caches: bool) {
-        for endpoint in 0..self.servers.len() {
-            if are_caches || dice.percent(30) {
-                self.add_fault(FaultKind::Evict { endpoint, keys: 0 }, 0, 0);
-            }
-        }
+    fn add_evictions(&mut self, dice: &mut Dice) {
         for _ in 0..dice.spread(1, 20) {
             let (from_us, lasts_us) = (dice.between(0, self.length.0 / 1_000 * 2 / 3), dice.between(0, S));
             for endpoint in 0..self.servers.len() {

@@ -32,9 +32,9 @@ pub enum FaultKind {
     FullDisk { endpoint: usize },
     /// The server dies. It restarts with this part of its data when the fault ends.
     CrashServer { endpoint: usize, data: Data },
-    /// All data of the running server is deleted.
+    /// The running server loses its keys and its votes, and notices that.
     Flush { endpoint: usize },
-    /// From here on, the server may evict keys. When the fault ends, it evicts these, as bits in their sorted order.
+    /// When the fault ends, the server evicts these keys, as bits in their sorted order.
     Evict { endpoint: usize, keys: u64 },
     /// A replica is promoted. When the fault ends, the old process is the primary again, and evicts all keys. Only its
     /// replication id tells that it was a replica.

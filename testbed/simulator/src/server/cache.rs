@@ -1,22 +1,12 @@
 //! A server that evicts keys.
 
-use leasehold_proto::JoinRequest;
-
 use super::Server;
 use crate::mutation::SimMutation;
 use crate::time::At;
 
 impl Server {
-    pub(crate) const fn allow_evictions(&mut self) {
-        self.store.set_may_evict(true);
-    }
-
-    /// Evicts these keys, as bits in their sorted order. Nothing is promised before the library has seen the policy, so
-    /// nothing is evicted until then.
+    /// Evicts these keys, as bits in their sorted order.
     pub(crate) fn evict(&mut self, now: At, keys: u64) {
-        if !self.store.is_copying() {
-            return;
-        }
         let time_us = self.time_us(now);
         let chosen =
             self.store.iter(time_us).enumerate().filter(|(index, _)| keys & (1 << (index % 64)) != 0);
@@ -24,14 +14,8 @@ impl Server {
         for key in chosen {
             self.store.evict(&key, time_us);
         }
-        match self.mutation {
-            Some(SimMutation::VotesUncopied) => self.store.drop_copies(),
-            Some(SimMutation::EarlierVotesIgnored) => {
-                let until_us = self.store.quarantined_until_us(&self.space);
-                drop(self.store.join(&self.space, &JoinRequest::Look, time_us));
-                self.store.set_quarantined_until_us(&self.space, until_us);
-            }
-            _ => {}
+        if self.mutation == Some(SimMutation::LocksInKeys) {
+            self.drop_votes();
         }
     }
 

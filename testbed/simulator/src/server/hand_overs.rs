@@ -59,7 +59,7 @@ impl Server {
                 if self.mutation == Some(SimMutation::VoteTakenBack)
                     && !self.listeners.contains(&word.owner.client())
                 {
-                    self.store.del(&self.space.lock_key(&word.name), time_us);
+                    self.change(&word.name, |votes, key| votes.locks.remove(key));
                 }
                 self.hand_overs.untold.push_back((word.owner.client(), Notification::HandOver(word)));
             }
@@ -74,10 +74,10 @@ impl Server {
     /// Checks a notification: the lock must exist, and the server must not be in quarantine.
     fn look_at(&mut self, word: &HandOver, time_us: u64) {
         let HandOver { name, owner, fence, .. } = word;
-        let lock = self.store.get(&self.space.lock_key(name), time_us).map(|(value, _)| value.to_string());
+        let lock = self.lock_of(name, time_us).map(|lock| (lock.owner, lock.fence));
         let what = if self.store.quarantined_until_us(&self.space) > time_us {
             "although it is in quarantine"
-        } else if lock != Some(format!("{owner}:{fence}")) {
+        } else if lock != Some((*owner, *fence)) {
             "although no such lock exists"
         } else {
             return;

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use hand_overs::HandOvers;
 use leasehold_proto::LeaseName;
 use leasehold_proto::engine::{Answer, Ask};
-use leasehold_proto::server::store::{Data as OtherData, Role, Store};
+use leasehold_proto::server::store::{Data as OtherData, Role, Store, Votes};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::call::CallError;
-use leasehold_proto::wire::lock_record::REVOCATION_MS;
+use leasehold_proto::wire::lock_record::{Lock, REVOCATION_MS};
 use leasehold_proto::wire::operation::Operation;
 use leasehold_proto::{ClientId, JoinReply, JoinRequest, LockRecord, OwnerId, SetRecord, Space};
 
@@ -139,9 +139,9 @@ impl Server {
         self.store.membership(&self.space).and_then(|(_, voter)| voter)
     }
 
-    /// The value of a name's lock key, if it is a string.
-    pub(crate) fn lock(&self, name: &LeaseName, now: At) -> Option<&str> {
-        self.store.lock_text(&self.space.lock_key(name), self.time_us(now))
+    /// A name's lock.
+    pub(crate) fn lock(&self, name: &LeaseName, now: At) -> Option<Lock> {
+        self.show(name, now).lock
     }
 
     /// The record that `leasehold status` shows of a name.
@@ -160,9 +160,7 @@ impl Server {
 
     /// Whether a name has neither a lock nor a grace lock.
     pub(crate) fn is_free(&self, name: &LeaseName, now: At) -> bool {
-        let time_us = self.time_us(now);
-        let exists = |key: &str| self.store.lock_text(key, time_us).is_some();
-        !exists(&self.space.lock_key(name)) && !exists(&self.space.grace_key(name))
+        !self.show(name, now).exists()
     }
 
     /// Whether a name has a wait queue.
@@ -170,20 +168,11 @@ impl Server {
         !self.store.waiters(&self.space, name, self.time_us(now)).is_empty()
     }
 
-    /// Keys that must not remain. Membership, tokens and revocations may.
+    /// Keys and locks that must not remain. Membership, tokens and revocations may.
     pub(crate) fn litter(&self, now: At) -> Vec<String> {
-        let fence = self.space.fence_key(0);
-        let fences = fence.trim_end_matches('0');
-        let member = self.space.member_key();
-        // A revocation affects nobody else, and expires.
-        let revoked = self.space.revoked_key(OwnerId::new(0));
-        let revoked = revoked.trim_end_matches('0');
-        let kept = |key: &str| key == member || key.starts_with(fences) || key.starts_with(revoked);
-        let all = self.store.iter(self.time_us(now)).map(|(key, _, _)| key);
-        all.chain(self.store.copied_keys(self.time_us(now)))
-            .filter(|key| !kept(key))
-            .map(str::to_owned)
-            .collect()
+        let (kept, time_us) = ([self.space.member_key(), self.space.mark_key()], self.time_us(now));
+        let keys = self.store.iter(time_us).map(|(key, _, _)| key.to_owned());
+        keys.filter(|key| !kept.contains(key)).chain(self.store.list(&self.space, time_us)).collect()
     }
 
     /// Keeps a copy of the current data. A crash may restore it.
@@ -256,8 +245,16 @@ impl Server {
         spare.start(now, Data::Lost);
     }
 
+    /// Loses keys and votes, but not the place in the set. A real server is in that state when it returns from a time as a replica,
+    /// in which another has voted for it. A mere `FLUSHALL` is an [eviction](Self::evict) of all keys.
     pub(crate) fn flush(&mut self) {
         self.store.flush();
+        self.store.change_history();
+        self.drop_votes();
+    }
+
+    fn drop_votes(&mut self) {
+        self.store.votes_mut(&self.space).into_iter().for_each(|votes| *votes = Votes::default());
     }
 
     /// Swaps the data with the other database's.

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use leasehold_proto::FencingToken;
-use leasehold_proto::server::store::{Left, Value};
+use leasehold_proto::server::store::Votes;
 use leasehold_proto::validity::drift_ns;
 use leasehold_proto::wire::BatchReply;
+use leasehold_proto::wire::lock_record::Lock;
 use leasehold_proto::wire::operation::{Action, HandOver, Operation, Reply};
-use leasehold_proto::{JoinReply, JoinRequest, OwnerId};
+use leasehold_proto::{JoinReply, JoinRequest, LeaseName, LockRecord};
 
 use super::Server;
 use crate::mutation::SimMutation;
@@ -17,8 +18,8 @@ use crate::time::{At, NS_PER_MS};
 #[derive(Clone, Debug)]
 enum Kept {
     Nothing,
-    Value(Option<Value>),
-    Lock(Value, Left),
+    Counter(Option<u64>),
+    Lock(Lock),
     Quarantine(u64),
 }
 
@@ -136,83 +137,83 @@ impl Server {
         }
     }
 
-    fn found(&self, key: &str, time_us: u64) -> Option<(Value, Left)> {
-        self.store.get(key, time_us).map(|(value, left)| (value.clone(), left))
+    fn record_of(&self, name: &LeaseName, time_us: u64) -> LockRecord {
+        self.store.show(&self.space, std::slice::from_ref(name), time_us).pop().unwrap_or_default()
     }
 
-    fn is_owned(&self, key: &str, owner: OwnerId, time_us: u64) -> Option<bool> {
-        let (found, _) = self.store.get(key, time_us)?;
-        Some(found.to_string().starts_with(&owner.to_string()))
+    pub(super) fn lock_of(&self, name: &LeaseName, time_us: u64) -> Option<Lock> {
+        self.record_of(name, time_us).lock
+    }
+
+    /// Changes the library's memory. `change` also gets the key of the name's lock.
+    pub(super) fn change(&mut self, name: &LeaseName, change: impl FnOnce(&mut Votes, &str)) {
+        if let Some(votes) = self.store.votes_mut(&self.space) {
+            change(votes, &self.space.lock_key(name));
+        }
+    }
+
+    fn set_lock(&mut self, name: &LeaseName, Lock { owner, fence, left_ms }: Lock, time_us: u64) {
+        self.change(name, |votes, key| {
+            votes.locks.set(key, (owner, fence), (time_us / 1_000 + left_ms) * 1_000)
+        });
     }
 
     /// Applies the mutation before an operation.
     fn prepare(&mut self, mutation: SimMutation, operation: &Operation, time_us: u64) -> Kept {
         use Action::{Acquire, AcquireOrWait, Release};
         let Operation { name, owner, action } = operation;
-        let fence_key = self.space.fence_key(name.stripe());
-        let lock_key = self.space.lock_key(name);
-        let grace_key = self.space.grace_key(name);
+        let counter = self
+            .store
+            .votes(&self.space)
+            .and_then(|votes| votes.tokens.counters.get(&name.stripe()).copied());
         match (mutation, action) {
-            (SimMutation::ReleaseUnowned, Release) => {
-                self.store.del(&lock_key, time_us);
-            }
+            (SimMutation::ReleaseUnowned, Release) => self.change(name, |votes, key| votes.locks.remove(key)),
             (SimMutation::GraceIgnored, Acquire { .. } | AcquireOrWait { .. })
-                if self.is_owned(&grace_key, *owner, time_us) == Some(false) =>
+                if self.record_of(name, time_us).grace.is_some_and(|(other, _)| other != *owner) =>
             {
-                self.store.del(&grace_key, time_us);
+                self.change(name, |votes, key| votes.graces.remove(key));
             }
-            (SimMutation::ProposalUnclamped, Acquire { proposal, .. } | AcquireOrWait { proposal, .. }) => {
-                let drawn =
-                    self.found(&fence_key, time_us).and_then(|(value, _)| value.to_string().parse().ok());
-                if *proposal > drawn.unwrap_or(0_u64) + 1 {
-                    let text = (proposal - 1).to_string();
-                    self.store.set(&fence_key, Value::Text(text), None, time_us);
-                }
+            (SimMutation::ProposalUnclamped, Acquire { proposal, .. } | AcquireOrWait { proposal, .. })
+                if *proposal > counter.unwrap_or(0) + 1 =>
+            {
+                self.set_counter(name, Some(proposal - 1));
             }
             (
                 SimMutation::RevocationIgnored,
                 Action::Extend { .. } | Action::Restore { .. } | Action::Grace { .. },
-            ) => {
-                self.store.del(&self.space.revoked_key(*owner), time_us);
-            }
+            ) => self.change(name, |votes, _| votes.revocations.remove(&owner.to_string())),
             (SimMutation::StripeUnwritten, Acquire { .. } | AcquireOrWait { .. }) => {
-                return Kept::Value(self.found(&fence_key, time_us).map(|(value, _)| value));
+                return Kept::Counter(counter);
             }
             (SimMutation::HandOverInQuarantine, Release) => {
                 let until_us = self.store.quarantined_until_us(&self.space);
                 self.store.set_quarantined_until_us(&self.space, 0);
                 return Kept::Quarantine(until_us);
             }
-            (SimMutation::RefreshKeepsExpiry, AcquireOrWait { .. })
-                if self.is_owned(&lock_key, *owner, time_us) == Some(true) =>
-            {
-                if let Some((value, left)) = self.found(&lock_key, time_us) {
-                    return Kept::Lock(value, left);
-                }
+            (SimMutation::RefreshKeepsExpiry, AcquireOrWait { .. }) => {
+                return self
+                    .lock_of(name, time_us)
+                    .filter(|lock| lock.owner == *owner)
+                    .map_or(Kept::Nothing, Kept::Lock);
             }
             _ => {}
         }
         Kept::Nothing
     }
 
+    fn set_counter(&mut self, name: &LeaseName, counter: Option<u64>) {
+        self.change(name, |votes, _| {
+            votes.tokens.counters.remove(&name.stripe());
+            votes.tokens.counters.extend(counter.map(|token| (name.stripe(), token)));
+        });
+    }
+
     /// Restores the data that a mutation kept.
     fn put_back(&mut self, operation: &Operation, kept: Kept, time_us: u64) {
         match kept {
             Kept::Nothing => {}
-            Kept::Value(value) => {
-                let key = self.space.fence_key(operation.name.stripe());
-                match value {
-                    Some(value) => self.store.set(&key, value, None, time_us),
-                    None => drop(self.store.del(&key, time_us)),
-                }
-            }
-            Kept::Lock(value, left) => {
-                let left_ms = match left {
-                    Left::Ms(left_ms) => Some(left_ms),
-                    Left::Forever | Left::Nothing => None,
-                };
-                self.store.set(&self.space.lock_key(&operation.name), value, left_ms, time_us);
-            }
+            Kept::Counter(counter) => self.set_counter(&operation.name, counter),
+            Kept::Lock(lock) => self.set_lock(&operation.name, lock, time_us),
             Kept::Quarantine(until_us) => {
                 let until_us = self.store.quarantined_until_us(&self.space).max(until_us);
                 self.store.set_quarantined_until_us(&self.space, until_us);
@@ -240,16 +241,15 @@ impl Server {
             (SimMutation::GraceCounts, Action::Grace { .. }) if is_quarantined => {
                 return Reply::Granted { fence: FencingToken::new(0) };
             }
-            (SimMutation::ExtendDeletesGrace, Action::Extend { .. }) if is_granted => {
-                let key = self.space.grace_key(name);
-                if self.is_owned(&key, *owner, time_us) == Some(true) {
-                    self.store.del(&key, time_us);
-                }
+            (SimMutation::ExtendDeletesGrace, Action::Extend { .. })
+                if is_granted
+                    && self.record_of(name, time_us).grace.is_some_and(|(its, _)| its == *owner) =>
+            {
+                self.change(name, |votes, key| votes.graces.remove(key));
             }
             (SimMutation::ExtendShortens, Action::Extend { ttl_ms, .. }) if is_granted => {
-                let key = self.space.lock_key(name);
-                if let Some((value, Left::Ms(_))) = self.found(&key, time_us) {
-                    self.store.set(&key, value, Some((*ttl_ms).into()), time_us);
+                if let Some(lock) = self.lock_of(name, time_us) {
+                    self.set_lock(name, Lock { left_ms: (*ttl_ms).into(), ..lock }, time_us);
                 }
             }
             _ => {}
@@ -259,21 +259,19 @@ impl Server {
 
     /// Shortens a lock that was handed over, so that it ends before its waiter expects.
     pub(super) fn shorten_given(&mut self, word: &HandOver, time_us: u64) {
-        let key = self.space.lock_key(&word.name);
-        if let Some((value, Left::Ms(left_ms))) = self.found(&key, time_us) {
-            self.store.set(&key, value, Some(left_ms / 2), time_us);
+        if let Some(lock) = self.lock_of(&word.name, time_us) {
+            self.set_lock(&word.name, Lock { left_ms: lock.left_ms / 2, ..lock }, time_us);
         }
     }
 
     /// Shortens an owner's lock by `by_ns`.
     pub(crate) fn shorten_lock(&mut self, now: At, operation: &Operation, by_ns: u64) {
         let time_us = self.time_us(now);
-        let key = self.space.lock_key(&operation.name);
-        if self.is_owned(&key, operation.owner, time_us) == Some(true)
-            && let Some((value, Left::Ms(left_ms))) = self.found(&key, time_us)
+        if let Some(lock) =
+            self.lock_of(&operation.name, time_us).filter(|lock| lock.owner == operation.owner)
         {
-            let left_ms = left_ms.saturating_sub(by_ns / NS_PER_MS);
-            self.store.set(&key, value, Some(left_ms), time_us);
+            let left_ms = lock.left_ms.saturating_sub(by_ns / NS_PER_MS);
+            self.set_lock(&operation.name, Lock { left_ms, ..lock }, time_us);
         }
     }
 }

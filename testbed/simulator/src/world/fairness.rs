@@ -1,6 +1,5 @@
 //! Checks that waiters get a free lock.
 
-use leasehold_proto::OwnerId;
 use leasehold_proto::wire::operation::{Action, Operation};
 
 use super::callers::bound_ns;
@@ -116,16 +115,15 @@ impl World<'_> {
             return false;
         };
         let is_won = |lease: &super::lease::Lease| match &lease.outcome {
-            Some(Ok(fence)) => lease.name == name && lock.ends_with(&format!(":{fence}")),
+            Some(Ok(fence)) => lease.name == name && lock.fence == *fence,
             _ => false,
         };
         if self.hosts.iter().any(|host| host.leases.values().any(is_won)) {
             return false;
         }
-        let owner = lock.split(':').next().and_then(OwnerId::from_hex);
         let is_asking = |host: &super::host::Host| {
             let waits = host.leases.values().any(|lease| lease.name == name && lease.outcome.is_none());
-            let asked = owner.and_then(|owner| host.asked.get(&(owner, endpoint)));
+            let asked = host.asked.get(&(lock.owner, endpoint));
             waits && asked.is_some_and(|released_at| released_at.is_none_or(|at| at >= calm_since))
         };
         self.hosts.iter().any(is_asking)
@@ -138,8 +136,7 @@ impl World<'_> {
             return false;
         };
         self.hosts.iter().all(|host| {
-            let client = host.client.to_string();
-            let own = locks.iter().filter(|lock| lock.starts_with(&client)).count();
+            let own = locks.iter().filter(|lock| lock.owner.client() == host.client).count();
             own < host.engines[ROOT].quorum().majority() as usize
         })
     }

@@ -43,7 +43,7 @@ impl World<'_> {
                 }
             }
             FaultKind::Flush { endpoint } => self.servers[endpoint].flush(),
-            FaultKind::Evict { endpoint, .. } => self.servers[endpoint].allow_evictions(),
+            FaultKind::Evict { .. } => {}
             FaultKind::FailBack { endpoint } => {
                 self.servers[endpoint].split(now, 0, 0);
                 self.lose_connections(endpoint);

@@ -109,7 +109,7 @@ impl World<'_> {
 
     pub(super) fn holds(&self, endpoint: usize, name: &leasehold_proto::LeaseName, owner: OwnerId) -> bool {
         let lock = self.servers[endpoint].lock(name, self.now);
-        lock.is_some_and(|lock| lock.starts_with(&owner.to_string()))
+        lock.is_some_and(|lock| lock.owner == owner)
     }
 
     /// Whether the host has been running, with a correct clock, since this moment. On a shared machine, it may

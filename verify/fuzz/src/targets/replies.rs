@@ -93,7 +93,6 @@ fn print(reply: &Reply) -> [Element; 2] {
         Reply::Released => (2, Element::Null),
         Reply::Held { left_ms } => (3, int(*left_ms)),
         Reply::Missing => (4, Element::Null),
-        Reply::NotALock => (5, Element::Null),
         Reply::Superseded => (6, Element::Null),
         Reply::Quarantined { left_ms } => (7, int(*left_ms)),
         Reply::TtlTooLong { max_ms } => (8, int(*max_ms)),

@@ -64,14 +64,10 @@ impl Pair {
                 self.other = Data::default();
             }
             ContinuityStep::Flush => self.server.flush(),
-            ContinuityStep::Evict => drop(self.server.evict(&space().lock_key(&name()), self.time_us)),
-            ContinuityStep::AllowEvictions => self.server.set_may_evict(true),
             ContinuityStep::FailBackUnseen => {
                 self.server.change_history();
                 self.server.flush();
             }
-            // Every vote has a copy by then, so the count decides nothing.
-            ContinuityStep::ResetStatistics => {}
             ContinuityStep::FailBack => {
                 self.server.set_role(Role::Replica);
                 self.server.set_role(Role::Master);
@@ -85,7 +81,11 @@ impl Pair {
                     None => drop(self.server.del(&key, self.time_us)),
                 }
             }
-            ContinuityStep::Upgrade | ContinuityStep::ArriveLate | ContinuityStep::DeclareNew => {
+            ContinuityStep::Upgrade
+            | ContinuityStep::Downgrade
+            | ContinuityStep::Evict
+            | ContinuityStep::ArriveLate
+            | ContinuityStep::DeclareNew => {
                 unreachable!("{step:?} is left out")
             }
         }
@@ -134,10 +134,14 @@ fn difference(mutation: Option<ModelMutation>) -> Option<Vec<ContinuityStep>> {
         let mut steps = Vec::new();
         model.actions(&pair.model, &mut steps);
         for step in steps {
-            // The in-memory server has one library. A declaration is trusted for longer than in the model.
+            // The in-memory server has one library, and so no lock keys. A declaration is trusted for longer than in the model.
             if matches!(
                 step,
-                ContinuityStep::Upgrade | ContinuityStep::ArriveLate | ContinuityStep::DeclareNew
+                ContinuityStep::Upgrade
+                    | ContinuityStep::Downgrade
+                    | ContinuityStep::Evict
+                    | ContinuityStep::ArriveLate
+                    | ContinuityStep::DeclareNew
             ) {
                 continue;
             }
@@ -146,7 +150,7 @@ fn difference(mutation: Option<ModelMutation>) -> Option<Vec<ContinuityStep>> {
             let votes = next.handle(step);
             let mut history: Vec<ContinuityStep> = history.clone();
             history.push(step);
-            if votes != (step == ContinuityStep::Vote && state.data.lock > pair.model.data.lock) {
+            if votes != (step == ContinuityStep::Vote && state.lock > pair.model.lock) {
                 return Some(history);
             }
             next.model = state;
@@ -170,8 +174,6 @@ fn the_server_has_the_models_rules_about_lost_data() {
         ModelMutation::NoQuarantine,
         ModelMutation::RecordAlone,
         ModelMutation::WitnessKept,
-        ModelMutation::EvictionsUncounted,
-        ModelMutation::VotesUncopied,
         ModelMutation::HistoryIgnored,
         ModelMutation::PromotionUnnoticed,
     ] {

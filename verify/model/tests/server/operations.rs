@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use leasehold_model::rules::{ModelMutation, Rules, Tokens};
 use leasehold_model::state::{Answer, Endpoint, Lock, Op, Owner, Request, State, Waiter};
-use leasehold_proto::server::store::{Left, Store, Value};
+use leasehold_proto::server::store::Store;
 use leasehold_proto::validity::provisional_ttl_ms;
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation::Notification;
@@ -176,8 +176,7 @@ impl Pair {
         join(JoinRequest::Accept { id, record: record.clone() });
         join(JoinRequest::Start { set: SET, quarantine_ms: 0 });
         if part.has_tokens() {
-            let key = space.fence_key(name().stripe());
-            server.set(&key, Value::Text(BEGIN_US.to_string()), None, BEGIN_US);
+            server.votes_mut(&space).expect("a member").tokens.counters.insert(name().stripe(), BEGIN_US);
         }
         let record = Arc::new(record);
         let voter = "".into();
@@ -303,17 +302,17 @@ impl Pair {
     fn read(&self, part: &Part) -> Endpoint {
         let space = space();
         let name = name();
-        let text = |key: &str| match self.server.get(key, self.time_us)? {
-            (Value::Text(text), Left::Ms(left_ms)) => Some((text.clone(), part.ticks(left_ms))),
-            (Value::Text(text), _) => Some((text.clone(), 0)),
-            _ => None,
-        };
-        let lock = text(&space.lock_key(&name)).map(|(text, left)| {
-            let (holder, token) = text.split_once(':').expect("an owner and a token");
-            Lock { owner: parse(holder), token: part.token(token.parse().expect("a token")), left }
+        let shown = self.server.show(&space, std::slice::from_ref(&name), self.time_us).remove(0);
+        let lock = shown.lock.map(|lock| Lock {
+            owner: owner(lock.owner),
+            token: part.token(lock.fence.get()),
+            left: part.ticks(lock.left_ms),
         });
-        let grace = text(&space.grace_key(&name));
-        let grace = grace.map(|(holder, left)| Lock { owner: parse(&holder), token: 0, left });
+        let grace = shown.grace.map(|(holder, left_ms)| Lock {
+            owner: owner(holder),
+            token: 0,
+            left: part.ticks(left_ms),
+        });
         let claim = self.server.claim(&space, &name, self.time_us).map(|(holder, token, left_ms)| Lock {
             owner: owner(holder),
             token: part.token(token.get()),
@@ -328,14 +327,18 @@ impl Pair {
                 Request { op: Op::Wait, owner: owner(waiter.owner), token: part.token(waiter.proposal), ttl };
             Some(Waiter { request, left: part.ticks((waiter.fresh_until_us - self.time_us) / 1_000) })
         };
-        let drawn = text(&space.fence_key(name.stripe())).filter(|_| part.has_tokens());
+        let drawn = self
+            .server
+            .votes(&space)
+            .filter(|_| part.has_tokens())
+            .map(|votes| votes.tokens.drawn_from(name.stripe()));
         let quarantine_us = self.server.quarantined_until_us(&space).saturating_sub(self.time_us);
         Endpoint {
             lock,
             grace,
             claim,
             queue: [waiter(0), waiter(1), None],
-            stripe: drawn.map_or(0, |(token, _)| part.token(token.parse().expect("a token"))),
+            stripe: drawn.map_or(0, |token| part.token(token)),
             quarantine: part.ticks(quarantine_us.div_ceil(1_000)),
             skew: 0,
         }
@@ -352,10 +355,6 @@ fn owner_id(owner: Owner) -> OwnerId {
 
 fn owner(id: OwnerId) -> Owner {
     OWNERS.into_iter().find(|&owner| owner_id(owner) == id).expect("an owner in this test")
-}
-
-fn parse(hex: &str) -> Owner {
-    owner(OwnerId::from_hex(hex).expect("an owner"))
 }
 
 #[test]

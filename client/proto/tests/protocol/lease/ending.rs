@@ -97,7 +97,7 @@ fn a_renewal_that_was_asked_for_but_not_taken_is_forgotten_at_release() {
 
 #[test]
 fn a_release_is_over_when_a_majority_holds_the_lock_no_more() {
-    for gone in [Reply::Released, Reply::Missing, held(30), Reply::NotALock] {
+    for gone in [Reply::Released, Reply::Missing, held(30)] {
         let mut played = Played::start();
         played.release();
         assert_eq!(played.machine.loss(), Some(LossReason::Released));

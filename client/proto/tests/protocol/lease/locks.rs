@@ -96,17 +96,13 @@ fn a_heal_in_quarantine_is_no_vote() {
 
 #[test]
 fn a_majority_that_holds_another_lock_is_a_loss_at_once() {
-    for (first, second) in
-        [(held(90), held(80)), (held(90), Reply::NotALock), (Reply::NotALock, Reply::NotALock)]
-    {
-        let mut played = Played::start();
-        played.renewal();
-        played.answer(1, &first);
-        assert_eq!(played.machine.loss(), None);
-        played.answer(2, &second);
-        assert_eq!(played.machine.loss(), Some(LossReason::Taken), "{first:?} {second:?}");
-        assert_eq!(played.count(Action::Release), 3, "above all the one that may still be ours");
-    }
+    let mut played = Played::start();
+    played.renewal();
+    played.answer(1, &held(90));
+    assert_eq!(played.machine.loss(), None);
+    played.answer(2, &held(80));
+    assert_eq!(played.machine.loss(), Some(LossReason::Taken));
+    assert_eq!(played.count(Action::Release), 3, "above all the one that may still be ours");
 }
 
 #[test]

@@ -129,7 +129,6 @@ impl Lock for Quorum {
             Err(AcquireError::Held { .. }) => return Err(Failure::Held.into()),
             Err(AcquireError::NoQuorum { endpoints, .. }) => (Failure::NoQuorum, endpoints),
             Err(AcquireError::ValidityExhausted { endpoints, .. }) => (Failure::ValidityExhausted, endpoints),
-            Err(AcquireError::NotALock { endpoints, .. }) => (Failure::Refused, endpoints),
             Err(AcquireError::Overloaded { .. }) => return Err(Failure::Refused.into()),
             // Its message has the name, which would keep equal causes apart.
             Err(AcquireError::TtlTooLong { max, .. }) => {
