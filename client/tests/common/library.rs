@@ -49,6 +49,20 @@ pub fn show(server: &Server, names: &[LeaseName]) -> Vec<LockRecord> {
     decode_lock_records(fields(&reply).into_iter(), names.len()).unwrap()
 }
 
+/// One page of the keys in the library's memory, and the next cursor.
+pub fn page(server: &Server, prefix: &str, cursor: &str) -> (String, Vec<String>) {
+    let reply = call(server, "lh_copies", &[SPACE, cursor, prefix]).unwrap();
+    let servers::Reply::Array(parts) = &reply else { panic!("{reply}") };
+    let [cursor, servers::Reply::Array(keys)] = &parts[..] else { panic!("{reply}") };
+    (cursor.to_string(), keys.iter().map(ToString::to_string).collect())
+}
+
+/// All pages.
+pub fn list(server: &Server, prefix: &str) -> Vec<Vec<String>> {
+    let next = |(cursor, _): &(String, _)| (cursor != "0").then(|| page(server, prefix, cursor));
+    std::iter::successors(Some(page(server, prefix, "0")), next).map(|(_, keys)| keys).collect()
+}
+
 /// How many wait for a lock on this server.
 pub fn waiters(server: &Server, name: &str) -> u32 {
     show(server, &[LeaseName::from_text(name).unwrap()])[0].waiters
@@ -72,7 +86,7 @@ pub fn next_version() -> Library {
     let changes = [
         (version(LIBRARY_VERSION), version(LIBRARY_VERSION + 1)),
         (" promotion=%s',".to_owned(), " promotion=%s color=red',".to_owned()),
-        ("0) / 1000}".to_owned(), "0) / 1000, 'red'}".to_owned()),
+        ("keys_until_us and 1 or 0}".to_owned(), "keys_until_us and 1 or 0, 'red'}".to_owned()),
     ];
     let text = changes.iter().fold(LIBRARY.to_owned(), |text, (now, next)| {
         assert_eq!(text.matches(now).count(), 1, "{now}");
@@ -148,7 +162,7 @@ pub fn all_released() -> &'static [Library] {
     &ALL
 }
 
-/// The library of a release whose servers are frozen: 4, 6, 8 or 15.
+/// The library of a release whose servers are frozen: 4, 6, 8, 15 or 16.
 pub fn released(version: u32) -> Library {
     *all_released().iter().find(|library| library.version == version).expect("the version was released")
 }

@@ -29,13 +29,22 @@ fn start(list: &str) -> Server {
 }
 
 /// A connection of a user.
-struct Session(BufReader<TcpStream>);
+pub(crate) struct Session(BufReader<TcpStream>);
 
 impl Session {
-    fn open(server: &Server, user: &str) -> Self {
+    pub(crate) fn open(server: &Server, user: &str) -> Self {
         let mut session = Self::open_as_nobody(server);
         assert_eq!(session.ask(&["AUTH", user, "word"]), "+OK");
         session
+    }
+
+    /// Sends a command, and returns its whole reply, whose lines are joined by spaces.
+    pub(crate) fn tell(&mut self, command: &[&str]) -> String {
+        let mut reply = self.ask(command);
+        self.0.get_mut().write_all(b"PING\r\n").unwrap();
+        let lines = (&mut self.0).lines().map(Result::unwrap).take_while(|line| line != "+PONG");
+        lines.for_each(|line| reply.extend([" ", &line]));
+        reply
     }
 
     fn open_as_nobody(server: &Server) -> Self {
@@ -45,7 +54,7 @@ impl Session {
     }
 
     /// Sends a command, and returns the first line of the reply.
-    fn ask(&mut self, command: &[&str]) -> String {
+    pub(crate) fn ask(&mut self, command: &[&str]) -> String {
         let stream = self.0.get_mut();
         write!(stream, "*{}\r\n", command.len()).unwrap();
         for argument in command {
@@ -177,7 +186,11 @@ fn run_every_function(list: &str) {
             operator.0.read_line(&mut part).unwrap();
         }
     }
-    assert!(operator.ask(&["SCAN", "0", "MATCH", "lh:lock:*"]).starts_with('*'));
+    assert!(operator.ask(&["SCAN", "0", "MATCH", "lh:started:*"]).starts_with('*'));
+    assert_eq!(
+        Session::open(&server, USERS[0]).ask(&["FCALL", "lh_copies", "0", "lh@0", "0", "lh:lock:"]),
+        "*2"
+    );
     // The server never denied anything to the functions or their caller.
     assert_eq!(server.command(&["ACL", "LOG"]).unwrap().to_string(), "[]");
 }
@@ -207,7 +220,7 @@ fn a_user_that_may_not_run_info_is_told_so_and_harms_nobody() {
 }
 
 #[test]
-fn a_name_that_a_user_may_not_lock_is_no_foreign_key() {
+fn a_user_locks_only_the_names_that_its_rules_allow() {
     let subject = VotingServer::start();
     let rules = "on >word ~lh:lock:billing* ~lh:fence:* ~lh:member &lh:* +@all";
     let rules: Vec<&str> = ["ACL", "SETUSER", "guest"].into_iter().chain(rules.split(' ')).collect();
@@ -224,8 +237,13 @@ fn a_name_that_a_user_may_not_lock_is_no_foreign_key() {
             // The server's clock, a code, and the reason in two lines.
             (0..4).for_each(|_| _ = guest.0.read_line(&mut refused).unwrap());
         }
-        assert!(refused.contains("access"), "{refused}");
+        assert!(refused.contains("NOPERM") && refused.contains("lh:lock:mail"), "{refused}");
     }
+    assert_eq!(
+        guest.ask(&["FCALL", "lh_run", "0", "lh@0", &subject.voter, "a", "billing", owner, "0", "8", "5000"]),
+        "*3"
+    );
+    assert_eq!([subject.holder("billing").is_some(), subject.holder("mail").is_some()], [true, false]);
 }
 
 #[test]

@@ -20,8 +20,12 @@ struct Scene {
 
 impl Scene {
     fn start() -> Self {
+        Self::held_for(30_000)
+    }
+
+    fn held_for(ttl_ms: u32) -> Self {
         let subject = VotingServer::with_still_clock(ServerOptions::default());
-        subject.take_as("job", HOLDER, 30_000);
+        subject.take_as("job", HOLDER, ttl_ms);
         Self { begun_us: subject.join(&JoinRequest::Look).server_time_us, subject }
     }
 
@@ -49,8 +53,8 @@ impl Scene {
     }
 
     /// The third waiter is far, and its request is no longer fresh.
-    fn with_stale_third() -> Self {
-        let scene = Self::start();
+    fn with_stale_third(self) -> Self {
+        let scene = self;
         scene.pass(1);
         assert_eq!([FIRST, SECOND, THIRD].map(|owner| scene.asks(owner)), [false, false, true]);
         for _ in 0..2 {
@@ -74,13 +78,13 @@ fn nobody_is_far_in_a_queue_whose_first_waiter_has_just_come() {
 
 #[test]
 fn a_waiter_that_keeps_its_place_learns_how_many_are_ahead() {
-    let reply = Scene::with_stale_third().subject.ask(operation("job", THIRD, Action::KeepPlace));
+    let reply = Scene::start().with_stale_third().subject.ask(operation("job", THIRD, Action::KeepPlace));
     assert!(matches!(reply, Reply::Waiting { ahead: 2, is_far: true, .. }), "{reply:?}");
 }
 
 #[test]
 fn a_far_waiter_is_reminded_once_when_only_one_is_ahead() {
-    let scene = Scene::with_stale_third();
+    let scene = Scene::start().with_stale_third();
     let [_first, _second, mut third] = [FIRST, SECOND, THIRD].map(|owner| scene.subject.listener(owner));
     assert!(scene.keeps_place(THIRD) && third.hears_nothing());
     scene.subject.ask(release("job", HOLDER));
@@ -95,7 +99,7 @@ fn a_far_waiter_is_reminded_once_when_only_one_is_ahead() {
 #[test]
 fn the_lock_is_kept_briefly_for_a_request_that_is_not_fresh_which_then_keeps_only_its_place() {
     for (late_ms, winner) in [(PACE_MS / 2 - 1, THIRD), (PACE_MS / 2, FOURTH)] {
-        let scene = Scene::with_stale_third();
+        let scene = Scene::start().with_stale_third();
         let [mut third, _fourth] = [THIRD, FOURTH].map(|owner| scene.subject.listener(owner));
         assert!(scene.asks(FOURTH) && scene.keeps_place(THIRD));
         // The first two do not listen.
@@ -112,7 +116,7 @@ fn the_lock_is_kept_briefly_for_a_request_that_is_not_fresh_which_then_keeps_onl
 
 #[test]
 fn a_reminded_waiter_that_does_not_ask_makes_room_for_the_next() {
-    let scene = Scene::with_stale_third();
+    let scene = Scene::start().with_stale_third();
     let fifth = OwnerId::of(ClientId::new(6), 7);
     let [_third, _fourth, mut last] = [THIRD, FOURTH, fifth].map(|owner| scene.subject.listener(owner));
     assert!(scene.asks(FOURTH) && scene.asks(fifth));
@@ -125,8 +129,8 @@ fn a_reminded_waiter_that_does_not_ask_makes_room_for_the_next() {
 
 #[test]
 fn a_place_is_kept_for_one_ttl_and_only_while_the_lock_is_held() {
-    let scene = Scene::with_stale_third();
-    scene.subject.delete("job");
+    let scene = Scene::held_for(7_500).with_stale_third();
+    scene.subject.server.step_clock(1).unwrap();
     assert!(!scene.keeps_place(THIRD));
     for (paces, waiters) in [(5, 1), (1, 0)] {
         scene.pass(paces);

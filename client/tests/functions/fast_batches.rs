@@ -1,4 +1,4 @@
-//! Tests that the fast path answers exactly as the general one does, and leaves the same keys. Seeded batches repeat a few
+//! Tests that the fast path answers exactly as the general one does, and leaves the same locks. Seeded batches repeat a few
 //! names and owners. They run in two namespaces of one server, whose clock stands still between its steps.
 
 use std::collections::HashSet;
@@ -57,27 +57,18 @@ impl<'a> Side<'a> {
         (replies, reply.integer().is_some())
     }
 
-    fn keys_of(&self, name: &str) -> [String; 2] {
-        let name = LeaseName::new(name).unwrap();
-        [self.space.lock_key(&name), self.space.fence_key(name.stripe())]
-    }
-
-    /// Revokes an owner's leases, through the library or as released clients do.
-    fn revoke(&self, owner: OwnerId, by_library: bool) -> String {
-        let key = self.space.revoked_key(owner);
-        let command = if by_library {
-            format!("FCALL lh_write 0 {} {key} test 50", self.space)
-        } else {
-            format!("SET {key} test PX 50")
-        };
-        self.server.ask(&command).unwrap();
-        key
+    fn revoke(&self, owner: OwnerId) {
+        self.server
+            .ask(&format!("FCALL lh_write 0 {} {} test 50", self.space, self.space.revoked_key(owner)))
+            .unwrap();
     }
 
     fn state(&self) -> [String; 2] {
-        let keys = NAMES.map(|name| self.keys_of(name)).concat().join(" ");
-        [format!("MGET {keys}"), format!("FCALL lh_show 0 {} {}", self.space, NAMES.join(" "))]
-            .map(|command| self.server.ask(&command).unwrap())
+        [
+            format!("GET {}", self.space.mark_key()),
+            format!("FCALL lh_show 0 {} {}", self.space, NAMES.join(" ")),
+        ]
+        .map(|command| self.server.ask(&command).unwrap())
     }
 }
 
@@ -120,7 +111,8 @@ fn draw(random: &mut SmallRng, held: &mut Held, proposal: u64, renews: bool) -> 
     Operation { name: LeaseName::new(NAMES[index]).unwrap(), owner, action }
 }
 
-fn compare_on(options: ServerOptions) {
+/// Beside many other locks, those of the batches are in different shards.
+fn compare_on(options: ServerOptions, others: u64) {
     let server = Server::start(ServerOptions { own_clock: true, ..options }).unwrap();
     if server.ask("CLUSTER ADDSLOTSRANGE 0 16383").is_ok() {
         eventually("the cluster is up", || server.says("CLUSTER INFO", "cluster_state:ok"));
@@ -133,6 +125,17 @@ fn compare_on(options: ServerOptions) {
     let (mut random, mut held, mut short_replies) = (SmallRng::seed_from_u64(1), Held::default(), [0; 2]);
     let mut renewal_replies = HashSet::new();
     for number in 0..BATCHES + RENEWING_BATCHES {
+        if others > 0 && number % 20 == 0 {
+            let other = |number| Operation {
+                name: LeaseName::new(&format!("other{number}")).unwrap(),
+                owner: owner(2),
+                action: Action::Restore { ttl_ms: 2_000, fence: FencingToken::new(1) },
+            };
+            let batch = Vec::from_iter((0..others).map(other));
+            for side in sides {
+                side.run("lh_run", &Arguments::encode(&side.space, &side.voter, &batch), &batch);
+            }
+        }
         let renews = number >= BATCHES && number % 3 != 0;
         let len = if random.random_ratio(1, 10) { 40 } else { random.random_range(1..6) };
         let batch: Vec<_> =
@@ -148,19 +151,12 @@ fn compare_on(options: ServerOptions) {
             batch.iter().zip(&replies).filter(|(asked, _)| matches!(asked.action, Action::Extend { .. }));
         renewal_replies.extend(renewals.map(|(_, reply)| discriminant(reply)));
         if renews && random.random_ratio(1, 20) {
-            let (owner, by_library, is_evicted) =
-                (owner(random.random_range(0..2)), random.random(), random.random());
-            for key in
-                sides.each_ref().map(|side| side.revoke(owner, by_library)).iter().filter(|_| is_evicted)
-            {
-                server.ask(&format!("DEL {key}")).unwrap();
-            }
+            let owner = owner(random.random_range(0..2));
+            sides.iter().for_each(|side| side.revoke(owner));
         }
-        // A cache puts this key back, and a cluster starts a quarantine in the middle of a batch.
-        if random.random_ratio(1, 6) {
-            let (name, kind) = (NAMES[random.random_range(0..NAMES.len())], random.random_range(0..2));
-            for side in sides {
-                server.ask(&format!("DEL {}", side.keys_of(name)[kind])).unwrap();
+        if random.random_ratio(1, 100) {
+            for Side { space, voter, .. } in sides {
+                server.ask(&format!("FCALL lh_join 0 {space} distrust {}", &voter[..16])).unwrap();
             }
         }
         let pause_ms = if random.random_ratio(1, 6) { 17_000 } else { 7 };
@@ -176,30 +172,24 @@ fn compare_on(options: ServerOptions) {
         Reply::Held { left_ms: 0 },
         Reply::Revoked("".into()),
         Reply::TtlTooLong { max_ms: 0 },
+        Reply::Quarantined { left_ms: 0 },
     ];
-    let in_quarantine =
-        server.says("INFO cluster", "cluster_enabled:1") && server.says("INFO memory", "noeviction");
-    for reply in expected.iter().chain(in_quarantine.then_some(&Reply::Quarantined { left_ms: 0 })) {
+    for reply in &expected {
         assert!(renewal_replies.contains(&discriminant(reply)), "no renewal got {reply:?}");
     }
 }
 
 #[test]
 fn on_a_plain_server() {
-    compare_on(ServerOptions::default());
+    compare_on(ServerOptions::default(), 0);
 }
 
 #[test]
-fn on_a_cache() {
-    compare_on(ServerOptions::default().cache());
+fn on_a_cache_with_many_locks() {
+    compare_on(ServerOptions::default().cache(), 1_600);
 }
 
 #[test]
 fn on_a_cluster() {
-    compare_on(ServerOptions::default().setting("cluster-enabled", "yes"));
-}
-
-#[test]
-fn on_a_cluster_of_caches() {
-    compare_on(ServerOptions::default().cache().setting("cluster-enabled", "yes"));
+    compare_on(ServerOptions::default().setting("cluster-enabled", "yes"), 0);
 }

@@ -44,8 +44,7 @@ fn a_dead_waiter_is_passed_over_while_somebody_listens_to_every_channel() {
         // This is the limit of the guarantee: the server checks for listeners ten times a second.
         std::thread::sleep(LOOK);
         assert_eq!(subject.ask(release("job")), Reply::Released);
-        let holder = subject.command(&["GET", "lh:lock:job"]);
-        assert!(holder.starts_with(&ALIVE.to_string()), "{holder}");
+        assert_eq!(subject.holder("job").unwrap().0, ALIVE);
         drop((early, late));
     }
 }

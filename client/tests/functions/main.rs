@@ -6,29 +6,36 @@ mod library;
 
 mod access_control;
 #[cfg(target_os = "linux")]
-mod cache_limits;
-#[cfg(target_os = "linux")]
-mod cached_jobs;
-#[cfg(target_os = "linux")]
 mod differential;
-#[cfg(target_os = "linux")]
-mod eviction;
 #[cfg(target_os = "linux")]
 mod far_waiters;
 #[cfg(target_os = "linux")]
 mod fast_batches;
+#[cfg(target_os = "linux")]
+mod jobs;
 mod listeners;
+#[cfg(target_os = "linux")]
+mod listing;
+#[cfg(target_os = "linux")]
+mod lost_keys;
 mod member;
+#[cfg(target_os = "linux")]
+mod memory_bounds;
 mod memory_limit;
 mod new_servers;
 #[cfg(target_os = "linux")]
+mod old_keys;
+#[cfg(target_os = "linux")]
 mod queue_limits;
 mod ready;
+mod refused_writes;
 mod replicas;
 mod single;
 #[cfg(target_os = "linux")]
 mod standbys;
 mod text;
+#[cfg(target_os = "linux")]
+mod tokens;
 mod unfit_servers;
 mod upgrade;
 mod waiting;

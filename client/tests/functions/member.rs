@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use leasehold_proto::server::library::LIBRARY;
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{
     Action, FencingToken, JoinReply, JoinRequest, LeaseName, Member, MemberId, Operation, OwnerId, Reply,
@@ -16,7 +17,7 @@ pub(crate) const TTL_MS: u32 = 30_000;
 /// A quarantine lasts for the longest TTL plus clock drift and a second.
 pub(crate) const QUARANTINE_MS: u64 = 31_300;
 
-const ME: OwnerId = OwnerId::new(0xa11ce);
+pub(crate) const ME: OwnerId = OwnerId::new(0xa11ce);
 
 pub(crate) struct VotingServer {
     pub(crate) server: Server,
@@ -51,10 +52,22 @@ impl VotingServer {
         Self::with_still_clock(ServerOptions::default().cache())
     }
 
+    /// A server whose clock stands still, with library 16.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn released(options: ServerOptions) -> Self {
+        let server = Server::start(ServerOptions { own_clock: true, ..options }).unwrap();
+        server.set_clock_rate(-1_000_000).unwrap();
+        Self::with_library(server, library::released(16).text)
+    }
+
     /// Makes a new server vote.
     pub(crate) fn of(server: Server) -> Self {
+        Self::with_library(server, LIBRARY)
+    }
+
+    pub(crate) fn with_library(server: Server, text: &str) -> Self {
         let begun = Instant::now();
-        library::load(&server);
+        server.command(&["FUNCTION", "LOAD", "REPLACE", text]).unwrap();
         library::call(&server, "lh_new", &[]).unwrap();
         let voter = start_set(&server);
         let started = Self { server, voter, begun };
@@ -94,6 +107,37 @@ impl VotingServer {
             BatchReply::Done { mut replies, .. } => replies.remove(0),
             other => panic!("nothing ran: {other:?}"),
         }
+    }
+
+    /// The owner of a lock, and its token.
+    pub(crate) fn holder(&self, name: &str) -> Option<(OwnerId, FencingToken)> {
+        let lock = library::show(&self.server, &[LeaseName::new(name).unwrap()]).remove(0).lock?;
+        Some((lock.owner, lock.fence))
+    }
+
+    /// Steps a clock that stands still, and lets the library inspect the server on behalf of another namespace.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn pass(&self, ms: i64) {
+        self.server.step_clock(ms).unwrap();
+        library::call(&self.server, "lh_join", &["another@0", "look"]).unwrap();
+    }
+
+    /// Runs the operations for so many thousands of names. Each must succeed.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn fill(&self, thousands: usize, operations: impl Fn(&str) -> Vec<Operation>) {
+        for thousand in 0..thousands {
+            let batch =
+                Vec::from_iter((0..1_000).flat_map(|number| operations(&format!("n{thousand}.{number}"))));
+            let Ok(BatchReply::Done { replies, .. }) = self.run(&batch) else { panic!("nothing ran") };
+            assert_eq!(replies.iter().find(|reply| !matches!(reply, Reply::Granted { .. })), None);
+        }
+    }
+
+    /// Revokes the leases of the usual owner.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn revoke(&self) {
+        let key = library::space().revoked_key(ME);
+        library::call(&self.server, "lh_write", &[library::SPACE, &key, "stuck", "65000"]).unwrap();
     }
 
     /// Acquires a lock that must be free.

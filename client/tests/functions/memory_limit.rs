@@ -1,9 +1,9 @@
 //! Tests that a server that is out of memory still renews and releases locks, but grants none.
 
 use leasehold_proto::wire::BatchReply;
-use leasehold_proto::{FencingToken, JoinRequest, LeaseName, Reply};
+use leasehold_proto::{FencingToken, JoinRequest, Reply};
 
-use crate::library::{run_by, space};
+use crate::library::run_by;
 use crate::member::{VotingServer, acquire, extend, release, restore, validate};
 
 #[test]
@@ -28,7 +28,7 @@ fn out_of_memory_leases_are_kept_and_none_is_granted() {
     }
     let extended = FencingToken::new(fence.get() + 1);
     assert_eq!(replies[2..], [Reply::Granted { fence: extended }, Reply::Granted { fence }, Reply::Released]);
-    assert_eq!(subject.command(&["KEYS", "lh:*:other"]), "[]");
+    assert_eq!(subject.holder("other"), None);
     assert_eq!(subject.join(&JoinRequest::Look).trouble, None);
     assert_eq!(subject.quarantine(), None);
 }
@@ -44,13 +44,7 @@ fn a_batch_that_runs_out_of_memory_half_way_writes_whole_votes_only() {
     let BatchReply::Done { replies, .. } = reply else { panic!("{reply:?}") };
     assert!(matches!(replies[0], Reply::Refused(_)), "{replies:?}");
     assert_eq!(replies[1], Reply::Released);
-    assert_eq!(subject.command(&["KEYS", "lh:*:before"]), "[]");
-    let written = ["lh:lock:after", &space().fence_key(LeaseName::new("after").unwrap().stripe())]
-        .map(|key| subject.command(&["GET", key]));
-    match &replies[2] {
-        Reply::Granted { fence } => {
-            assert!(written[0].ends_with(&format!(":{fence}")) && written[1] == fence.to_string());
-        }
-        refused => assert_eq!(written, ["(nil)", "(nil)"], "{refused:?}"),
-    }
+    assert_eq!(subject.holder("before"), None);
+    assert!(matches!(replies[2], Reply::Refused(_)), "{replies:?}");
+    assert_eq!(subject.holder("after"), None);
 }

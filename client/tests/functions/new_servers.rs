@@ -53,10 +53,10 @@ fn declared_new_it_votes_at_once_also_after_a_health_check_and_after_a_client() 
 #[test]
 fn a_member_that_has_voted_is_not_new() {
     let subject = VotingServer::start();
-    subject.command(&["FLUSHALL"]);
+    library::load(&subject.server);
     let refused = library::call(&subject.server, "lh_new", &[]).unwrap_err();
-    assert!(refused.contains("its data was deleted"), "{refused}");
-    assert_eq!(subject.quarantine().as_deref(), Some("its data was deleted"));
+    assert!(refused.contains("it restarted, or its data was replaced"), "{refused}");
+    assert_eq!(subject.quarantine().as_deref(), Some("it restarted, or its data was replaced"));
 }
 
 #[test]

@@ -4,9 +4,9 @@ use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{Action, ClientId, JoinRequest, LeaseName, OwnerId, Reply};
 use leasehold_test_servers::ServerOptions;
 
-use crate::cache_limits::{counting, lua_bytes};
 use crate::library;
 use crate::member::VotingServer;
+use crate::memory_bounds::lua_bytes;
 use crate::waiting::{FIRST, HOLDER, operation};
 
 /// Lets so many clients wait for each of so many held names. Each must be told that it waits. Returns how many have a place.
@@ -59,19 +59,15 @@ fn queues_take_at_most_32_mb_and_are_freed_while_anybody_calls() {
 }
 
 #[test]
-fn without_eviction_they_get_the_same_share_where_they_count_and_no_lock_or_claim_is_refused() {
-    for (is_counted, places) in [(true, 250..400), (false, 500..501)] {
-        let options =
-            ServerOptions { own_clock: true, ..ServerOptions::default().setting("maxmemory", "9200000") };
-        let subject = counting(options, Some(is_counted));
-        let fence = subject.take_as("claimed", HOLDER, 30_000);
-        assert!(places.contains(&crowd(&subject, 500, 1)));
-        subject.take("other");
-        let claim = operation("claimed", FIRST, Action::Restore { ttl_ms: 5_000, fence });
-        assert!(matches!(subject.ask(claim), Reply::Held { .. }));
-        subject.ask(operation("claimed", HOLDER, Action::Release));
-        assert_eq!(subject.holder("claimed").unwrap().0, FIRST);
-    }
+fn they_get_their_share_without_eviction_too_and_no_lock_or_claim_is_refused() {
+    let subject = VotingServer::with_still_clock(ServerOptions::default().setting("maxmemory", "9200000"));
+    let fence = subject.take_as("claimed", HOLDER, 30_000);
+    assert!((250..400).contains(&crowd(&subject, 500, 1)));
+    subject.take("other");
+    let claim = operation("claimed", FIRST, Action::Restore { ttl_ms: 5_000, fence });
+    assert!(matches!(subject.ask(claim), Reply::Held { .. }));
+    subject.ask(operation("claimed", HOLDER, Action::Release));
+    assert_eq!(subject.holder("claimed").unwrap().0, FIRST);
 }
 
 #[test]
@@ -81,8 +77,8 @@ fn on_a_cache_they_get_a_quarter_of_the_librarys_budget_and_leases_get_the_rest(
     subject.server.ask("CONFIG SET maxmemory 9200000").unwrap();
     let empty_bytes = lua_bytes(&subject);
     assert!((250..400).contains(&crowd(&subject, 500, 1)));
-    let copies_bytes = 500 * 300;
-    assert!(lua_bytes(&subject) - empty_bytes <= 500_000 + copies_bytes);
+    let locks_bytes = 500 * 300;
+    assert!(lua_bytes(&subject) - empty_bytes <= 500_000 + locks_bytes);
     let queues_bytes = lua_bytes(&subject) - lua_bytes(&control);
     assert!((300_000..=500_000).contains(&queues_bytes), "{queues_bytes}");
     subject.take("other");

@@ -20,11 +20,11 @@ fn it_succeeds_when_the_server_votes_and_says_why_not_and_for_how_long() {
     assert!(output.status.success());
     assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), "ready");
 
-    subject.command(&["FLUSHALL"]);
+    crate::library::load(&subject.server);
     let output = ready(&subject.server);
     assert!(!output.status.success());
     let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("NOTREADY its data was deleted; it votes in 32 s"), "{said}");
+    assert!(said.contains("NOTREADY it restarted, or its data was replaced; it votes in 32 s"), "{said}");
 }
 
 #[test]
@@ -87,7 +87,7 @@ async fn the_probe_takes_a_password_in_every_way_of_redis_cli_and_never_prints_i
             assert!(!passes && said.contains("WRONGPASS") && !said.contains(PASSWORD), "{said}");
         }
     }
-    primary.ask("FLUSHALL").unwrap();
+    crate::library::load(&primary);
     for (passes, said) in probe_in_every_way(&primary, PASSWORD) {
         assert!(!passes && said.starts_with("NOTREADY") && !said.contains(PASSWORD), "{said}");
     }

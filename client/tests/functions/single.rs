@@ -5,7 +5,7 @@ use leasehold_proto::wire::{Arguments, BatchReply, Function};
 use leasehold_proto::{Action, FencingToken, LeaseName, Operation, OwnerId, Reply};
 
 use crate::library;
-use crate::member::{VotingServer, acquire, release};
+use crate::member::{ME, VotingServer, acquire, release};
 
 fn now_us(subject: &VotingServer) -> u64 {
     subject.join(&leasehold_proto::JoinRequest::Look).server_time_us
@@ -35,12 +35,9 @@ fn a_lock_that_is_taken_and_released_as_asked_costs_a_number_each() {
     // With a single lock, the reply's clock has a resolution of a millisecond.
     let from_us = before_us / 1_000 * 1_000;
     assert!((from_us..from_us + 10_000_000).contains(&clock_us), "{clock_us} after {before_us}");
-    let owner = OwnerId::new(0xa11ce);
-    assert_eq!(subject.command(&["GET", "lh:lock:job"]), format!("{owner}:{proposal}"));
-    let stripe = LeaseName::new("job").unwrap().stripe();
-    assert_eq!(subject.command(&["GET", &format!("lh:fence:{stripe}")]), proposal.to_string());
+    assert_eq!(subject.holder("job"), Some((ME, FencingToken::new(proposal))));
     assert_eq!(word(&subject, &release("job")), "0");
-    assert_eq!(subject.command(&["EXISTS", "lh:lock:job"]), "0");
+    assert_eq!(subject.holder("job"), None);
 }
 
 #[test]
@@ -56,15 +53,15 @@ fn another_token_than_the_proposal_is_told() {
     subject.ask(release("job"));
     let Reply::Granted { fence: last } = subject.ask(proposing("job", 0)) else { panic!("not granted") };
     assert!(last > next);
-    assert_eq!(subject.command(&["GET", "lh:lock:job"]), format!("{}:{last}", OwnerId::new(0xa11ce)));
+    assert_eq!(subject.holder("job"), Some((ME, last)));
 }
 
 #[test]
-fn a_server_that_lost_its_data_gives_no_vote_by_them() {
+fn a_server_that_lost_its_memory_gives_no_vote_by_them() {
     let subject = VotingServer::start();
     subject.take("job");
-    subject.command(&["FLUSHALL"]);
-    let lost = BatchReply::NotAdmitted("its data was deleted".into());
+    library::load(&subject.server);
+    let lost = BatchReply::NotAdmitted("it restarted, or its data was replaced".into());
     assert_eq!(subject.run(&[acquire("job")]).unwrap(), lost);
     assert!(matches!(subject.ask(acquire("job")), Reply::Quarantined { .. }));
     assert_eq!(subject.ask(release("job")), Reply::Missing);
@@ -79,6 +76,6 @@ fn a_release_with_a_queue_costs_a_number_too() {
     let waiter = Operation { owner: OwnerId::new(0xb0b << 64), action, ..proposing("job", proposal) };
     assert!(matches!(subject.ask(waiter), Reply::Waiting { ahead: 0, .. }));
     assert_eq!(word(&subject, &release("job")), "0");
-    assert_eq!(subject.command(&["EXISTS", "lh:lock:job"]), "0", "nobody listens");
+    assert_eq!(subject.holder("job"), None, "nobody listens");
     assert_eq!(library::waiters(&subject.server, "job"), 0);
 }

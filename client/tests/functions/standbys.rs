@@ -106,7 +106,7 @@ fn a_withdrawal_leaves_a_started_set_alone() {
 
 #[test]
 fn a_promoted_server_is_offered_no_declaration_and_accepts_none() {
-    for text in [LIBRARY, library::released(15).text] {
+    for text in [LIBRARY, library::released(16).text] {
         let server = standby(text, &[]);
         // It need not have reached its primary to take that one's address.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -138,7 +138,7 @@ fn a_promoted_server_is_offered_no_declaration_and_accepts_none() {
 fn an_upgrade_neither_loses_a_declaration_nor_invents_one() {
     let histories = UNDECLARED.map(|history| (history, QUARANTINE_MS));
     for (history, expected_ms) in histories.into_iter().chain([(&[Checked, Declared][..], 0)]) {
-        for (old, new) in [(library::released(15).text, LIBRARY), (LIBRARY, library::next_version().text)] {
+        for (old, new) in [(library::released(16).text, LIBRARY), (LIBRARY, library::next_version().text)] {
             let server = standby(old, history);
             upgrade(&server, new);
             start_set(&server);

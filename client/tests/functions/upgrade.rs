@@ -49,10 +49,20 @@ fn an_upgrade_in_one_transaction_keeps_votes_and_quarantines() {
     assert_eq!(subject.ask(extend("job", fence)), Reply::Granted { fence });
     assert_eq!(subject.command(&["EXISTS", "lh:handover"]), "0");
 
-    subject.command(&["FLUSHALL"]);
+    subject.command(&["SET", "lh:member", "another"]);
     assert!(subject.quarantine().is_some());
     upgrade(&subject.server, LIBRARY);
-    assert_eq!(subject.quarantine().as_deref(), Some("its data was deleted"), "a quarantine goes on");
+    assert_eq!(subject.quarantine().as_deref(), Some("older data returned"), "a quarantine goes on");
+}
+
+/// It would take the record, and drop every lock.
+#[test]
+fn library_16_takes_nothing_over_and_goes_into_quarantine() {
+    let subject = VotingServer::start();
+    subject.take("job");
+    upgrade(&subject.server, library::released(16).text);
+    assert_eq!(subject.join(&JoinRequest::Look).library_version, 16);
+    assert!(subject.quarantine().is_some());
 }
 
 /// Several applications may share servers, each with a user for its own keys.

@@ -126,39 +126,28 @@ impl VotingServer {
     fn left_ms(&self, name: &str) -> u64 {
         match self.ask(operation(name, OwnerId::new(0x5713), Action::Validate)) {
             Reply::Held { left_ms } => left_ms,
-            other => panic!("no key that expires: {other:?}"),
+            other => panic!("no lock: {other:?}"),
         }
     }
 
-    /// The value of a lock key.
+    /// `OWNER:TOKEN` of a lock.
     fn value(&self, name: &str) -> Option<String> {
-        let key = format!("lh:lock:{name}");
-        self.server.command(&["GET", &key]).unwrap().text().map(str::to_owned)
-    }
-
-    /// Deletes a lock by hand.
-    pub(crate) fn delete(&self, name: &str) {
-        assert_eq!(self.command(&["DEL", &format!("lh:lock:{name}")]), "1");
+        self.holder(name).map(|(owner, fence)| format!("{owner}:{fence}"))
     }
 
     pub(crate) fn listener(&self, owner: OwnerId) -> Listener {
         Listener::start(&self.server, owner.client())
     }
 
-    /// A held lock with two clients that wait for it in this order, and listen.
+    /// A lock that has run out, with two clients that wait for it in this order, and listen.
+    #[cfg(target_os = "linux")]
     fn with_two_waiters(&self) -> (Listener, Listener) {
         let ears = (self.listener(FIRST), self.listener(SECOND));
-        self.take_as("job", HOLDER, 30_000);
+        self.take_as("job", HOLDER, 1);
         assert_eq!(ahead(&self.ask(wait("job", FIRST, 2 * SECOND_US))), 0);
         assert_eq!(ahead(&self.ask(wait("job", SECOND, SECOND_US))), 1);
+        self.server.step_clock(2).unwrap();
         ears
-    }
-
-    /// The owner of a lock, and its token.
-    pub(crate) fn holder(&self, name: &str) -> Option<(OwnerId, FencingToken)> {
-        let value = self.value(name)?;
-        let (owner, token) = value.split_once(':').unwrap();
-        Some((OwnerId::from_hex(owner).unwrap(), FencingToken::new(token.parse().unwrap())))
     }
 }
 
@@ -188,10 +177,10 @@ fn a_release_gives_the_lock_to_the_first_waiter_and_says_which_request_that_answ
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_lock_that_ran_out_goes_to_the_first_waiter_when_anybody_asks() {
-    let subject = VotingServer::start();
+    let subject = VotingServer::with_still_clock(leasehold_test_servers::ServerOptions::default());
     let (mut first, mut second) = subject.with_two_waiters();
-    subject.delete("job");
     let given = subject.ask(acquire("job", THIRD, 5_000));
     assert!(matches!(given, Reply::Held { left_ms: 5_000..=GIVEN_MS }), "{given:?}");
     let notification = first.hand_over();
@@ -204,10 +193,10 @@ fn a_lock_that_ran_out_goes_to_the_first_waiter_when_anybody_asks() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn who_has_waited_longer_than_the_whole_queue_takes_a_free_lock() {
-    let subject = VotingServer::start();
+    let subject = VotingServer::with_still_clock(leasehold_test_servers::ServerOptions::default());
     let (mut first, _second) = subject.with_two_waiters();
-    subject.delete("job");
     assert!(is_granted(&subject.ask(wait("job", THIRD, 9 * SECOND_US))));
     assert!(first.hears_nothing());
     assert_eq!(ahead(&subject.ask(wait("job", FIRST, 2 * SECOND_US))), 0, "the queue is kept");
@@ -264,12 +253,13 @@ fn a_holder_that_found_another_lock_gets_it_before_any_waiter_and_not_before_it_
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_claim_leaves_a_free_lock_to_a_caller_and_ends_with_its_owners_release() {
-    let server = VotingServer::start();
+    let server = VotingServer::with_still_clock(leasehold_test_servers::ServerOptions::default());
     for name in ["expired", "released"] {
-        server.take_as(name, FIRST, TTL_MS);
+        server.take_as(name, FIRST, 1);
         assert!(is_held(&server.ask(renew(name, TTL_MS))));
-        server.delete(name);
+        server.server.step_clock(2).unwrap();
     }
     server.ask(release("released", HOLDER));
     for (name, lock) in [("expired", Some(format!("{HOLDER}:5"))), ("released", None)] {

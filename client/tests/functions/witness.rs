@@ -1,5 +1,5 @@
-//! Tests that a server detects whether its data is still the data it voted with. Every history that loses,
-//! replaces or restores data must cause a quarantine, and no other may.
+//! Tests that a server detects whether its data is still the data it voted with. Every history that loses the
+//! library's memory, or replaces or restores the record, must cause a quarantine, and no other may.
 
 use leasehold_proto::JoinRequest;
 use leasehold_test_servers::{Data, Fsync, Persistence, Server, ServerOptions, isolated};
@@ -11,12 +11,6 @@ const RESTARTED: &str = "it restarted, or its data was replaced";
 fn other_server() -> Server {
     let options = ServerOptions::default().setting("repl-diskless-sync-delay", "0");
     Server::start(options).unwrap()
-}
-
-/// Waits until the server's clock reaches the next millisecond. Of two quarantines that begin in the same
-/// millisecond, the first one keeps its reason.
-fn tick() {
-    std::thread::sleep(std::time::Duration::from_millis(2));
 }
 
 /// Another server replicates the data, and both are written to. Then the first one replicates the second, and
@@ -58,20 +52,6 @@ fn a_promotion_starts_a_quarantine_even_if_the_server_kept_its_data_and_memory()
 }
 
 #[test]
-fn deleted_data_is_noticed_and_the_server_is_still_the_same_member() {
-    let subject = VotingServer::start();
-    subject.command(&["FLUSHALL"]);
-    assert_eq!(subject.quarantine().as_deref(), Some("its data was deleted"));
-}
-
-#[test]
-fn a_deleted_record_is_noticed() {
-    let subject = VotingServer::start();
-    subject.command(&["DEL", "lh:member"]);
-    assert_eq!(subject.quarantine().as_deref(), Some("its data was deleted"));
-}
-
-#[test]
 fn a_record_that_is_written_again_as_it_was_starts_no_quarantine() {
     let subject = VotingServer::start();
     let record = subject.command(&["GET", "lh:member"]);
@@ -82,11 +62,10 @@ fn a_record_that_is_written_again_as_it_was_starts_no_quarantine() {
 }
 
 #[test]
-fn data_that_goes_away_and_comes_back_is_noticed_each_time() {
+fn data_that_goes_away_and_comes_back_is_noticed_when_it_returns() {
     let subject = VotingServer::start();
     subject.command(&["SWAPDB", "0", "1"]);
-    assert_eq!(subject.quarantine().as_deref(), Some("its data was deleted"));
-    tick();
+    assert_eq!(subject.quarantine(), None, "the record is written again");
     subject.command(&["SWAPDB", "0", "1"]);
     assert_eq!(subject.quarantine().as_deref(), Some("older data returned"));
 }
@@ -96,8 +75,7 @@ fn an_old_record_that_is_restored_is_noticed() {
     let subject = VotingServer::start();
     let old = subject.command(&["GET", "lh:member"]);
     subject.command(&["FLUSHALL"]);
-    assert!(subject.quarantine().is_some());
-    tick();
+    assert_eq!(subject.quarantine(), None);
     subject.command(&["SET", "lh:member", &old]);
     assert_eq!(subject.quarantine().as_deref(), Some("older data returned"));
 }
@@ -125,7 +103,7 @@ fn a_restart_is_noticed_even_if_all_data_came_back() {
     subject.take("job");
     subject.server.restart(Data::Keep).unwrap();
     assert_eq!(subject.quarantine().as_deref(), Some(RESTARTED));
-    assert_eq!(subject.command(&["EXISTS", "lh:lock:job"]), "1");
+    assert_eq!(subject.holder("job"), None);
 }
 
 #[test]
@@ -146,10 +124,10 @@ fn a_library_that_is_loaded_again_has_no_memory() {
 fn a_batch_notices_too_and_nothing_of_it_runs() {
     use leasehold_proto::wire::BatchReply;
     let subject = VotingServer::start();
-    subject.command(&["FLUSHALL"]);
+    subject.command(&["SET", "lh:member", "another"]);
     let reply = subject.run(&[crate::member::acquire("job")]).unwrap();
-    assert_eq!(reply, BatchReply::NotAdmitted("its data was deleted".into()));
-    assert_eq!(subject.command(&["EXISTS", "lh:lock:job"]), "0");
+    assert_eq!(reply, BatchReply::NotAdmitted("older data returned".into()));
+    assert_eq!(subject.holder("job"), None);
 }
 
 #[test]

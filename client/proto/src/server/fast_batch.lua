@@ -1,5 +1,5 @@
 -- luacheck: globals functions at
--- luacheck: read globals byte sub now_us space reason_of GRANTED RELEASED REFUSED LENGTHS run_operation begin_for
+-- luacheck: read globals byte sub now_us space reason_of GRANTED RELEASED REFUSED LENGTHS run_operation begin_for is_restricted
 -- luacheck: read globals acquire_fast extend_fast release_fast acquire_by_keys extend_by_keys release_by_keys
 --
 -- lh_batch CALLER LETTERS TTL ARGUMENT...: runs operations in order, like lh_run. Every argument costs time, so LETTERS has one letter
@@ -39,7 +39,7 @@ local function run_fast_on(arguments, letters)
     if letter == EXTEND then
       count = extend_fast(arguments, from, ttl, letters, index)
     elseif letter == RELEASE then
-      count = release_fast(space, arguments, from, letters, index)
+      count = is_restricted and 0 or release_fast(space, arguments, from, letters, index)
     elseif letter == WITH_TERMS then
       count = acquire_fast(arguments, from, arguments[from + 3])
     elseif letter < RELEASE then

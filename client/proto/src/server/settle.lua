@@ -60,15 +60,15 @@ function settle(name)
   -- A user who may not write the record must not make the server give it up.
   if found ~= space.record then check_write(space.member) end
   -- The memory makes up for missing keys, but not for another process's votes. The missing record may have been that process's, if this
-  -- server was a replica meanwhile, or if its slot was elsewhere.
-  if not found and space.record and history and history == space.history and not is_cluster then
+  -- server was a replica meanwhile, or if its slot was elsewhere. Whoever empties a server that is declared new ends that declaration.
+  if not found and space.record and history and history == space.history and not (is_cluster or space.is_declared) then
     handle_loss(space, 'its data was deleted')
     space.witness = random_id()
     write_record()
   elseif not found or found ~= space.record then
     local loss = not found and space.record and 'its record was evicted or deleted'
     -- Nothing in INFO proves that a server with a new replication id was never a replica.
-    if loss and space.history and not is_cluster then
+    if loss and history ~= (space.history or history) and not is_cluster then
       loss = loss .. ' while its replication id changed, as after a failover, or a backup by redis-cli --rdb'
     end
     -- While its slot was elsewhere, a member may have joined a set with a longer TTL. So it is like a replica with an old record.

@@ -31,7 +31,7 @@ impl LibraryMemory {
         let mut reason = None;
         let history = Some(server.history);
         // The memory makes up for missing keys, but not for the votes of a process that was the primary meanwhile.
-        if found.is_none() && known.is_some_and(|known| known.history == history) {
+        if found.is_none() && known.is_some_and(|known| known.history == history && !known.is_declared) {
             let witness = self.random_id();
             let admission = self.admission(space);
             admission.handle_loss();
@@ -49,6 +49,7 @@ impl LibraryMemory {
             let known = known.filter(|known| !yields(known));
             let why = match (known, &found) {
                 (Some(_), Some(_)) => "older data returned",
+                (Some(known), None) if known.history == history => "its record was evicted or deleted",
                 (Some(_), None) => {
                     "its record was evicted or deleted while its replication id changed, as after a failover, or a backup by \
                      redis-cli --rdb"

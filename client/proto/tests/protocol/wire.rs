@@ -312,7 +312,7 @@ fn a_batch_that_did_not_run_says_why() {
     assert_eq!(batch(&[Owned::Int(-1)], 3), Err(WireError));
 }
 
-/// The reply of an endpoint that belongs to a set.
+/// The reply of an endpoint that belongs to a set, as far as library 16 has it.
 fn joined() -> Vec<Owned> {
     let (set, id) = (SetId::new(0xa), MemberId::new(0xb));
     let texts = [format!("{set}:{id}"), id.to_string(), set.to_string(), format!("{id}@10.0.0.1:6379")];
@@ -339,6 +339,11 @@ fn joined() -> Vec<Owned> {
         Owned::Int(0),
         Owned::Int(0),
         Owned::Int(0),
+        Owned::Int(0),
+        Owned::Int(0),
+        Owned::text(""),
+        Owned::text("it restarted"),
+        Owned::Int(0),
     ]
 }
 
@@ -357,7 +362,8 @@ fn an_endpoint_says_to_which_set_it_belongs_and_whether_it_votes() {
         reply.quarantine,
         Some(Quarantine { left_ms: 20, reason: "it restarted".into(), is_precaution: false })
     );
-    assert_eq!(reply.trouble, None);
+    assert_eq!((reply.trouble, reply.lists_locks), (None, false));
+    assert!(decode(&Vec::from_iter(joined().into_iter().chain([Owned::Int(1)]))).unwrap().lists_locks);
 
     let mut blank = joined();
     blank[2] = Owned::text("");

@@ -14,9 +14,7 @@ const ROUNDS: usize = 600;
 #[test]
 fn a_server_that_keeps_losing_keys_answers_like_one_that_loses_none() {
     let mut pair = Pair::new();
-    pair.server.ask("CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru").unwrap();
     pair.play(Start::Ordinary, &[Step::Pass { ms: 40_000 }]);
-    assert!(!pair.store.is_copying());
     // The largest tokens would end all grants for good.
     let is_compared = |action| match action {
         Action::Extend { fence, .. } | Action::Restore { fence, .. } | Action::AdvanceToken { fence } => {
@@ -25,7 +23,6 @@ fn a_server_that_keeps_losing_keys_answers_like_one_that_loses_none() {
         _ => true,
     };
     let operation = operation().prop_filter("a vote", move |operation| is_compared(operation.action));
-    // No sum of these pauses is a TTL: a copy lasts at least 1 ms.
     let round = (
         prop::collection::vec(operation, 1..5),
         any::<u64>(),

@@ -10,6 +10,7 @@ mod queues;
 mod steps;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
@@ -17,7 +18,7 @@ use leasehold_proto::job::carry::Item;
 use leasehold_proto::server::store::{Data, Left, Role, Store, Value};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{
-    Action, ClientId, JoinReply, LeaseName, MemberId, Operation, OwnerId, ProcessId, Reply,
+    Action, ClientId, FencingToken, JoinReply, LeaseName, MemberId, Operation, OwnerId, ProcessId, Reply,
 };
 use leasehold_test_servers::{self as servers, Data as Files, Fsync, Persistence, Server, ServerOptions};
 use proptest::prelude::prop;
@@ -158,7 +159,6 @@ impl Pair {
                 // So that both count an eviction, whatever has expired.
                 self.take(&Step::Write { key: "page".to_owned(), text: "x".to_owned(), ttl_ms: None });
                 self.server.evict_all().unwrap();
-                self.store.set_may_evict(true);
                 self.store.evict("page", now_us);
                 self.store.flush();
                 self.other_data = Data::default();
@@ -180,8 +180,6 @@ impl Pair {
                 self.store.set_role(Role::Master);
             }
             Step::Write { key, text, ttl_ms } => {
-                // No stripe expires: the library puts one that holds no token back without its time.
-                let ttl_ms = &ttl_ms.filter(|_| !key.starts_with("lh:fence:"));
                 let ttl = ttl_ms.map(|ms| ms.to_string());
                 let px = ttl.iter().flat_map(|ttl| ["PX", ttl.as_str()]);
                 let args: Vec<&str> = ["SET", key, text].into_iter().chain(px).collect();
@@ -261,10 +259,8 @@ impl Pair {
 
     /// Plays a history on an empty endpoint that votes.
     fn play(&mut self, start: Start, history: &[Step]) {
-        // Only a restart ends the copying. Every third history is on a cache from its start.
-        if self.store.is_copying() {
-            self.take(&Step::Restart { files: Files::Discard });
-        }
+        // Only a restart ends the locks and tokens of the last history. Every third history is on a cache from its start.
+        self.take(&Step::Restart { files: Files::Discard });
         self.take(if history.len().is_multiple_of(3) { &Step::Evict } else { &Step::Flush });
         let first = Record { set: 1, from: None, ttl_ms: 30_000, failovers: start != Start::Ordinary };
         self.take(&Step::Join(Join::Forget));
@@ -305,7 +301,6 @@ impl Pair {
     fn restart(&mut self, files: Files) {
         self.server.restart(files).unwrap();
         self.incarnation += 1;
-        self.store.set_may_evict(false);
         match files {
             Files::Keep => self.store.restart(self.incarnation),
             Files::Discard => {
@@ -326,6 +321,12 @@ impl Pair {
         self.counts.keys += ours.len() as u64;
         assert_eq!(masked(self.dump()), masked(ours), "the server and the store keep different things");
         let names: Vec<LeaseName> = names().into_iter().map(|name| LeaseName::new(name).unwrap()).collect();
+        let listed = ["lh:lock:", "lh:grace:", "lh:started:"]
+            .map(|prefix| library::list(&self.server, prefix).concat());
+        assert_eq!(
+            BTreeSet::from_iter(listed.concat()),
+            BTreeSet::from_iter(self.store.list(&space(), now_us))
+        );
         let shown = library::show(&self.server, &names);
         assert_eq!(
             shown,
@@ -395,21 +396,16 @@ fn the_store_and_the_library_say_the_same_and_keep_the_same() {
 }
 
 #[test]
-fn neither_remembers_a_lock_that_was_taken_back_for_want_of_a_token() {
+fn neither_grants_a_lock_for_which_no_token_is_left() {
     let name = LeaseName::new("job").unwrap();
     let run = |owner, action| Step::Run {
         operations: vec![Operation { name: name.clone(), owner, action }],
         astray: false,
     };
     let (waiter, holder) = (owners()[0], owners()[1]);
-    let acquire = |ttl_ms| Action::Acquire { ttl_ms, proposal: 0 };
-    let spoil = Step::WriteOtherType { key: space().fence_key(name.stripe()) };
+    let last = run(holder, Action::Restore { ttl_ms: 1_000, fence: FencingToken::new((1 << 53) - 1) });
+    let wait = run(waiter, Action::AcquireOrWait { ttl_ms: 30_000, proposal: 1, ticket: 1 });
     let mut pair = Pair::new();
-
-    pair.play(Start::Confirmed, &[spoil.clone(), run(holder, acquire(30_000))]);
-
-    let wait = Action::AcquireOrWait { ttl_ms: 30_000, proposal: 1, ticket: 1 };
-    let hand_over = [run(holder, acquire(1_000)), run(waiter, wait), spoil, run(holder, Action::Release)];
-    pair.play(Start::Confirmed, &hand_over);
+    pair.play(Start::Confirmed, &[last, wait.clone(), run(holder, Action::Release), wait]);
     assert_eq!((pair.counts.grants, pair.counts.waiting), (1, 1));
 }

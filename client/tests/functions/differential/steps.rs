@@ -20,7 +20,7 @@ pub(super) enum Step {
         ms: u32,
     },
     Flush,
-    /// Evicts every key. The server is a cache from then on, until it restarts.
+    /// Evicts every key.
     Evict,
     Revoke {
         owner: OwnerId,
@@ -220,10 +220,9 @@ pub(super) fn operation() -> impl Strategy<Value = Operation> {
 }
 
 fn key() -> impl Strategy<Value = String> {
-    let fence = |name: &str| format!("lh:fence:{}", LeaseName::new(name).unwrap().stripe());
-    let mut keys = vec!["lh:member".to_owned()];
+    let mut keys = vec!["lh:member".to_owned(), space().mark_key()];
     for name in names() {
-        keys.extend([format!("lh:lock:{name}"), format!("lh:grace:{name}"), fence(name)]);
+        keys.extend([format!("lh:lock:{name}"), format!("lh:started:{name}")]);
     }
     keys.extend(owners().into_iter().map(|owner| space().revoked_key(owner)));
     keys.extend(owners().into_iter().map(|owner| space().client_key(owner.client())));
