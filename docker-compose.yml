@@ -36,20 +36,20 @@ x-server: &server
   image: *image
   # Options only: the image's entrypoint puts its own server program in front, Redis or Valkey.
   command:
-    # A restarted server keeps its place in the set, and the leases and fencing tokens that it knows.
+    # A restarted server keeps its place in the set, its largest fencing token, and the starts of scheduled jobs.
     - --appendonly
     - "yes"
     # A crash of the machine can lose the last second. The quarantine after each restart covers that, so a flush with
     # every write ("always") would only cost time.
     - --appendfsync
     - everysec
-    # No snapshots beside it: one from minutes ago would bring back leases and tokens that are over.
+    # No snapshots beside it: one from minutes ago could bring back an earlier set.
     - --save
     - ""
-    # A server that may evict copies each vote. When memory is full, a server had better refuse only new leases ...
+    # An evicted key would be missing after a restart. When memory is full, a server had better refuse only new leases ...
     - --maxmemory-policy
     - noeviction
-    # ... before the system kills it. A hundred thousand leases take some 20 MB.
+    # ... before the system kills it. A quarter of this holds some 220,000 leases.
     - --maxmemory
     - 256mb
     - --databases
