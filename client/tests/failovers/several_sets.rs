@@ -95,7 +95,7 @@ async fn names_holders_elections_and_jobs_work_across_sets() {
 #[ignore = "slow: make test-failovers"]
 async fn operators_see_and_revoke_leases_in_every_set_under_the_released_rights() {
     let cluster = start_cluster(6, false, 0);
-    let rights = include_str!("../../../verify/released/5c1fb8ad/data/leasehold.acl");
+    let rights = include_str!("../../../verify/released/20041aed/data/leasehold.acl");
     cluster.nodes().iter().for_each(|node| support::create_users(node, rights));
     let user = |user: &str| builder([cluster.url().replace("://", &format!("://{user}:word@"))]);
     let operator = user("leasehold-operator");
