@@ -154,16 +154,14 @@ fn one_of_the_waiters_that_tie_soon_gets_the_lock() {
         assert_eq!(outcome.violations, [], "seed {seed}");
         let idle_us = outcome.counts.starved_us_max;
         let round_trip_us = 2 * plan.network.delay_us_min;
-        // If all clients correct their tickets, the queues agree.
-        let has_raw_clock = plan.hosts.iter().any(|host| host.has_raw_clock);
-        let bound_us =
-            if has_raw_clock { 2_000_000 + 60 * round_trip_us } else { 250_000 + 8 * round_trip_us };
+        let bound_us = 250_000 + 8 * round_trip_us;
         assert!(idle_us < bound_us, "seed {seed}: nobody got the lock for {idle_us} us");
         if outcome.situations.contains(&Situation::WaitersTie) {
-            tied.insert((plan.endpoints, plan.network.delay_us_min));
+            tied.insert(plan.network.delay_us_min);
         }
     }
-    assert_eq!(tied.len(), 6, "both sizes of a set must tie on links of all three speeds: {tied:?}");
+    // Most ties end between two of the checker's looks.
+    assert!(tied.len() >= 2, "waiters must be seen to tie on links of different speeds: {tied:?}");
 }
 
 #[test]

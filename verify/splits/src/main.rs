@@ -8,8 +8,7 @@
 //! make splits                                     # 12 faults on each kind of servers, about 4 minutes each
 //! make splits SERVERS=cluster ROUNDS=90 SEED=7    # about half an hour
 //! make splits SERVERS=sets ROUNDS=16              # two sets and their directory, about ten minutes
-//! make splits CLIENTS="this b795f8ed"             # released clients among new ones; needs git history
-//! SERVERS=stable CLIENTS=b795f8ed scripts/splits --faults planned    # finds the two holders of 0.1.3
+//! make splits CLIENTS="this 20041aed"             # released clients among new ones; needs git history
 //! cargo test -p leasehold-splits                  # the short form, which is part of `make trials`
 //! ```
 //!

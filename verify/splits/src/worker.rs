@@ -1,6 +1,6 @@
 //! A client that takes orders on its input, and reports its leases on its output.
 //!
-//! It uses only the public interface of 0.1.2, so that it builds with released versions too. Its arguments are the
+//! It uses only the public interface of the last release, so that it builds with that too. Its arguments are the
 //! set's longest TTL and the endpoints. Durations are in milliseconds.
 //!
 //! | order | the worker |

@@ -195,13 +195,6 @@ impl Attempt {
             || self.is_queued() && self.votes().has_asked_for_yes
     }
 
-    /// The endpoints that have granted the lock to an attempt that had to ask again. If they are no majority, it may
-    /// be in [a tie](waiting#a-tie) with another waiter.
-    #[must_use]
-    pub fn tied(&self) -> EndpointSet {
-        if self.newest().round != VOTE { self.votes().yes } else { EndpointSet::EMPTY }
-    }
-
     /// Whether missing replies had their full timeout. If not, the other replies decided the attempt earlier.
     #[must_use]
     pub const fn is_timed_out(&self) -> bool {

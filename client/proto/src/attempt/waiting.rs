@@ -54,10 +54,7 @@
 //! arrives between the holder's releases. Each sees what a waiter sees of a missing lock, and does the same. Both are then
 //! in every queue when they release, so all endpoints hand the lock to the older one. Nobody leaves a queue.
 //!
-//! That needs queues in the same order, so the client corrects its tickets by the endpoints' clocks. Clients before
-//! 0.1.6 do not. So from its third tie on, half of the time a waiter does not ask again where it had the lock, and its
-//! release serves the next waiter. If it always did so, two waiters on a slow link would keep swapping their locks.
-//! Ties with such a client, if its clock is over 0.5 s off, therefore end only by chance, which can take seconds.
+//! That needs queues in the same order, so the client corrects its tickets by the endpoints' clocks.
 
 use crate::hash::spread;
 use crate::quorum::{EndpointId, EndpointSet, Quorum};
@@ -93,8 +90,6 @@ const RETRY_NS_MAX: u64 = 64 * NS_PER_MS;
 /// limits. The time doubles with each tie, because a missing lock lasts until its holder's claim.
 const LONE_WAKE_NS_MIN: u64 = 8 * NS_PER_MS;
 const LONE_WAKE_NS_MAX: u64 = 100 * NS_PER_MS;
-/// After this many ties, the queues probably have different orders.
-const LASTING_TIES: u32 = 3;
 
 /// The state machine of one waiter, from its first attempt until its grant.
 ///
@@ -223,12 +218,6 @@ impl Waiting {
     /// The waiter gives back a minority of the locks, perhaps in [a tie](self#a-tie).
     pub const fn handle_tie(&mut self) {
         self.ties = self.ties.saturating_add(1);
-    }
-
-    /// Whether the waiter has tied so often that it should give way at random.
-    #[must_use]
-    pub const fn is_tie_lasting(&self) -> bool {
-        self.ties >= LASTING_TIES
     }
 
     /// An endpoint has granted the lock to this waiter, or may have done so without a notification. Those of other

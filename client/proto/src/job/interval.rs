@@ -112,7 +112,7 @@ impl IntervalStart {
         if self.was_unknown && self.call.skips_unknown {
             return Step::Done(Outcome::Unknown);
         }
-        // A caller of 0.1.10 with `once_per` may go by the TTL alone, so this start must not cut it.
+        // Another caller may have a longer interval, so this start must not cut the record's TTL.
         let longest_ms = reading.start.entries().map(|(_, entry)| entry.left_ms).fold(interval_ms, u64::max);
         self.lifetime_ms = longest_ms.try_into().unwrap_or(u32::MAX);
         self.record_without_open(now, reading)

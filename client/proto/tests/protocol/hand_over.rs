@@ -237,18 +237,6 @@ fn a_waiter_with_one_lock_and_a_majority_of_places_is_in_the_way_until_it_is_can
 }
 
 #[test]
-fn a_waiter_suspects_a_tie_only_after_it_has_asked_again() {
-    let mut waiter = Played::queued();
-    waiter.given(500, 0, FIRST);
-    assert_eq!(waiter.machine.tied(), EndpointSet::EMPTY, "notifications from others may follow");
-    waiter.refresh(560, 156);
-    waiter.answer(561, 0, Reply::Granted { fence: TOKEN });
-    waiter.answer(561, 1, waiting());
-    waiter.answer(561, 2, waiting());
-    assert_eq!(waiter.machine.tied(), set([0]));
-}
-
-#[test]
 fn who_has_a_part_of_the_lock_does_not_wait_long_for_an_endpoint_that_hangs() {
     let mut waiter = Played::waiter(set([0, 1, 2]));
     waiter.answer(1, 0, granted(5));

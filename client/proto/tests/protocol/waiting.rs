@@ -64,7 +64,6 @@ fn on_a_fast_link_it_soon_follows_up_one_wake_up_and_later_with_each_tie() {
         waiter.handle_wake(T0, id(0), late_ms * NS_PER_MS);
         let pause_ms = pause_ms(&waiter);
         assert!((most_ms / 2..=most_ms).contains(&pause_ms), "{pause_ms} ms after {ties} ties");
-        assert_eq!(waiter.is_tie_lasting(), ties >= 3);
     }
 }
 

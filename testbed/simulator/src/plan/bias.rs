@@ -63,9 +63,8 @@ pub enum Bias {
     CutOffOnGrace,
     /// All requests are lost for 5 to 14 s while callers wait, so that clients give up connections with requests in them.
     NetworkAway,
-    /// Clocks are so far apart that the endpoints' queues have different orders, unless all clients correct their tickets.
-    /// One endpoint is down, or keeps a lock
-    /// whose release was lost.
+    /// Clocks are so far apart that the endpoints' queues have different orders, unless clients correct their tickets.
+    /// One endpoint is down, or keeps a lock whose release was lost.
     QueuesDiffer,
     /// In a set for failovers, a holder keeps reaching an old primary and a second member, and another host reaches the
     /// new primary and the third member. Leases are long.
@@ -333,6 +332,7 @@ fn locks_run_out(plan: &mut Plan, dice: &mut Dice) {
     // check.
     plan.set_rates(RATE_PPM, -RATE_PPM);
     // Propose tokens from days ago, so that each endpoint draws a token from its own clock.
+    plan.work.wait_ms = 0;
     for host in &mut plan.hosts {
         host.wall_offset_us = -400_000_000_000;
         host.has_raw_clock = true;

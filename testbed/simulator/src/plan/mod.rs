@@ -116,8 +116,8 @@ pub struct HostPlan {
     /// Whether the process was forked from the first host's, or resumed from its snapshot. Both clients then
     /// start with the same state.
     pub is_twin: bool,
-    /// Whether the client leaves it to each endpoint to correct its proposals and tickets, like clients before 0.1.6.
-    /// Endpoints then draw different tokens, and their queues have different orders.
+    /// Whether a caller that does not wait leaves it to each endpoint to correct its proposal. Endpoints then draw
+    /// different tokens, which is otherwise too rare to test their advance.
     #[serde(default)]
     pub has_raw_clock: bool,
     /// Which names the host uses for servers.

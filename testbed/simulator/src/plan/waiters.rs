@@ -83,15 +83,9 @@ pub(super) fn queues_differ(plan: &mut Plan, dice: &mut Dice) {
     for (server, offset_us) in plan.servers.iter_mut().zip([-300_000, 300_000].into_iter().cycle()) {
         *server = ServerPlan { rate_ppm: 0, offset_us };
     }
-    let host = HostPlan {
-        wall_grain_us: 1,
-        has_raw_clock: false,
-        endpoints: first_endpoints(plan.endpoints),
-        ..plan.hosts[0]
-    };
+    let host = HostPlan { wall_grain_us: 1, endpoints: first_endpoints(plan.endpoints), ..plan.hosts[0] };
     let offsets_us = [0, -2_000_000, 0, 2_000_000].into_iter().cycle().take(dice.pick(&[3, 8]));
     plan.hosts = offsets_us.map(|wall_offset_us| HostPlan { wall_offset_us, ..host }).collect();
-    plan.hosts[1].has_raw_clock = dice.percent(50);
     plan.set_work(dice.between(10_000, 500_000), dice.between(100_000, 500_000));
     plan.work.wait_ms = 30_000;
     plan.length = At::from_ms(25_000);

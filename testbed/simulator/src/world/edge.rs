@@ -115,23 +115,13 @@ impl World<'_> {
         Some(Box::new(Changed { mutation, operations: asked, told }))
     }
 
-    /// How far the times are off that a host sends, although its engine has corrected them.
-    pub(super) fn raw_offset_us(&self, host: usize) -> i64 {
-        let plan = self.hosts[host].plan;
-        if plan.has_raw_clock { plan.wall_offset_us } else { 0 }
-    }
-
-    /// Puts that error into a call.
+    /// Puts the error of a host's wall clock into its proposals, although its engine has corrected them.
     pub(super) fn use_raw_clock(&self, host: usize, ask: &mut Ask) {
-        let Ask::Run { operations, .. } = ask else { return };
-        let shift = |time_us: &mut u64| *time_us = time_us.saturating_add_signed(self.raw_offset_us(host));
+        let plan = self.hosts[host].plan;
+        let (Ask::Run { operations, .. }, true) = (ask, plan.has_raw_clock) else { return };
         for operation in operations {
-            match &mut operation.action {
-                Action::Acquire { proposal, .. } => shift(proposal),
-                Action::AcquireOrWait { proposal, ticket, .. } => {
-                    [proposal, ticket].into_iter().for_each(shift);
-                }
-                _ => {}
+            if let Action::Acquire { proposal, .. } = &mut operation.action {
+                *proposal = proposal.saturating_add_signed(plan.wall_offset_us);
             }
         }
     }

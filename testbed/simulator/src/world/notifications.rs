@@ -3,7 +3,7 @@
 //! it silently.
 //!
 //! After a failover, a connection may stay open at the old primary. Replication or the cluster bus then delivers the new
-//! primary's messages, although that server counts no listener. Clients before 0.1.4 keep such a connection for good.
+//! primary's messages, although that server counts no listener.
 
 use leasehold_proto::engine::Notification;
 
@@ -156,7 +156,6 @@ impl World<'_> {
         match &mut notification {
             // A notification read before the connection broke may be handled afterwards.
             Notification::HandOver(word) => {
-                word.proposal = word.proposal.saturating_add_signed(-self.raw_offset_us(host));
                 if let Some(mutation) = self.options.mutation {
                     self.change_hand_over(mutation, host, word);
                 }

@@ -318,15 +318,9 @@ impl Caller {
         let (quorum, latency) = (cx.links.quorum(), cx.links.distances().latency());
         let (first, hedge_delay_ns) = self.first_endpoints(cx, latency.majority_ns);
         let (proposal, ticket) = proposal_and_ticket(wall_us, self.ticket, cx.links.clocks_us(now));
-        // An attempt that replaces a queued one takes over its places. In a tie that lasts, a random bit decides whether it
-        // leaves its part of the lock to the next waiter.
-        let gives_way =
-            self.backoff.as_ref().is_some_and(Waiting::is_tie_lasting) && random.is_multiple_of(2);
-        let first = match self.attempt().and_then(|id| common.attempts.get(id).expected(&mut cx.events)) {
-            Some(queued) if gives_way => quorum.all().difference(queued.machine.tied()),
-            Some(_) => quorum.all(),
-            None => first,
-        };
+        // An attempt that replaces a queued one takes over its places.
+        let queued = self.attempt().and_then(|id| common.attempts.get(id).expected(&mut cx.events));
+        let first = if queued.is_some() { quorum.all() } else { first };
         // A caller that gives up unless it wins now joins no queue on endpoints.
         let may_wait = self.deadline() > now;
         let ttl_ms = cx.timing.ttl_ms(self.terms.ttl, cx.links.ttl_ms_longest());
