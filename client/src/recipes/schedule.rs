@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_proto::engine::Command;
 use leasehold_proto::job::interval::{IntervalCall, IntervalStart};
-use leasehold_proto::job::records::{Kind, probe_of};
+use leasehold_proto::job::records::probe_of;
 use leasehold_proto::job::steps::{Answers, Outcome, Query, Reading, Remark, Step, Write};
 use leasehold_proto::{LeaseName, Moment};
 use tokio::sync::Mutex;
@@ -144,7 +144,7 @@ impl StartRequest {
         ))
     }
 
-    /// The set that has all records of the job. The name of `@open` would lead to another.
+    /// The set that has all records of the job.
     fn set(&self) -> Arc<Set> {
         self.router.route(&self.name)
     }
@@ -174,8 +174,8 @@ impl StartRequest {
                     let state = if self.records_end { RunState::Awaited } else { RunState::Begun };
                     drop(lease.set().record_run(&self.name, lease.fencing_token(), state));
                 }
-                (Some(Step::Write(Write { kind, text, ttl_ms, endpoint })), _) => {
-                    let key = self.router.common.config.space.started_key(&kind.name(&self.name));
+                (Some(Step::Write(Write { text, ttl_ms, endpoint })), _) => {
+                    let key = self.router.common.config.space.started_key(&self.name);
                     drop(self.set().write_to(endpoint, key, &text, ttl_ms));
                 }
                 (Some(Step::Done(outcome)), _) => return self.end(outcome, rule.remark()).await,
@@ -260,18 +260,15 @@ impl StartRequest {
     }
 
     /// Asks for all records side by side, because each question may wait for a silent endpoint.
-    async fn read(&self, Query { window_ms, needs_open, needs_doubts }: Query) -> Reading {
+    async fn read(&self, Query { window_ms, needs_doubts }: Query) -> Reading {
         let (set, root) = (self.set(), &self.router.root);
         let start = async {
-            let start = self.ask(&set, Kind::Start, window_ms).await;
+            let start = self.ask(&set, window_ms).await;
             let mut directory = None;
             if (start.is_missing || needs_doubts) && !Arc::ptr_eq(&set, root) {
-                directory = Some(self.ask(root, Kind::Start, window_ms).await);
+                directory = Some(self.ask(root, window_ms).await);
             }
             (start, directory)
-        };
-        let open = async {
-            if needs_open { self.ask(&set, Kind::Open, window_ms).await } else { Answers::default() }
         };
         let doubts = async {
             if !needs_doubts {
@@ -282,18 +279,16 @@ impl StartRequest {
                 .err()
                 .unwrap_or_default()
         };
-        let ((start, directory), open, doubts) = tokio::join!(start, open, doubts);
-        Reading { majority: set.majority(), start, open, doubts, directory }
+        let ((start, directory), doubts) = tokio::join!(start, doubts);
+        Reading { majority: set.majority(), start, doubts, directory }
     }
 
-    async fn ask(&self, set: &Set, kind: Kind, window_ms: u32) -> Answers {
-        let name = kind.name(&self.name);
+    async fn ask(&self, set: &Set, window_ms: u32) -> Answers {
+        let name = self.name.clone();
         let key = self.router.common.config.space.started_key(&name);
         let mut answers = Answers::new(set.validate(|id| Command::LastStart(name, id, window_ms)).await);
-        if kind != Kind::Open {
-            let holding = Vec::from_iter(answers.entries().map(|(index, _)| index));
-            answers.texts = set.read_from(&holding, &key).await;
-        }
+        let holding = Vec::from_iter(answers.entries().map(|(index, _)| index));
+        answers.texts = set.read_from(&holding, &key).await;
         answers
     }
 }

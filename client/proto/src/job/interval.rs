@@ -5,14 +5,12 @@
 
 use std::collections::VecDeque;
 
-use super::records::{Aged, Entry, Kind, Mark, Period};
+use super::records::{Aged, Mark, Period};
 use super::steps::{Answers, Outcome, Query, Reading, Remark, Step, Write};
 use crate::fence::FencingToken;
 use crate::time::Moment;
 use crate::wire::operation::Reply;
 
-/// How often one attempt reads the records, while it waits for the end of `@open`.
-const READS_MAX: u32 = 5;
 /// A refusal is [remarkable](Remark::NearlyDue) in the last of so many parts of the interval.
 const PARTS: u64 = 20;
 
@@ -36,8 +34,7 @@ pub struct IntervalStart {
     remark: Option<Remark>,
     has_lease: bool,
     steps: VecDeque<Step>,
-    /// How many reads this attempt has asked for, when it asked for the last, and whether that has the doubts.
-    reads: u32,
+    /// When this attempt asked for its last read, and whether that has the doubts.
     sent: Moment,
     has_doubts: bool,
     lifetime_ms: u32,
@@ -54,7 +51,6 @@ impl IntervalStart {
             remark: None,
             has_lease: false,
             steps: VecDeque::new(),
-            reads: 0,
             sent: call.begun,
             has_doubts: false,
             lifetime_ms: call.interval_ms,
@@ -68,8 +64,8 @@ impl IntervalStart {
     }
 
     fn read(&mut self, now: Moment, needs_doubts: bool) -> Step {
-        (self.reads, self.sent, self.has_doubts) = (self.reads + 1, now, needs_doubts);
-        Step::Read(Query { window_ms: self.call.interval_ms, needs_open: self.has_lease, needs_doubts })
+        (self.sent, self.has_doubts) = (now, needs_doubts);
+        Step::Read(Query { window_ms: self.call.interval_ms, needs_doubts })
     }
 
     /// The refusal, if a record forbids this start.
@@ -115,23 +111,7 @@ impl IntervalStart {
         // Another caller may have a longer interval, so this start must not cut the record's TTL.
         let longest_ms = reading.start.entries().map(|(_, entry)| entry.left_ms).fold(interval_ms, u64::max);
         self.lifetime_ms = longest_ms.try_into().unwrap_or(u32::MAX);
-        self.record_without_open(now, reading)
-    }
-
-    /// While `@open` exists, such a caller takes a short record for the rest of an old one, and starts the job again.
-    fn record_without_open(&mut self, now: Moment, reading: &Reading) -> Step {
-        // Also if no reply has shown it, because not every endpoint has replied.
-        self.steps.push_back(Step::Write(Write::end_of_open()));
-        let is_open = reading.open.entries().any(|(_, open)| open.left_ms > Write::END_MS);
-        if !is_open && !reading.open.lacks_quorum(reading.majority) {
-            Step::Record { ttl_ms: self.lifetime_ms }
-        } else if self.reads < READS_MAX {
-            self.read(now, self.has_doubts)
-        } else {
-            let mut open = reading.open.clone();
-            disregard(&mut open, |_| true, "the job's record @open could not be ended");
-            Step::Done(Outcome::NoQuorum { is_directory: false, replies: open.replies })
-        }
+        Step::Record { ttl_ms: self.lifetime_ms }
     }
 
     /// Begins an attempt. Without the lease, it only checks whether the job has started, because the job may run for a long time on
@@ -152,7 +132,7 @@ impl IntervalStart {
         let mut reading = reading.clone();
         let has_start = reading.start.entries().next().is_some();
         for answers in [&mut reading.start].into_iter().chain(&mut reading.directory) {
-            disregard(answers, |entry| entry.text.is_empty(), "the job's last start could not be read");
+            disregard_unread(answers);
         }
         let step = match self.refuse(now, &reading) {
             Some(refusal) => Step::Done(refusal),
@@ -169,7 +149,7 @@ impl IntervalStart {
         let text = Mark { period: self.period(), lifetime_ms: ttl_ms, is_first: false, token: Some(token) }
             .to_string();
         // An endpoint without the lock has refused the start.
-        self.steps.push_back(Step::Write(Write { kind: Kind::Start, text, ttl_ms, endpoint: None }));
+        self.steps.push_back(Step::Write(Write { text, ttl_ms, endpoint: None }));
         self.steps.push_back(Step::Done(Outcome::Started { was_unknown: self.was_unknown }));
     }
 
@@ -184,9 +164,9 @@ const fn ms_between(earlier: Moment, later: Moment) -> u64 {
     later.ns_since(earlier) / 1_000_000
 }
 
-/// Counts the endpoints that have such an entry as silent, for this reason.
-fn disregard(answers: &mut Answers, is_such: impl Fn(&Entry) -> bool, reason: &str) {
-    for (index, _) in Vec::from_iter(answers.entries().filter(|(_, entry)| is_such(entry))) {
-        answers.replies[index] = Some(Reply::Unknown(reason.into()));
+/// Counts the endpoints whose record has no text as silent.
+fn disregard_unread(answers: &mut Answers) {
+    for (index, _) in Vec::from_iter(answers.entries().filter(|(_, entry)| entry.text.is_empty())) {
+        answers.replies[index] = Some(Reply::Unknown("the job's last start could not be read".into()));
     }
 }

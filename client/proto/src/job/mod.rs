@@ -4,8 +4,7 @@
 //! endpoint, with a *mark* as its text. The mark has the record's lifetime, so the remaining TTL tells its age, and no clocks are
 //! compared. Clients before 0.1.9 wrote no marks.
 //!
-//! Clients of 0.1.10 with `once_per` keep two more records, `@tick` and `@open`. While `@open` exists, they may start the job although
-//! it has a record. So each start ends `@open` first.
+//! Servers may still have two more records of a job, `@tick` and `@open`, which earlier releases wrote. Neither forbids a start.
 //!
 //! * [`records`]: what a record tells. [`steps`]: what a caller reads and writes. [`carry`]: which records an operator's command copies.
 

@@ -6,26 +6,6 @@ use crate::fence::FencingToken;
 use crate::name::{LeaseName, marked};
 use crate::validity::VOTE_MS_MAX;
 
-/// One of the records of a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// The last start.
-    Start,
-    /// `@open`.
-    Open,
-}
-
-impl Kind {
-    /// The name under which endpoints keep this record.
-    #[must_use]
-    pub fn name(self, job: &LeaseName) -> LeaseName {
-        match self {
-            Self::Start => job.clone(),
-            Self::Open => marked(job, "open"),
-        }
-    }
-}
-
 /// The job to which a key belongs. `key` is what follows the prefix.
 #[must_use]
 pub fn job_of(key: &str) -> Option<LeaseName> {

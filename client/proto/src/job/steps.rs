@@ -1,6 +1,6 @@
 //! One caller's steps: it reads a job's records, and under the lease it records a start.
 
-use super::records::{Entry, Kind, Period};
+use super::records::{Entry, Period};
 use crate::fence::FencingToken;
 use crate::wire::operation::Reply;
 
@@ -35,32 +35,19 @@ pub enum Step {
 pub struct Query {
     /// An endpoint that has lost data within this time is in doubt.
     pub window_ms: u32,
-    /// Whether [`Reading::open`] is needed.
-    pub needs_open: bool,
     /// Whether [`Reading::doubts`] is needed.
     pub needs_doubts: bool,
 }
 
-/// A record to write.
+/// A record of the last start to write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// Which record.
-    pub kind: Kind,
     /// Its text.
     pub text: String,
     /// How long it is kept.
     pub ttl_ms: u64,
     /// The index of the only endpoint that gets it. `None` for all.
     pub endpoint: Option<usize>,
-}
-
-impl Write {
-    /// The TTL of a write that ends a record.
-    pub(super) const END_MS: u64 = 1;
-
-    pub(super) fn end_of_open() -> Self {
-        Self { kind: Kind::Open, text: "1".to_owned(), ttl_ms: Self::END_MS, endpoint: None }
-    }
 }
 
 /// How a call ends.
@@ -98,7 +85,7 @@ pub struct Answers {
     pub is_missing: bool,
     /// Otherwise, each endpoint's reply.
     pub replies: Vec<Option<Reply>>,
-    /// The record's text on each endpoint that has it. Those of `@open` are not needed.
+    /// The record's text on each endpoint that has it.
     pub texts: Vec<Option<String>>,
 }
 
@@ -130,7 +117,7 @@ impl Answers {
         })
     }
 
-    pub(super) fn lacks_quorum(&self, majority: usize) -> bool {
+    fn lacks_quorum(&self, majority: usize) -> bool {
         !self.is_missing && self.answering().count() < majority
     }
 
@@ -139,7 +126,6 @@ impl Answers {
         self.entries().filter(|(_, entry)| entry.marked_age().is_none()).filter_map(move |(index, entry)| {
             let mark = entry.age(period, period.start_ms().into()).mark;
             (mark.period == Period::UNKNOWN).then(|| Write {
-                kind: Kind::Start,
                 text: mark.to_string(),
                 ttl_ms: entry.left_ms,
                 endpoint: Some(index),
@@ -155,8 +141,6 @@ pub struct Reading {
     pub majority: usize,
     /// The last start.
     pub start: Answers,
-    /// `@open`.
-    pub open: Answers,
     /// Each endpoint's reply about the [probe](super::records::probe_of). An endpoint that has a record tells no doubt otherwise.
     pub doubts: Vec<Option<Reply>>,
     /// The last start in the directory that lists the job's set, if any. A directory that has lost data may be back at an earlier

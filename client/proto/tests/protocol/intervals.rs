@@ -1,7 +1,6 @@
 //! A call with a minimum interval, and answers that servers rarely give.
 
 use leasehold_proto::job::interval::{IntervalCall, IntervalStart};
-use leasehold_proto::job::records::Kind;
 use leasehold_proto::job::steps::{Answers, Outcome, Reading, Step};
 use leasehold_proto::{FencingToken, Moment, Reply};
 
@@ -13,9 +12,8 @@ fn on_all(reply: Reply, text: Option<&str>) -> Answers {
 
 /// Three endpoints that have no record, and have forgotten none.
 fn nothing() -> Reading {
-    let (missing, sure) = (Answers::new(Ok(())), Some(Reply::Granted { fence: FencingToken::new(0) }));
-    let (start, open) = (missing.clone(), missing);
-    Reading { majority: 2, start, open, doubts: vec![sure; 3], directory: None }
+    let (start, sure) = (Answers::new(Ok(())), Some(Reply::Granted { fence: FencingToken::new(0) }));
+    Reading { majority: 2, start, doubts: vec![sure; 3], directory: None }
 }
 
 fn call() -> IntervalStart {
@@ -47,20 +45,6 @@ fn a_record_whose_text_was_not_read_is_neither_a_refusal_nor_marked_anew() {
     let unread = Reading { start: on_all(Reply::Held { left_ms: 600_000 }, None), ..nothing() };
     let steps = attempt(&mut call(), 0, true, &[unread]);
     assert!(matches!(steps[..], [Step::Done(Outcome::NoQuorum { .. })]), "{steps:?}");
-}
-
-#[test]
-fn a_start_is_recorded_only_once_open_has_ended() {
-    let open = [Reading { open: on_all(Reply::Held { left_ms: 600_000 }, None), ..nothing() }, nothing()];
-    let steps = attempt(&mut call(), 0, true, &open);
-    assert!(matches!(&steps[0], Step::Write(write) if write.kind == Kind::Open && write.ttl_ms == 1));
-    assert_eq!(steps.last(), Some(&Step::Record { ttl_ms: INTERVAL_MS }));
-
-    let unanswered = Reading { open: Answers::new(Err(vec![None; 3])), ..nothing() };
-    for reading in [open[0].clone(), unanswered] {
-        let steps = attempt(&mut call(), 0, true, &[reading]);
-        assert!(matches!(steps.last(), Some(Step::Done(Outcome::NoQuorum { .. }))), "{steps:?}");
-    }
 }
 
 #[test]

@@ -177,7 +177,7 @@ async fn only_a_refusal_in_the_last_twentieth_warns() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_start_of_0_1_10_with_a_period_counts_and_the_next_start_ends_its_open_mark() {
+async fn a_start_of_0_1_10_with_a_period_counts_whatever_its_open_mark_says() {
     let (endpoints, machine) = machine().await;
     for server in endpoints.servers() {
         assert!(server.set_nx_px(START, "period=600000 lifetime=540000 first=1", 9 * MINUTE));
@@ -187,8 +187,6 @@ async fn a_start_of_0_1_10_with_a_period_counts_and_the_next_start_ends_its_open
     assert_eq!(start(job(&machine, MINUTE)).await, Err(59));
     sleep(6 * MINUTE).await;
     assert_eq!(start(job(&machine, MINUTE)).await, Ok(()));
-    sleep(SECOND).await;
-    assert!(endpoints.servers().iter().all(|server| server.get("lh:started:job@open").is_none()));
 }
 
 /// The cause of a doubt, its remaining minutes, and whether this call was the first request.

@@ -2,7 +2,7 @@
 
 use leasehold_proto::engine::{Command, Event as Told, LeaseId, LeaseTerms, ValidationId};
 use leasehold_proto::job::interval::{IntervalCall, IntervalStart};
-use leasehold_proto::job::records::{Kind, probe_of};
+use leasehold_proto::job::records::probe_of;
 use leasehold_proto::job::steps::{Answers, Outcome, Query, Reading, Step, Write};
 use leasehold_proto::round_times::Ttl;
 use leasehold_proto::server::store::Value;
@@ -17,9 +17,8 @@ use crate::time::At;
 
 const WAIT_MS: u64 = 60_000;
 const RETRY_MS: u64 = 500;
-/// The validations of one read: the records, and the doubts. Their ids follow each other.
-const QUESTIONS: u64 = 3;
-const KINDS: [Kind; 2] = [Kind::Start, Kind::Open];
+/// The validations of one read: the last start, and the doubts. Their ids follow each other.
+const QUESTIONS: u64 = 2;
 
 pub(super) struct Caller {
     pub(super) planned: PlannedCall,
@@ -105,12 +104,7 @@ impl World<'_> {
             Some(Step::Read(query)) => self.read(process, query),
             Some(Step::Record { ttl_ms }) => {
                 if self.is_mutated(JobMutation::SpreadUnconfirmed) {
-                    let write = Write {
-                        kind: Kind::Start,
-                        text: String::new(),
-                        ttl_ms: ttl_ms.into(),
-                        endpoint: None,
-                    };
+                    let write = Write { text: String::new(), ttl_ms: ttl_ms.into(), endpoint: None };
                     self.write(process, write);
                 }
                 if let Some(call) = self.asked(process) {
@@ -122,7 +116,7 @@ impl World<'_> {
                     .for_each(|lease| self.command(process, Command::RecordStart(lease, id, ttl_ms)));
             }
             Some(Step::Write(write)) => {
-                if write.kind != Kind::Start || !self.is_mutated(JobMutation::NotSpread) {
+                if !self.is_mutated(JobMutation::NotSpread) {
                     self.write(process, write);
                 }
                 self.step(process);
@@ -147,7 +141,7 @@ impl World<'_> {
                 self.checker.refused(self.now, call);
                 if self.is_mutated(JobMutation::RefusalMovesStart) {
                     let (text, ttl_ms) = ("refused".to_owned(), call.interval_ms);
-                    self.write(process, Write { kind: Kind::Start, text, ttl_ms, endpoint: None });
+                    self.write(process, Write { text, ttl_ms, endpoint: None });
                 }
             }
             _ => {}
@@ -190,17 +184,15 @@ impl World<'_> {
         self.command(process, Command::Acquire(lease, Box::new(terms)));
     }
 
-    fn write(&mut self, process: u64, Write { kind, text, ttl_ms, endpoint }: Write) {
-        if kind == Kind::Start {
-            self.checker.spreads(self.now);
-        }
-        let key = self.space.started_key(&kind.name(&self.job));
+    fn write(&mut self, process: u64, Write { text, ttl_ms, endpoint }: Write) {
+        self.checker.spreads(self.now);
+        let key = self.space.started_key(&self.job);
         for server in (0..SERVERS).filter(|&server| endpoint.is_none_or(|only| only == server)) {
             self.send(process, server, Message::Write { key: key.clone(), text: text.clone(), ttl_ms });
         }
     }
 
-    fn read(&mut self, process: u64, Query { mut window_ms, needs_doubts, .. }: Query) {
+    fn read(&mut self, process: u64, Query { mut window_ms, needs_doubts }: Query) {
         if self.is_mutated(JobMutation::AlwaysInDoubt) {
             window_ms *= 2;
         }
@@ -212,9 +204,7 @@ impl World<'_> {
         caller.read = now;
         (caller.first_question, caller.awaited) = (first, QUESTIONS - u64::from(!needs_doubts));
         caller.reading = Reading { majority: SERVERS / 2 + 1, ..Reading::default() };
-        for (id, kind) in (first..).zip(KINDS) {
-            self.command(process, Command::LastStart(kind.name(&self.job), ValidationId(id), window_ms));
-        }
+        self.command(process, Command::LastStart(self.job.clone(), ValidationId(first), window_ms));
         if needs_doubts {
             let id = ValidationId(first + QUESTIONS - 1);
             self.command(process, Command::Doubts(probe_of(&self.job), id, window_ms));
@@ -247,20 +237,20 @@ impl World<'_> {
     }
 
     fn take_answers(&mut self, process: u64, question: u64, mut answers: Answers) {
-        let kind = usize::try_from(question).ok().and_then(|index| KINDS.get(index).copied());
+        let is_start = question == 0;
         if self.is_mutated(JobMutation::AgeIgnored) {
             answers.texts = vec![Some("1".to_owned()); SERVERS];
-        } else if kind.is_some() {
+        } else if is_start {
             answers.texts = self.texts();
         } else if self.is_mutated(JobMutation::OneRecordSuffices) {
             answers.replies = vec![Some(Reply::Granted { fence: FencingToken::new(0) }); SERVERS];
         }
         let now = self.moment();
         let Some(caller) = self.caller(process) else { return };
-        match kind {
-            Some(Kind::Start) => caller.reading.start = answers,
-            Some(Kind::Open) => caller.reading.open = answers,
-            None => caller.reading.doubts = answers.replies,
+        if is_start {
+            caller.reading.start = answers;
+        } else {
+            caller.reading.doubts = answers.replies;
         }
         caller.awaited -= 1;
         if caller.awaited == 0 {
