@@ -299,9 +299,9 @@ function page_of(notes, cursor, len_max)
 end
 end
 
-local queue_bytes, set_budget, why_full, has_room_for_batch, has_room_for_queues, has_room_for_jobs
+local queue_bytes, set_budget, why_full, has_room_for_batch, has_room_for_queues, has_room_for_jobs, collect_garbage
 do -- budget.lua
--- luacheck: globals queue_bytes set_budget why_full has_room_for_batch has_room_for_queues has_room_for_jobs
+-- luacheck: globals queue_bytes set_budget why_full has_room_for_batch has_room_for_queues has_room_for_jobs collect_garbage
 -- luacheck: read globals min floor vote_tally job_tally
 --
 -- Limits this library's memory, for all spaces together. Nothing evicts it. From 7.4 on, Redis counts it towards maxmemory, and so takes
@@ -314,6 +314,7 @@ local LOCKS_MAX = 1000000
 local JOBS_MAX = 100000
 local BATCH_LEN, BATCH_BYTES = 64, 220000 -- the most locks that a client's batch takes, with the longest names
 local QUEUE_BYTES_MAX = 32000000 -- some 45,000 waiters
+local COLLECTION_KB = 200 -- a step of this size takes some milliseconds
 local TOO_MANY = 'FULL it holds a million locks, which is its limit: hold fewer, or give some names to other servers'
 local TOO_LARGE = 'FULL its locks would take over a quarter of its maxmemory: hold fewer locks, give them shorter names, or raise maxmemory'
 
@@ -346,6 +347,16 @@ end
 
 function has_room_for_jobs()
   return job_tally.len < JOBS_MAX and job_tally.bytes < budget_bytes / 2
+end
+
+local peak_bytes, cycles_due = 0, 0
+-- Redis runs the garbage collector only every 50 calls, so a quiet server would keep the memory of a burst for hours. The cycle that is
+-- running may have seen the locks alive, so two are due.
+function collect_garbage()
+  local bytes = vote_tally.bytes + job_tally.bytes + queue_bytes
+  if bytes > peak_bytes then peak_bytes = bytes end
+  if bytes < peak_bytes / 2 - LIBRARY_BYTES / 4 then peak_bytes, cycles_due = bytes, 2 end
+  if cycles_due > 0 and collectgarbage('step', COLLECTION_KB) then cycles_due = cycles_due - 1 end
 end
 end
 
@@ -703,7 +714,7 @@ do -- inspection.lua
 -- luacheck: globals counts_only_writes INSPECTION_US has_evicted is_inspection_due count_eavesdroppers reason_of check_write inspect
 -- luacheck: globals may_lock_all promotion_id
 -- luacheck: read globals call pcall_redis find match sub max now_us space spaces is_forbidden TTL_MS_MAX forget_spaces handle_loss EVICTED
--- luacheck: read globals sweep_share sweep_notes sweep_queues fold_counters set_budget
+-- luacheck: read globals sweep_share sweep_notes sweep_queues fold_counters set_budget collect_garbage
 --
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
 -- change at any time, so INFO is read again once it is 0.1 s old.
@@ -858,6 +869,7 @@ function inspect()
     sweep(of, share)
   end
   sweep_queues()
+  collect_garbage()
   local limit = tonumber(info_field(info, 'maxmemory') or 0) or 0
   inspect_evictions(info, limit)
   set_budget(limit)

@@ -16,6 +16,8 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
+          # `make released` takes the examples of the last release from its commit.
+          fetch-depth: 0
           persist-credentials: false
       - run: rustup toolchain install stable --profile minimal --component clippy,rustfmt && rustup default stable
       # For `make other-systems`. .ci/run installs the system's packages that it lacks.

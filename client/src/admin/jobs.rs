@@ -32,8 +32,6 @@ struct Members {
     len: usize,
     /// Each one's [`Inventory::lost_us`] from before a move, whose quarantine would put all of them in doubt.
     lost_us: Option<Vec<u64>>,
-    /// Whether clients have used the targets since these members were left. They may have ended a job's `@open` there.
-    is_outdated: bool,
 }
 
 /// The sets that a move is about to replace.
@@ -101,7 +99,6 @@ impl Servers {
             servers: Self { endpoints: Vec::new(), ..self.clone() },
             len: 0,
             lost_us: None,
-            is_outdated: false,
         };
         for (endpoint, reply) in self.endpoints.iter().zip(replies) {
             if let Some(record) = reply.and_then(|reply| reply.record.as_ref()).filter(|own| own.set == set) {
@@ -138,8 +135,7 @@ impl Origins {
     }
 
     /// Copies their records to the members of the new set. `Err` is a note for the operator.
-    pub(super) async fn carry_to(mut self, new: &Servers, is_in_use: bool) -> Result<(), String> {
-        self.0.iter_mut().for_each(|old| old.is_outdated = is_in_use);
+    pub(super) async fn carry_to(self, new: &Servers) -> Result<(), String> {
         let carry = async |old: &Members| {
             let scan = async |endpoint: &Arc<dyn AdminEndpoint>| {
                 old.servers.scan(endpoint).await.map_err(|error| (endpoint.label().to_owned(), error))

@@ -91,7 +91,7 @@ impl Operator {
         };
         let command = command.with_sets(sets).with_old_list(old_list).doubting_empty(doubts_empty);
         let pause = Change::new(self, &servers).run_at(price, command).await?;
-        if let Err(note) = origins.carry_to(&targets, pause.is_zero()).await {
+        if let Err(note) = origins.carry_to(&targets).await {
             (self.tell)(&note);
         }
         removal.iter().chain(&replacement).for_each(|note| (self.tell)(note));

@@ -62,17 +62,23 @@ fn expired_locks_are_freed_in_small_steps_beside_one_that_is_held() {
     assert!(subject.holder("job").is_some());
 }
 
-/// Redis 7.4 and later refuse every write then, also the functions that vote.
+/// Redis 7.4 and later refuse the application's writes meanwhile, and the functions that grant.
 #[test]
-fn a_server_that_is_out_of_memory_frees_expired_locks_for_any_client_that_is_connected() {
+fn a_server_that_is_out_of_memory_frees_expired_locks_within_a_few_calls_of_an_idle_client() {
     let subject = VotingServer::with_still_clock(ServerOptions::default());
-    let idle_bytes = lua_bytes(&subject);
+    let used_bytes = || {
+        let info = subject.command(&["INFO", "memory"]);
+        info.lines().find_map(|line| line.strip_prefix("used_memory_vm_functions:")?.parse::<u64>().ok()).unwrap()
+    };
     subject.fill(10, |name| vec![acquire(name)]);
+    subject.pass(100);
+    let full_bytes = used_bytes();
     subject.server.ask("CONFIG SET maxmemory 1").unwrap();
-    subject.server.step_clock(6_000).unwrap();
-    library::run_by(&subject.server, "lh_run_oom", &subject.voter, &[]).unwrap();
-    subject.server.ask("CONFIG SET maxmemory 0").unwrap();
-    assert!(lua_bytes(&subject) < idle_bytes + 100_000, "{} after {idle_bytes}", lua_bytes(&subject));
+    for _ in 0..6 {
+        subject.server.step_clock(5_000).unwrap();
+        library::run_by(&subject.server, "lh_run_oom", &subject.voter, &[]).unwrap();
+    }
+    assert!(used_bytes() < full_bytes / 4, "{} of {full_bytes}", used_bytes());
 }
 
 /// Starts jobs until the memory has no room for one. Returns for how many it had.

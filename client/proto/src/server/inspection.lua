@@ -2,7 +2,7 @@
 -- luacheck: globals counts_only_writes INSPECTION_US has_evicted is_inspection_due count_eavesdroppers reason_of check_write inspect
 -- luacheck: globals may_lock_all promotion_id
 -- luacheck: read globals call pcall_redis find match sub max now_us space spaces is_forbidden TTL_MS_MAX forget_spaces handle_loss EVICTED
--- luacheck: read globals sweep_share sweep_notes sweep_queues fold_counters set_budget
+-- luacheck: read globals sweep_share sweep_notes sweep_queues fold_counters set_budget collect_garbage
 --
 -- Checks whether this server is fit to vote. Its role, replicas and eviction policy can
 -- change at any time, so INFO is read again once it is 0.1 s old.
@@ -157,6 +157,7 @@ function inspect()
     sweep(of, share)
   end
   sweep_queues()
+  collect_garbage()
   local limit = tonumber(info_field(info, 'maxmemory') or 0) or 0
   inspect_evictions(info, limit)
   set_budget(limit)

@@ -32,7 +32,7 @@ pub const LIBRARY: &str = concat!(
         vote_tally, job_tally, new_notes, shard_of, note_on, left_ms_of, count_notes, set_note, drop_note, sweep_share,
         sweep_notes, page_of),
     block!("budget.lua": queue_bytes, set_budget, why_full, has_room_for_batch, has_room_for_queues,
-        has_room_for_jobs),
+        has_room_for_jobs, collect_garbage),
     block!("record.lua":
         QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, EVICTED, FAILOVERS, is_for_failovers, spaces, callers,
         has_voted, promotion_id, new_space, forget_spaces, read_record, random_id, clock_by_record, write_record,
