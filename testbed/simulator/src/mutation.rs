@@ -27,7 +27,7 @@ pub enum SimMutation {
     ProposalUnclamped,
     /// An endpoint that forgot its votes votes again at once.
     NoQuarantine,
-    /// An endpoint keeps voting after older data has replaced its own in the running process.
+    /// A running process keeps voting after its record has changed, although another process has voted in its place.
     ReturnedDataCounts,
     /// A quarantine is shorter than the TTL.
     QuarantineBelowTtl,

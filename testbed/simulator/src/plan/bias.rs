@@ -41,6 +41,7 @@ pub enum Bias {
     /// Endpoints' clocks step back, which causes quarantines, while many callers wait. TTLs are long.
     DistrustedWhileWaiting,
     /// The data of all endpoints is swapped with another database within a short time, and then swapped back.
+    /// They lose their votes in between.
     DataReturns,
     /// An endpoint freezes while an operator moves the set to two new endpoints and an old one. Clients have
     /// the old list or the new one. Or the set grows to five while a client with the old list sleeps.
@@ -448,7 +449,10 @@ fn data_returns(plan: &mut Plan, dice: &mut Dice) {
     let at_us = dice.between(ttl_ms * 500, ttl_ms * 2_000);
     for endpoint in 0..3 {
         let lasts_us = dice.between(ttl_ms * 100, ttl_ms * 1_500);
-        plan.add_fault(FaultKind::SwapData { endpoint }, at_us + dice.between(0, 200_000), lasts_us);
+        let from_us = at_us + dice.between(0, 200_000);
+        plan.add_fault(FaultKind::SwapData { endpoint }, from_us, lasts_us);
+        // A swap alone takes no lock away.
+        plan.add_fault(FaultKind::Flush { endpoint }, from_us + lasts_us / 2, 0);
     }
 }
 
