@@ -38,8 +38,10 @@ pub enum Fault {
     RestartedEmpty,
     /// The process was killed, and restarted with the first half of its append-only file.
     RestartedFromOldData,
-    /// All keys were deleted (FLUSHALL).
+    /// All keys were deleted (FLUSHALL). The locks remain.
     Flushed,
+    /// The function libraries were deleted (FUNCTION FLUSH), and with them all locks. The keys remain.
+    FunctionsFlushed,
     /// The link to the server has a fault in both directions.
     Link(LinkFault),
     /// The password was changed, and all connections were closed.
@@ -86,6 +88,7 @@ impl Fault {
                 server.restart(Data::Keep)?;
             }
             Self::Flushed => drop(server.command(&["FLUSHALL"])?),
+            Self::FunctionsFlushed => drop(server.command(&["FUNCTION", "FLUSH"])?),
             Self::Link(fault) => drop(proxy.begin(LinkDirection::Both, *fault)),
             Self::WrongPassword => {
                 server.command(&["CONFIG", "SET", "requirepass", "changed"])?;
