@@ -1,8 +1,8 @@
 //! Tests on real servers: each test gets a namespace of its own, so none waits for a quarantine or for another's lease.
 //!
-//! A reused namespace would go into quarantine after each `FLUSHALL` or restart. In a shell, export a new
-//! `LEASEHOLD_NAMESPACE`, and run `leasehold members new`. Do this only in tests, because clients in different
-//! namespaces can hold the same name at the same time.
+//! A reused namespace would keep its locks and its jobs' starts through `FLUSHALL`, and go into quarantine after a
+//! restart. In a shell, export a new `LEASEHOLD_NAMESPACE`, and run `leasehold members new`. Do this only in tests,
+//! because clients in different namespaces can hold the same name at the same time.
 //!
 //! `cargo run -p leasehold --example real_server_tests`
 
@@ -35,7 +35,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         if test == 0 {
             std::mem::forget(lease);
         }
-        // A test suite may empty the servers for its own data.
+        // A test suite may empty the servers for its own data. That frees no lock.
         if test % 10 == 9 {
             servers.servers().iter().try_for_each(|server| server.command(&["FLUSHALL"]).map(drop))?;
         }
