@@ -9,6 +9,8 @@ mod interruption;
 #[path = "../common/library.rs"]
 mod library;
 mod log_lines;
+#[path = "../common/upgrade.rs"]
+mod upgrade;
 
 mod layers;
 
@@ -100,6 +102,7 @@ mod failures {
     mod holder;
     mod identity;
     mod killed_servers;
+    mod lost_keys;
     mod networks;
     mod one_holder;
     mod one_of_three;
@@ -114,6 +117,7 @@ mod sets {
     mod admission;
     mod caches;
     mod compose;
+    mod lock_keys;
     mod released_libraries;
     mod running_clients;
     mod set_moves;

@@ -4,11 +4,18 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use leasehold::memory::MemoryEndpoints;
 use leasehold::{
-    AttemptReport, Client, ClientBuilder, ConnectError, EndpointState, LossReport, Observer, RenewalReport,
-    admin,
+    AttemptReport, Client, ClientBuilder, ConnectError, EndpointState, Lease, LeaseName, LossReport,
+    Observer, RenewalReport, admin,
 };
-use leasehold_test_servers::{Fsync, Persistence, RedisServers, Server, ServerOptions};
+use leasehold_test_servers::{Fsync, Persistence, RedisServers, Reply, Server, ServerOptions};
+
+/// The space of a client with the default namespace, outside a cluster.
+const SPACE: &str = "lh@0";
+/// An owner that is no client's, and the value of its locks.
+pub const SOMEBODY: &str = "000000000000005e0000000000000001";
+pub const SOMEBODYS_LOCK: &str = "000000000000005e0000000000000001:1";
 
 /// Three new servers, declared new.
 pub async fn servers() -> RedisServers {
@@ -22,6 +29,13 @@ pub async fn connected() -> (RedisServers, Client) {
     let servers = servers().await;
     let client = client(&servers).await;
     (servers, client)
+}
+
+/// Three new servers, and two clients that all of them have admitted.
+pub async fn rivals() -> (RedisServers, Client, Client) {
+    let (servers, one) = connected().await;
+    let other = client(&servers).await;
+    (servers, one, other)
 }
 
 /// Three new servers that keep their data after a restart, declared new.
@@ -93,9 +107,45 @@ pub fn refused_for(client: &Client, index: usize, words: &str) -> bool {
     matches!(&client.endpoints()[index].state, EndpointState::Refused { reason } if reason.contains(words))
 }
 
-/// The value of a lock on one server.
+/// A lease, once all three endpoints have its lock. A test of what happens right after a grant must not wait for that.
+pub async fn held(client: &Client, name: &str, ttl: Duration) -> Lease {
+    let lease = client.lease(name).ttl(ttl).acquire().await.unwrap();
+    eventually("all three hold it", || lease.votes() == 3).await;
+    lease
+}
+
+/// Waits until these servers have no locks.
+pub async fn freed(servers: &[Server]) {
+    eventually("every lock is released", || no_locks(servers)).await;
+}
+
+/// Waits until each of these servers has queued so many waiters for a lock.
+pub async fn queued(servers: &[Server], name: &str, waiters: i64) {
+    let has_them = |server| call(server, &["lh_show", SPACE, name])[5].integer() == Some(waiters);
+    eventually(&format!("{waiters} wait for {name}"), || servers.iter().all(has_them)).await;
+}
+
+/// Calls a function of the library that replies with a list.
+fn call(server: &Server, words: &[&str]) -> Vec<Reply> {
+    match server.command(&[&["FCALL", words[0], "0"], &words[1..]].concat()).unwrap() {
+        Reply::Array(fields) => fields,
+        other => panic!("{words:?}: {other}"),
+    }
+}
+
+/// The value of a lock on one server: its owner, a colon, and its token.
 pub fn lock_value(server: &Server, name: &str) -> Option<String> {
-    server.command(&["GET", &format!("lh:lock:{name}")]).unwrap().text().map(str::to_owned)
+    call(server, &["lh_show", SPACE, name])[1].text().filter(|value| !value.is_empty()).map(str::to_owned)
+}
+
+/// The owner of a lock on one server.
+pub fn lock_owner(server: &Server, name: &str) -> Option<String> {
+    lock_value(server, name).map(|value| value[..SOMEBODY.len()].to_owned())
+}
+
+/// How many milliseconds a lock lasts on one server. Negative if there is none.
+pub fn lock_left_ms(server: &Server, name: &str) -> i64 {
+    call(server, &["lh_show", SPACE, name])[2].integer().unwrap()
 }
 
 /// Whether every server has this lock. A lease gets it there after a while.
@@ -103,24 +153,102 @@ pub fn is_locked_everywhere(servers: &RedisServers, name: &str) -> bool {
     servers.servers().iter().all(|server| lock_value(server, name).is_some())
 }
 
-/// Whether there are no locks on these servers.
-pub fn no_locks(servers: &[Server]) -> bool {
-    servers.iter().all(|server| server.command(&["KEYS", "lh:lock:*"]).unwrap().to_string() == "[]")
+/// The spaces in which a server is a member. A server without the library has none.
+pub fn spaces(server: &Server) -> Vec<String> {
+    if server.ask("FUNCTION LIST").unwrap() == "[]" {
+        return Vec::new();
+    }
+    call(server, &["lh_spaces", ""]).iter().map(Reply::to_string).collect()
 }
 
-/// Sets a lock on one server, like a program that does not use leases.
-pub fn set_nx_px(server: &Server, name: &str, ttl: Duration) {
-    let (key, ttl_ms) = (format!("lh:lock:{name}"), ttl.as_millis().to_string());
-    let reply = server.command(&["SET", &key, "somebody", "NX", "PX", &ttl_ms]).unwrap();
-    assert_eq!(reply.text(), Some("OK"), "{name} is not free");
+/// All locks and grace locks on a server, as `NAMESPACE:lock:NAME` and `NAMESPACE:grace:NAME`.
+pub fn locks(server: &Server) -> Vec<String> {
+    let mut found = Vec::new();
+    for space in spaces(server) {
+        for kind in ["lock", "grace"] {
+            let prefix = format!("{}:{kind}:", space.rsplit_once('@').unwrap().0);
+            let mut cursor = "0".to_owned();
+            loop {
+                let page = call(server, &["lh_copies", &space, &cursor, &prefix]);
+                let [next, Reply::Array(keys)] = &page[..] else { panic!("{page:?}") };
+                found.extend(keys.iter().map(Reply::to_string));
+                cursor = next.to_string();
+                if cursor == "0" {
+                    break;
+                }
+            }
+        }
+    }
+    found
+}
+
+/// Whether there are no locks and no grace locks on these servers.
+pub fn no_locks(servers: &[Server]) -> bool {
+    servers.iter().all(|server| locks(server).is_empty())
+}
+
+/// The names that have a lock or a grace lock on any of these endpoints.
+pub async fn locked_names(endpoints: &MemoryEndpoints) -> Vec<String> {
+    let builder = Client::builder().memory(endpoints);
+    let status = leasehold::internal::admin::status(&builder, None, 1_000).await.unwrap();
+    assert!(status.endpoints.iter().all(|report| report.answers), "{status:?}");
+    status.leases.into_iter().map(|lease| lease.name).collect()
+}
+
+/// Runs operations in the words of `batch.lua` on one member, in one step. Returns the code of each.
+pub fn run_in(server: &Server, space: &str, operations: &str) -> Vec<i64> {
+    let voter = call(server, &["lh_join", space, "look"])[2].to_string();
+    let reply =
+        call(server, &Vec::from_iter(["lh_run", space, &voter].into_iter().chain(operations.split(' '))));
+    assert!(reply[0].integer() > Some(0), "{operations}: {reply:?}");
+    reply[1..].iter().step_by(2).map(|code| code.integer().unwrap()).collect()
+}
+
+/// The codes with which [`run_in`] says yes.
+pub const GRANTED: i64 = 1;
+const RELEASED: i64 = 2;
+
+/// Gives a lock on one server to an owner in one step, whether it is free or held. No waiter gets it, and nobody is notified.
+pub fn give_lock(server: &Server, name: &str, owner: &str, token: u64, ttl: Duration) {
+    let stripe = LeaseName::new(name).unwrap().stripe();
+    // If the lock is held, this leaves a claim, which the holder's release serves before any waiter.
+    let restore = format!("h {name} {owner} {token} {stripe} {}", ttl.as_millis());
+    for _ in 0..2 {
+        let holder = lock_owner(server, name).filter(|holder| holder != owner);
+        let release = holder.map_or_else(String::new, |holder| format!(" x {name} {holder}"));
+        let codes = run_in(server, SPACE, &format!("{restore}{release} v {name} {owner}"));
+        // Otherwise a lease has just reached this server.
+        if codes.last() == Some(&GRANTED) {
+            return;
+        }
+    }
+    panic!("{name} has stayed with {:?}", lock_value(server, name));
+}
+
+/// Sets a free lock on one server, as a holder that then dies.
+pub fn leave_lock(server: &Server, name: &str, ttl: Duration) {
+    assert_eq!(lock_value(server, name), None, "{name} is not free");
+    give_lock(server, name, SOMEBODY, 1, ttl);
 }
 
 /// Gives a held lock on one server to somebody else, in one step, so that its holder cannot set it again
 /// meanwhile.
 pub fn take_over(server: &Server, name: &str, ttl: Duration) {
-    let (key, ttl_ms) = (format!("lh:lock:{name}"), ttl.as_millis().to_string());
-    let reply = server.command(&["SET", &key, "somebody", "XX", "PX", &ttl_ms]).unwrap();
-    assert_eq!(reply.text(), Some("OK"), "{name} is not held");
+    assert!(lock_value(server, name).is_some(), "{name} is not held");
+    give_lock(server, name, SOMEBODY, 1, ttl);
+}
+
+/// Releases a lock on one server, without its holder's knowledge.
+pub fn remove_lock(server: &Server, name: &str) {
+    let owner = lock_owner(server, name).unwrap();
+    assert_eq!(run_in(server, SPACE, &format!("x {name} {owner}")), [RELEASED]);
+}
+
+/// Makes a server's later tokens for this name larger than `token`.
+pub fn draw_until(server: &Server, name: &str, token: u64) {
+    let stripe = LeaseName::new(name).unwrap().stripe();
+    let operations = format!("h drawn {SOMEBODY} {token} {stripe} 1000 x drawn {SOMEBODY}");
+    assert_eq!(run_in(server, SPACE, &operations), [GRANTED, RELEASED]);
 }
 
 /// Waits until a condition holds. Fails after twenty seconds.

@@ -32,7 +32,7 @@ fn is_foreign(state: &EndpointState) -> bool {
 
 async fn is_granted_in(client: &Client, cluster: &RedisCluster) -> bool {
     let lease = client.lease("job").wait(PATIENCE).acquire().await.unwrap();
-    let is_there = cluster.nodes().iter().any(|node| command(node, "KEYS *:lock:job").contains("job"));
+    let is_there = cluster.nodes().iter().flat_map(common::locks).any(|lock| lock.ends_with(":lock:job"));
     drop(lease.release().await);
     is_there
 }

@@ -8,8 +8,11 @@ mod interruption;
 #[path = "../common/library.rs"]
 mod library;
 mod support;
+#[path = "../common/upgrade.rs"]
+mod upgrade;
 
 mod cluster;
+mod cluster_votes;
 mod commands;
 mod foreign_clusters;
 mod idle_waiters;

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold::Client;
 use leasehold::internal::admin;
+use leasehold::{Client, ClientBuilder};
 use leasehold_proto::LeaseName;
+use leasehold_proto::server::library::Library;
 use leasehold_test_servers::{RedisCluster, Reply, Server};
 
 use crate::support::{PATIENCE, builder, command, start_cluster};
@@ -18,7 +19,12 @@ const RIVAL: &str = "0000000000000002000000000000000b";
 const GRANTED: i64 = 1;
 const HELD: i64 = 3;
 const QUARANTINED: i64 = 7;
+const WAITING: i64 = 10;
 const OTHER_VOTER: i64 = -1;
+
+fn patient(cluster: &RedisCluster) -> ClientBuilder {
+    Client::builder().endpoints([cluster.url()]).connect_timeout(PATIENCE)
+}
 
 /// Moves one key from the first node to the last, and then calls the migration off.
 fn lose(cluster: &RedisCluster, slot: u16, key: &str) {
@@ -31,6 +37,16 @@ fn lose(cluster: &RedisCluster, slot: u16, key: &str) {
     }
 }
 
+/// Does the same with every key of the first member, except its record.
+fn lose_all_but_the_record(cluster: &RedisCluster, member: &Member<'_>) {
+    let Ok(Reply::Array(keys)) = member.node.command(&["KEYS", &format!("{}:*", member.prefix)]) else {
+        unreachable!()
+    };
+    for key in keys.iter().map(Reply::to_string).filter(|key| !key.ends_with(":member")) {
+        lose(cluster, SLOT, &key);
+    }
+}
+
 /// The first member of a new set, which tests call without a client.
 struct Member<'a> {
     node: &'a Server,
@@ -40,8 +56,11 @@ struct Member<'a> {
 
 impl<'a> Member<'a> {
     async fn new(cluster: &'a RedisCluster, namespace: &str) -> Self {
-        let builder = Client::builder().endpoints([cluster.url()]).connect_timeout(PATIENCE);
-        admin::declare_new(builder.namespace(namespace)).await.unwrap();
+        Self::with(cluster, namespace, Library::CURRENT).await
+    }
+
+    async fn with(cluster: &'a RedisCluster, namespace: &str, library: Library) -> Self {
+        admin::declare_new(patient(cluster).namespace(namespace).function_library(library)).await.unwrap();
         let (node, prefix) = (&cluster.nodes()[0], format!("{namespace}:{TAG}"));
         let Ok(Reply::Array(fields)) = library::call(node, "lh_join", &[&format!("{prefix}@0"), "look"])
         else {
@@ -80,41 +99,72 @@ impl<'a> Member<'a> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: make test-failovers"]
-async fn a_member_that_has_lost_any_key_of_a_vote_goes_into_quarantine() {
-    let cluster = start_cluster(1, false, 1);
+/// For each kind of vote, a member of a set of its own that has cast it, the key in which library 16 keeps it, and a rival's
+/// request that must not get a yes.
+async fn votes(cluster: &RedisCluster, library: Library) -> Vec<(Member<'_>, String, String)> {
     let acquire = format!("A job {OWNER}");
-    // What the owner does, the key that moves, and the request that must not get a yes.
     let cases = [
         (vec![acquire.clone()], "lock:job", format!("A job {RIVAL}")),
         (vec![format!("a job {OWNER} 1 7 30000")], "lock:job", format!("w job {RIVAL} 1 7 30000")),
         (vec![format!("h job {OWNER} 1 7 30000")], "lock:job", format!("h job {RIVAL} 2 7 30000")),
         (vec![acquire.clone()], "lock:job", format!("s job {RIVAL} 30000")),
         (vec![format!("s job {OWNER} 30000")], "grace:job", format!("A job {RIVAL}")),
-        (vec![acquire, format!("t job {OWNER} 60000")], "started:job", format!("l job {RIVAL} 1")),
+        (vec![acquire, format!("t job {OWNER} 60000")], "started:job", format!("m job {RIVAL} 1")),
     ];
-    for (number, (before, key, after)) in cases.iter().enumerate() {
-        let member = Member::new(&cluster, &format!("case{number}")).await;
+    let mut votes = Vec::new();
+    for (number, (before, key, after)) in cases.into_iter().enumerate() {
+        let member = Member::with(cluster, &format!("case{number}"), library).await;
         assert!(before.iter().all(|operation| member.run(operation) == GRANTED), "{before:?}");
-        lose(&cluster, SLOT, &format!("{}:{key}", member.prefix));
-        assert_eq!(member.run(after), QUARANTINED, "{after} without {key}");
-        assert!(!member.is_ready());
+        let key = format!("{}:{key}", member.prefix);
+        votes.push((member, key, after));
+    }
+    votes
+}
+
+/// Replaces library 16, and lets the member read its data.
+async fn upgrade(cluster: &RedisCluster, member: &Member<'_>) {
+    let (namespace, _) = member.prefix.split_once(':').unwrap();
+    admin::members(&patient(cluster).namespace(namespace)).await.unwrap();
+}
+
+/// Checks that a request is refused for the vote, and not for a quarantine.
+fn assert_refuses(member: &Member<'_>, request: &str) {
+    assert_eq!(member.run(request), if request.starts_with('w') { WAITING } else { HELD }, "{request}");
+    assert!(member.is_ready(), "{request}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
+async fn a_migration_that_is_called_off_loses_no_vote() {
+    let cluster = start_cluster(1, false, 1);
+    for (member, _, request) in votes(&cluster, Library::CURRENT).await {
+        lose_all_but_the_record(&cluster, &member);
+        assert_refuses(&member, &request);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-failovers"]
-async fn a_health_check_sees_the_loss_of_a_lock_that_has_been_renewed_past_its_first_end() {
+async fn a_migration_that_is_called_off_soon_after_an_upgrade_loses_no_vote() {
     let cluster = start_cluster(1, false, 1);
-    let member = Member::new(&cluster, "lh").await;
-    let has = |name: &str| command(member.node, &format!("EXISTS {}:lock:{name}", member.prefix)) == "1";
-    let take_and_renew = format!("a job {OWNER} 1 7 50 e job {OWNER} 1 7 30000 a brief {OWNER} 1 7 50");
-    assert_eq!(member.run(&take_and_renew), GRANTED);
-    common::eventually("the other lock has expired", || !has("brief")).await;
-    assert!(member.is_ready());
-    lose(&cluster, SLOT, &format!("{}:lock:job", member.prefix));
-    assert!(!member.is_ready());
+    for (member, _, request) in votes(&cluster, library::released(16)).await {
+        upgrade(&cluster, &member).await;
+        lose_all_but_the_record(&cluster, &member);
+        assert_refuses(&member, &request);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
+async fn a_member_that_has_lost_the_key_of_a_vote_around_an_upgrade_goes_into_quarantine() {
+    let cluster = start_cluster(1, false, 1);
+    // The first member loses its key before the library is replaced. The others lose theirs before their next call.
+    for (member, key, request) in votes(&cluster, library::released(16)).await {
+        lose(&cluster, SLOT, &key);
+        upgrade(&cluster, &member).await;
+        assert_eq!(member.run(&request), QUARANTINED, "{request} without {key}");
+        assert!(!member.is_ready());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -148,48 +198,47 @@ async fn a_member_keeps_voting_while_locks_end_and_other_slots_migrate() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-failovers"]
-async fn tokens_grow_after_a_member_has_lost_a_counter() {
+async fn tokens_grow_after_a_member_has_lost_its_mark() {
     let cluster = start_cluster(1, false, 1);
     let member = Member::new(&cluster, "lh").await;
     assert_eq!(member.run(&format!("h job {OWNER} 4102444800000000 7 30000")), GRANTED);
-    lose(&cluster, SLOT, &format!("{}:fence:7", member.prefix));
+    lose(&cluster, SLOT, &format!("{}:fence:max", member.prefix));
     assert_eq!(member.run(&format!("A other {RIVAL}")), GRANTED);
-    assert_eq!(
-        command(member.node, &format!("GET {}:lock:other", member.prefix)),
-        format!("{RIVAL}:4102444800000001")
-    );
+    let shown = command(member.node, &format!("FCALL lh_show 0 {}@0 other", member.prefix));
+    assert!(shown.contains(&format!("{RIVAL}:4102444800000001")), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-failovers"]
-async fn a_member_still_expects_the_keys_that_it_wrote_before_an_upgrade() {
+async fn a_lease_outlasts_two_upgrades_and_migrations_that_are_called_off() {
     let cluster = start_cluster(1, false, 1);
-    let builder = Client::builder().endpoints([cluster.url()]).connect_timeout(PATIENCE);
-    let old = builder.clone().function_library(library::released(15));
+    let (builder, node) = (patient(&cluster), &cluster.nodes()[0]);
+    let old = builder.clone().function_library(library::released(16));
     admin::declare_new(old.clone()).await.unwrap();
-    let lease = common::connect(old).await.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
-    let key = format!("lh:{TAG}:lock:job");
-    common::eventually("the member has the lock", || {
-        command(&cluster.nodes()[0], &format!("EXISTS {key}")) == "1"
-    })
-    .await;
-    for builder in [builder.clone(), builder.clone().function_library(library::next_version())] {
+    let lease = common::held(&common::connect(old).await, "job", Duration::from_secs(30)).await;
+    assert_eq!(command(node, &format!("EXISTS lh:{TAG}:lock:job")), "1");
+    for builder in [builder.clone(), builder.function_library(library::next_version())] {
+        let rival = common::connect(builder.clone()).await;
+        let Ok(Reply::Array(keys)) = node.command(&["KEYS", "lh:*"]) else { unreachable!() };
+        for key in keys.iter().map(Reply::to_string).filter(|key| !key.ends_with(":member")) {
+            lose(&cluster, command(node, &format!("CLUSTER KEYSLOT {key}")).parse().unwrap(), &key);
+        }
+        let refused = rival.lease("job").try_acquire().await.unwrap_err();
+        assert!(refused.is_held(), "{refused}");
         assert!(admin::members(&builder).await.unwrap().iter().all(|report| report.votes));
     }
-    lose(&cluster, SLOT, &key);
-    assert!(!admin::members(&builder).await.unwrap()[0].votes);
-    drop(lease);
+    lease.renew().await.unwrap();
 }
 
 /// Its record may have been another node's, if the slot has left and returned.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-failovers"]
-async fn a_member_that_may_evict_puts_back_a_lock_but_never_its_record() {
+async fn a_member_that_may_evict_keeps_its_locks_but_never_puts_back_its_record() {
     let cluster = start_cluster(1, false, 1);
     cluster.nodes()[0].evict_all().unwrap();
     let member = Member::new(&cluster, "lh").await;
     assert_eq!(member.run(&format!("A job {OWNER}")), GRANTED);
-    lose(&cluster, SLOT, &format!("{}:lock:job", member.prefix));
+    lose_all_but_the_record(&cluster, &member);
     assert_eq!(member.run(&format!("A job {RIVAL}")), HELD);
     assert!(member.is_ready());
     member.node.evict_all().unwrap();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::internal::admin;
 use leasehold::{ClientBuilder, EndpointState};
-use leasehold_test_servers::{Data, Proxy, RedisServers, Server};
+use leasehold_test_servers::{Data, Proxy, RedisServers, Reply, Server};
 
 use crate::common;
 use crate::support::{self, TTL, await_state, builder, command, replica_of};
@@ -132,9 +132,18 @@ async fn two_from_before_a_loss_of_all_data_need_the_move_that_doctor_advises() 
 #[ignore = "slow: make test-failovers"]
 async fn one_that_missed_the_upgrade_and_the_change_for_failovers_waits_for_any_ttl() {
     let primary = Server::start(support::options()).unwrap();
-    admin::declare_new(builder([primary.url()]).function_library(crate::library::released(15)))
-        .await
-        .unwrap();
+    // Its record does not name a promotion. No client works with this library, so the test makes the set.
+    primary.command(&["FUNCTION", "LOAD", crate::library::released(15).text]).unwrap();
+    command(&primary, "FCALL lh_new 0");
+    let Ok(Reply::Array(look)) = crate::library::call(&primary, "lh_join", &["lh@0", "look"]) else {
+        unreachable!()
+    };
+    let (set, id, port) = ("0123456789abcdef", &look[3], primary.port());
+    command(
+        &primary,
+        &format!("FCALL lh_join 0 lh@0 accept {set} {id} {} {id}@127.0.0.1:{port} -", TTL.as_millis()),
+    );
+    command(&primary, &format!("FCALL lh_join 0 lh@0 start {set} 0"));
     let replica = replica_of(&primary);
     command(&replica, "REPLICAOF NO ONE");
     let client = builder([replica.url()]).connect().await.unwrap();

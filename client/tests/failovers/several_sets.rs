@@ -46,8 +46,9 @@ async fn names_holders_elections_and_jobs_work_across_sets() {
         let token = both.by_name(&name).unwrap().fencing_token();
         assert_eq!(rival.holder(&name).await.unwrap().unwrap().fencing_token, Some(token));
         assert!(rival.lease(&name).wait(Duration::from_millis(300)).acquire().await.unwrap_err().is_held());
-        let has_lock =
-            |node: &usize| command(&cluster.nodes()[*node], &format!("KEYS *:lock:{name}")) != "[]";
+        let has_lock = |node: &usize| {
+            common::locks(&cluster.nodes()[*node]).iter().any(|lock| lock.ends_with(&format!(":lock:{name}")))
+        };
         common::eventually("only its set has the lock", || (0..6).filter(has_lock).eq(nodes)).await;
     }
     both.renew().await.unwrap();
@@ -85,10 +86,7 @@ async fn names_holders_elections_and_jobs_work_across_sets() {
     assert!(matches!(long, Err(AcquireError::TtlTooLong { max, .. }) if max.as_secs() == 20), "{long:?}");
     assert_eq!(client.shutdown(Duration::ZERO).await.len(), slots.len());
     drop(slots);
-    common::eventually("all are released", || {
-        cluster.nodes().iter().all(|node| command(node, "KEYS *:lock:*") == "[]")
-    })
-    .await;
+    common::freed(cluster.nodes()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

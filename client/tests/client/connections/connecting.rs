@@ -133,7 +133,7 @@ async fn a_dropped_client_closes_its_connections() {
 /// if it connects late.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_client_is_granted_a_lease_by_the_two_that_vote_whichever_refuses() {
-    for refusal in [Fault::Flushed, Fault::OutOfMemory, Fault::ForeignKeys(vec!["lh:lock:job".to_owned()])] {
+    for refusal in [Fault::FunctionsFlushed, Fault::OutOfMemory] {
         let mut servers = RedisServers::start_with(Fault::options()).unwrap();
         let [first, second, third] =
             servers.servers().each_ref().map(|server| Proxy::start(server.port()).unwrap());

@@ -26,7 +26,7 @@ fn patient(url: String) -> ClientBuilder {
 /// A set of one with the last release's library, so that an admission includes an upgrade.
 async fn outdated_server() -> (Server, CommandProxy) {
     let server = common::lone_server();
-    admin::declare_new(patient(server.url()).function_library(library::released(15))).await.unwrap();
+    admin::declare_new(patient(server.url()).function_library(library::released(16))).await.unwrap();
     let proxy = CommandProxy::start(server.port()).await;
     (server, proxy)
 }

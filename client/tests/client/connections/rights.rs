@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use leasehold::internal::admin;
+use leasehold::internal::admin::{self, LeaseStanding, Lookout, NamePattern};
 use leasehold::{ClientBuilder, Credentials, EndpointState};
 use leasehold_test_servers::{RedisServers, Server, ServerOptions};
 
@@ -70,22 +70,23 @@ async fn do_all(list: &str) {
     admin::declare_new(builder(&servers, OPERATOR)).await.unwrap();
     let client = common::connect(builder(&servers, SERVICE)).await;
 
-    let lease = client.lease("job").ttl(Duration::from_secs(5)).acquire().await.unwrap();
-    servers.servers()[0].command(&["DEL", "lh:lock:job"]).unwrap();
+    let lease = common::held(&client, "job", Duration::from_secs(5)).await;
+    common::remove_lock(&servers.servers()[0], "job");
     lease.renew().await.unwrap();
     common::eventually("the lock is healed", || common::lock_value(&servers.servers()[0], "job").is_some())
         .await;
     lease.validate().await.unwrap();
     let next = tokio::spawn(client.lease("job").wait(Duration::from_secs(10)).acquire());
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    common::queued(servers.servers(), "job", 1).await;
     lease.release().await.unwrap();
     next.await.unwrap().unwrap().release().await.unwrap();
 
-    servers.servers()[2].command(&["FLUSHALL"]).unwrap();
+    servers.servers()[1].command(&["FLUSHALL"]).unwrap();
+    servers.servers()[2].command(&["FUNCTION", "FLUSH"]).unwrap();
     let quarantined = || matches!(client.endpoints()[2].state, EndpointState::Quarantined { .. });
     // A lease that is held for a while tries to get its lock on every server.
     let other = client.lease("other").acquire().await.unwrap();
-    common::eventually("the flushed one is quarantined", quarantined).await;
+    common::eventually("the one without functions is quarantined", quarantined).await;
     other.release().await.unwrap();
     for report in admin::members(&builder(&servers, OPERATOR)).await.unwrap() {
         assert_eq!(report.members.len(), 3, "{report}");
@@ -94,6 +95,50 @@ async fn do_all(list: &str) {
     // The server never denied anything to the client, the function library, or the Redis driver.
     for server in servers.servers() {
         assert_eq!(server.command(&["ACL", "LOG"]).unwrap().to_string(), "[]");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_lists_the_leases_that_match_a_pattern() {
+    let servers = start(LIST);
+    admin::declare_new(builder(&servers, OPERATOR)).await.unwrap();
+    let client = common::connect(builder(&servers, SERVICE)).await;
+    let mut leases = Vec::new();
+    for name in ["order:1", "order:2", "order:30", "orders", "report:order:1"] {
+        leases.push(common::held(&client, name, Duration::from_secs(30)).await);
+    }
+    common::held(&client, "order:4", Duration::from_secs(30)).await.release().await.unwrap();
+    // More locks than fit on one page of a server's listing.
+    for server in servers.servers() {
+        for first in (0..5_000).step_by(500) {
+            let restore = |number| format!("h other:{number} {} 1 7 30000", common::SOMEBODY);
+            let codes =
+                common::run_in(server, "lh@0", &Vec::from_iter((first..first + 500).map(restore)).join(" "));
+            assert_eq!(codes, [common::GRANTED; 500]);
+        }
+    }
+
+    let mut lookout = Lookout::connect(&builder(&servers, SERVICE)).unwrap();
+    let mut list = async |pattern, len_max| {
+        let status = lookout.list(&NamePattern::new(pattern), len_max).await.unwrap();
+        assert!(status.leases.iter().all(|lease| lease.standing == LeaseStanding::Held), "{status:?}");
+        (Vec::from_iter(status.leases.into_iter().map(|lease| lease.name)), status.is_cut)
+    };
+    let cases: [(_, &[_]); 4] = [
+        ("order:*", &["order:1", "order:2", "order:30"]),
+        ("*order:1", &["order:1", "report:order:1"]),
+        ("o*r*s", &["orders"]),
+        ("invoice:*", &[]),
+    ];
+    for (pattern, expected) in cases {
+        let (names, is_cut) = list(pattern, 10).await;
+        assert!(names == expected && !is_cut, "{pattern}: {names:?}");
+    }
+    assert_eq!(list("other:*7", 1_000).await.0.len(), 500);
+    let (names, is_cut) = list("order:*", 2).await;
+    assert!(names.len() == 2 && is_cut, "{names:?}");
+    for server in servers.servers() {
+        assert_eq!(server.ask("ACL LOG").unwrap(), "[]");
     }
 }
 

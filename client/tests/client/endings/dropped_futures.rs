@@ -63,7 +63,7 @@ async fn at_each_poll<T>(make: impl AsyncFn(Drop) -> Option<T>) {
     panic!("not done after {POLLS_MAX} polls");
 }
 
-/// Waits until only token counters, client descriptions and admission records are left, long before any TTL
+/// Waits until only the mark of tokens, client descriptions and admission records are left, long before any TTL
 /// has passed.
 async fn nothing_is_left(servers: &RedisServers) {
     let left = || -> Vec<String> {
@@ -71,9 +71,10 @@ async fn nothing_is_left(servers: &RedisServers) {
             |server: &leasehold_test_servers::Server| server.command(&["KEYS", "lh:*"]).unwrap().to_string();
         let text: String = servers.servers().iter().map(keys).collect::<Vec<_>>().join(", ");
         let words = text.split(['[', ']', ',', ' ']).filter(|word| !word.is_empty());
-        let own =
-            |key: &&str| !["lh:fence:", "lh:client:", "lh:member"].iter().any(|kept| key.starts_with(kept));
-        words.filter(own).map(str::to_owned).collect()
+        let own = |key: &&str| {
+            !["lh:fence:max", "lh:client:", "lh:member"].iter().any(|kept| key.starts_with(kept))
+        };
+        words.filter(own).map(str::to_owned).chain(servers.servers().iter().flat_map(common::locks)).collect()
     };
     common::eventually(&format!("nothing is left: {:?}", left()), || left().is_empty()).await;
     // Nothing may remain later either. All pending requests have been answered, so one more round trip is

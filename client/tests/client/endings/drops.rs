@@ -95,11 +95,17 @@ async fn drop_many(client: &Client, dice: &mut Dice, mut shake: impl FnMut(&mut 
     total
 }
 
-/// The keys left on any endpoint, except token counters, client descriptions and the admission record.
-fn left_behind(endpoints: &MemoryEndpoints) -> Vec<String> {
+/// The locks and keys left on any endpoint, except the mark of tokens, client descriptions and the admission record.
+async fn left_behind(endpoints: &MemoryEndpoints) -> Vec<String> {
+    for server in endpoints.servers() {
+        server.set_latency(Duration::ZERO..=Duration::ZERO);
+        server.lose_requests(0);
+        server.lose_answers(0);
+    }
     let is_left =
-        |key: &String| !["lh:fence:", "lh:client:", "lh:member"].iter().any(|kept| key.starts_with(kept));
-    endpoints.servers().iter().flat_map(MemoryServer::keys).filter(is_left).collect()
+        |key: &String| !["lh:fence:max", "lh:client:", "lh:member"].iter().any(|kept| key.starts_with(kept));
+    let keys = endpoints.servers().iter().flat_map(MemoryServer::keys).filter(is_left);
+    keys.chain(common::locked_names(endpoints).await).collect()
 }
 
 /// Drops futures in virtual time. If `lossy`, requests and replies get lost too. Locks whose release was lost
@@ -135,8 +141,8 @@ async fn ten_thousand(seed: u64, lossy: bool) {
     .await;
     endpoints.servers().iter().for_each(MemoryServer::resume);
     tokio::time::sleep(if lossy { TTL } else { TTL / 2 }).await;
-    assert_eq!(left_behind(&endpoints), Vec::<String>::new(), "seed {seed}");
     assert_eq!(tasks(), before + listeners, "a task is left, seed {seed}");
+    assert_eq!(left_behind(&endpoints).await, Vec::<String>::new(), "seed {seed}");
     assert_eq!(client.shutdown(Duration::ZERO).await, Vec::<String>::new());
     println!("seed {seed}, lossy {lossy}: {counts:?}, nothing left");
 }

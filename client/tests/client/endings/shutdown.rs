@@ -66,7 +66,7 @@ async fn an_owner_whose_lock_has_expired_after_a_shutdown_is_told_so() {
     let Scene { servers, end, work, .. } = shut_down_while_work_blocks(SHORT).await;
     for server in servers.servers() {
         // The third server may have no lock yet.
-        server.ask("SET lh:lock:job somebody PX 30000").unwrap();
+        common::give_lock(server, "job", common::SOMEBODY, 1, Duration::from_secs(30));
     }
     // A lease of the same TTL that is taken later ends later.
     let later = common::client(&servers)

@@ -130,10 +130,7 @@ impl Fixture {
     pub(crate) async fn says(&mut self, words: &[&str]) {
         self.servers.server(2).kill().unwrap();
         let error = self.client.lease("one:too:many").ttl(TTL_MAX).try_acquire().await.unwrap_err();
-        let (AcquireError::NoQuorum { endpoints, .. } | AcquireError::NotALock { endpoints, .. }) = &error
-        else {
-            panic!("{error}")
-        };
+        let AcquireError::NoQuorum { endpoints, .. } = &error else { panic!("{error}") };
         let told = &endpoints.0[STRUCK];
         assert_eq!(told.endpoint, format!("127.0.0.1:{}", self.way.port()));
         assert!(words.iter().any(|word| told.reason.contains(word)), "{words:?} in: {error}");

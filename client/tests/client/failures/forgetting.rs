@@ -33,19 +33,23 @@ async fn is_noticed(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flushed_database() {
+async fn flushed_functions() {
     let (servers, client) = common::connected().await;
-    let held = client.lease("long").ttl(Duration::from_secs(30)).acquire().await.unwrap();
-    servers.servers()[1].command(&["FLUSHDB"]).unwrap();
+    let held = common::held(&client, "long", Duration::from_secs(30)).await;
+    servers.servers()[1].command(&["FUNCTION", "FLUSH"]).unwrap();
     is_noticed(&client).await;
     assert!(held.is_valid());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_swapped_database() {
+async fn a_database_that_is_swapped_back() {
     let (servers, client) = common::connected().await;
-    let held = client.lease("long").ttl(Duration::from_secs(30)).acquire().await.unwrap();
-    servers.servers()[1].command(&["SWAPDB", "0", "1"]).unwrap();
+    let (held, second) =
+        (common::held(&client, "long", Duration::from_secs(30)).await, &servers.servers()[1]);
+    second.ask("SWAPDB 0 1").unwrap();
+    held.renew().await.unwrap();
+    common::eventually("it has written a new record", || second.says("EXISTS lh:member", "1")).await;
+    second.ask("SWAPDB 0 1").unwrap();
     is_noticed(&client).await;
     assert!(held.is_valid());
 }
@@ -116,8 +120,8 @@ async fn clients_that_admit_at_once_write_one_record_and_one_quarantine() {
     }
     let member = |server: &Server| server.command(&["GET", "lh:member"]).unwrap().text().map(str::to_owned);
     let before = member(&servers.servers()[1]);
-    servers.servers()[1].command(&["FLUSHALL"]).unwrap();
-    // All clients find the record missing, in any order of their requests.
+    servers.servers()[1].command(&["FUNCTION", "FLUSH"]).unwrap();
+    // All clients find the library missing, in any order of their requests.
     let mut tasks = tokio::task::JoinSet::new();
     for (number, client) in clients.iter().cloned().enumerate() {
         tasks.spawn(async move { meets_the_quarantine(&client, number).await });

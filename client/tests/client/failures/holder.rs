@@ -147,7 +147,7 @@ async fn killed_while_endpoints_hang() {
     third.pause().unwrap();
     let mut left_ms = i64::MAX;
     let is_renewed = || {
-        let now_ms = first.command(&["PTTL", "lh:lock:job"]).unwrap().integer().unwrap();
+        let now_ms = common::lock_left_ms(first, "job");
         now_ms > std::mem::replace(&mut left_ms, now_ms)
     };
     common::eventually("the one that answers has renewed", is_renewed).await;

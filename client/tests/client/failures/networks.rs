@@ -7,6 +7,8 @@ use leasehold::Client;
 use leasehold::memory::MemoryEndpoints;
 use tokio::time::{Instant, sleep};
 
+use crate::common;
+
 const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
@@ -57,6 +59,10 @@ async fn a_far_endpoint_takes_the_place_of_a_near_one() {
 #[tokio::test(start_paused = true)]
 async fn a_far_endpoint_decides_if_a_near_one_has_a_leftover_lock() {
     let (endpoints, client) = connect([0, 0, 150]).await;
-    endpoints.servers()[0].set("lh:lock:job", "somebody", Some(ms(30_000)));
+    let earlier = common::held(&client, "job", ms(30_000)).await;
+    endpoints.servers()[0].take_over("job", ms(30_000));
+    earlier.release().await.unwrap();
+    common::eventually("the far one is released", || !endpoints.servers()[2].has_lock("job")).await;
+    assert!(endpoints.servers()[0].has_lock("job"));
     let _lease = client.lease("job").wait(ms(1_000)).acquire().await.unwrap();
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, admin};
-use leasehold_test_servers::{Data, Fault, Proxy, RedisServers, Server, ServerOptions};
+use leasehold_test_servers::{Data, Fault, Proxy, RedisServers, ServerOptions};
 
 use crate::common;
 
@@ -93,16 +93,7 @@ async fn after_restarts_with_an_older_append_only_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_servers_evicted_locks_that_predate_their_limit() {
-    let options = ServerOptions::default().setting("maxmemory-policy", "volatile-lru");
-    let mut fixture = Fixture::new(options).await;
-    let evict = async |servers: &mut RedisServers| {
-        command(servers, &["CONFIG", "SET", "maxmemory", "1"]);
-        // A write first evicts keys, and fails if that is not enough.
-        let evicts = |server: &Server| server.command(&["SET", "any", "write"]).is_err();
-        let is_gone = |server: &Server| evicts(server) && common::lock_value(server, "job").is_none();
-        common::eventually("the locks are evicted", || servers.servers().iter().all(is_gone)).await;
-        command(servers, &["CONFIG", "SET", "maxmemory", "1gb"]);
-    };
-    fixture.has_one_holder_after(evict).await;
+async fn after_all_functions_were_flushed() {
+    let mut fixture = Fixture::new(ServerOptions::default()).await;
+    fixture.has_one_holder_after(async |servers| command(servers, &["FUNCTION", "FLUSH"])).await;
 }

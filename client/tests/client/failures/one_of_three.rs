@@ -106,8 +106,16 @@ async fn restarted_from_an_old_append_only_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flushed() {
+async fn its_keys_flushed() {
     let mut fixture = Fixture::struck_by(&Fault::Flushed).await;
+    fixture.goes_on().await;
+    fixture.servers.server(2).kill().unwrap();
+    fixture.goes_on().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn its_functions_flushed() {
+    let mut fixture = Fixture::struck_by(&Fault::FunctionsFlushed).await;
     fixture.goes_on().await;
     assert!(is_quarantined(&fixture.state()), "{:?}", fixture.client);
     fixture.says(&["in quarantine", "forgotten"]).await;
@@ -196,20 +204,6 @@ async fn loading() {
     fixture.goes_on().await;
     assert!(fixture.state().to_string().contains("LOADING"), "{:?}", fixture.client);
     fixture.says(&["LOADING"]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_hash_under_the_locks_key() {
-    let mut fixture = Fixture::new().await;
-    let name =
-        |number: usize| if number < 500 { format!("cycle:{number}") } else { "one:too:many".to_owned() };
-    let keys: Vec<String> = (0..=500).map(|number| format!("lh:lock:{}", name(number))).collect();
-    let held = fixture.held.iter().map(|lease| format!("lh:lock:{}", lease.name()));
-    fixture.strike(&Fault::ForeignKeys(keys.iter().cloned().chain(held).collect()));
-    fixture.goes_on().await;
-    let kind = fixture.server().command(&["TYPE", "lh:lock:held:0"]).unwrap();
-    assert_eq!(kind.text(), Some("hash"), "what is no lock is not overwritten");
-    fixture.says(&["not a lock"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

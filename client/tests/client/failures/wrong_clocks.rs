@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use leasehold::internal::admin;
 use leasehold::{EndpointState, LossReason};
-use leasehold_test_servers::{Data, RedisServers, ServerOptions};
+use leasehold_test_servers::{Data, Fault, RedisServers, Server, ServerOptions};
 
 use crate::common;
 
@@ -43,6 +43,42 @@ async fn a_clock_that_is_ahead_gives_no_tokens_from_the_future() {
     assert!(after.fencing_token().get() > before);
 }
 
+/// A server writes its mark of tokens only once in a second, so the last token is larger than any on disk.
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_grow_after_all_servers_restart_with_their_data_and_a_clock_that_was_set_back() {
+    let mut servers = RedisServers::start_with(Fault::options()).unwrap();
+    let builder = common::builder(&servers).max_ttl(TTL_MAX).ttl(TTL_MAX);
+    admin::declare_new(builder.clone()).await.unwrap();
+    let draw = async || {
+        let client = builder.clone().connect().await.unwrap();
+        let lease = client.lease("job").wait(Duration::from_secs(60)).acquire().await.unwrap();
+        let token = lease.fencing_token().get();
+        lease.release().await.unwrap();
+        token
+    };
+    let mark = |server: &Server| server.ask("GET lh:fence:max").unwrap().parse().unwrap_or(0_u64);
+    // The second restart finds a mark that was written while the tokens were ahead of the clocks.
+    let mut last = draw().await;
+    for _ in 0..2 {
+        while servers.servers().iter().any(|server| mark(server) >= last) {
+            last = draw().await;
+        }
+        for index in 0..3 {
+            servers.server(index).kill().unwrap();
+        }
+        for index in 0..3 {
+            servers.server(index).step_clock(-AHEAD_MS).unwrap();
+            servers.server(index).restart(Data::Keep).unwrap();
+        }
+        let now_s = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
+        let time = servers.servers()[0].ask("TIME").unwrap();
+        assert!(time[1..11].parse::<u64>().unwrap() < now_s - 3_000, "the clock is not set back: {time}");
+        let next = draw().await;
+        assert!(next > last, "{next} after {last}");
+        last = next;
+    }
+}
+
 /// A hypervisor has paused the holder's machine and its clock. To the holder, all endpoints' clocks seem to
 /// jump.
 #[tokio::test(flavor = "multi_thread")]
@@ -78,17 +114,24 @@ async fn doctor_finds_what_a_stepped_clock_left_behind() {
     // The mark tells the lifetime, and is written in the background.
     let marked = || servers.servers().iter().filter(|one| one.says("GET lh:started:report", "lifetime="));
     common::eventually("a majority has the start and its mark", || marked().count() >= 2).await;
-    let dead = format!("{:032x}:{}", 7, report.fencing_token());
     for server in servers.servers() {
-        server.command(&["SET", "lh:lock:backup", &dead, "PX", "2000"]).unwrap();
+        common::leave_lock(server, "backup", TTL_MAX);
     }
     report.release().await.unwrap();
     step(-AHEAD_MS);
     let found = admin::diagnose(&common::builder(&servers).max_ttl(TTL_MAX)).await.unwrap();
-    for trace in ["lh:lock:backup", "lh:started:report", "its tokens are"] {
+    for trace in ["last start of job \"report\"", "its tokens are"] {
         let endpoints = found.iter().filter(|one| one.finding.contains(trace));
         assert!(endpoints.count() >= 2, "{trace}: {found:#?}");
     }
+    // Neither the dead holder nor the start blocks its name for an hour.
+    let is_limited = |server: &Server| {
+        server.says("FCALL lh_join 0 lh@0 look", "") && common::lock_left_ms(server, "backup") <= 30_000
+    };
+    common::eventually("the lock is shortened", || servers.servers().iter().all(is_limited)).await;
+    let is_shortened =
+        |server: &Server| server.ask("PTTL lh:started:report").unwrap().parse::<i64>().unwrap() <= 5_000;
+    assert!(servers.servers().iter().filter(|server| is_shortened(server)).count() >= 2);
 }
 
 /// The same, but only one endpoint answers, so nobody can tell whose clock is off.

@@ -77,47 +77,25 @@ async fn of_many_that_want_it_one_at_a_time_is_inside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_that_another_program_took_is_held() {
+async fn a_lock_that_a_dead_holder_left_is_held() {
     let (servers, client) = common::connected().await;
     for server in servers.servers() {
-        common::set_nx_px(server, "job", Duration::from_secs(20));
+        common::leave_lock(server, "job", Duration::from_secs(20));
     }
     let refused = client.lease("job").try_acquire().await.unwrap_err();
     assert!(matches!(refused, AcquireError::Held { .. }), "{refused}");
     for server in servers.servers() {
-        assert_eq!(common::lock_value(server, "job").as_deref(), Some("somebody"));
+        assert_eq!(common::lock_value(server, "job").as_deref(), Some(common::SOMEBODYS_LOCK));
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_is_no_lock_is_named_and_left_alone() {
-    let (servers, client) = common::connected().await;
-    for server in &servers.servers()[..2] {
-        server.command(&["RPUSH", "lh:lock:job", "a"]).unwrap();
-    }
-    // The refusal comes at once, not after the wait, because only an operator can fix this.
-    let request = client.lease("job").wait(Duration::from_secs(60));
-    let refused = common::soon("a refusal", request.acquire()).await.unwrap_err();
-    let AcquireError::NotALock { key, .. } = &refused else { panic!("{refused}") };
-    assert_eq!(key, "lh:lock:job");
-    assert!(refused.to_string().contains("\"lh:lock:job\""), "{refused}");
-    for server in &servers.servers()[..2] {
-        assert_eq!(server.command(&["TYPE", "lh:lock:job"]).unwrap().text(), Some("list"));
-    }
-    common::eventually("the third has nothing left", || {
-        common::lock_value(&servers.servers()[2], "job").is_none()
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_look_sees_locks_that_are_gone() {
     let (servers, client) = common::connected().await;
-    let lease = client.lease("job").acquire().await.unwrap();
-    common::eventually("all three hold it", || lease.votes() == 3).await;
+    let lease = common::held(&client, "job", Duration::from_secs(30)).await;
     lease.validate().await.unwrap();
     for server in &servers.servers()[..2] {
-        server.command(&["DEL", "lh:lock:job"]).unwrap();
+        common::remove_lock(server, "job");
     }
     let error = lease.validate().await.unwrap_err();
     let ValidateError::NoQuorum { name, endpoints, .. } = &error else { panic!("{error}") };

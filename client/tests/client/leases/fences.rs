@@ -2,18 +2,10 @@
 
 use std::time::Duration;
 
-use leasehold::{FencingToken, LeaseName};
+use leasehold::FencingToken;
 use leasehold_test_servers::Server;
 
 use crate::common;
-
-fn stripe_key(name: &str) -> String {
-    format!("lh:fence:{}", LeaseName::new(name).unwrap().stripe())
-}
-
-fn draw_until(server: &Server, name: &str, token: u64) {
-    server.command(&["SET", &stripe_key(name), &token.to_string()]).unwrap();
-}
 
 /// The number of servers on which the lock has exactly this token.
 fn holding(servers: &[Server], name: &str, fence: FencingToken) -> usize {
@@ -64,8 +56,7 @@ async fn tokens_grow_in_the_order_of_the_grants_of_rivals() {
 /// one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_majority_holds_exactly_the_token_that_is_handed_out() {
-    let servers = common::servers().await;
-    let (one, other) = (common::client(&servers).await, common::client(&servers).await);
+    let (servers, one, other) = common::rivals().await;
     // Tokens 1,000 s ahead of any clock, different on each server.
     let far = 1_000_000_000 + one.lease("probe").acquire().await.unwrap().fencing_token().get();
     let mut last = FencingToken::new(0);
@@ -73,7 +64,7 @@ async fn a_majority_holds_exactly_the_token_that_is_handed_out() {
         for (index, server) in servers.servers().iter().enumerate() {
             let token = far + 1_000 * turn + 100 * ((turn + index as u64) % 3);
             if last.get() < token {
-                draw_until(server, "job", token);
+                common::draw_until(server, "job", token);
             }
         }
         let client = if turn % 2 == 0 { &one } else { &other };

@@ -129,7 +129,7 @@ async fn a_lease_won_with_two_votes_grows_to_three() {
     while lease.votes() < 3 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert!(endpoints.server(2).unwrap().get("lh:lock:job").is_some());
+    assert!(endpoints.server(2).unwrap().has_lock("job"));
     assert_eq!(lease.valid_until(), until, "it grew before its first renewal");
 }
 
@@ -155,7 +155,7 @@ async fn shutdown_ends_what_is_held_at_its_deadline_and_names_it() {
     let lease = client.lease("job").acquire().await.unwrap();
     assert_eq!(client.shutdown(Duration::from_millis(20)).await, ["job"]);
     assert_eq!(lease.lost().await, LossReason::Released);
-    let has_lock = || endpoints.server(0).unwrap().get("lh:lock:job").is_some();
+    let has_lock = || endpoints.server(0).unwrap().has_lock("job");
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(has_lock(), "its owner may still work");
     drop(lease);

@@ -80,8 +80,7 @@ async fn a_loss_is_not_taken_back_when_the_endpoints_return() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_whose_locks_were_taken_is_lost_at_the_next_look() {
     let (servers, client) = common::connected().await;
-    let lease = client.lease("job").ttl(Duration::from_secs(4)).acquire().await.unwrap();
-    common::eventually("all three hold it", || lease.votes() == 3).await;
+    let lease = common::held(&client, "job", Duration::from_secs(4)).await;
     let deadline = lease.valid_until();
     for server in &servers.servers()[..2] {
         common::take_over(server, "job", Duration::from_secs(30));
@@ -90,18 +89,16 @@ async fn a_lease_whose_locks_were_taken_is_lost_at_the_next_look() {
     assert!(Instant::now() < deadline, "long before it");
     assert!(lease.valid_until() <= Instant::now(), "somebody else holds it");
     assert!(!lease.is_valid());
-    let third = &servers.servers()[2];
-    common::eventually("the third is released", || common::lock_value(third, "job").is_none()).await;
+    common::freed(&servers.servers()[2..]).await;
     for server in &servers.servers()[..2] {
-        assert_eq!(common::lock_value(server, "job").as_deref(), Some("somebody"));
+        assert_eq!(common::lock_value(server, "job").as_deref(), Some(common::SOMEBODYS_LOCK));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_taken_elsewhere_is_lost_even_with_an_endpoint_down() {
     let (mut servers, client) = common::connected().await;
-    let lease = client.lease("job").ttl(Duration::from_secs(4)).acquire().await.unwrap();
-    common::eventually("all three hold it", || lease.votes() == 3).await;
+    let lease = common::held(&client, "job", Duration::from_secs(4)).await;
     servers.server(0).kill().unwrap();
     for server in &servers.servers()[1..] {
         common::take_over(server, "job", Duration::from_secs(30));

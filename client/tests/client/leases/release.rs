@@ -1,6 +1,6 @@
 //! Tests releasing a lease.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use futures::future::join_all;
@@ -101,14 +101,13 @@ async fn a_release_that_no_majority_confirms_is_no_error_and_is_made_up_for() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lock_of_another_is_not_released() {
     let (servers, client) = common::connected().await;
-    let lease = client.lease("job").ttl(LONG).acquire().await.unwrap();
-    common::eventually("all three hold it", || lease.votes() == 3).await;
+    let lease = common::held(&client, "job", LONG).await;
     for server in servers.servers() {
         common::take_over(server, "job", LONG);
     }
     lease.release().await.unwrap();
     for server in servers.servers() {
-        assert_eq!(common::lock_value(server, "job").as_deref(), Some("somebody"));
+        assert_eq!(common::lock_value(server, "job").as_deref(), Some(common::SOMEBODYS_LOCK));
     }
 }
 
@@ -155,12 +154,9 @@ async fn a_server_that_hangs_for_longer_than_any_ttl_still_gets_its_releases() {
     // The length of the fault.
     tokio::time::sleep(ttl + ttl / 2).await;
 
+    let resumed = Instant::now();
     hung.resume().unwrap();
-    let has_granted = || hung.command(&["KEYS", "lh:fence:*"]).unwrap().to_string() != "[]";
-    common::eventually("it has granted locks", has_granted).await;
-    // Reading a key that has expired makes the server count it.
-    let is_gone = |job| common::lock_value(hung, &format!("job:{job}")).is_none();
-    common::eventually("the locks are gone", || (0..16).all(is_gone)).await;
-    let stats = hung.command(&["INFO", "stats"]).unwrap().to_string();
-    assert!(stats.contains("expired_keys:0"), "they were not released: {stats}");
+    common::eventually("it has granted locks", || hung.says("EXISTS lh:fence:max", "1")).await;
+    common::freed(&servers.servers()[2..]).await;
+    assert!(resumed.elapsed() < ttl, "they were not released, but have expired");
 }

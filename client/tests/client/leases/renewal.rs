@@ -84,11 +84,11 @@ async fn renewals_at_the_same_time_are_all_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_deleted_by_hand_is_set_again() {
+async fn a_lock_that_is_missing_is_set_again() {
     let (servers, client) = common::connected().await;
-    let lease = client.lease("job").ttl(Duration::from_secs(2)).acquire().await.unwrap();
+    let lease = common::held(&client, "job", Duration::from_secs(2)).await;
     for server in servers.servers() {
-        server.command(&["DEL", "lh:lock:job"]).unwrap();
+        common::remove_lock(server, "job");
     }
     let healed = |server| {
         common::lock_value(server, "job")

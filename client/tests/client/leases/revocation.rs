@@ -76,11 +76,9 @@ async fn a_server_outside_the_set_does_not_count_towards_a_revocation() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_was_interrupted_after_one_endpoint_is_heard_all_the_same() {
     let (servers, client) = common::connected().await;
-    let held = client.lease("job").ttl(TTL).acquire().await.unwrap();
-    common::eventually("all three hold it", || held.votes() == 3).await;
-    let value = common::lock_value(&servers.servers()[2], "job").unwrap();
-    let key = format!("lh:revoked:{}", value.split(':').next().unwrap());
-    servers.servers()[2].command(&["SET", &key, "it is stuck", "PX", "65000"]).unwrap();
+    let held = common::held(&client, "job", TTL).await;
+    let key = format!("lh:revoked:{}", common::lock_owner(&servers.servers()[2], "job").unwrap());
+    crate::library::call(&servers.servers()[2], "lh_write", &["lh@0", &key, "it is stuck", "65000"]).unwrap();
     assert_eq!(common::soon("the notice", held.lost()).await, LossReason::Revoked);
 }
 
@@ -90,9 +88,4 @@ async fn there_must_be_a_lease_to_revoke() {
     let builder = common::builder(&servers);
     let refused = admin::revoke(&builder, "job", "it is stuck").await.unwrap_err();
     assert!(matches!(refused, AdminError::NotHeld { .. }), "{refused}");
-    for server in servers.servers() {
-        common::set_nx_px(server, "job", Duration::from_secs(20));
-    }
-    let refused = admin::revoke(&builder, "job", "it is stuck").await.unwrap_err();
-    assert!(matches!(refused, AdminError::NotALock { .. }), "{refused}");
 }

@@ -43,9 +43,7 @@ pub(super) async fn listener(servers: &RedisServers) -> (Client, Arc<Recorder>) 
 
 /// A lease of 30 s, once all three endpoints hold its lock. A waiter would win a free one, and not stay in the queues.
 pub(super) async fn everywhere(holder: &Client, name: &str) -> Lease {
-    let lease = holder.lease(name).ttl(Duration::from_secs(30)).acquire().await.unwrap();
-    common::eventually("all three hold it", || lease.votes() == 3).await;
-    lease
+    common::held(holder, name, Duration::from_secs(30)).await
 }
 
 pub(super) fn queues_are(servers: &RedisServers, name: &str, len: u32) -> bool {
@@ -213,7 +211,7 @@ async fn word_that_is_lost_on_one_endpoint_while_another_is_down_is_made_up_for_
     let waiting = tokio::spawn(
         waiter.lease("job").ttl(Duration::from_secs(10)).wait(Duration::from_secs(60)).acquire(),
     );
-    common::eventually("it is queued everywhere", || queues_are(&servers, "job", 1)).await;
+    common::queued(servers.servers(), "job", 1).await;
     servers.server(2).kill().unwrap();
     // Does the same as the first server's hand-over, but without the notification. Only the waiter's requests show its owner.
     // The lock outlasts the test, so only asking can end the wait.
@@ -231,11 +229,7 @@ async fn word_that_is_lost_on_one_endpoint_while_another_is_down_is_made_up_for_
         owner.is_some()
     })
     .await;
-    let fence = library::space().fence_key(leasehold::LeaseName::new("job").unwrap().stripe());
-    first.command(&["SET", &fence, "4102444800000000"]).unwrap();
-    first
-        .command(&["SET", "lh:lock:job", &format!("{}:4102444800000000", owner.unwrap()), "PX", "60000"])
-        .unwrap();
+    common::give_lock(first, "job", &owner.unwrap(), 4_102_444_800_000_000, Duration::from_secs(30));
     drop(lease.release().await);
     let lease = common::soon("the hand-over", waiting).await.unwrap().unwrap();
     // A waiter that asks before the release has one vote only. It gives that back, and draws the next token.
@@ -359,7 +353,7 @@ async fn a_waiter_gets_the_lease_of_a_crashed_holder_when_its_ttl_is_over_and_no
     let (servers, client) = common::connected().await;
     let begun = Instant::now();
     for server in servers.servers() {
-        common::set_nx_px(server, "job", Duration::from_millis(500));
+        common::leave_lock(server, "job", Duration::from_millis(500));
     }
     let lease = client.lease("job").acquire().await.unwrap();
     assert!(begun.elapsed() >= Duration::from_millis(499), "{:?}", begun.elapsed());

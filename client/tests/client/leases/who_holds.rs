@@ -84,7 +84,7 @@ async fn nobody_is_named_while_two_owners_may_have_a_majority() {
     let _lease = client.lease("relay").acquire().await.unwrap();
     common::eventually("all have the lock", || common::is_locked_everywhere(&servers, "relay")).await;
     servers.server(2).kill().unwrap();
-    servers.servers()[1].ask(&format!("SET lh:lock:relay {:032x}:7 EX 30", 1)).unwrap();
+    common::take_over(&servers.servers()[1], "relay", Duration::from_secs(30));
     let holder = client.holder("relay").await.unwrap().unwrap();
     assert_eq!((holder.client, holder.fencing_token), (None, None));
 }

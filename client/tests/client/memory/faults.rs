@@ -73,12 +73,12 @@ async fn what_is_sent_to_a_server_that_hangs_is_carried_out_in_order_when_it_goe
         client.lease(format!("job-{number}")).acquire().await.unwrap().release().await.unwrap();
     }
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let locks = || server.keys().iter().filter(|key| key.starts_with("lh:lock:")).count();
+    let locks = || (0..16).filter(|number| server.has_lock(&format!("job-{number}"))).count();
     assert_eq!(locks(), 0);
     server.resume();
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert_eq!(locks(), 0, "each acquire was carried out, and the release after it");
-    assert!(server.keys().iter().any(|key| key.starts_with("lh:fence:")), "the acquire was carried out");
+    assert!(server.get("lh:fence:max").is_some(), "the acquire was carried out");
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,7 +115,7 @@ async fn a_refusal_is_told_in_its_words_and_does_nothing() {
     let error = client.lease("job").try_acquire().await.unwrap_err();
     assert!(error.to_string().contains("OOM command not allowed"), "{error}");
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert!(endpoints.servers().iter().all(|server| server.get("lh:lock:job").is_none()));
+    assert!(endpoints.servers().iter().all(|server| !server.has_lock("job")));
     endpoints.servers()[..2].iter().for_each(leasehold::memory::MemoryServer::accept);
     client.lease("job").acquire().await.unwrap().release().await.unwrap();
 }
@@ -129,8 +129,8 @@ async fn lost_answers_leave_a_vote_that_is_undone() {
     assert!(matches!(error, AcquireError::NoQuorum { .. }), "{error}");
     tokio::time::sleep(Duration::from_secs(2)).await;
     for server in endpoints.servers() {
-        assert!(server.keys().iter().any(|key| key.starts_with("lh:fence:")), "it was carried out");
-        assert_eq!(server.get("lh:lock:job"), None, "and undone, though no answer came");
+        assert!(server.get("lh:fence:max").is_some(), "it was carried out");
+        assert!(!server.has_lock("job"), "and undone, though no answer came");
     }
 }
 
@@ -144,7 +144,7 @@ async fn a_lost_release_is_sent_again() {
     endpoints.servers().iter().for_each(|server| server.lose_requests(0));
     tokio::time::sleep(Duration::from_secs(1)).await;
     for server in endpoints.servers() {
-        assert_eq!(server.get("lh:lock:job"), None, "it would stand for another 28 s");
+        assert!(!server.has_lock("job"), "it would stand for another 28 s");
     }
 }
 
@@ -155,12 +155,12 @@ async fn lost_requests_do_nothing() {
     endpoints.servers().iter().for_each(|server| server.lose_requests(100));
     client.lease("job").try_acquire().await.unwrap_err();
     for server in endpoints.servers() {
-        assert_eq!(server.keys(), ["lh:member"]);
+        assert!(server.keys() == ["lh:member"] && !server.has_lock("job"));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_kind_of_restart_and_a_flush_cost_a_quarantine_and_no_lease() {
+async fn every_kind_of_restart_costs_a_quarantine_and_no_lease() {
     let endpoints = endpoints(8);
     let client = client(&endpoints).await;
     let lease = client.lease("job").acquire().await.unwrap();
@@ -168,10 +168,8 @@ async fn every_kind_of_restart_and_a_flush_cost_a_quarantine_and_no_lease() {
     let server = &endpoints.servers()[1];
     let before = server.snapshot();
     let quarantined = || matches!(client.endpoints()[1].state, EndpointState::Quarantined { .. });
-    let forget: [&dyn Fn(); 4] =
-        [&|| server.restart(), &|| server.restart_empty(), &|| server.restart_from(&before), &|| {
-            server.flush();
-        }];
+    let forget: [&dyn Fn(); 3] =
+        [&|| server.restart(), &|| server.restart_empty(), &|| server.restart_from(&before)];
     for forget in forget {
         forget();
         common::eventually("it is quarantined", quarantined).await;

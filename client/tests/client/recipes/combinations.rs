@@ -10,7 +10,7 @@ use leasehold::{AcquireError, Client, Lease, LeaseHandle, LeaseRequest};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::common::Dice;
+use crate::common::{self, Dice};
 
 const SEEDS: u64 = 64;
 const SLOTS: u16 = 3;
@@ -150,8 +150,7 @@ async fn every_combination_excludes_serves_all_callers_and_leaves_no_lock() {
         }
         // The clients still run, so a lock that they had forgotten to release would be renewed.
         sleep(WAIT).await;
-        let keys: Vec<String> = endpoints.servers().iter().flat_map(MemoryServer::keys).collect();
-        assert!(!keys.iter().any(|key| key.contains(":lock:")), "seed {seed}, {mix:?}: {keys:?}");
+        assert_eq!(common::locked_names(&endpoints).await, [""; 0], "seed {seed}, {mix:?}");
     }
 }
 

@@ -210,12 +210,13 @@ async fn a_skipped_job_is_told_the_one_cause_and_its_end() {
     assert_eq!(doubt(&machine).await, (restarted.to_owned(), 40, false));
     sleep(41 * MINUTE).await;
 
+    endpoints.servers()[1].restart();
+    sleep(MINUTE).await;
     endpoints.servers()[0].disconnect();
-    endpoints.servers()[1].flush();
     let (cause, ..) = doubt(&machine).await;
     assert_eq!(
         cause,
-        "memory:0 does not answer, and memory:1 may have forgotten its start (its data was deleted)"
+        "memory:0 does not answer, and memory:1 may have forgotten its start (it restarted, or its data was replaced)"
     );
 }
 
@@ -261,9 +262,7 @@ async fn the_mark_has_the_released_format_and_tells_the_status_of_the_next_start
 
 #[tokio::test(start_paused = true)]
 async fn a_start_outlasts_its_eviction() {
-    let endpoints = MemoryEndpoints::with_seed(3, 1).unwrap();
-    endpoints.servers().iter().for_each(|server| server.set_may_evict(true));
-    let machine = client(&endpoints).await;
+    let (endpoints, machine) = machine().await;
     for _ in 0..2 {
         assert_eq!(start(job(&machine, MINUTE)).await, Ok(()));
         sleep(MINUTE / 2).await;

@@ -230,18 +230,20 @@ async fn a_shutdown_ends_a_leader_whose_handle_is_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bad_request_fails_at_once_and_a_foreign_key_is_logged_until_it_is_gone() {
+async fn a_bad_request_fails_at_once_and_a_ttl_beyond_the_sets_is_logged_until_the_set_allows_it() {
     let (endpoints, log) = (MemoryEndpoints::with_seed(3, 1).unwrap(), log_lines::record());
+    let short = Client::builder().memory(&endpoints).max_ttl(TTL / 2).ttl(TTL / 2);
+    drop(short.clone().connect().await.unwrap());
     let client = client(&endpoints).await;
     let lead = |name, ttl| client.elect(name).ttl(ttl).lead(async |_| Outcome::Ok(()), PAUSE, None);
     assert!(matches!(lead("", TTL), Err(AcquireError::Name(_))));
     assert!(matches!(lead("relay", Duration::ZERO), Err(AcquireError::Config(_))));
 
-    endpoints.servers().iter().for_each(|server| server.set("lh:lock:leader-blocked", "other data", None));
     let mut instance = Instance::healthy(&endpoints, "leader-blocked").await;
     sleep(TTL).await;
     assert!(log.with("leader-blocked").iter().any(|line| line.contains("cannot be elected")));
-    endpoints.servers().iter().for_each(|server| drop(server.del("lh:lock:leader-blocked")));
+    let long = short.clone().max_ttl(TTL);
+    leasehold::internal::admin::Operator::LOG.move_set(&short, &long, &[]).await.unwrap();
     instance.step().await;
 
     client.shutdown(Duration::ZERO).await;

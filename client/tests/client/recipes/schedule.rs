@@ -93,10 +93,14 @@ async fn where_a_majority_lost_its_data_the_user_decides() {
     let client = client(&endpoints).await;
     let request = || client.lease("job").min_interval(INTERVAL).wait(Duration::from_secs(60));
     drop(request().acquire().await.unwrap());
-    endpoints.servers()[0].flush();
+    let forget = |server: &leasehold::memory::MemoryServer| {
+        server.del("lh:started:job");
+        server.restart();
+    };
+    forget(&endpoints.servers()[0]);
     let refused = request().acquire().await;
     assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "two remember it: {refused:?}");
-    endpoints.servers().iter().for_each(|server| server.flush());
+    endpoints.servers().iter().for_each(forget);
     let refused = request().acquire().await;
     assert!(matches!(refused, Err(AcquireError::StartUnknown { .. })), "{refused:?}");
     drop(request().on_unknown(OnUnknown::Run).acquire().await.unwrap());

@@ -47,8 +47,7 @@ async fn fill(client: &Client, slots: u16, count: u16) -> Vec<Lease> {
 /// Waits for the releases that are on their way, and checks that no lock and no request is left.
 async fn assert_nothing_is_left(endpoints: &MemoryEndpoints, clients: &[Client]) {
     sleep(20 * ONE_WAY).await;
-    let keys = endpoints.servers().iter().flat_map(leasehold::memory::MemoryServer::keys);
-    assert_eq!(Vec::from_iter(keys.filter(|key| key.contains(":lock:"))), [""; 0]);
+    assert_eq!(crate::common::locked_names(endpoints).await, [""; 0]);
     assert!(clients.iter().all(|client| client.metrics().waiters() == 0));
 }
 
@@ -230,13 +229,9 @@ async fn a_caller_that_is_not_polled_holds_nobody_up_and_loses_its_slot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiters_learn_of_an_outage_a_bad_ttl_and_a_shutdown_and_pass_a_slot_that_is_no_lock() {
+async fn waiters_learn_of_an_outage_a_bad_ttl_and_a_shutdown() {
     let (endpoints, [client]) = connect(1).await;
-    endpoints.servers().iter().for_each(|server| server.set("lh:lock:pool.1", "text", None));
-    for _ in 0..6 {
-        assert_eq!(pool(&client, 2).acquire().await.unwrap().name(), "pool.2");
-    }
-    let _held = pool(&client, 2).acquire().await.unwrap();
+    let _held = [pool(&client, 2).acquire().await.unwrap(), pool(&client, 2).acquire().await.unwrap()];
     let refused = timeout(MS, pool(&client, 2).ttl(LONG).acquire()).await.unwrap().unwrap_err();
     assert!(!refused.is_retryable(), "{refused}");
 

@@ -41,8 +41,7 @@ async fn next_four(granted: &mut mpsc::UnboundedReceiver<usize>) -> Vec<usize> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_gets_its_third_lock_back_from_its_followers_and_survives_the_next_fault() {
     let (mut servers, leader) = common::connected().await;
-    let lease = leader.lease("relay").ttl(TTL).acquire().await.unwrap();
-    common::eventually("three locks", || lease.votes() == 3).await;
+    let lease = common::held(&leader, "relay", TTL).await;
     let own = common::lock_value(&servers.servers()[0], "relay");
     let (order, mut granted) = mpsc::unbounded_channel();
     for number in 0..4 {
@@ -57,9 +56,9 @@ async fn a_leader_gets_its_third_lock_back_from_its_followers_and_survives_the_n
     common::eventually("a follower has the third lock", || {
         let lock = common::lock_value(third, "relay");
         if lock == own {
-            third.command(&["DEL", "lh:lock:relay"]).unwrap();
+            common::take_over(third, "relay", Duration::from_millis(1));
         }
-        lock.is_some() && lock != own
+        lock.is_some_and(|lock| lock != common::SOMEBODYS_LOCK && Some(lock) != own)
     })
     .await;
     renewed(&lease, 2).await;
@@ -82,7 +81,8 @@ async fn followers_keep_their_order_while_the_leader_lacks_a_lock() {
             follow(&connect().await, number, &order);
             sleep(Duration::from_millis(50)).await;
         }
-        endpoints.servers()[2].del("lh:lock:relay").unwrap();
+        assert!(endpoints.servers()[2].has_lock("relay"));
+        endpoints.servers()[2].take_over("relay", Duration::ZERO);
         // Before the next renewal, or after it.
         sleep(Duration::from_millis(Dice::new(seed).up_to(7_000))).await;
         lease.release().await.unwrap();
@@ -101,10 +101,10 @@ async fn a_lease_that_stays_short_of_a_voting_endpoint_is_counted() {
         client.metrics().leases_short()
     };
     sleep(TTL / 10).await;
-    endpoints.servers()[2].set("lh:lock:relay", "somebody", Some(LONG));
+    endpoints.servers()[2].take_over("relay", LONG);
     assert_eq!(short_after(1).await, 0, "one refusal is usual after an outage");
     assert_eq!(short_after(1).await, 1);
-    endpoints.servers()[2].del("lh:lock:relay").unwrap();
+    endpoints.servers()[2].take_over("relay", Duration::ZERO);
     assert_eq!(short_after(1).await, 0);
 }
 

@@ -32,18 +32,12 @@ async fn the_endpoints_that_failed_come_first_and_share_their_reason() {
     }
 }
 
-fn evict(server: &MemoryServer) {
-    server.set("page", "text", None);
-    server.evict("page");
-}
-
 #[tokio::test(start_paused = true)]
 async fn an_expired_lease_names_its_cause_even_when_that_has_passed() {
-    let cases: [(_, fn(&MemoryServer), _); 5] = [
+    let cases: [(_, fn(&MemoryServer), _); 4] = [
         (Renewal::OnHeartbeat, |_| {}, "did not call heartbeat()"),
         (Renewal::Manual, |_| {}, "did not call renew()"),
-        (Renewal::Auto, evict, "keys were evicted"),
-        (Renewal::Auto, MemoryServer::flush, "its data was deleted"),
+        (Renewal::Auto, MemoryServer::restart, "it restarted"),
         (Renewal::OnHeartbeat, MemoryServer::disconnect, "paused, slow or cut off"),
     ];
     for (renewal, fault, cause) in cases {
@@ -62,27 +56,18 @@ async fn an_expired_lease_names_its_cause_even_when_that_has_passed() {
 #[tokio::test(start_paused = true)]
 async fn each_new_quarantine_is_named_by_the_first_error() {
     let (endpoints, client) = in_memory().await;
-    let faults: [(fn(&MemoryServer), _); 3] = [
-        (MemoryServer::flush, "its data was deleted"),
-        (MemoryServer::restart, "it restarted"),
-        (evict, "keys were evicted"),
-    ];
-    for (fault, reason) in faults {
+    let earlier = Vec::from_iter(endpoints.servers().iter().map(MemoryServer::snapshot));
+    for (is_restarted, reason) in
+        [(true, "it restarted"), (false, "older data returned"), (true, "it restarted")]
+    {
         // No call sees the first quarantine end.
         tokio::time::sleep(Duration::from_secs(40)).await;
-        if reason.contains("evicted") {
-            // Only a vote without a copy makes an eviction matter.
-            client.lease("job").acquire().await.unwrap().release().await.unwrap();
-            // A server that must not evict reads its count only every 0.1 s.
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        for server in endpoints.servers() {
+        for (server, earlier) in endpoints.servers().iter().zip(&earlier) {
             server.set_latency(Duration::from_millis(20)..=Duration::from_millis(20));
-            fault(server);
+            if is_restarted { server.restart() } else { server.replace_data(earlier) }
         }
         let error = client.lease("job").try_acquire().await.unwrap_err().to_string();
         assert!(error.split("; ").next().unwrap().contains(reason), "{error}");
-        assert_eq!(error.contains("noeviction"), reason.contains("evicted"));
     }
 }
 

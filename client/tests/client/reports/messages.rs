@@ -95,7 +95,7 @@ async fn a_missing_permission_for_a_command_names_that_command() {
     let client = Client::builder().endpoints([user(&server, "~* &* +@all")]).connect().await.unwrap();
     user(&server, "-set");
     let told = client.lease("other").try_acquire().await.unwrap_err().to_string();
-    assert!(names(&told, "set"), "{told}");
+    assert!(told.contains("may not SET key lh:lock:other") && told.contains("leasehold.acl"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

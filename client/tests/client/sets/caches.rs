@@ -39,7 +39,7 @@ async fn a_full_cache_grants_leases_and_is_a_fault_only_if_it_finds_nothing_to_e
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_evicted_lease_is_listed_and_its_evicted_revocation_ends_it() {
+async fn after_evictions_a_lease_is_listed_and_its_revocation_ends_it() {
     let (server, builder, client) = cache(ServerOptions::default().cache()).await;
     let lease = client.lease("ü job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     server.evict_all().unwrap();
@@ -70,7 +70,7 @@ async fn a_cache_that_has_voted_cannot_be_declared_new() {
 async fn an_upgrade_under_a_held_lease_keeps_it_when_its_lock_is_evicted() {
     let servers = RedisServers::start_with(ServerOptions::default().cache()).unwrap();
     let builder = common::builder(&servers).max_ttl(Duration::from_secs(4));
-    let old = builder.clone().function_library(library::released(15));
+    let old = builder.clone().function_library(library::released(16));
     admin::declare_new(old.clone()).await.unwrap();
     let old = common::connect(old).await;
     let held = old.lease("job").acquire().await.unwrap();
@@ -81,9 +81,8 @@ async fn an_upgrade_under_a_held_lease_keeps_it_when_its_lock_is_evicted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn servers_in_memory_that_keep_copies_lose_no_lease_and_no_start() {
+async fn flushed_servers_in_memory_lose_no_lease_and_no_start() {
     let endpoints = MemoryEndpoints::with_seed(3, 1).unwrap();
-    endpoints.servers().iter().for_each(|server| server.set_may_evict(true));
     let client = Client::builder().memory(&endpoints).connect().await.unwrap();
     let held = client.lease("kept").acquire().await.unwrap();
     for (after_s, starts) in [(0, true), (1, false), (127, true), (70, false), (31, true), (1, false)] {
@@ -98,23 +97,23 @@ async fn servers_in_memory_that_keep_copies_lose_no_lease_and_no_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_without_a_copy_is_told_by_the_client_and_by_doctor() {
+async fn a_start_that_finds_no_room_is_told_by_the_client_and_by_doctor() {
     let (_server, builder, client) =
         cache(ServerOptions::default().cache().setting("maxmemory", "4mb")).await;
     let is_told = || {
         leasehold::internal::warnings(&client)
             .iter()
-            .any(|warning| warning.contains("no room to copy the start of job"))
+            .any(|warning| warning.contains("no room for the start of job"))
     };
     let findings = async || format!("{:?}", admin::diagnose(&builder).await.unwrap());
     let told = findings().await;
     assert!(told.contains("its function libraries hold 0.") && !told.contains("no room"), "{told}");
-    for number in 0..200 {
+    for number in 0..350 {
         assert!(number > 50 || !is_told());
         let job = client.lease(format!("{number:01000}")).min_interval(Duration::from_secs(3_600));
         job.acquire().await.unwrap().release().await.unwrap();
     }
-    assert!(is_told() && findings().await.contains("no room to copy the start of a job"));
+    assert!(is_told() && findings().await.contains("no room for the start of a job"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,7 +121,7 @@ async fn a_cache_without_memory_for_the_upgrade_names_its_remedy() {
     let (log, server) = (log_lines::record(), Server::start(ServerOptions::default().cache()).unwrap());
     let builder = Client::builder().endpoints([server.url()]).connect_timeout(Duration::from_secs(10));
     let builder = builder.request_timeout(common::REQUEST_TIMEOUT);
-    admin::declare_new(builder.clone().function_library(library::released(15))).await.unwrap();
+    admin::declare_new(builder.clone().function_library(library::released(16))).await.unwrap();
     server.ask("CONFIG SET maxmemory 1").unwrap();
     let told = format!("{:?}", admin::diagnose(&builder).await.unwrap());
     assert!(told.contains("first raise its maxmemory"), "{told}");
@@ -142,7 +141,7 @@ async fn a_cache_without_memory_for_the_upgrade_names_its_remedy() {
 async fn an_upgrade_with_a_quarter_of_a_million_copies_loses_no_lease_with_the_default_ttl() {
     let server = Server::start(ServerOptions::default().cache()).unwrap();
     let builder = Client::builder().endpoints([server.url()]).connect_timeout(Duration::from_secs(30));
-    let old = builder.clone().function_library(library::released(15));
+    let old = builder.clone().function_library(library::released(16));
     admin::declare_new(old.clone()).await.unwrap();
     let old = common::connect(old).await;
     let voter = library::join(&server, &JoinRequest::Look).unwrap().voter.unwrap();

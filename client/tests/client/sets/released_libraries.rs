@@ -12,7 +12,7 @@ use leasehold_test_servers::{RedisServers, Reply, Server, ServerOptions};
 use crate::{common, library};
 
 /// The version of the last release.
-const LAST: u32 = 15;
+const LAST: u32 = 16;
 
 /// A set that runs the last release's library, a client that leaves it alone, and a lease of that client.
 async fn released_set() -> (RedisServers, Client, Lease) {
@@ -176,7 +176,6 @@ fn voting_with(library: Library) -> (Server, ClientBuilder, u64) {
     // A token from the future, so that only the counter makes the next one larger.
     server.ask(&format!("SET lh:fence:{stripe} 4102444800000000")).unwrap();
     server.ask(&format!("FCALL lh_run 0 lh@0 {voter} a kept {:032x} 1 {stripe} 3000", 7)).unwrap();
-    server.ask("PEXPIRE lh:lock:kept 600000").unwrap();
     let builder = Client::builder().endpoints([server.url()]).request_timeout(common::REQUEST_TIMEOUT);
     (
         server,
@@ -190,7 +189,7 @@ fn too_old() -> impl Iterator<Item = Library> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_library_that_is_too_old_is_replaced_and_its_server_keeps_its_keys_through_a_quarantine() {
+async fn a_library_that_is_too_old_is_replaced_and_its_server_outwaits_its_locks_and_keeps_its_counters() {
     let check = async |old: Library| {
         let (server, builder, token) = voting_with(old);
         let voter = look(&server).remove(2);
@@ -199,8 +198,7 @@ async fn a_library_that_is_too_old_is_replaced_and_its_server_keeps_its_keys_thr
         assert_eq!((reply.library_version, reply.voter.as_deref()), (LIBRARY_VERSION, Some(&*voter)));
         assert!(reply.quarantine.is_some(), "{}", old.version);
         client.wait_until_ready(Duration::from_secs(30)).await.unwrap();
-        assert!(client.lease("kept").try_acquire().await.unwrap_err().is_held(), "{}", old.version);
-        server.ask("DEL lh:lock:kept").unwrap();
+        assert!(server.says("EXISTS lh:lock:kept", "0"), "{}: it votes while its lock lasts", old.version);
         assert_eq!(client.lease("kept").acquire().await.unwrap().fencing_token().get(), token + 1);
     };
     assert!(join_all(too_old().map(check)).await.len() >= 3);

@@ -40,7 +40,7 @@ async fn a_lease_is_shown_with_its_holder() {
     assert!(!holder.host.is_empty());
     let (since, second) = (report.since.unwrap(), Duration::from_secs(1));
     assert!(since + second >= began && since <= SystemTime::now() + second, "{since:?}");
-    assert!((Duration::from_secs(5)..=Duration::from_secs(20)).contains(&report.left.unwrap()));
+    assert!((Duration::from_secs(5)..=Duration::from_secs(20)).contains(&report.left));
     waiting.abort();
 }
 

@@ -72,12 +72,15 @@ async fn a_client_that_has_known_no_set_waits_until_somebody_makes_one() {
 async fn waiting_until_ready_outlasts_a_quarantine_that_an_idle_client_has_not_noticed() {
     let endpoints = leasehold::memory::MemoryEndpoints::with_seed(3, 1).unwrap();
     let client = Client::builder().memory(&endpoints).connect().await.unwrap();
+    let earlier = endpoints.servers()[1].snapshot();
     endpoints.servers()[0].disconnect();
-    client.wait_until_ready(Duration::from_secs(1)).await.unwrap();
+    // The server replaces its record, and keeps voting.
     endpoints.servers()[1].flush();
+    client.wait_until_ready(Duration::from_secs(1)).await.unwrap();
+    endpoints.servers()[1].replace_data(&earlier);
     let begun = tokio::time::Instant::now();
     let error = client.wait_until_ready(Duration::from_secs(5)).await.unwrap_err().to_string();
-    assert!(error.contains("its data was deleted") && error.ends_with("after 5000 ms"), "{error}");
+    assert!(error.contains("older data returned") && error.ends_with("after 5000 ms"), "{error}");
     client.wait_until_ready(Duration::MAX).await.unwrap();
     assert_eq!(begun.elapsed().as_secs(), 31);
     client.lease("job").try_acquire().await.unwrap().release().await.unwrap();

@@ -22,7 +22,8 @@ async fn settings_become_a_client() {
     let name = LeaseName::from_text("job").unwrap();
     let lease = client.lease(&name).acquire().await.unwrap();
     assert_eq!(lease.ttl(), Duration::from_secs(7));
-    assert!(server.says("CLIENT LIST", "user=ann") && server.says("KEYS shop:lock:*", "shop:lock:job"));
+    assert!(server.says("CLIENT LIST", "user=ann"));
+    assert_eq!(common::locks(&server), ["shop:lock:job"]);
 }
 
 #[test]

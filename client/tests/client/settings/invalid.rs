@@ -205,6 +205,6 @@ async fn a_lease_with_a_bad_name_or_ttl_is_refused_before_anything_is_sent() {
         assert!(matches!(error, AcquireError::Config(ConfigError::Range { setting: "ttl", .. })), "{error}");
     }
     for index in 0..3 {
-        assert_eq!(endpoints.server(index).unwrap().get("lh:lock:job"), None);
+        assert!(!endpoints.server(index).unwrap().has_lock("job"));
     }
 }
