@@ -95,11 +95,8 @@ impl Servers {
     }
 
     fn members_of(&self, set: SetId, replies: &[Option<&JoinReply>]) -> Members {
-        let mut members = Members {
-            servers: Self { endpoints: Vec::new(), ..self.clone() },
-            len: 0,
-            lost_us: None,
-        };
+        let mut members =
+            Members { servers: Self { endpoints: Vec::new(), ..self.clone() }, len: 0, lost_us: None };
         for (endpoint, reply) in self.endpoints.iter().zip(replies) {
             if let Some(record) = reply.and_then(|reply| reply.record.as_ref()).filter(|own| own.set == set) {
                 members.servers.endpoints.push(Arc::clone(endpoint));

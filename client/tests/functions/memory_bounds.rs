@@ -68,7 +68,9 @@ fn a_server_that_is_out_of_memory_frees_expired_locks_within_a_few_calls_of_an_i
     let subject = VotingServer::with_still_clock(ServerOptions::default());
     let used_bytes = || {
         let info = subject.command(&["INFO", "memory"]);
-        info.lines().find_map(|line| line.strip_prefix("used_memory_vm_functions:")?.parse::<u64>().ok()).unwrap()
+        info.lines()
+            .find_map(|line| line.strip_prefix("used_memory_vm_functions:")?.parse::<u64>().ok())
+            .unwrap()
     };
     subject.fill(10, |name| vec![acquire(name)]);
     subject.pass(100);

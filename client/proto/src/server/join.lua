@@ -207,8 +207,8 @@ local function describe(exact_us)
     left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
-    other_sets(), space.lost_job_us > space.quarantine_until_us and EVICTED or space.quarantine_reason, max(now_us - space.noticed_us, 0) / 1000,
-    now_us >= space.keys_until_us and 1 or 0}
+    other_sets(), space.lost_job_us > space.quarantine_until_us and 'keys were evicted or deleted' or space.quarantine_reason,
+    max(now_us - space.noticed_us, 0) / 1000, now_us >= space.keys_until_us and 1 or 0}
 end
 
 local function join(arguments)

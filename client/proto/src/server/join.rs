@@ -12,8 +12,6 @@ use crate::membership::roster::AcceptedRoster;
 use crate::validity::TTL_MS_MAX;
 use crate::wire::library_texts;
 
-const EVICTED: &str = "keys were evicted, because its memory is full";
-
 impl AdmissionRecord {
     /// Starts the longest quarantine if a server gives up a record whose TTL may not limit its earlier votes.
     fn doubt_record(&mut self, now_us: u64) {
@@ -221,7 +219,7 @@ impl LibraryMemory {
             other_sets: if admission.set.is_none() { other_sets } else { Vec::new() },
             last_loss: Some(Loss {
                 reason: if admission.lost_job_us > admission.quarantine_until_us {
-                    EVICTED
+                    "keys were evicted or deleted"
                 } else {
                     admission.quarantine_reason
                 }
