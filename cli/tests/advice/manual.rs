@@ -68,10 +68,8 @@ pub(crate) fn an_empty_standby_takes_over() -> Verdict {
 /// The only server, and a standby from its backup whose quarantine is over.
 fn with_standby() -> (Only, Server, Scene) {
     let (only, mut scene) = Only::begin(start(options()), NEW);
-    // A backup from when nobody held the name.
     only.server.ask("SAVE").unwrap();
     let standby = only.server.copy().unwrap();
-    standby.ask("DEL lh:lock:account").unwrap();
     let told = scene.shell(&format!("leasehold doctor --wait --endpoints {}", standby.url()), &[]);
     assert!(told.contains("stop the original, and only then restart the copy"), "{told}");
     (only, standby, scene)

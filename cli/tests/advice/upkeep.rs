@@ -1,4 +1,4 @@
-//! Advice about a server's function library, memory and keys. None of it may end a lease.
+//! Advice about a server's function library, memory and disk. None of it may end a lease.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -25,7 +25,7 @@ fn keep_library(server: &Server) {
 pub(crate) fn an_old_library_is_upgraded() -> Verdict {
     let servers = RedisServers::start_with(options()).unwrap();
     let library =
-        std::fs::read_to_string(format!("{ROOT}/verify/released/5c1fb8ad/data/library.lua")).unwrap();
+        std::fs::read_to_string(format!("{ROOT}/verify/released/20041aed/data/library.lua")).unwrap();
     for server in servers.servers() {
         server.command(&["FUNCTION", "LOAD", &library]).unwrap();
         keep_library(server);
@@ -123,13 +123,5 @@ pub(crate) fn a_server_that_could_not_write_rewrites_its_file() -> Verdict {
     wait_until("the file is rewritten", || server.says("INFO persistence", "aof_rewrite_in_progress:0"))
         .unwrap();
     servers.server(0).restart(Data::Keep).unwrap();
-    end_with_lease(scene)
-}
-
-pub(crate) fn a_foreign_key_is_moved_away() -> Verdict {
-    let (servers, mut scene) = three(options());
-    servers.servers()[0].ask("HSET lh:lock:probe field value").unwrap();
-    let told = scene.ask("doctor", &scene.urls.clone());
-    scene.paste(&told, "redis-cli");
     end_with_lease(scene)
 }

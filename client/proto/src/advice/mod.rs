@@ -86,8 +86,6 @@ pub enum Action {
     DetachReplica,
     /// Make a listed replica a primary.
     PromoteReplica,
-    /// Restart a member without its data.
-    RestartEmpty,
     /// Let a standby with a copy of a server's data take over.
     SwitchToCopy,
     /// Keep one of two servers that both have the data of a set's only member.
@@ -101,13 +99,6 @@ pub enum Action {
     /// Make room on a server's disk, repeat a snapshot that has failed, and let the server replace its append-only file,
     /// which a failed write may have damaged.
     RewriteFile(RedisCli),
-    /// Rename a key that is not a lock.
-    MoveKeyAway {
-        /// The server and the database.
-        server: RedisCli,
-        /// The key.
-        key: Arc<str>,
-    },
 }
 
 /// The options by which `redis-cli` reaches a server, each after a space. Empty if the server is not known.

@@ -192,9 +192,6 @@ impl Text<'_> {
                  holders if its primary still runs, and is the only server of its set"
                     .to_owned()
             }
-            Action::RestartEmpty => {
-                "restart this server without its data, and wait until it votes again before you restart the next one so".to_owned()
-            }
             Action::SwitchToCopy => {
                 "stop the original, and only then restart the copy: otherwise it grants beside valid leases. Scheduled jobs that \
                  have started since the copy was made may be repeated"
@@ -220,9 +217,6 @@ impl Text<'_> {
                 server.send("BGSAVE"),
                 server.send("BGREWRITEAOF")
             ),
-            Action::MoveKeyAway { server: RedisCli(server), key } => {
-                format!("move the data away: `redis-cli{server} RENAMENX {} {}`", quoted(key), quoted(&format!("moved:{key}")))
-            }
         }
     }
 
