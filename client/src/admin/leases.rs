@@ -181,6 +181,14 @@ pub(super) fn member_count(replies: &[Result<JoinReply, CallError>]) -> usize {
     records.map(|record| record.members.len()).max().unwrap_or(replies.len())
 }
 
+/// Whether the endpoint may lack locks that its member has granted. In a set for failovers, the quarantine of a new process begins only
+/// when it is confirmed.
+fn may_have_forgotten(reply: &JoinReply) -> bool {
+    let needs_roster = reply.record.as_ref().is_some_and(|record| record.failovers);
+    reply.quarantine.is_some()
+        || needs_roster && !reply.roster.as_ref().is_some_and(|roster| roster.is_confirmed)
+}
+
 /// Each endpoint's record of the lease at index `at`. `None` if the endpoint does not answer, or may have
 /// forgotten the holder.
 pub(super) fn records_at(
@@ -190,8 +198,7 @@ pub(super) fn records_at(
 ) -> Vec<Option<LockRecord>> {
     let record = |(reply, records): (&Result<JoinReply, _>, &Result<Vec<LockRecord>, _>)| {
         let record = records.as_ref().ok()?.get(at)?;
-        let is_quarantined = reply.as_ref().is_ok_and(|reply| reply.quarantine.is_some());
-        Some(record.clone()).filter(|record| record.exists() || !is_quarantined)
+        Some(record.clone()).filter(|record| record.exists() || !reply.as_ref().is_ok_and(may_have_forgotten))
     };
     replies.iter().zip(shown).map(record).collect()
 }
@@ -239,8 +246,9 @@ impl Servers {
         if let (Some(Err(error)), true) = (found.first(), found.iter().all(Result::is_err)) {
             return Err(self.failed(asked[0].0, error));
         }
+        let knows_all = |reply: &JoinReply| reply.lists_locks && !may_have_forgotten(reply);
         let complete =
-            found.iter().zip(&asked).filter(|(names, (_, reply))| names.is_ok() && reply.lists_locks).count();
+            found.iter().zip(&asked).filter(|(names, (_, reply))| names.is_ok() && knows_all(reply)).count();
         let names = BTreeSet::from_iter(found.into_iter().flatten().flatten());
         let is_cut = complete <= member_count(replies) / 2 || names.len() > len_max;
         Ok((names.into_iter().take(len_max).collect(), is_cut))
