@@ -58,7 +58,7 @@ pub(crate) async fn run(args: RevokeArgs) -> Result<ExitCode, AdminError> {
     } else if lookout.await_end(&revoked).await {
         say!("the lease has ended");
     } else {
-        log!("the lease is not known to have ended; see `leasehold status {}`", argument(&args.name));
+        log!("the lease is not known to have ended; see `leasehold status {}`", status_argument(&args.name));
         return Ok(ExitCode::FAILURE);
     }
     Ok(ExitCode::SUCCESS)
@@ -74,9 +74,16 @@ fn argument(name: &str) -> String {
     format!("{dashes}$'{}'", name.as_bytes().escape_ascii())
 }
 
+/// The same for `leasehold status`, which takes a plain star for a wildcard.
+fn status_argument(name: &str) -> String {
+    argument(&name.replace('*', r"\*"))
+}
+
 #[cfg(test)]
 mod tests {
     use std::process::Command;
+
+    use leasehold::internal::admin::NamePattern;
 
     use super::*;
 
@@ -87,6 +94,15 @@ mod tests {
             let script = format!("set -- {}; printf %s \"${{@: -1}}\"", argument(name));
             let output = Command::new("bash").args(["-c", &script]).output().unwrap();
             assert_eq!(String::from_utf8(output.stdout).unwrap(), name);
+        }
+    }
+
+    #[test]
+    fn status_reads_the_name_in_a_remedy_as_no_pattern() {
+        for name in ["job", "a*", r"a\*b*"] {
+            let script = format!("printf %s {}", status_argument(name));
+            let output = Command::new("bash").args(["-c", &script]).output().unwrap();
+            assert_eq!(NamePattern::new(&String::from_utf8(output.stdout).unwrap()).name(), Some(name));
         }
     }
 }
