@@ -3,9 +3,10 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 
-use leasehold_test_servers::{RedisServers, Server, isolated, wait_until};
+use leasehold_test_servers::{RedisServers, isolated, wait_until};
 
 use crate::lists::succeed;
+use crate::servers::{lock, operate};
 use crate::support::{Shell, Told as _};
 use crate::{leasehold, text};
 
@@ -17,10 +18,6 @@ fn new_set() -> (RedisServers, String) {
     let urls = servers.urls().join(",");
     succeed("members new", &urls);
     (servers, urls)
-}
-
-fn lock(server: &Server, name: &str, owner: &str, token: u64) {
-    server.ask(&format!("SET lh:lock:{name} {owner}:{token} EX 300")).unwrap();
 }
 
 /// The holder has its lock on the first server and on the lost one. A waiter has the second, with a later token.
@@ -53,7 +50,8 @@ fn a_revoked_lease_has_ended_only_when_a_majority_lacks_each_possible_holders_lo
     let mut lines = BufReader::new(revoke.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.next().unwrap().starts_with("revoked"));
 
-    lock(second, "job", "000000000000000c0000000000000001", 9);
+    let replacement = format!("x job {WAITER} h job 000000000000000c0000000000000001 9 0 30000");
+    assert_eq!(operate(second, &replacement), "2, 0, 1, 9");
     first.ask("CONFIG RESETSTAT").unwrap();
     let calls = || {
         first.ask("INFO commandstats").unwrap().split_once("fcall:calls=")?.1.split(',').next()?.parse().ok()
@@ -63,7 +61,7 @@ fn a_revoked_lease_has_ended_only_when_a_majority_lacks_each_possible_holders_lo
     })
     .unwrap();
     assert!(revoke.try_wait().unwrap().is_none(), "{:?}", lines.next());
-    first.ask("DEL lh:lock:job").unwrap();
+    assert_eq!(operate(first, &format!("x job {HOLDER}")), "2, 0");
     assert_eq!(lines.next().unwrap(), "the lease has ended");
     assert!(revoke.wait().unwrap().success());
 }

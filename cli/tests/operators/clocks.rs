@@ -1,10 +1,11 @@
-//! Moves and spreads refuse clocks under which tokens would fall, and no others.
+//! Moves and spreads refuse clocks under which tokens would fall, and no others. `doctor` finds what a stepped clock leaves behind.
 
 use std::time::Duration;
 
 use leasehold_test_servers::{ClusterShape, RedisCluster, RedisServers, Server, ServerOptions};
 
 use crate::lists::run;
+use crate::support::{Shell, Told as _};
 
 fn options() -> ServerOptions {
     ServerOptions { own_clock: true, ..ServerOptions::default() }
@@ -108,4 +109,34 @@ fn members_whose_clocks_keep_them_from_voting_are_shown_so() {
         !has_majority && told.contains("1 of 3 members vote") && told.matches("its clock is").count() == 2,
         "{told}"
     );
+}
+
+#[test]
+fn doctor_shortens_a_start_that_a_step_back_has_prolonged() {
+    const JOB: &str = "run report --min-interval 10m -- echo ran";
+    let server = Server::start(options()).unwrap();
+    let shell = Shell::new(server.url());
+    step([&server], 3_600_000);
+    shell.ok("members new");
+    shell.ok(JOB).has("ran");
+    step([&server], -3_600_000);
+    shell.ok("doctor").has("its clock was ahead at the last start of job \"report\"");
+    shell.ok("doctor").lacks("its clock was ahead");
+
+    shell.ok(JOB).lacks("ran");
+    step([&server], 660_000);
+    shell.ok(JOB).has("ran");
+}
+
+#[test]
+fn doctor_reports_tokens_that_are_ahead_of_the_clock() {
+    const AHEAD: &str = "s ahead of its clock, which was stepped";
+    let server = Server::start(options()).unwrap();
+    let shell = Shell::new(server.url());
+    step([&server], 3_600_000);
+    shell.ok("members new");
+    shell.ok("run job -- true");
+    shell.fails("doctor").has("ahead of this machine's").lacks(AHEAD);
+    step([&server], -3_600_000);
+    shell.ok("doctor").has("its tokens are 35").has(AHEAD).has("keep their data");
 }

@@ -7,6 +7,8 @@ use leasehold::internal::admin;
 use leasehold::{Client, LossReason};
 use leasehold_test_servers::{Data, Delay, LinkDirection, LinkFault, Proxy, RedisServers, isolated};
 
+use crate::servers::nearly_fill;
+use crate::support::{Shell, Told as _};
 use crate::{leasehold, text};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,17 +59,13 @@ async fn without_a_majority_no_advice_leads_away_from_the_lost_servers() {
     admin::declare_new(builder.clone()).await.unwrap();
     let held = builder.connect().await.unwrap().lease("job").acquire().await.unwrap();
     let has_lock =
-        |&at: &usize| servers.servers()[at].command(&["EXISTS", "lh:lock:job"]).unwrap().to_string() == "1";
+        |&at: &usize| servers.servers()[at].says("FCALL lh_copies 0 lh@0 0 lh:lock:", "lh:lock:job");
     let kept = (0..3).find(has_lock).unwrap();
     (0..3).filter(|&at| at != kept).for_each(|at| servers.server(at).kill().unwrap());
 
-    let listed = text(&leasehold(&["status"], &urls));
-    assert!(
-        listed.contains("may be more, because too few endpoints vote") && !listed.contains("--limit"),
-        "{listed}"
-    );
-    let refused = text(&leasehold(&["revoke", "job", "--reason", "it is stuck"], &urls));
-    assert!(refused.contains("start the server") && !refused.contains("--holders"), "{refused}");
+    let shell = Shell::new(urls);
+    shell.fails("status").has("may be more: too few endpoints vote").lacks("--limit");
+    shell.fails("revoke job --reason stuck").has("start the server").lacks("--holders");
     drop(held);
 }
 
@@ -83,9 +81,9 @@ fn the_doctor_finds_five_things_that_are_wrong_at_once() {
 
     servers.server(0).kill().unwrap();
     servers.servers()[1].command(&["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
-    servers.servers()[2].command(&["FLUSHALL"]).unwrap();
+    servers.servers()[2].ask("FUNCTION FLUSH").unwrap();
     others.servers()[0].command(&["CONFIG", "SET", "requirepass", "word"]).unwrap();
-    others.servers()[1].command(&["SET", "lh:lock:job", "somebody"]).unwrap();
+    nearly_fill(&others.servers()[1]);
 
     let ill = leasehold(&["doctor", "--json"], &all);
     assert_eq!(ill.status.code(), Some(1), "{}", text(&ill));
@@ -95,9 +93,9 @@ fn the_doctor_finds_five_things_that_are_wrong_at_once() {
     let expected = [
         (port(&servers.servers()[0]), "refused", "start the server"),
         (port(&servers.servers()[1]), "NOREPLICAS", "min-replicas-to-write"),
-        (port(&servers.servers()[2]), "its data was deleted", "wait"),
+        (port(&servers.servers()[2]), "it restarted", "wait"),
         (port(&others.servers()[0]), "NOAUTH", "redis://USER:PASSWORD@HOST:PORT"),
-        (port(&others.servers()[1]), "lh:lock:job", "RENAMENX lh:lock:job moved:lh:lock:job"),
+        (port(&others.servers()[1]), "% full", "CONFIG SET maxmemory"),
     ];
     for (endpoint, finding, remedy) in &expected {
         let is_it = |found: &&serde_json::Value| {
@@ -129,13 +127,11 @@ async fn the_doctor_names_the_refusal_for_which_it_left_a_connection() {
 #[test]
 fn the_doctor_waits_until_all_endpoints_vote() {
     let servers = RedisServers::start().unwrap();
-    let urls = servers.urls().join(",");
-    assert!(leasehold(&["members", "new", "--max-ttl", "1"], &urls).status.success());
-    servers.servers()[0].command(&["FLUSHALL"]).unwrap();
-    let now = leasehold(&["doctor"], &urls);
-    assert_eq!(now.status.code(), Some(1), "{}", text(&now));
-    let later = leasehold(&["doctor", "--wait"], &urls);
-    assert!(later.status.success(), "{}", text(&later));
+    let shell = Shell::new(servers.urls().join(","));
+    shell.ok("members new --max-ttl 1");
+    servers.servers()[0].ask("FUNCTION FLUSH").unwrap();
+    shell.fails("doctor").has("it restarted");
+    shell.ok("doctor --wait").has("all endpoints vote");
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod creation;
 mod halfway;
 mod jobs;
 mod leases;
+mod listings;
 mod lists;
 mod members;
 mod names;
@@ -21,6 +22,7 @@ mod repeats;
 mod replacements;
 mod saves;
 mod searches;
+mod servers;
 mod sets;
 mod spares;
 #[path = "../support/mod.rs"]

@@ -2,6 +2,7 @@
 
 use leasehold_test_servers::{Data, Fsync, Persistence, RedisServers, Server, ServerOptions};
 
+use crate::servers::forget_start;
 use crate::{leasehold, text};
 
 /// Runs a command that must succeed. Returns its output.
@@ -76,7 +77,7 @@ fn a_user_who_may_not_scan_gets_advice_and_another_mends_a_missing_record() {
     assert!(run("doctor", &urls).contains("nor its scheduled jobs carried over"));
 
     first.ask("ACL SETUSER default +scan").unwrap();
-    first.ask("DEL lh:started:payout").unwrap();
+    forget_start(first, "payout");
     run("doctor", &urls);
     assert!(left_ms(first, "started:payout") > 0);
 }

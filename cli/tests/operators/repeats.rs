@@ -3,6 +3,7 @@
 use leasehold_test_servers::{RedisServers, Server, ServerOptions};
 
 use crate::lists::{fail, run, succeed};
+use crate::servers::forget_start;
 
 const KEPT: &str = "have this set already";
 
@@ -39,7 +40,7 @@ fn a_finished_move_keeps_its_set_and_still_saves_and_copies() {
     assert!(!succeed(&words, &urls).contains(KEPT));
     let (first, set) = (&new.servers()[0], set_of(&new.servers()[0]));
     // As if the command had died just after the start.
-    new.servers().iter().for_each(|server| drop(server.ask("DEL lh:started:report").unwrap()));
+    new.servers().iter().for_each(|server| forget_start(server, "report"));
     first.ask("CONFIG RESETSTAT").unwrap();
 
     let told = succeed(&words, &urls);

@@ -6,7 +6,7 @@ use leasehold_test_servers::{
     Data, Delay, Fsync, LinkDirection, LinkFault, Persistence, Proxy, RedisServers, Server, ServerOptions,
 };
 
-use crate::lists::{run, succeed};
+use crate::lists::succeed;
 use crate::support::{Shell, Told as _};
 
 const IF_UNUSED: &str = "once you know that no other set uses them, switch off";
@@ -139,49 +139,41 @@ fn a_move_says_when_its_link_is_too_slow_for_a_job_and_copies_the_others() {
 #[test]
 fn a_list_of_leases_from_a_minority_is_incomplete() {
     let servers = RedisServers::start().unwrap();
-    let urls = servers.urls().join(",");
-    succeed("members new", &urls);
-    for (server, is_cut) in servers.servers().iter().zip([false, true]) {
-        server.ask("ACL SETUSER default -scan").unwrap();
-        assert!(succeed("status --json", &urls).contains(&format!("\"is_cut\": {is_cut}")));
-        assert!(!succeed("status import", &urls).contains("may be held"), "one name needs no scan");
-    }
+    let shell = Shell::new(servers.urls().join(","));
+    shell.ok("members new");
+    servers.servers()[0].ask("ACL SETUSER default -fcall").unwrap();
+    shell.ok("status --json").has("\"is_cut\": false");
+    servers.servers()[1].ask("ACL SETUSER default -fcall").unwrap();
+    shell.fails("status --json").has("\"is_cut\": true");
 }
 
 #[test]
 fn a_start_that_has_kept_the_lifetime_of_a_longer_period_is_no_stepped_clock() {
+    const PROLONGED: &str = "its clock was ahead at the last start of job \"report\", so";
     let server = start();
-    succeed("members new", &server.url());
-    for (left_ms, is_stepped) in [("88000", false), ("3688000", true)] {
-        server
-            .command(&["SET", "lh:started:report", "period=60000 lifetime=88100 first=0", "PX", left_ms])
-            .unwrap();
-        server
-            .command(&["SET", "lh:started:report@tick", "period=60000 lifetime=90000 first=0", "PX", "89900"])
-            .unwrap();
-        let (is_well, told) = run("doctor", &server.url());
-        assert_eq!((is_well, told.contains("stepped")), (!is_stepped, is_stepped), "{told}");
-    }
+    let shell = Shell::new(server.url());
+    shell.ok("members new");
+    let write = |job: &str, lifetime_ms: u32, left_ms: &str| {
+        let (key, mark) =
+            (format!("lh:started:{job}"), format!("period=60000 lifetime={lifetime_ms} first=0"));
+        server.command(&["FCALL", "lh_write", "0", "lh@0", &key, &mark, left_ms]).unwrap();
+    };
+    write("report@tick", 90_000, "89900");
+    write("report", 88_100, "88000");
+    shell.ok("doctor").lacks("its clock was ahead");
+    write("report", 88_100, "3688000");
+    shell.ok("doctor").has(PROLONGED);
 }
 
 #[test]
-fn doctor_finds_a_foreign_key_among_thousands_of_locks() {
+fn doctor_reads_a_servers_keys_once_and_status_never() {
     let server = start();
-    succeed("members new", &server.url());
-    script(&server, "for n = 1, 20000 do redis.call('SET', 'lh:lock:a' .. n, 'x', 'EX', 600) end");
-    server.ask("SET lh:lock:z x").unwrap();
-    let (is_well, told) = run("doctor", &server.url());
-    assert!(!is_well && told.contains("key lh:lock:z is not a lock"), "{told}");
-}
-
-#[test]
-fn doctor_and_status_read_a_servers_keys_once() {
-    let server = start();
-    succeed("members new", &server.url());
+    let shell = Shell::new(server.url());
+    shell.ok("members new");
     server.ask("HSET cart:7:member field value").unwrap();
-    for command in ["doctor", "status"] {
-        server.ask("CONFIG RESETSTAT").unwrap();
-        assert!(!succeed(command, &server.url()).contains(INCOMPLETE));
-        assert!(server.says("INFO commandstats", "cmdstat_scan:calls=1,"), "{command}");
-    }
+    server.ask("CONFIG RESETSTAT").unwrap();
+    shell.ok("status").lacks(INCOMPLETE);
+    server.ask("INFO commandstats").unwrap().lacks("cmdstat_scan");
+    shell.ok("doctor").lacks(INCOMPLETE);
+    server.ask("INFO commandstats").unwrap().has("cmdstat_scan:calls=1,");
 }

@@ -7,16 +7,18 @@ use leasehold_test_servers::{
 };
 
 use crate::lists::{fail, run, succeed};
+use crate::servers::nearly_fill;
+use crate::support::{Shell, Told as _};
 
 #[test]
 fn a_problem_that_keeps_nobody_from_voting_is_reported_at_once() {
     let servers = RedisServers::start().unwrap();
-    let urls = servers.urls().join(",");
-    succeed("members new", &urls);
-    servers.servers()[0].ask("HSET lh:lock:invoice total 990").unwrap();
+    let shell = Shell::new(servers.urls().join(","));
+    shell.ok("members new");
+    nearly_fill(&servers.servers()[0]);
     let begun = Instant::now();
-    let told = fail("doctor --wait 600", &urls);
-    assert!(told.contains("is not a lock") && begun.elapsed() < Duration::from_secs(300), "{told}");
+    shell.fails("doctor --wait 600").has("% full").lacks("waiting for");
+    assert!(begun.elapsed() < Duration::from_secs(300));
 }
 
 #[test]

@@ -12,12 +12,8 @@ const NIGHTLY: &str = "leasehold run report --min-interval 1h";
 fn plant_start(scene: &Scene, age_s: u64, lifetime_s: u64) {
     let mark = format!("period={} lifetime={} first=0", lifetime_s * 10_000 / 9, lifetime_s * 1_000);
     for server in scene.servers.servers() {
-        let script = format!(
-            "redis-cli -p {} SET lh:started:report '{mark}' EX {}",
-            server.port(),
-            lifetime_s - age_s
-        );
-        assert_eq!(scene.run(&script), (0, "OK\n".to_owned()));
+        let left_ms = ((lifetime_s - age_s) * 1_000).to_string();
+        server.command(&["FCALL", "lh_write", "0", "lh@0", "lh:started:report", &mark, &left_ms]).unwrap();
     }
 }
 

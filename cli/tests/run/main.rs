@@ -3,6 +3,7 @@
 
 #[cfg(target_os = "linux")]
 mod containers;
+mod deletions;
 mod election;
 mod exclusion;
 #[cfg(target_os = "linux")]
@@ -15,6 +16,8 @@ mod renewals;
 mod retries;
 mod schedule;
 mod sessions;
+#[path = "../support/mod.rs"]
+mod shell;
 mod signals;
 mod statuses;
 mod support;

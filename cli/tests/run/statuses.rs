@@ -69,7 +69,7 @@ fn a_ttl_that_the_set_does_not_grant_ends_the_wait() {
 fn a_script_that_waits_for_a_majority_is_told() {
     let scene = Scene::new();
     for server in scene.servers.servers() {
-        server.command(&["FLUSHALL"]).unwrap();
+        server.ask("FUNCTION FLUSH").unwrap();
     }
     let (_, said) = scene.run("leasehold run job --wait 3s -- true");
     let waiting = said.lines().find(|line| line.contains("waiting for lease \"job\"; 127.0.0.1:"));

@@ -47,7 +47,7 @@ fn a_command_reads_from_the_terminal() {
 fn people_are_told_why_nothing_happens() {
     let scene = Scene::new();
     for server in scene.servers.servers() {
-        server.command(&["FLUSHALL"]).unwrap();
+        server.ask("FUNCTION FLUSH").unwrap();
     }
     let shown = type_into(
         &scene,
