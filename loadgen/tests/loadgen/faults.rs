@@ -402,3 +402,23 @@ fn a_full_cache_breaks_a_plain_lock_and_costs_leasehold_nothing() {
     assert!(count(&ours.json["granted"]) * 100 >= count(&ours.json["attempted"]) * 99, "{}", ours.json);
     assert_eq!(count(&ours.json["leases_lost"]["count"]), 0);
 }
+
+#[test]
+#[ignore = "trial: make trials"]
+fn a_server_that_is_flushed_keeps_the_locks_of_leasehold() {
+    let flushes = r#"fault = [{ kind = "flush", endpoints = "all", start = "500ms", every = "400ms" }]"#;
+    let faulty =
+        run_with("quorum", flushes, "--rate 20 --keys 4 --hold 300ms --ttl 2s --wait 1s --duration 4s");
+    assert!(faulty.faults.len() >= 5, "{:?}", faulty.faults);
+    assert_eq!(faulty.run.seen("exclusion_violations"), 0);
+    assert_eq!(faulty.run.json["servers"][0]["no_vote_ms"], 0);
+}
+
+#[test]
+#[ignore = "trial: make trials"]
+fn a_suite_finds_the_release_of_another_holders_lock() {
+    let (results, _machine) = (tempfile::tempdir().unwrap(), crate::machine());
+    let load = "--nodes 2 --rate 10 --keys 2 --warm-up 0s --duration 1s --cool-down 0s";
+    let summary = text(&loadgen(&format!("suite {load} -v --out {}", results.path().display())).stdout);
+    assert!(summary.contains("release-without-ownership  double acquisitions"), "{summary}");
+}

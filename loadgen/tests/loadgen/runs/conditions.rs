@@ -32,7 +32,7 @@ fn a_server_that_dies_unplanned_is_reported() {
     let run =
         run.arg("--out").arg(results.path()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let deadline = Instant::now() + Duration::from_secs(30);
-    while !format!("{:?}", servers.server(2).command(&["KEYS", "*loadgen*"]).unwrap()).contains("loadgen") {
+    while !servers.server(2).says("FCALL lh_copies 0 lh@0 0 lh:lock:", "loadgen") {
         assert!(Instant::now() < deadline, "no lease was taken");
         std::thread::sleep(Duration::from_millis(5));
     }

@@ -7,23 +7,27 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use fred::clients::Client;
-use fred::interfaces::{ClientLike, KeysInterface};
+use fred::error::Error;
+use fred::interfaces::ClientLike;
 use fred::types::{CustomCommand, Value};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use leasehold_proto::server::library::LIBRARY;
 use loadgen_record::ReleaseOutcome;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
-use super::{LEASEHOLD, Quorum, QuorumGrant, builder};
+use super::{LEASEHOLD, NAMESPACE, Quorum, QuorumGrant, builder};
 use crate::locks::{Driver, Held, Job, Lock, NotGranted, Setup};
 use crate::servers::{ConnectError, connection};
 use crate::system::clock::duration_ns;
 
 /// Long enough for the next holder to have acquired the lock.
-const DELETE_DELAY: Duration = Duration::from_millis(20);
-/// How often to replace the function library with the one without a quarantine.
+const RELEASE_DELAY: Duration = Duration::from_millis(20);
+/// How often to look for a server that has a quarantine, as one does after a restart.
 const FORGET_EVERY: Duration = Duration::from_millis(5);
+/// A function that only the library without a quarantine has.
+const IS_MUTATED: &str = "lh_is_mutated";
 
 /// A deliberately broken rule of leasehold. The checker must find each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +101,8 @@ struct Mutated {
     right: Quorum,
     /// Plain connections, for mutations that need them.
     servers: Vec<Client>,
+    /// The first argument of the library's functions.
+    space: String,
     forgetting: Option<AbortHandle>,
     grants: AtomicU64,
     last_token: Arc<AtomicU64>,
@@ -129,7 +135,8 @@ impl Mutated {
             .abort_handle()
         });
         let last_token = Arc::default();
-        Ok(Self { mutation, right, servers, forgetting, grants: AtomicU64::new(0), last_token })
+        let space = format!("{}@0", setup.namespace.as_deref().unwrap_or(NAMESPACE));
+        Ok(Self { mutation, right, servers, space, forgetting, grants: AtomicU64::new(0), last_token })
     }
 
     fn token(&self, right: u64) -> u64 {
@@ -144,24 +151,35 @@ impl Mutated {
     }
 }
 
-/// Replaces the function library with one that has no quarantine.
+async fn call(server: &Client, function: &str, arguments: &[&str]) -> Result<Value, Error> {
+    server
+        .custom(CustomCommand::new_static("FCALL", None, false), [&[function, "0"], arguments].concat())
+        .await
+}
+
+/// Replaces the function library with one that has no quarantine. Each replacement drops a server's locks, so it happens only once.
 async fn replace_library(servers: &[Client]) {
     let right = "function quarantine_left_ms()";
-    let wrong =
-        leasehold_proto::server::library::LIBRARY.replacen(right, &format!("{right} do return 0 end"), 1);
     for server in servers {
+        if call(server, IS_MUTATED, &[]).await.is_ok() {
+            continue;
+        }
+        let wrong = LIBRARY.replacen(right, &format!("{right} do return 0 end"), 1)
+            + &format!("\nredis.register_function('{IS_MUTATED}', function() return 1 end)");
         // A server that is down has no library.
         let load = CustomCommand::new_static("FUNCTION", None, false);
         server.custom::<Value, _>(load, vec!["LOAD", "REPLACE", &wrong]).await.map(drop).unwrap_or_default();
     }
 }
 
-/// Deletes the key, whoever owns it.
-async fn delete_everywhere(servers: &[Client], key: &str) {
-    for server in servers {
-        // A server that is down has nothing to delete.
-        server.del::<i64, _>(key).await.unwrap_or_default();
-    }
+/// Releases a lock in the name of whoever owns it.
+async fn release_any(server: &Client, space: &str, name: &str) -> Result<(), Error> {
+    let field =
+        |reply: Value, at: usize| reply.into_array().get(at).and_then(Value::as_string).unwrap_or_default();
+    let lock = field(call(server, "lh_show", &[space, name]).await?, 1);
+    let Some((owner, _token)) = lock.split_once(':') else { return Ok(()) };
+    let voter = field(call(server, "lh_join", &[space, "look"]).await?, 2);
+    call(server, "lh_run", &[space, &voter, "x", name, owner]).await.map(drop)
 }
 
 impl Lock for Mutated {
@@ -170,8 +188,8 @@ impl Lock for Mutated {
     async fn acquire(&self, job: &Job) -> Result<MutatedGrant, NotGranted> {
         let right = self.right.acquire(job).await?;
         let token = right.token().map(|token| self.token(token));
-        let key = format!("lh:lock:{}", job.name);
-        Ok(MutatedGrant { mutation: self.mutation, right, token, key, servers: self.servers.clone() })
+        let (space, name, servers) = (self.space.clone(), job.name.to_string(), self.servers.clone());
+        Ok(MutatedGrant { mutation: self.mutation, right, token, space, name, servers })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
@@ -193,7 +211,8 @@ struct MutatedGrant {
     mutation: Mutation,
     right: QuorumGrant,
     token: Option<u64>,
-    key: String,
+    space: String,
+    name: String,
     servers: Vec<Client>,
 }
 
@@ -217,11 +236,14 @@ impl Held for MutatedGrant {
     }
 
     async fn release(self) -> ReleaseOutcome {
-        let Self { mutation, right, key, servers, .. } = self;
+        let Self { mutation, right, space, name, servers, .. } = self;
         let outcome = right.release().await;
         if mutation == Mutation::ReleaseWithoutOwnership {
-            sleep(DELETE_DELAY).await;
-            delete_everywhere(&servers, &key).await;
+            sleep(RELEASE_DELAY).await;
+            for server in &servers {
+                // A server that is down has nothing to release.
+                release_any(server, &space, &name).await.unwrap_or_default();
+            }
         }
         outcome
     }
