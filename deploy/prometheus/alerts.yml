@@ -197,14 +197,6 @@ groups:
           summary: "{{ $labels.job }}: the p99 of lease grants is {{ $value | humanizeDuration }}"
           runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdgrantsslow
 
-      - alert: LeaseholdNotALock
-        # Such data on one of three endpoints blocks no lease, so only `leasehold doctor` reports that.
-        expr: sum by (job) (increase(leasehold_attempts_total{outcome="not_a_lock"}[5m])) > 0
-        labels: { severity: ticket }
-        annotations:
-          summary: "{{ $labels.job }}: too many endpoints have other data under the key of a lock, so nobody can get that lease"
-          runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdnotalock
-
       - alert: LeaseholdJobLate
         # Any machine may run a scheduled job, so only the last success in the fleet counts. A machine that was
         # replaced since counts for another day. After `or`: jobs that have never succeeded.

@@ -124,7 +124,6 @@ tests:
       - { series: 'leasehold_lost_total{job="shop", instance="a", reason="expired"}', values: "0x3 4x7" }
       - { series: 'leasehold_acquisitions_total{job="shop", instance="a", outcome="granted"}', values: "0+60x10" }
       - { series: 'leasehold_acquisitions_total{job="shop", instance="a", outcome="overloaded"}', values: "0x3 30+30x7" }
-      - { series: 'leasehold_attempts_total{job="shop", instance="a", outcome="not_a_lock"}', values: "0x3 1x7" }
     alert_rule_test:
       - { eval_time: 3m, alertname: LeaseholdLeasesLost, exp_alerts: [] }
       - eval_time: 5m
@@ -134,13 +133,6 @@ tests:
             exp_annotations:
               summary: "shop: 100% of the clients lost leases while they worked (expired)"
               runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdleaseslost
-      - eval_time: 5m
-        alertname: LeaseholdNotALock
-        exp_alerts:
-          - exp_labels: { job: shop, severity: ticket }
-            exp_annotations:
-              summary: "shop: too many endpoints have other data under the key of a lock, so nobody can get that lease"
-              runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdnotalock
     promql_expr_test:
       - expr: count(ALERTS{alertname="LeaseholdGrantsFail", alertstate="firing"})
         eval_time: 6m

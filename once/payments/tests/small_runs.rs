@@ -41,7 +41,7 @@ fn a_naive_lock_does_not() {
 fn a_fault_fires_its_alert_and_no_other() {
     let Some(_) = Tool::Prometheus.or_skip() else { return };
     let output = Command::new(env!("CARGO_BIN_EXE_payments"))
-        .args(["alerts", "--only", "LeaseholdNotALock"])
+        .args(["alerts", "--only", "LeaseholdNoQuorum"])
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");

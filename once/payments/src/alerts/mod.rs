@@ -31,7 +31,7 @@ const SETTLE: Duration = Duration::from_secs(15);
 const CALM: Duration = Duration::from_secs(16);
 
 /// Each fault, with the alert that it must fire.
-const TRIALS: [(Option<&str>, ServiceFault); 12] = [
+const TRIALS: [(Option<&str>, ServiceFault); 11] = [
     (Some("LeaseholdNoQuorum"), ServiceFault::KillTwo),
     (Some("LeaseholdLeasesLost"), ServiceFault::StopPastTtl),
     (Some("LeaseholdGrantsFail"), ServiceFault::FillTwo),
@@ -41,7 +41,6 @@ const TRIALS: [(Option<&str>, ServiceFault); 12] = [
     (Some("LeaseholdEndpointLost"), ServiceFault::KillOne),
     (Some("LeaseholdEndpointQuarantined"), ServiceFault::EmptyOne),
     (Some("LeaseholdGrantsSlow"), ServiceFault::SlowTwo),
-    (Some("LeaseholdNotALock"), ServiceFault::ForeignKey),
     (Some("LeaseholdEventsLate"), ServiceFault::RefuseEvents),
     (None, ServiceFault::RollingRestart),
 ];

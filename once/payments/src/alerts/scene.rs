@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use leasehold_once::lease_name;
 use leasehold_test_servers::{Data, Delay, Fault, LinkFault, Proxy, RedisServers, Server};
 use tokio::task::{AbortHandle, block_in_place};
 use tokio::time::{Instant, sleep};
@@ -15,7 +14,7 @@ use crate::bank::Behaviour;
 use crate::customers::{Customers, Habits};
 use crate::http::Http;
 use crate::processes::{Instance, Services, name_of, start_bank};
-use crate::service::{Order, Way};
+use crate::service::Way;
 
 /// The TTL of the leases, and usually the longest that the set grants. A restarted server does not vote until
 /// a second after this time.
@@ -46,8 +45,6 @@ pub(super) enum ServiceFault {
     FillTwo,
     /// two Redis servers answer 100 ms later
     SlowTwo,
-    /// the key of a lock contains a hash
-    ForeignKey,
     /// the service is stopped (SIGSTOP) for 15 s; its leases have a TTL of 10 s
     StopPastTtl,
     /// the service is stopped for 1.4 s, again and again
@@ -141,14 +138,6 @@ impl Scene {
             ServiceFault::SlowTwo => {
                 let slow = LinkFault::Latency(Delay::Constant(Duration::from_millis(50)));
                 self.inject_into(&[0, 1], &Fault::Link(slow))
-            }
-            ServiceFault::ForeignKey => {
-                let order = Order { id: "foreign".to_owned(), cents: 990, coupon_cents: None };
-                let key = format!("lh:lock:{}", lease_name(["once", "payments", "shop", &order.id]));
-                self.inject_into(&[0, 1, 2], &Fault::ForeignKeys(vec![key]))?;
-                let url = format!("{}/pay", self.service.url());
-                let (status, _) = Http::new().post(&url, Some(&order.id), &order, PATIENCE).await?;
-                if status.is_success() { Err("the order was paid without a lease".into()) } else { Ok(()) }
             }
             ServiceFault::StopPastTtl => self.stop_service(TTL * 3 / 2).await,
             ServiceFault::StopOften => {
