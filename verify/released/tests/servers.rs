@@ -1,16 +1,18 @@
-//! Servers whose data a released version wrote: its leases, tokens, starts and set are there.
+//! Servers whose data a released version wrote: its tokens, starts and set are there, and its leases get no second holder.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use leasehold::internal::admin::{self, LeaseReport, LeaseStanding};
 use leasehold::{AcquireError, Client, ClientBuilder};
 use leasehold_proto::server::library::LIBRARY;
 use leasehold_released::{CLUSTER, SENTINEL, key, start_set};
-use leasehold_test_servers::{Discovery, ReplicatedSet, Server, ServerOptions};
+use leasehold_test_servers::{Discovery, ReplicatedSet, Server, ServerOptions, wait_until};
 
-/// Expiries lie so long after the start of a test that locks outlast the quarantine of servers that restarted.
+/// The longest TTL of the released sets.
+const TTL: Duration = Duration::from_secs(3);
+/// Expiries lie so long after the start of a test that keys outlast the quarantine of servers that restarted.
 const LEFT_MS: u64 = 8_000;
 /// The same in a set for failovers, whose members wait 31 s if all are new at once.
 const FAILOVERS_LEFT_MS: u64 = 35_000;
@@ -132,11 +134,6 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
             server.command(&["FUNCTION", "LOAD", &library]).unwrap();
         }
         replay(server, &read(&format!("server-{index}.aof")), later_ms);
-        // The lock of a degraded lease may expire before renewals succeed again. Then only the grace lock is left.
-        assert_eq!(
-            server.command(&["DEL", &key(server, "lock:degraded").unwrap()]).unwrap().to_string(),
-            "1"
-        );
         prepare(server);
         for rules in RULES
             .lines()
@@ -149,36 +146,35 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
     }
 
     // What an operator sees at once.
+    let restarted = Instant::now();
     let logged_in = |user: &str| {
         let urls = set.urls.iter().map(|url| url.replacen("://", &format!("://{user}:word@"), 1));
-        Client::builder().endpoints(urls).max_ttl(Duration::from_secs(3))
+        // The other releases' data is replayed on this thread meanwhile.
+        Client::builder().endpoints(urls).max_ttl(TTL).connect_timeout(Duration::from_secs(30))
     };
     let builder = logged_in("leasehold-operator");
     for report in admin::members(&builder).await.unwrap() {
         assert_eq!((report.members.len(), report.failovers), (3, failovers), "{report}");
     }
-    let held = lease(&builder, "held").await;
-    let holder = held.holder.unwrap();
-    // In the data of these releases, the first server has a waiter's lock instead.
-    let is_recent = ["5c1fb8ad", "20041aed"].contains(&release);
-    let votes = if is_recent { 2 } else { 3 };
-    assert_eq!((held.standing, held.votes, &*holder.application), (LeaseStanding::Held, votes, "shop"));
-    assert_eq!(held.fencing_token.unwrap().to_string(), value(&written, "held"));
-    assert_eq!(lease(&builder, "degraded").await.standing, LeaseStanding::Degraded);
-    assert_eq!(lease(&builder, "revoked").await.revocation.as_deref(), Some("maintenance"));
-
-    // After a restart, a client waits for the quarantine. Real grace locks do not outlast it.
-    let locks = logged_in("leasehold").connect().await.unwrap();
-    let free = locks.lease("free").wait(patience).acquire().await.unwrap();
-    assert!(free.fencing_token().get() > TOKEN_OF_FREE, "tokens grow, whatever the clocks say");
-    for name in ["held", "revoked"].into_iter().chain(failovers.then(|| value(&written, "text"))) {
-        let refused = locks.lease(name).try_acquire().await;
-        assert!(matches!(refused, Err(AcquireError::Held { .. })), "{name}: {refused:?}");
+    for name in ["held", "degraded", "revoked"].into_iter().chain(failovers.then(|| value(&written, "text")))
+    {
+        assert_ne!(lease(&builder, name).await.standing, LeaseStanding::Free, "{name}");
     }
+
+    // A server that has restarted trusts no lock in its data. Its quarantine outlasts them.
+    let locks = logged_in("leasehold").connect().await.unwrap();
+    let take = async |name| {
+        let lease = locks.lease(name).wait(patience).acquire().await.unwrap();
+        assert!(restarted.elapsed() > TTL, "{name} was granted while a stored lease could be valid");
+        lease.fencing_token().get()
+    };
+    let (free, held, _) = tokio::join!(take("free"), take("held"), take("revoked"));
+    assert!(free > TOKEN_OF_FREE, "tokens grow, whatever the clocks say");
+    assert!(held > value(&written, "held").parse().unwrap());
     let month = Duration::from_secs(31 * 24 * 3_600);
     let refused = locks.lease("nightly").min_interval(month).acquire().await;
     assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "{refused:?}");
-    if is_recent {
+    if ["5c1fb8ad", "20041aed"].contains(&release) {
         let refused = locks.lease("monthly").min_interval(month / 2).acquire().await;
         assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "{refused:?}");
     }
@@ -190,8 +186,51 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
         );
     }
     locks.wait_until_all_vote(Duration::from_secs(15)).await.unwrap();
+}
+
+/// The last release's library has run on its data, and hands over to today's. Its locks are keys.
+#[tokio::test]
+async fn released_leases_outlast_an_upgrade_without_a_restart() {
+    let set = start(Discovery::Addresses);
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("20041aed/data");
+    let read = |file: &str| std::fs::read_to_string(data.join(file)).unwrap();
+    let written = read("servers.txt");
+    let later_ms = later_ms(&written, 2 * LEFT_MS);
+    for (index, server) in set.nodes.iter().enumerate() {
+        server.command(&["FUNCTION", "LOAD", &read("library.lua")]).unwrap();
+        replay(server, &read(&format!("server-{index}.aof")), later_ms);
+        // The lock of a degraded lease may expire before renewals succeed again. Then only the grace lock is left.
+        assert_eq!(server.ask(&format!("DEL {}", key(server, "lock:degraded").unwrap())).unwrap(), "1");
+        server.ask("FCALL lh_join 0 lh@0 look").unwrap();
+    }
+    wait_until("all vote", || set.nodes.iter().all(|server| server.ask("FCALL lh_ready 0").is_ok())).unwrap();
+    for server in &set.nodes {
+        server.ask("FCALL lh_depart 0 lh@0 nonce").unwrap();
+        load_library(server);
+        assert_eq!(server.ask("FCALL lh_arrive 0 lh@0 nonce").unwrap(), "1");
+    }
+
+    let builder = Client::builder().endpoints(&set.urls).max_ttl(TTL);
+    let held = lease(&builder, "held").await;
+    // The first server has a waiter's lock instead.
+    assert_eq!(
+        (held.standing, held.votes, &*held.holder.unwrap().application),
+        (LeaseStanding::Held, 2, "shop")
+    );
+    assert_eq!(held.fencing_token.unwrap().to_string(), value(&written, "held"));
+    assert_eq!(lease(&builder, "degraded").await.standing, LeaseStanding::Degraded);
+    assert_eq!(lease(&builder, "revoked").await.revocation.as_deref(), Some("maintenance"));
+
+    let locks = builder.connect().await.unwrap();
+    // That library has not granted the grace lock, and real ones do not outlast its quarantine. So it does not block.
+    for name in ["held", "revoked"] {
+        let refused = locks.lease(name).try_acquire().await;
+        assert!(matches!(refused, Err(AcquireError::Held { .. })), "{name}: {refused:?}");
+    }
+    let free = locks.lease("free").try_acquire().await.unwrap();
+    assert!(free.fencing_token().get() > TOKEN_OF_FREE, "tokens grow, whatever the clocks say");
     // They end when their TTL is over.
-    drop(locks.lease("held").wait(patience).acquire().await.unwrap());
+    drop(locks.lease("held").wait(Duration::from_millis(4 * LEFT_MS)).acquire().await.unwrap());
 }
 
 /// The first release's library has run on its data, and so has memory to hand over.
@@ -206,10 +245,11 @@ async fn the_first_releases_library_is_refused_until_it_is_replaced_and_its_keys
         server.ask("ACL SETUSER service on >word ~* &* +@all -function").unwrap();
     }
     let urls = set.urls.iter().map(|url| url.replacen("://", "://service:word@", 1));
-    let locks = Client::builder().endpoints(urls).max_ttl(Duration::from_secs(3)).connect_lazy().unwrap();
+    let locks = Client::builder().endpoints(urls).max_ttl(TTL).connect_lazy().unwrap();
     let refused = locks.lease("free").try_acquire().await.unwrap_err().to_string();
     assert!(refused.contains("has version 4") && refused.contains("`leasehold doctor"), "{refused}");
 
+    let replaced = Instant::now();
     let findings = admin::diagnose(&Client::builder().endpoints(&set.urls)).await.unwrap();
     assert_eq!(
         findings.iter().filter(|found| found.finding.contains("it restarted")).count(),
@@ -218,7 +258,9 @@ async fn the_first_releases_library_is_refused_until_it_is_replaced_and_its_keys
     );
     let free = locks.lease("free").wait(Duration::from_secs(30)).acquire().await.unwrap();
     assert!(free.fencing_token().get() > TOKEN_OF_FREE, "tokens grow, whatever the clocks say");
-    assert!(locks.lease("held").try_acquire().await.unwrap_err().is_held());
+    assert!(replaced.elapsed() > TTL, "the quarantine outlasts the leases of that library");
+    let refused = locks.lease("nightly").min_interval(Duration::from_secs(31 * 24 * 3_600)).acquire().await;
+    assert!(matches!(refused, Err(AcquireError::AlreadyStarted { .. })), "{refused:?}");
 }
 
 /// Each line of the file has the index of a primary, one of its keys, and that key's value.
@@ -263,7 +305,7 @@ async fn the_released_record_of_a_job_names_its_run() {
     for (index, server) in set.nodes.iter().enumerate() {
         replay(server, &read(&format!("server-{index}.aof")), later_ms(&read("servers.txt"), 0));
     }
-    let builder = Client::builder().endpoints(&set.urls).max_ttl(Duration::from_secs(3));
+    let builder = Client::builder().endpoints(&set.urls).max_ttl(TTL);
     let locks = builder.clone().connect().await.unwrap();
     locks.wait_until_all_vote(Duration::from_secs(60)).await.unwrap();
     let refused = locks.lease("nightly").min_interval(Duration::from_secs(3_600)).acquire().await;
