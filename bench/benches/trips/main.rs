@@ -25,12 +25,12 @@ use self::interfaces::{Interface, Setup};
 const ROUND_TRIP: Duration = Duration::from_millis(60);
 /// How long after an operation its commands may still arrive: the lock on the third server, and writes that nobody awaits.
 const AFTERMATH: Duration = Duration::from_millis(150);
-/// Other programs' keys and a used set's counters, and then 1,000 locks. The locks expire, so this runs before each turn.
+/// Other programs' keys.
 const FILL: &str = "if redis.call('DBSIZE') < 100000 then
         for n = 1, 100000 do redis.call('SET', 'shop:' .. n, n) end
-        for n = 0, 4095 do redis.call('SET', 'lh:fence:' .. n, 1, 'NX') end
-    end
-    for n = 1, 1000 do redis.call('SET', 'lh:lock:other' .. n, string.format('%032x:1', n), 'EX', 30) end";
+    end";
+/// How many locks of other holders a large server has.
+const OTHER_LOCKS: usize = 1_000;
 
 /// Counts the round trips and server commands of each operation.
 #[derive(Debug, Parser)]
@@ -96,8 +96,23 @@ async fn main() -> Result<(), Failure> {
 }
 
 const LEGEND: &str = "Each cell has round trips / commands on all servers. Opening a connection takes one more round trip, for TCP.
-Small: empty servers, 3 names or holders. Large: 100,000 other keys, 4,096 counters, 1,000 locks, and 100 names or holders.
+Small: empty servers, 3 names or holders. Large: 100,000 other keys, 1,000 locks, and 100 names or holders.
 The last column is how much longer the small case takes while one of the three servers hangs.";
+
+/// Makes a server large. The locks expire, so this runs before each turn.
+fn fill(server: &Server) -> Result<(), Failure> {
+    server.command(&["EVAL", FILL, "0"])?;
+    let look = server.ask("FCALL lh_join 0 lh@0 look")?;
+    let voter = look.split(", ").nth(2).ok_or("unexpected reply to lh_join")?;
+    // `h` restores or extends a lock. Each reply is 1 for a grant, and the token.
+    let restores = Vec::from_iter((0..OTHER_LOCKS).map(|n| format!("h other{n} {n:032x} 7 0 30000")));
+    let reply = server.ask(&format!("FCALL lh_run 0 lh@0 {voter} {}", restores.join(" ")))?;
+    if reply.matches(", 1, 7").count() == OTHER_LOCKS {
+        Ok(())
+    } else {
+        Err(format!("a server has not granted the other locks: {reply:.200}").into())
+    }
+}
 
 async fn measure(
     options: &Options,
@@ -127,7 +142,7 @@ async fn measure(
                     link.begin(LinkDirection::Both, LinkFault::Latency(Delay::Constant(delay)));
                 }
                 for server in answering.iter().filter(|_| is_large) {
-                    server.command(&["EVAL", FILL, "0"])?;
+                    fill(server)?;
                 }
                 turn += 1;
                 let setup = Setup {
