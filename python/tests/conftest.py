@@ -1,6 +1,7 @@
 """Real servers, and programs that use them."""
 
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -68,6 +69,12 @@ class Server:
             connection.connect(str(self._path))
             connection.sendall(f"{command}\r\n".encode())
             return connection.recv(65_536).decode()
+
+    def locks(self) -> list[str]:
+        """The locks of all namespaces in database 0, as NAMESPACE:lock:NAME."""
+        namespaces = re.findall(r"(\S+)@0\r", self.ask('FCALL lh_spaces 0 ""'))
+        pages = [self.ask(f"FCALL lh_copies 0 {namespace}@0 0 {namespace}:lock:") for namespace in namespaces]
+        return re.findall(r"\S+:lock:\S+", "".join(pages))
 
     def pause(self) -> None:
         self._process.send_signal(signal.SIGSTOP)

@@ -17,7 +17,7 @@ from leasehold import AccessDenied, Client, NoQuorum
         ("db=99", "", "database number"),
         ("username=ann&password=word", "~* +@all -fcall", "fcall"),
         ("username=ann&password=word", "~shop:* +@all", "leasehold.acl"),
-        ("username=ann&password=word", "~* +@all -set", "set"),
+        ("username=ann&password=word", "~* +@all -set", "'set' command|may not SET"),
     ],
 )
 def test_a_new_client_gives_up_whatever_its_wait(start: Start, options: str, rights: str, cause: str) -> None:

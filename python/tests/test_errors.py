@@ -47,13 +47,21 @@ def test_an_empty_server_is_never_advised_to_skip_its_quarantine(start: Start) -
     eventually(lambda: "no record of earlier votes" in refusal(locks))
 
 
-def test_clearing_a_cache_stops_grants_only_in_its_database(start: Start) -> None:
+def test_clearing_a_cache_frees_no_lease_and_stops_no_grant(start: Start) -> None:
     server = start()
-    shared, apart = declared(server), declared(server, database=1)
-    server.ask("FLUSHDB")
-    assert re.search(r"in quarantine for (2\d|3[01])\.\d s: its data was deleted", refusal(shared))
-    assert "its data was deleted" in refusal(Client(server.url), wait=1)
-    assert_free(apart, "job")
+    locks = declared(server)
+    with locks.lease("held"):
+        server.ask("FLUSHDB")
+        assert_held(locks, "held")
+        assert_free(locks, "job")
+
+
+def test_a_quarantine_is_told_with_its_length_and_its_cause(start: Start) -> None:
+    server = start()
+    locks = declared(server)
+    server.ask("FUNCTION FLUSH")
+    eventually(lambda: re.search(r"in quarantine for (2\d|3[01])\.\d s: it restarted", refusal(locks)))
+    assert "it restarted" in refusal(Client(server.url), wait=1)
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-ttl"])
@@ -67,13 +75,14 @@ def test_a_full_cache_keeps_and_grants_leases(start: Start, policy: str) -> None
         assert_free(locks, "job")
 
 
-def test_the_first_error_names_an_eviction_of_keys_that_predate_the_policy(start: Start) -> None:
+def test_a_lease_outlasts_an_eviction_that_was_just_switched_on(start: Start) -> None:
     server = start("--maxmemory", "4mb")
     locks = declared(server, database=1)
-    server.ask("CONFIG SET maxmemory-policy allkeys-lru")
-    server.evict()
-    eventually(lambda: "were evicted" in server.ask("FCALL lh_ready 0 lh@1"))
-    assert re.search("keys were evicted.*noeviction", refusal(locks))
+    with locks.lease("held"):
+        server.ask("CONFIG SET maxmemory-policy allkeys-lru")
+        server.evict()
+        assert_held(locks, "held")
+        assert_free(locks, "job")
 
 
 def test_waiting_until_ready_names_what_it_waited_for(start: Start) -> None:
@@ -110,18 +119,15 @@ def test_declaring_servers_new_warns_of_nothing(launch: Launch, failovers: bool)
     assert finish(launch(f"{client}.declare_new(failovers={failovers}); locks.shutdown()")) == ""
 
 
-@pytest.mark.parametrize("cause", ["heartbeat()", "keys were evicted", "its data was deleted"])
+@pytest.mark.parametrize("cause", ["heartbeat()", "it restarted"])
 def test_a_loss_names_its_cause(start: Start, cause: str) -> None:
     async def hold() -> None:
         async with locks.lease("async", ttl=3, heartbeat=heartbeat):
-            if "evicted" in cause:
-                server.ask("CONFIG SET maxmemory-policy volatile-ttl")
-                server.evict()
-            elif "deleted" in cause:
-                server.ask("FLUSHALL")
+            if not heartbeat:
+                server.ask("FUNCTION FLUSH")
             await asyncio.sleep(PATIENCE_S)
 
-    server = start("--maxmemory", "4mb")
+    server = start()
     locks, heartbeat = declared(server), "heartbeat" in cause
     with pytest.raises(Lost) as ended, locks.lease("plain", ttl=3, heartbeat=heartbeat) as lease:
         with pytest.raises(Lost) as cancelled:

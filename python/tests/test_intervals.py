@@ -15,7 +15,8 @@ def test_a_job_starts_unless_it_has_started_within_its_interval(
     def call(age_min: int) -> None:
         for server in servers:
             with redis.Redis.from_url(server.url) as raw:
-                raw.set("lh:started:report", "period=86400000 lifetime=77760000 first=0", ex=77_760 - 60 * age_min)
+                mark, left_ms = "period=86400000 lifetime=77760000 first=0", 77_760_000 - 60_000 * age_min
+                raw.fcall("lh_write", 0, "lh@0", "lh:started:report", mark, str(left_ms))
         with locks.lease("report", min_interval=timedelta(hours=1)):
             pass
 

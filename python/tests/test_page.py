@@ -81,6 +81,7 @@ locks = leasehold.Client({server.url!r}, connect_timeout={PATIENCE_S})
 @pytest.mark.parametrize("_", range(20))
 def test_job(_):
     redis.from_url({server.url!r}).flushall()
+    redis.from_url({server.url!r}).function_flush()
     with locks.lease("job"):
         pass
 """)

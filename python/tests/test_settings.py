@@ -31,7 +31,7 @@ def test_arguments_override_the_environment(servers: list[Server]) -> None:
     locks = Client(namespace="shop", connect_timeout=PATIENCE_S)
     locks.declare_new()
     with locks.lease("job"):
-        assert any("shop:lock:job" in server.ask("KEYS *:job") for server in servers)
+        assert any("shop:lock:job" in server.locks() for server in servers)
 
 
 def test_a_question_may_be_the_first_use(servers: list[Server]) -> None:

@@ -201,7 +201,7 @@ class Client:
     def is_ready(self) -> bool:
         """Whether a majority of the servers votes, for a readiness probe. False after `shutdown`.
 
-        It asks no server, so after a `FLUSHALL` it stays true until the next acquisition.
+        It asks no server, so after a `FUNCTION FLUSH` it stays true until the next acquisition.
         Only the first call in a process may block, for up to 0.25 s while the client connects.
         With several sets, it is false while any of them is down, although the others grant their names.
         """

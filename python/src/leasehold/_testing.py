@@ -64,7 +64,7 @@ def in_memory() -> Iterator[MemoryServers]:
 def fresh_namespace() -> Iterator[None]:
     """Inside this block, every `Client` of this process and its forks uses a fresh namespace on its own servers.
 
-    The first use declares it new, so an earlier restart or `FLUSHALL` costs no quarantine. **It is for tests only:**
+    The first use declares it new, so it has no earlier lease or job, and no quarantine. **It is for tests only:**
     its leases exclude no other process, and it leaves a few keys behind.
 
     It does not reach a spawned process, or the children of a fork server, which `multiprocessing` uses by default from
