@@ -37,7 +37,7 @@ cool_down = "300ms"
 
 [[fault]]
 kind = "pause-node"
-nodes = "0-3"
+nodes = "0-9"
 every = "1500ms"
 length = "900ms"
 pick = "spread"
