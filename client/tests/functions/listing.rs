@@ -30,7 +30,7 @@ fn a_lock_that_exists_throughout_is_on_exactly_one_page_while_others_come_and_go
 }
 
 #[test]
-fn a_list_has_only_live_locks_that_the_user_may_read() {
+fn a_list_has_only_live_locks_and_is_refused_unless_the_user_may_read_all() {
     let subject = VotingServer::with_still_clock(ServerOptions::default());
     subject.take("billing:expired");
     subject.server.step_clock(4_000).unwrap();
@@ -38,7 +38,9 @@ fn a_list_has_only_live_locks_that_the_user_may_read() {
     subject.take("mail");
     subject.server.step_clock(2_000).unwrap();
     subject.server.ask("ACL SETUSER default resetkeys ~lh:member ~lh:lock:billing*").unwrap();
-    assert_eq!(library::list(&subject.server, "lh:lock:"), [["lh:lock:billing:1"]]);
+    assert_eq!(library::list(&subject.server, "lh:lock:billing"), [["lh:lock:billing:1"]]);
+    let all = library::call(&subject.server, "lh_copies", &[library::SPACE, "0", "lh:lock:"]);
+    assert!(all.unwrap_err().starts_with("NOPERM"));
     assert!(
         library::call(&subject.server, "lh_show", &[library::SPACE, "mail"])
             .unwrap_err()

@@ -52,13 +52,14 @@ end
 -- NAMESPACE:grace: or NAMESPACE:started:, and may go on with the beginning of a name.
 function functions.lh_copies(arguments)
   begin_reading(arguments[1])
-  local prefix, keys, may_read_all = arguments[3], {}, may_read(arguments[3])
+  local prefix, keys = arguments[3], {}
+  check_read(prefix) -- a list without the names that this user may not read would pass for complete
   for kind, notes in pairs({[space.lock] = space.locks, [space.grace] = space.graces, [space.last_start] = space.jobs}) do
     if find(prefix, kind, 1, true) == 1 then
       local page, cursor = page_of(notes, tonumber(arguments[2]), PAGE_LEN)
       for _, stored in ipairs(page) do
         local key = notes == space.graces and kind .. sub(stored, #space.lock + 1) or stored
-        if find(key, prefix, 1, true) == 1 and (may_read_all or may_read(key)) then keys[#keys + 1] = key end
+        if find(key, prefix, 1, true) == 1 then keys[#keys + 1] = key end
       end
       return {tostring(cursor), keys}
     end
