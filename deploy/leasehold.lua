@@ -166,7 +166,7 @@ local SHARDS = 256
 local UNSPREAD_MAX = 1500 -- so few stay in one shard, which saves the hash
 local NOTE_BYTES = 280    -- what a note takes besides its key: its slots, and a text such as OWNER:TOKEN
 local SWEEP_US = 25       -- a sweep reads one note for each such time that has passed
-local SWEEP_LEN_MAX = 10000 -- and at most about so many, which takes some milliseconds
+local SWEEP_LEN_MAX = 5000 -- and at most about so many, which takes some milliseconds
 
 -- How many notes all spaces have, and what they take.
 vote_tally = {len = 0, bytes = 0} -- locks, grace locks and revocations
@@ -314,7 +314,7 @@ local LOCKS_MAX = 1000000
 local JOBS_MAX = 100000
 local BATCH_LEN, BATCH_BYTES = 64, 220000 -- the most locks that a client's batch takes, with the longest names
 local QUEUE_BYTES_MAX = 32000000 -- some 45,000 waiters
-local COLLECTION_KB = 200 -- a step of this size takes some milliseconds
+local COLLECTION_KB = 100 -- a step of this size takes some milliseconds
 local TOO_MANY = 'FULL it holds a million locks, which is its limit: hold fewer, or give some names to other servers'
 local TOO_LARGE = 'FULL its locks would take over a quarter of its maxmemory: hold fewer locks, give them shorter names, or raise maxmemory'
 
@@ -2259,7 +2259,7 @@ do -- show.lua
 -- Functions that only read, for operators.
 
 local NAMES_MAX = 256
-local PAGE_LEN = 4096 -- a page ends with the shard in which it has read this many notes
+local PAGE_LEN = 2048 -- a page ends with the shard in which it has read this many notes
 
 local function may_read(key)
   return redis.acl_check_cmd('GET', key)

@@ -11,7 +11,7 @@ local LOCKS_MAX = 1000000
 local JOBS_MAX = 100000
 local BATCH_LEN, BATCH_BYTES = 64, 220000 -- the most locks that a client's batch takes, with the longest names
 local QUEUE_BYTES_MAX = 32000000 -- some 45,000 waiters
-local COLLECTION_KB = 200 -- a step of this size takes some milliseconds
+local COLLECTION_KB = 100 -- a step of this size takes some milliseconds
 local TOO_MANY = 'FULL it holds a million locks, which is its limit: hold fewer, or give some names to other servers'
 local TOO_LARGE = 'FULL its locks would take over a quarter of its maxmemory: hold fewer locks, give them shorter names, or raise maxmemory'
 

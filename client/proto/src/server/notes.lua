@@ -12,7 +12,7 @@ local SHARDS = 256
 local UNSPREAD_MAX = 1500 -- so few stay in one shard, which saves the hash
 local NOTE_BYTES = 280    -- what a note takes besides its key: its slots, and a text such as OWNER:TOKEN
 local SWEEP_US = 25       -- a sweep reads one note for each such time that has passed
-local SWEEP_LEN_MAX = 10000 -- and at most about so many, which takes some milliseconds
+local SWEEP_LEN_MAX = 5000 -- and at most about so many, which takes some milliseconds
 
 -- How many notes all spaces have, and what they take.
 vote_tally = {len = 0, bytes = 0} -- locks, grace locks and revocations

@@ -4,7 +4,7 @@
 -- Functions that only read, for operators.
 
 local NAMES_MAX = 256
-local PAGE_LEN = 4096 -- a page ends with the shard in which it has read this many notes
+local PAGE_LEN = 2048 -- a page ends with the shard in which it has read this many notes
 
 local function may_read(key)
   return redis.acl_check_cmd('GET', key)
