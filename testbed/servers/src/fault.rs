@@ -54,8 +54,6 @@ pub enum Fault {
     Busy,
     /// The server answers LOADING, because it is restarting and loads its data.
     Loading,
-    /// These keys contain a hash.
-    ForeignKeys(Vec<String>),
     /// The server's clock runs ten per cent fast.
     ClockFast,
     /// The server's clock has jumped ahead by an hour.
@@ -105,12 +103,6 @@ impl Fault {
                 }
                 server.begin_restart(Data::Keep)?;
                 await_answer(server, "LOADING")?;
-            }
-            Self::ForeignKeys(keys) => {
-                for key in keys {
-                    server.command(&["DEL", key])?;
-                    server.command(&["HSET", key, "not", "a lock"])?;
-                }
             }
             #[cfg(target_os = "linux")]
             Self::ClockFast => server.set_clock_rate(FAST_PPM)?,

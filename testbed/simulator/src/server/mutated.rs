@@ -154,7 +154,7 @@ impl Server {
 
     fn set_lock(&mut self, name: &LeaseName, Lock { owner, fence, left_ms }: Lock, time_us: u64) {
         self.change(name, |votes, key| {
-            votes.locks.set(key, (owner, fence), (time_us / 1_000 + left_ms) * 1_000)
+            votes.locks.set(key, (owner, fence), (time_us / 1_000 + left_ms) * 1_000);
         });
     }
 
