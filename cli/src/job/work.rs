@@ -5,8 +5,9 @@ use std::io::{self, ErrorKind, IsTerminal as _};
 use std::sync::Once;
 use std::time::Duration;
 
+use leasehold::internal::advice::Check;
 use leasehold::internal::terminal::log;
-use leasehold::internal::{endpoints_in_trouble, record_exit, warnings};
+use leasehold::internal::{endpoints_in_trouble, keeps_missing_quorums, record_exit, warnings};
 use leasehold::{
     AcquireError, Client, ConnectError, EndpointState, EndpointStatus, Lease, LeaseName, LeaseRequest,
     LeaseState, LossReason,
@@ -15,6 +16,7 @@ use nix::sys::signal::Signal;
 use tokio::time;
 
 use super::{Daemons, Output, Signals, Task, processes, program, run, status_of, watchdog};
+use crate::endpoints::word;
 use crate::exit;
 
 /// How long to wait for endpoints when the command starts, if nothing else is asked for. Not longer, because an
@@ -150,7 +152,11 @@ async fn patiently<T>(
             outcome = &mut waiting => return Ok(outcome),
             signal = signals.end() => return Err(signal),
             () = time::sleep(pause), if !is_told => {
-                let trouble = trouble(client, name, holders) + own_lease(name);
+                let mut trouble = trouble(client, name, holders) + own_lease(name);
+                if trouble.is_empty() && keeps_missing_quorums(client) {
+                    let doctor = word(&Check::Doctor.into());
+                    trouble = format!("; the endpoints refuse it, or answer too late: {doctor} says why");
+                }
                 is_told = is_for_people || !trouble.is_empty();
                 if is_told {
                     log!("waiting for lease {name:?}{trouble}");

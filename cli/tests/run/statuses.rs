@@ -77,6 +77,16 @@ fn a_script_that_waits_for_a_majority_is_told() {
 }
 
 #[test]
+fn a_script_that_waits_for_servers_without_memory_is_told() {
+    let scene = Scene::new();
+    for server in scene.servers.servers() {
+        server.ask("CONFIG SET maxmemory 1").unwrap();
+    }
+    let (_, said) = scene.run("leasehold run job --wait 8s -- true");
+    assert!(said.contains("waiting for lease \"job\"; the endpoints refuse it"), "{said}");
+}
+
+#[test]
 fn the_command_knows_its_lease() {
     let scene = Scene::new();
     let show =

@@ -114,6 +114,12 @@ pub fn endpoints_in_trouble(client: &Client, names: &[LeaseName]) -> Vec<Endpoin
     client.router.sets_in_trouble(names).iter().flat_map(|set| set.status()).collect()
 }
 
+/// Whether attempts keep finding too few votes. Endpoints whose memory is full cause that, though they count as voting.
+#[must_use]
+pub fn keeps_missing_quorums(client: &Client) -> bool {
+    client.router.sets().iter().any(|set| set.keeps_missing_quorums())
+}
+
 /// For a program without a log: the warnings about servers that may forget locks or jobs, or are no members, and about a job's start.
 #[must_use]
 pub fn warnings(client: &Client) -> Vec<String> {

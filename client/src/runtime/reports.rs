@@ -96,6 +96,9 @@ impl Reports {
     /// An attempt has ended, or is waiting in the queue.
     pub(crate) fn attempted(&self, summary: &AttemptSummary) {
         self.counters.count_attempt(summary.failure, summary.handed_over, summary.took_ns);
+        let missed = &self.of_set.missed_quorums;
+        let is_missed = summary.failure == Some(AttemptFailure::NoQuorum);
+        missed.store(if is_missed { missed.load(Ordering::Relaxed) + 1 } else { 0 }, Ordering::Relaxed);
         self.observer.send(|| Report::Attempt(summary.into()));
     }
 

@@ -374,6 +374,11 @@ impl Set {
         !self.common.is_forked() && self.counters.is_denied.load(Ordering::Relaxed)
     }
 
+    /// Whether attempts keep finding too few votes. One or two may, on a busy machine.
+    pub(crate) fn keeps_missing_quorums(&self) -> bool {
+        self.counters.missed_quorums.load(Ordering::Relaxed) >= 3
+    }
+
     pub(crate) fn warnings(&self) -> Vec<String> {
         let SetCounters { creation_warning, list_warning, job_warning, .. } = &*self.counters;
         [creation_warning, list_warning, job_warning]

@@ -104,6 +104,8 @@ pub(crate) struct SetCounters {
     pub(super) majority: AtomicU64,
     /// Whether refused passwords, rights, certificates or databases leave no majority.
     pub(super) is_denied: AtomicBool,
+    /// How many of the latest attempts in a row have found too few votes.
+    pub(super) missed_quorums: AtomicU64,
     /// The first warning of listed endpoints that are no members.
     pub(super) list_warning: OnceLock<String>,
     /// The first warning that this client has created a set.
@@ -131,6 +133,7 @@ impl SetCounters {
             // Zero until the driver's first turn would make a client without any endpoint look ready.
             majority: AtomicU64::new(endpoints as u64 / 2 + 1),
             is_denied: AtomicBool::default(),
+            missed_quorums: AtomicU64::default(),
             list_warning: OnceLock::new(),
             creation_warning: OnceLock::new(),
             job_warning: OnceLock::new(),
