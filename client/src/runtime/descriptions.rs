@@ -5,9 +5,9 @@ use leasehold_proto::{ClientId, Moment, Space};
 use crate::system::identity::Identity;
 
 /// How long endpoints keep a description, and how often it is rewritten while the client holds leases. The
-/// longest lock ends 30 s after the last renewal.
+/// longest lock ends 30 s after the last renewal. Leases outlast a flush, so their holders must soon be known again.
 const TTL_MS: u64 = 600_000;
-const REFRESH_MS: u64 = 200_000;
+const REFRESH_MS: u64 = 30_000;
 
 /// Tracks which endpoints have this client's description.
 #[derive(Debug)]
