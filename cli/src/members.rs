@@ -316,8 +316,9 @@ async fn forget(endpoints: &Endpoints) -> Result<(), Failure> {
     if !settings::reader(&builder).creates_sets {
         let failovers = reports.iter().any(|report| report.failovers);
         let doctor = word(&Check::Doctor.into());
+        say!("the endpoints forgot their set; their other data is untouched");
         say!(
-            "the endpoints forgot their set. If a majority remains, a client restores these; if fewer do, see {doctor}"
+            "if they are still its members, a client restores them from a majority; without one, see {doctor}"
         );
         say!("a spare or a retired server needs no set: create none there");
         say!("if the clients' own set is gone, {}", word(&Action::CreateSet { failovers }.into()));

@@ -46,6 +46,9 @@ pub(crate) async fn run(args: RevokeArgs) -> Result<ExitCode, AdminError> {
                 argument(&slot.name)
             );
         }
+        if revoked.is_err() && args.name.contains('*') {
+            log!("this command takes one name, and no pattern; `leasehold status` lists the names");
+        }
         if status.is_cut && revoked.is_err() {
             status::tell_missed_slots();
         }

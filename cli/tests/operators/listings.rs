@@ -36,6 +36,7 @@ fn a_pattern_selects_held_leases() {
         .has("3 of 3")
         .lacks("report")
         .lacks("more");
+    shell.fails("revoke account:* --reason test").has("no pattern");
     shell.ok("status order:*").has("no such lease is held");
     assert_eq!(listed(&shell, "*:1"), ("account:1 report:1".to_owned(), false));
     assert_eq!(listed(&shell, "order:*"), (String::new(), false));
