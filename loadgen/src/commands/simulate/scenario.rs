@@ -142,8 +142,8 @@ fn simulated_faults(planned: &PlannedFault) -> Vec<Fault> {
             links.faults(fault, from < until)
         }
         scenario::FaultKind::FillCache => {
-            // A cache from the start, which loses all its keys every second.
-            let times = || (from.0..until.0).step_by(1_000_000_000).chain([0]).map(At);
+            // A cache that loses all its keys every second.
+            let times = || (from.0..until.0).step_by(1_000_000_000).map(At);
             let evict = |endpoint, at| Fault {
                 kind: FaultKind::Evict { endpoint, keys: u64::MAX },
                 from: at,
