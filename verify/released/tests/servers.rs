@@ -46,7 +46,8 @@ fn commands(text: &str) -> Vec<Vec<String>> {
 }
 
 /// Does what the file says, as a server does that starts with it. Expiries come later: else hardly anything would be left.
-fn replay(server: &Server, text: &str, later_ms: u64) {
+/// Those of jobs' starts come `ahead_ms` less late, because a start that lies ahead counts as one from before a step of the clock.
+fn replay(server: &Server, text: &str, later_ms: u64, ahead_ms: u64) {
     for mut command in commands(text) {
         let expiry = match command[0].to_uppercase().as_str() {
             "MULTI" | "EXEC" => continue,
@@ -54,6 +55,7 @@ fn replay(server: &Server, text: &str, later_ms: u64) {
             _ => command.iter().position(|argument| argument == "PXAT").map(|at| at + 1),
         };
         if let Some(expiry) = expiry {
+            let later_ms = later_ms - if command[1].contains(":started:") { ahead_ms } else { 0 };
             command[expiry] = (command[expiry].parse::<u64>().unwrap() + later_ms).to_string();
         }
         server.command(&command.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
@@ -133,7 +135,7 @@ async fn assert_kept(set: ReplicatedSet, release: &str, folder: &str, prepare: f
         if let Ok(library) = std::fs::read_to_string(data.join("library.lua")) {
             server.command(&["FUNCTION", "LOAD", &library]).unwrap();
         }
-        replay(server, &read(&format!("server-{index}.aof")), later_ms);
+        replay(server, &read(&format!("server-{index}.aof")), later_ms, left_ms);
         prepare(server);
         for rules in RULES
             .lines()
@@ -198,7 +200,7 @@ async fn released_leases_outlast_an_upgrade_without_a_restart() {
     let later_ms = later_ms(&written, 2 * LEFT_MS);
     for (index, server) in set.nodes.iter().enumerate() {
         server.command(&["FUNCTION", "LOAD", &read("library.lua")]).unwrap();
-        replay(server, &read(&format!("server-{index}.aof")), later_ms);
+        replay(server, &read(&format!("server-{index}.aof")), later_ms, 2 * LEFT_MS);
         // The lock of a degraded lease may expire before renewals succeed again. Then only the grace lock is left.
         assert_eq!(server.ask(&format!("DEL {}", key(server, "lock:degraded").unwrap())).unwrap(), "1");
         server.ask("FCALL lh_join 0 lh@0 look").unwrap();
@@ -240,7 +242,7 @@ async fn the_first_releases_library_is_refused_until_it_is_replaced_and_its_keys
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("e3ac7e3/data");
     let read = |file: &str| std::fs::read_to_string(data.join(file)).unwrap();
     for (index, server) in set.nodes.iter().enumerate() {
-        replay(server, &read(&format!("server-{index}.aof")), later_ms(&read("servers.txt"), 600_000));
+        replay(server, &read(&format!("server-{index}.aof")), later_ms(&read("servers.txt"), 600_000), 0);
         server.ask("FCALL lh_join 0 lh@0 look").unwrap();
         server.ask("ACL SETUSER service on >word ~* &* +@all -function").unwrap();
     }
@@ -303,7 +305,7 @@ async fn the_released_record_of_a_job_names_its_run() {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("20041aed/data");
     let read = |file: &str| std::fs::read_to_string(data.join(file)).unwrap();
     for (index, server) in set.nodes.iter().enumerate() {
-        replay(server, &read(&format!("server-{index}.aof")), later_ms(&read("servers.txt"), 0));
+        replay(server, &read(&format!("server-{index}.aof")), later_ms(&read("servers.txt"), 0), 0);
     }
     let builder = Client::builder().endpoints(&set.urls).max_ttl(TTL);
     let locks = builder.clone().connect().await.unwrap();
