@@ -5,9 +5,10 @@
 //!   killed or stopped.
 //! * `task`: the command to run. `program`: whether this machine can run it. `output`: its output.
 //! * `terminal`: control of the terminal. `signals`: signals to pass on to the command. `processes`: which
-//!   processes belong to the command.
+//!   processes belong to the command. `process_table`: what the system tells about them.
 
 mod output;
+mod process_table;
 mod processes;
 mod program;
 mod signals;
@@ -88,6 +89,8 @@ struct Job {
     terminal: Terminal,
     /// Whether the command has ever controlled the terminal.
     is_interactive: bool,
+    /// Whether this process has told the command to stop.
+    is_terminating: bool,
 }
 
 /// Runs a command. Returns when the command and its process group have ended.
@@ -107,7 +110,7 @@ async fn run(
         return Ok(Ending { status: exit::LOST, is_stopped: true, is_asked: false, is_late: false });
     }
     let is_interactive = terminal.is_for_one();
-    let mut job = Job { lease, watchdogs, terminal, is_interactive };
+    let mut job = Job { lease, watchdogs, terminal, is_interactive, is_terminating: false };
     if is_interactive {
         job.terminal.give(job.group());
     }
@@ -133,6 +136,7 @@ impl Job {
 
     /// Tells the command to stop.
     fn terminate(&mut self, signal: Signal) {
+        self.is_terminating = true;
         self.watchdogs.run().terminate(signal);
         if self.lease.is_valid() {
             // They must know of its sessions if this process is killed now. Their own end is noticed elsewhere.
@@ -304,6 +308,10 @@ impl Job {
     async fn handle_stop(&mut self, signal: Signal) {
         if signal == Signal::SIGSTOP {
             self.watchdogs.wake();
+            // Whoever stops the command suspends it for a moment.
+            if self.is_terminating || self.watchdogs.are_stopping() {
+                return;
+            }
         }
         let wants_terminal = matches!(signal, Signal::SIGTTIN | Signal::SIGTTOU);
         if wants_terminal && self.terminal.is_ours() {

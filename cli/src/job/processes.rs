@@ -7,6 +7,7 @@
 //!
 //! # Side effects
 //!
+//! * The processes are suspended while they are told to stop, so they also get SIGCONT.
 //! * A watchdog suspends the processes before SIGKILL, so the next holder may find a file still locked.
 //! * LVM warns about the pipe by which `leasehold` tracks processes. `LVM_SUPPRESS_FD_WARNINGS=1` silences that.
 //! * A daemon can be hit by mistake if `leasehold` is killed or stopped just as the command starts.
@@ -14,18 +15,18 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;
-use std::fmt;
 use std::fs;
 use std::io;
 use std::sync::atomic::{AtomicI32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use leasehold::LeaseHandle;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getsid};
-use procfs_core::process::Stat;
-use procfs_core::{FromRead as _, ProcError, ProcResult};
+
+use super::process_table::{self, Entry, Process, await_halt, read};
 
 /// The variable that a command's processes inherit. It lists the runs that the process is part of, the
 /// innermost last.
@@ -37,8 +38,10 @@ pub(super) const WATCHDOG: &CStr = c"lh-watchdog";
 /// How often to look for processes to kill. They may start new ones until they are dead.
 const LOOKS_MAX: u32 = 100;
 
-/// The flag of a process that has begun to exit: it runs no more code of its own.
-const EXITING: u32 = 4;
+/// How often to look for processes to suspend before a request to stop, and how long to wait for all of them. The command
+/// loses that time for its cleanup.
+const SUSPENDING_LOOKS_MAX: u32 = 10;
+const SUSPENDING_MAX: Duration = Duration::from_millis(200);
 
 /// What becomes of a command's daemons when its lease ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,24 +63,6 @@ pub(super) struct Run {
     adopter: Arc<AtomicI32>,
     /// The sessions that its processes are known to have started.
     sessions: Arc<Mutex<BTreeSet<i32>>>,
-}
-
-/// One process.
-struct Process {
-    id: i32,
-    name: String,
-    has_ended: bool,
-    parent: i32,
-    group: i32,
-    session: i32,
-    /// When it started, in clock ticks since the boot.
-    started: u64,
-}
-
-impl fmt::Display for Process {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.name, self.id)
-    }
 }
 
 /// The value of [`VARIABLE`] for a new run, which may be nested in others.
@@ -135,10 +120,15 @@ impl Run {
     /// Call this often: the id of a session without processes may go to a stranger.
     pub(super) fn forget_ended_sessions(&self) {
         let noted = self.sessions();
-        if let Some(ids) = (!noted.is_empty()).then(ids).flatten() {
-            self.lock_sessions()
-                .retain(|id| !noted.contains(id) || ids.iter().any(|(_, session)| session == id));
+        if let Some(table) = (!noted.is_empty()).then(|| self.table()).flatten() {
+            let is_used = |id: i32| table.iter().any(|entry| entry.session == id || entry.id == id);
+            self.lock_sessions().retain(|&id| !noted.contains(&id) || is_used(id));
         }
+    }
+
+    /// All processes. `None` if they cannot be listed.
+    fn table(&self) -> Option<Vec<Entry>> {
+        process_table::list(self.sessions().into_iter().chain([self.command()]))
     }
 
     /// The process group in which the command starts.
@@ -153,7 +143,7 @@ impl Run {
 
     /// The names and ids of the command's processes. `None` if they cannot be listed.
     pub(super) fn names(&self) -> Option<Vec<String>> {
-        let processes = self.candidates(&ids()?)?;
+        let processes = self.candidates(&self.table()?)?;
         let members = self.members(&processes);
         let members = processes.iter().filter(|process| members.contains_key(&process.id));
         Some(members.map(Process::to_string).collect())
@@ -161,7 +151,7 @@ impl Run {
 
     /// Sends a signal that the group has received to the processes outside the group.
     pub(super) fn pass_on(&self, signal: Signal) {
-        let processes = ids().and_then(|ids| self.candidates(&ids)).unwrap_or_default();
+        let processes = self.table().and_then(|table| self.candidates(&table)).unwrap_or_default();
         let members = self.members(&processes);
         let sessions = self.sessions();
         // Whoever has noted a session signals it.
@@ -183,35 +173,81 @@ impl Run {
 
     /// The same. `tell` gets any sessions before the first signal is sent.
     pub(super) fn terminate_telling(&self, signal: Signal, tell: impl FnOnce(&[i32])) {
-        let ids = ids().unwrap_or_default();
-        self.note_sessions(&ids);
+        let (table, suspended) = self.suspend();
         let sessions = self.sessions();
         if !sessions.is_empty() {
             tell(&sessions);
         }
         // These fail if the processes have ended.
         let _ = killpg(self.group, signal);
-        for &(id, _) in ids.iter().filter(|(_, session)| sessions.contains(session)) {
-            let _ = kill(Pid::from_raw(id), signal);
+        for entry in table.iter().filter(|entry| sessions.contains(&entry.session)) {
+            let _ = kill(Pid::from_raw(entry.id), signal);
+        }
+        for &id in suspended.iter().rev() {
+            let _ = kill(Pid::from_raw(id), Signal::SIGCONT);
         }
     }
 
+    /// Suspends the command's processes one by one, so that none starts a session between the last look and a signal. The
+    /// watchdogs share their group, and must keep running. Returns that look, and whom to continue, parents first.
+    ///
+    /// A parent must never see its child suspended: `su`, `sudo` and shells would take that for Ctrl-Z.
+    fn suspend(&self) -> (Vec<Entry>, Vec<i32>) {
+        let until = Instant::now() + SUSPENDING_MAX;
+        let (mut table, mut halted, mut suspended) = (Vec::new(), BTreeSet::new(), Vec::new());
+        for _ in 0..SUSPENDING_LOOKS_MAX {
+            table = self.table().unwrap_or_default();
+            let (members, known_len) = (self.note_sessions(&table), halted.len());
+            let mut tried = halted.clone();
+            loop {
+                let is_next = |process: &&Process| {
+                    !tried.contains(&process.id)
+                        && (halted.contains(&process.parent) || !members.contains_key(&process.parent))
+                };
+                let generation = Vec::from_iter(members.values().filter(is_next));
+                if generation.is_empty() {
+                    break;
+                }
+                let first = suspended.len();
+                for process in generation {
+                    tried.insert(process.id);
+                    if process.is_suspended {
+                        halted.insert(process.id);
+                    } else if kill(Pid::from_raw(process.id), Signal::SIGSTOP).is_ok() {
+                        halted.insert(process.id);
+                        suspended.push(process.id);
+                    }
+                }
+                suspended[first..].iter().for_each(|&id| await_halt(id, until));
+            }
+            if halted.len() == known_len {
+                // A fork still has its parent's handlers. It may swallow the signal, and start its session afterwards.
+                let forks = members.values().filter(|process| process.is_bare_fork);
+                self.add_sessions(forks.map(|process| process.id));
+                break;
+            }
+        }
+        (table, suspended)
+    }
+
     /// Notes the sessions whose leader is still a child of the command's processes, as under `su`, `sudo` or Python's
-    /// `start_new_session`. Returns the command's processes.
-    fn note_sessions(&self, ids: &[(i32, i32)]) -> BTreeSet<i32> {
+    /// `start_new_session`. Returns the command's processes by their ids.
+    fn note_sessions(&self, table: &[Entry]) -> BTreeMap<i32, Process> {
         let known = [getsid(None).map_or(0, Pid::as_raw), self.command()];
-        let leaders = ids.iter().filter(|(id, session)| id == session && !known.contains(id));
+        let leaders = table.iter().filter(|entry| entry.id == entry.session && !known.contains(&entry.id));
         // Most commands leave nothing behind, and need no reading.
-        let leaders = LazyCell::new(|| Vec::from_iter(leaders.filter_map(|&(id, _)| read(id).ok())));
+        let leaders = LazyCell::new(|| Vec::from_iter(leaders.filter_map(Entry::process)));
         loop {
-            let members = self.members(&self.candidates(ids).unwrap_or_default());
+            let processes = self.candidates(table).unwrap_or_default();
+            let members = self.members(&processes);
             if members.is_empty() {
-                return BTreeSet::new();
+                return BTreeMap::new();
             }
             let new = leaders.iter().filter(|leader| members.contains_key(&leader.parent));
             let mut sessions = self.lock_sessions();
             if new.filter(|leader| sessions.insert(leader.id)).count() == 0 {
-                return members.into_keys().collect();
+                let own = processes.into_iter().filter(|process| members.contains_key(&process.id));
+                return own.map(|process| (process.id, process)).collect();
             }
         }
     }
@@ -219,43 +255,39 @@ impl Run {
     /// Kills the command's processes, until no new ones are found. Returns the names and ids of those that run as another user,
     /// and cannot be killed.
     pub(super) fn kill(&self) -> Vec<String> {
-        let (mut killed, mut refused) = (BTreeSet::new(), Vec::new());
+        let (mut seen, mut suspended, mut refused) = (BTreeSet::new(), BTreeMap::new(), Vec::new());
         for _ in 0..LOOKS_MAX {
-            let Some(ids) = ids() else { break };
-            // Find all before killing any: a process may be known only by its parent.
-            let mut members = self.note_sessions(&ids);
-            members.retain(|&id| killed.insert(id));
-            if members.is_empty() {
+            let mut new = self.note_sessions(&self.table().unwrap_or_default());
+            new.retain(|&id, _| seen.insert(id));
+            if new.is_empty() && suspended.is_empty() {
                 break;
             }
-            // Stop all first, so that no script reacts to the death of a child. Then kill children before their
-            // parents, so that the other watchdog finds the rest if this process is killed meanwhile. Children
-            // have the larger ids as a rule.
-            for &id in &members {
+            // Kill only after a look that finds no more: a process may be known only by its parent. And no script must
+            // react to the death of a child.
+            if new.is_empty() {
+                refused.extend(kill_each(&std::mem::take(&mut suspended)));
+            }
+            for &id in new.keys() {
                 let _ = kill(Pid::from_raw(id), Signal::SIGSTOP);
             }
-            for &id in members.iter().rev() {
-                if kill(Pid::from_raw(id), Signal::SIGKILL) == Err(Errno::EPERM) {
-                    let running = read(id).ok().filter(|process| !process.has_ended);
-                    refused.extend(running.map(|process| process.to_string()));
-                }
-            }
+            suspended.append(&mut new);
         }
+        refused.extend(kill_each(&suspended));
         refused
     }
 
     /// Those of all processes whose session may be the command's, without watchdogs. `None` if
     /// this session is unknown.
-    fn candidates(&self, ids: &[(i32, i32)]) -> Option<Vec<Process>> {
+    fn candidates(&self, table: &[Entry]) -> Option<Vec<Process>> {
         let (own, command) = (getsid(None).ok()?.as_raw(), self.command());
         // `leasehold` may have been stopped before it told a watchdog the command's id. Any session may then be its.
         let (is_any, noted) = (command == 0 || self.adopter() != 0, self.sessions());
-        let near = ids
-            .iter()
-            .filter(|(_, session)| is_any || [own, command].contains(session) || noted.contains(session));
+        let near = table.iter().filter(|Entry { session, .. }| {
+            is_any || [own, command].contains(session) || noted.contains(session)
+        });
         let is_part =
             |process: &Process| !process.has_ended && process.name.as_bytes() != WATCHDOG.to_bytes();
-        Some(near.filter_map(|&(id, _)| read(id).ok()).filter(is_part).collect())
+        Some(near.filter_map(Entry::process).filter(is_part).collect())
     }
 
     /// The ids of the processes that belong to the command, and whether each also belongs to a nested run.
@@ -269,8 +301,11 @@ impl Run {
                 return Some(false);
             }
             let is_adopted = process.parent == adopter && begun.is_some_and(|begun| process.started >= begun);
-            self.inherited_by(process.id)
-                .or_else(|| (is_adopted || sessions.contains(&process.session)).then_some(false))
+            // A hidden process shows no variable.
+            let is_command = process.is_hidden && process.id == self.command();
+            self.inherited_by(process.id).or_else(|| {
+                (is_adopted || is_command || sessions.contains(&process.session)).then_some(false)
+            })
         };
         let mut members =
             processes.iter().filter_map(|process| Some((process.id, known(process)?))).collect();
@@ -306,29 +341,19 @@ fn add_children(members: &mut BTreeMap<i32, bool>, processes: &[Process]) {
     }
 }
 
-/// Whether a process has ended, even if its parent has not waited for it yet. `false` if this is unknown.
-pub(super) fn has_ended(id: Pid) -> bool {
-    match read(id.as_raw()) {
-        Ok(process) => process.has_ended,
-        Err(error) => {
-            matches!(error, ProcError::NotFound(_)) && fs::exists("/proc/self/stat").unwrap_or_default()
+/// Kills these processes. Returns the names and ids of those that may not be killed.
+fn kill_each(processes: &BTreeMap<i32, Process>) -> Vec<String> {
+    // Children before their parents, so that the other watchdog finds the rest if this process is killed meanwhile.
+    // Children have the larger ids as a rule.
+    let is_refused = |process: &&Process| {
+        let id = Pid::from_raw(process.id);
+        if process.group == process.id && process_table::may_hide() {
+            // The children of a hidden process cannot be listed, nor those whose parent has ended.
+            let _ = killpg(id, Signal::SIGKILL);
         }
-    }
-}
-
-/// The ids of all processes, and of their sessions. This is much faster than reading a file for each process.
-/// `None` if they cannot be listed.
-fn ids() -> Option<Vec<(i32, i32)>> {
-    read(std::process::id().cast_signed()).ok()?;
-    let ids = fs::read_dir("/proc").ok()?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-    Some(ids.filter_map(|id| Some((id, getsid(Some(Pid::from_raw(id))).ok()?.as_raw()))).collect())
-}
-
-fn read(id: i32) -> ProcResult<Process> {
-    let Stat { comm: name, state, ppid: parent, pgrp: group, session, flags, starttime: started, .. } =
-        Stat::from_file(format!("/proc/{id}/stat"))?;
-    let has_ended = matches!(state, 'Z' | 'X') || flags & EXITING != 0;
-    Ok(Process { id, name, has_ended, parent, group, session, started })
+        kill(id, Signal::SIGKILL) == Err(Errno::EPERM) && !process_table::has_ended(id)
+    };
+    processes.values().rev().filter(is_refused).map(Process::to_string).collect()
 }
 
 #[cfg(test)]
@@ -349,17 +374,5 @@ mod tests {
         child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
         run.kill();
         assert_eq!(child.wait().unwrap().signal(), Some(Signal::SIGKILL as i32));
-    }
-
-    #[test]
-    fn a_name_may_hold_anything() {
-        let mut shell = std::process::Command::new("sh");
-        let mut child = shell.args(["-c", r"printf 'a) b (\377' >/proc/$$/comm"]).spawn().unwrap();
-        let id = child.id().cast_signed();
-        leasehold_test_servers::wait_until("it has ended", || has_ended(Pid::from_raw(id))).unwrap();
-        let process = read(id).unwrap();
-        assert_eq!((&*process.name, process.parent), ("a) b (\u{fffd}", std::process::id().cast_signed()));
-        child.wait().unwrap();
-        assert!(has_ended(Pid::from_raw(id)));
     }
 }

@@ -25,6 +25,7 @@ use nix::unistd::{Pid, getpgrp, getpid, setpgid};
 use rustix::io::ioctl_fionread;
 use rustix::time::{ClockId, clock_gettime};
 
+use super::process_table;
 use super::processes::{self, Daemons, Run, VARIABLE, WATCHDOG};
 use super::signals::FORWARDED;
 
@@ -45,6 +46,9 @@ const CLOCK: ClockId = ClockId::Monotonic;
 /// How long the group may wait to be killed while the search for other processes goes on. Reading `/proc` can block,
 /// for example while a process waits for a broken disk.
 const KILLING_TIME: Duration = Duration::from_secs(5);
+
+/// The most ids in one report. A pipe may split a write of more than 512 bytes.
+const REPORT_IDS_MAX: usize = 40;
 
 /// Both watchdogs, as `leasehold` uses them.
 pub(super) struct Watchdogs {
@@ -148,6 +152,13 @@ impl Watchdogs {
         self.run.names()
     }
 
+    /// Whether a watchdog has begun to stop the command.
+    pub(super) fn are_stopping(&mut self) -> bool {
+        self.other.read_reports(&self.run);
+        self.leader.read_reports(&self.run);
+        self.other.has_stopped_command || self.leader.has_stopped_command
+    }
+
     /// Tells the watchdogs the command's process id with the next [`follow`](Self::follow). They can then
     /// tell whether they stopped the command itself, or only processes that it left behind.
     pub(super) fn watch(&self, command: Pid) {
@@ -213,9 +224,8 @@ impl Watchdogs {
         self.kill();
         for watchdog in [&mut self.other, &mut self.leader] {
             let _ = watchdog.process.wait();
-            watchdog.read_reports(&self.run);
         }
-        self.other.has_stopped_command || self.leader.has_stopped_command
+        self.are_stopping()
     }
 }
 
@@ -287,7 +297,7 @@ pub(crate) fn run() -> ExitCode {
         let is_news = is_due && !is_told;
         is_told = is_due;
         // Processes left behind are stopped too, but that does not count as stopping the command.
-        if is_news && (deadline.command == 0 || !processes::has_ended(Pid::from_raw(deadline.command))) {
+        if is_news && (deadline.command == 0 || !process_table::has_ended(Pid::from_raw(deadline.command))) {
             report("");
         }
         // Without SIGCONT: it would wake processes that are stopped, perhaps by the other watchdog, past their lease.
@@ -297,7 +307,9 @@ pub(crate) fn run() -> ExitCode {
         }
         if is_news {
             // `leasehold` must hear of the sessions before the command ends, or it would release the lease beside them.
-            run.terminate_telling(Signal::SIGTERM, |sessions| report(&words(sessions)));
+            run.terminate_telling(Signal::SIGTERM, |sessions| {
+                sessions.chunks(REPORT_IDS_MAX).for_each(|ids| report(&words(ids)));
+            });
             // A stopped process handles the signal only after it is continued.
             let _ = killpg(run.group(), Signal::SIGCONT);
             // Starting a process is slow on a busy machine, so do it ahead of time.

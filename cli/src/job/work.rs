@@ -15,7 +15,7 @@ use leasehold::{
 use nix::sys::signal::Signal;
 use tokio::time;
 
-use super::{Daemons, Output, Signals, Task, processes, program, run, status_of, watchdog};
+use super::{Daemons, Output, Signals, Task, process_table, processes, program, run, status_of, watchdog};
 use crate::endpoints::word;
 use crate::exit;
 
@@ -129,6 +129,7 @@ pub(crate) async fn work(
 
 /// Another lease is free again at once if watchdogs cannot start, but the start of a scheduled job would be used up.
 fn try_watchdogs(plan: &Plan<'_>) -> io::Result<()> {
+    process_table::check_namespace()?;
     if plan.is_scheduled { watchdog::rehearse().map_err(watchdog::not_started) } else { Ok(()) }
 }
 
